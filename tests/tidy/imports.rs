@@ -75,7 +75,7 @@ const CRATES: [(&str, &[&str]); 7] = [
     ("openraft_rt_tokio", &["src/server/raft/", "clients/rust/src/runtime"]),
     ("openraft_rt_sim", &["src/server/raft/", "clients/rust/src/runtime"]),
     ("sled", &["src/server/storage/"]),
-    ("axum", &["src/server/http/"]),
+    ("axum", &["src/server/http/", "src/server/offline/recover/tests/verdicts/wire.rs"]),
 ];
 
 /// Returns the room of a path that begins with `crate`.

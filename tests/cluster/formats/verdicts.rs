@@ -32,12 +32,15 @@ fn as_tenant(round: u32, line: &str) -> Call {
 pub(super) async fn add_old_records(fleet: &Fleet) {
     let kept = json!({"sold_retention_ms": 3_660 * DAY_MS});
     fleet.put_item(ITEM, &with(kept.clone(), json!({"total": 50}))).await;
-    let rules = with(kept, json!({"hold_for_payment_ms": 14 * DAY_MS}));
+    let mut rules = kept.clone();
+    if fleet.view(1).await.expect("it answers").shards.len() == 1 {
+        rules["hold_for_payment_ms"] = json!(14 * DAY_MS);
+    }
     call("", "PUT /v1/order-book").json(rules).gets(200, fleet, 1).await;
     Box::pin(add_verdicts(fleet, "old")).await;
     for round in 0..ROUNDS_MAX {
-        let item = json!({"total": 5, "sold_retention_ms": 400 * DAY_MS});
-        as_tenant(round, "PUT /v1/items/pen").json(item).gets(201, fleet, 1).await;
+        as_tenant(round, "PUT /v1/order-book").json(kept.clone()).gets(200, fleet, 1).await;
+        as_tenant(round, "PUT /v1/items/pen").json(json!({"total": 5})).gets(201, fleet, 1).await;
         let place = as_tenant(round, "POST /v1/orders").key("k").json(basket("gone", &["pen"]));
         let placed = place.gets(201, fleet, 1).await;
         for verb in ["confirm", "return"] {
@@ -54,10 +57,10 @@ pub(super) async fn add_records(fleet: &Fleet, round: u32) {
     assert_eq!(search.gets(200, fleet, 1).await.body["orders"][0]["state"], "returned");
     let shorter = json!({"sold_retention_ms": 400 * DAY_MS});
     as_tenant(round, "PUT /v1/order-book").json(shorter).gets(200, fleet, 1).await;
-    // A new retention of the cluster makes the leader search at once.
+    // The cluster's retention counts too, and a new one makes the leader search at once.
     let usual = fleet.read(1, "/admin/v1/limits").await.number_of("sold_retention_ms");
     let limit = |ms| call("", "PUT /admin/v1/limits").json(json!({"sold_retention_ms": ms}));
-    limit(usual - 1 - u64::from(round)).gets(200, fleet, 1).await;
+    limit(400 * DAY_MS - u64::from(round)).gets(200, fleet, 1).await;
     wait_for("the old order is forgotten", SOON, async || {
         let found = search.gets(200, fleet, 1).await;
         if found.body["orders"] == json!([]) { Ok(()) } else { Err(found.text) }

@@ -24,8 +24,13 @@ pub(crate) fn reconcile_carts(ledgers: &mut [Ledger]) -> Vec<BrokenCart> {
         shards.flat_map(|(shard, records)| records.iter().map(move |at| (shard, *at)))
     };
     for (shard, at) in all() {
-        if let Some(end) = end_of_cart(ledgers, &ledgers[shard], at) {
-            ledgers[shard].apply_now(end);
+        match end_of_cart(ledgers, &ledgers[shard], at) {
+            Some(CartEnding::Commands(end)) => drop(ledgers[shard].apply_now(end)),
+            Some(CartEnding::Expiry) => {
+                ledgers[shard].apply_now(Vec::new());
+                ledgers[shard].expire_at(at);
+            }
+            None => {}
         }
     }
     let open: BTreeSet<HoldId> =
@@ -41,27 +46,37 @@ pub(crate) fn reconcile_carts(ledgers: &mut [Ledger]) -> Vec<BrokenCart> {
     broken_carts(ledgers)
 }
 
+/// The way in which a recovery ends a held cart.
+enum CartEnding {
+    Commands(Vec<Command>),
+    /// An order only lacks lines. A release would be a verdict, and would refund its payment.
+    Expiry,
+}
+
 /// A sold line proves a lost confirm. A cart that lacks a line must not be sold any more.
-fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Vec<Command>> {
+fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<CartEnding> {
     let cart = own.view_at(at).filter(|cart| cart.state == HoldState::Held)?;
     let is_gathered = cart.cart()?.is_gathered;
     let find = |line: &LineRef| ledgers.get(usize::from(line.site.shard.0))?.line_view(line);
     let lines: Vec<_> = cart.lines().iter().filter_map(find).collect();
     let is_complete = lines.len() == cart.lines().len();
-    if is_gathered && is_complete && lines.iter().all(|line| line.state == HoldState::Held) {
+    let are_held = lines.iter().all(|line| line.state == HoldState::Held);
+    if are_held && is_gathered && is_complete {
         return None;
+    } else if are_held && cart.is_order() && own.has_v8_rules() {
+        return Some(CartEnding::Expiry);
     }
     let is_sold = |hold: &HoldView| matches!(hold.state, HoldState::Sold | HoldState::Returned);
     let (hold, tenant, key) = (cart.id, cart.name.tenant.clone(), RECOVERY_NOTE.to_owned());
     let note = Some(key.clone());
-    Some(if lines.iter().any(|line| is_sold(line)) {
+    Some(CartEnding::Commands(if lines.iter().any(|line| is_sold(line)) {
         let gathered =
             Command::Gathered(Gathered { cart: hold, tenant: tenant.clone(), has_all: true });
         let confirm = Confirm { hold, tenant, key, reference: note, ..Confirm::default() };
         vec![gathered, Command::Confirm(confirm)]
     } else {
         vec![Command::Release(Release { hold, tenant, key, reason: note })]
-    })
+    }))
 }
 
 /// `sold` has the carts with a sold line, which proves the sale whatever is left of the cart.

@@ -208,6 +208,11 @@ impl Ledger {
         if !self.hold_at(at).is_some_and(|cart| cart.record.parts.has::<Renews>()) {
             return self.release_at(at);
         }
+        self.expire_at(at)
+    }
+
+    /// Ends a held order now, without a verdict.
+    pub(in crate::server::ledger) fn expire_at(&mut self, at: RecordAddress) -> Answer {
         let now = self.now().0;
         self.change_at(at, None, |it| (it.status, it.expires_at) = (RecordStatus::Expired, now))
     }

@@ -80,7 +80,7 @@ pub(crate) enum CartError {
     NotServing,
     /// A read or the cart's own placement failed. The reply says whether the outcome is known.
     Failed(FailedReply),
-    /// The cart may exist, and the deadline has passed.
+    /// The cart may exist, and only a retry can tell.
     Unknown,
 }
 
@@ -172,7 +172,13 @@ impl Gateway {
             for (step, reply) in steps.iter().zip(replies) {
                 origins.push((*step, Origin::of(&reply)));
                 if let Outcome::Answered(answer) = reply.outcome {
-                    if patience.is_some() && has_right_of_way(order, *step, &answer) {
+                    if *step == CartStep::Decision
+                        && answer == Answer::Refused(Refusal::HoldNotFound)
+                    {
+                        // Another attempt has renewed the order. A refusal would make the caller
+                        // void the key, which ends that renewal.
+                        return Err(CartError::Unknown);
+                    } else if patience.is_some() && has_right_of_way(order, *step, &answer) {
                         // To the driver this is a lost answer, so the line stays pending.
                         crossing = patience;
                     } else if let Some(outcome) = driver.advance(*step, answer) {

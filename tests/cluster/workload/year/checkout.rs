@@ -23,6 +23,12 @@ pub(super) struct Purchase {
     pub(super) kept_until: u64,
 }
 
+impl Purchase {
+    pub(super) fn is_exchange(&self) -> bool {
+        self.placement.body.as_ref().is_some_and(|body| body["returns"].is_object())
+    }
+}
+
 /// One item of a purchase. A bundle's parts have no record of their own.
 #[derive(Debug, Clone)]
 pub(super) struct Sale {
@@ -184,14 +190,13 @@ impl Year {
         if !self.knows_key(purchase) {
             return;
         }
-        let is_exchange = placement.body.as_ref().is_some_and(|body| body["returns"].is_object());
         for ask in [placement, &confirm(placement, own.hold.cart_id())] {
             let answer = self.link.insist(ask).await;
             match (answer.status, answer.slug()) {
                 (200, _) if ask.key != placement.key => {}
                 (409, "hold-confirmed") => {}
                 // The successor of a sale has no payment of its own.
-                (409, "hold-released") if is_exchange && own.units() == 0 => {}
+                (409, "hold-released") if purchase.is_exchange() && own.units() == 0 => {}
                 (409, "hold-released") | (410, "hold-expired") => {
                     if std::mem::take(&mut self.payments[own.payment]) > 0 {
                         println!("a refund follows {ask:?}: {}", answer.text);

@@ -205,12 +205,14 @@ impl Year {
             || (self.is_kept_whole(purchase) && self.is_remembered(first))
     }
 
-    /// Returns whether the book must have forgotten an order. A restore dates a lost order anew, and
-    /// a late parcel keeps its line.
+    /// Returns whether the book must have forgotten an order. A restore dates a lost order anew,
+    /// a late parcel keeps its line, and an exchange waits for the sale that it has returned.
     fn is_overdue(&self, order: &Purchase) -> bool {
         let is_over = |kept_until| kept_until + 2 * DAY + BACKUP_AGE < self.hour;
         let is_due = |it: &Sale| is_over(it.kept_until.max(it.changed_at)) && !it.awaits_parcel();
-        is_over(order.kept_until) && self.sales[order.sales.clone()].iter().all(is_due)
+        !order.is_exchange()
+            && is_over(order.kept_until)
+            && self.sales[order.sales.clone()].iter().all(is_due)
     }
 
     /// Changes one remembered order whose lines pass a test. Returns those lines.
@@ -270,7 +272,13 @@ impl Year {
             } else if self.knows_key(order) {
                 let found = self.link.orders(number).await;
                 assert_eq!(found.first().map(|it| &it.id), Some(&id), "{number} finds {found:?}");
-                assert!(found[1..].iter().all(|it| it.state == HoldPhase::Released), "{found:?}");
+                // An order that has expired in a backup stays beside its recorded sale.
+                let is_restored = !self.opening_balance.is_empty();
+                let is_earlier = |it: &SeenHold| {
+                    it.state == HoldPhase::Released
+                        || (is_restored && it.state == HoldPhase::Expired)
+                };
+                assert!(found[1..].iter().all(is_earlier), "{found:?}");
                 assert!(found[0].lines.iter().all(|it| it.reference == *number), "{found:?}");
                 let lines = found[0].lines.iter().filter(|it| !it.included);
                 let paid = self.sales[order.sales.clone()].iter();

@@ -1,6 +1,6 @@
 //! Orders whose book and line lie on shards that end at different moments.
 
-use super::paid::shop;
+use super::paid::{shop, upgrade};
 use super::sales::{Shop, item, place};
 use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
 use crate::server::ledger::{
@@ -81,6 +81,21 @@ fn paid_order_is_sold_once_wherever_its_shards_end_and_no_finding_names_the_book
             );
             assert!(!text.contains(OrderBook::of("t").item), "{text}");
         }
+    }
+}
+
+/// The buyer may have paid after the backup, and a released key would be refunded.
+#[test]
+fn order_that_only_lacks_lines_expires_and_can_still_be_recorded() {
+    let (book, line) = (OrderBook::of("t").owned(), shards().1);
+    for (of_book, of_line) in [(2, 0), (2, 3), (4, 0)] {
+        let mut shop = cut(of_book, of_line);
+        shop.0.iter_mut().for_each(|ledger| upgrade(ledger, SchemaVersion::EIGHTH));
+        assert_eq!(shop.recover(&[]).doubts, []);
+        assert_eq!(shop.holds(&book, HoldState::Expired).len(), 1, "{of_book} {of_line}");
+        assert_eq!(shop.holds(&item(line), HoldState::Held), []);
+        shop.recover(&[place(line, "ann", 2)]);
+        assert_eq!(shop.sold(line), "ann 2");
     }
 }
 

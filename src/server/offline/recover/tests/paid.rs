@@ -11,7 +11,7 @@ use crate::server::raft::EntryBuilder;
 
 const DAY_MS: u64 = 86_400_000;
 
-fn upgrade(ledger: &mut Ledger, version: SchemaVersion) {
+pub(super) fn upgrade(ledger: &mut Ledger, version: SchemaVersion) {
     let entry = EntryBuilder::new(usize::MAX, version).finish(ledger.now());
     ledger.apply_entry(LogIndex(ledger.applied().0 + 1), &entry.decode().expect("a batch"));
 }

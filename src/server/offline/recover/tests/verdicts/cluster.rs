@@ -51,8 +51,8 @@ impl ModelCluster {
         crate::server::runtime::yield_now().await;
     }
 
-    /// Runs a task until it yields, so that no timer affects the order of steps. Returns whether the
-    /// task has ended.
+    /// Runs a task until it yields, so that no timer affects the order of steps. Returns whether
+    /// the task has ended.
     pub(super) async fn step(&self, task: &mut BoxFuture<'static, ()>) -> bool {
         self.has_yielded.store(false, Ordering::Relaxed);
         poll_fn(|context| match task.as_mut().poll(context) {

@@ -1,7 +1,6 @@
 //! One seed: the life of a basket, step by step.
 
 use futures_util::future::BoxFuture;
-use holdfast_client::client::{Payment, Purchase, Selection};
 use serde_json::{Value, json};
 
 use super::cluster::ModelCluster;
@@ -9,14 +8,16 @@ use super::shop::CheckoutProtocol::{self, Released, Today};
 use super::shop::{CheckoutCall, KeyRecord};
 use super::wire::ModelWire;
 use super::{BUYER, BrokenLaw, TENANT};
+use crate::client::{Payment, Purchase, Selection};
 use crate::server::ledger::{
     Found, HoldState, Ledger, NameRef, OrderBook, Query, Receipt, SchemaVersion, home_shard,
 };
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
-/// The default life of an order.
+/// The default life of an order, and that of one which still gathers its lines.
 const TTL: u64 = 10 * MINUTE;
+const GATHERING_TTL: u64 = MINUTE / 2;
 /// The shop repeats a key for this long after its first use or its verdict.
 const REPEATS_FOR: u64 = 88 * DAY;
 /// They end just beyond an order's life, its longest life, its receipt and the times to pay.
@@ -382,10 +383,16 @@ impl ModelRun {
     fn excuse(&self, at: usize) {
         let ModelTask { call: Some(call), expiries, .. } = self.tasks[at] else { return };
         let record = &mut self.wire.state().keys[call.version];
-        let may_have_expired = self.now >= record.placed_at + TTL;
+        let has_steps = self.cluster.shards > 1;
+        let may_have_expired =
+            self.now >= record.placed_at + if has_steps { GATHERING_TTL } else { TTL };
+        // A call that joins another's gathering order gives it no time to pay.
+        let may_lack_time = has_steps && expiries > 0 && self.protocols.len() > 1;
         let is_overdue = match (call.protocol, call.is_paid) {
-            (Released, true) => may_have_expired && (self.cluster.shards > 1 || expiries > 0),
-            (Today(_), true) => false,
+            (Released, true) => may_have_expired && (has_steps || expiries > 0),
+            // It places again only once.
+            (Today(_), true) => expiries > 1,
+            (Today(_), false) if may_lack_time => true,
             (Today(Some(ms @ 1..)), false) => record.pay_from.is_some_and(|it| self.now >= it + ms),
             (Released | Today(_), false) => may_have_expired,
         };

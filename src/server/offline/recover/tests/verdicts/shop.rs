@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use holdfast_client::client::{Checkout, CheckoutOutcome, Payment, Purchase};
 use serde_json::{Value, json};
 
 use super::wire::ModelWire;
 use super::{BUYER, TENANT};
+use crate::client::{Checkout, CheckoutOutcome, Payment, Purchase};
 use crate::server::ledger::{HoldId, ItemName, KeyScope};
 use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
 

@@ -8,7 +8,6 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Method, Request};
 use futures_util::future::BoxFuture;
-use holdfast_client::client::{Client, ClientConfig, Failure, Incoming, Outgoing, Transport};
 use http_body_util::BodyExt;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -17,6 +16,7 @@ use tower::ServiceExt;
 
 use super::cluster::ModelCluster;
 use super::shop::KeyRecord;
+use crate::client::{Client, ClientConfig, Failure, Incoming, Outgoing, Transport};
 use crate::server::http::{HttpState, Limits, router};
 use crate::server::runtime::Instant;
 
@@ -138,6 +138,8 @@ impl ModelWire {
             state.note("refused renewal");
         } else if answer["type"] == "/problems/item-paused" {
             state.note("paused call");
+        } else if answer["type"] == "/problems/outcome-unknown" {
+            state.note("overtaken placement");
         }
         Incoming { status: head.status, headers: head.headers, body }
     }
