@@ -26,7 +26,6 @@ const SALES: &[&str] = &[
     "hold with a draw",
     "hold with a bundle",
     "successor",
-    "order across shards",
     "ship",
 ];
 const VERBS_PER_ROUND: usize = 2;

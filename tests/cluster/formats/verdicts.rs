@@ -101,7 +101,7 @@ pub(super) async fn note_reads(fleet: &Fleet) -> Map<String, Value> {
     let mut reads = Map::new();
     for (path, members) in [
         ("/v1/order-book", "ttl_ms sold_retention_ms hold_for_payment_ms"),
-        ("/v1/orders?reference=verdict", "pay_by line_count placed_at"),
+        ("/v1/orders?reference=verdict", "pay_by"),
     ] {
         reads.insert(path.to_owned(), note(fleet, path, members).await);
     }
