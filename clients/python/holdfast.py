@@ -2085,6 +2085,10 @@ def _pending(result: Refused | Unknown) -> Pending:
     return Pending(reason, result.detail)
 
 
+def _overdue() -> Refused:
+    return Refused("overdue", "the time for the payment is over")
+
+
 def _awaiting(hold: Hold) -> Pending:
     if hold.pay_by is None:
         return Pending("payment", "the payment has no result yet")
@@ -2187,9 +2191,7 @@ class _Checkout:
             return Sold(hold)
         is_paid = self.is_paid or await _awaited(self.charge(self.placement.key, hold))
         if is_paid is None and hold.pay_in_ms == 0:
-            return await self._cancel(
-                hold.id, Refused("overdue", "the time for the payment is over")
-            )
+            return await self._cancel(hold.id, _overdue())
         if is_paid is None:
             return _awaiting(hold)
         self.is_paid = _flag("the result of charge", is_paid)
@@ -2207,12 +2209,13 @@ class _Checkout:
         if self.is_paid:
             if not (cause := self.refused_confirm):
                 return await self._confirm(hold.id)
-            return await self._cancel(hold.id, refused if cause.reason == "not-found" else cause)
+            has_cause = cause.reason not in ("not-found", "hold-expired")
+            return await self._cancel(hold.id, cause if has_cause else refused)
         # `pay_within_ms` renews only for the call that would begin the payment.
         cannot_begin = "pay_within_ms" in self.placement.terms and "renewal_refused" in problem
         if hold.pay_in_ms and not cannot_begin:
             return _awaiting(hold)
-        return await self._cancel(hold.id, refused)
+        return await self._cancel(hold.id, _overdue() if hold.pay_in_ms == 0 else refused)
 
     async def _confirm(self, hold_id: str) -> Sold | NotSold | Pending:
         result = await self.client.confirm(hold_id, key=f"{hold_id}-confirm", reacquire=True)

@@ -133,7 +133,9 @@ async fn checkout(client: Client, Call { target, options, .. }: &Call) -> Value 
     });
     let mut result = match task.await.expect("no panic") {
         Ok(CheckoutOutcome::Sold(hold)) => json!({"outcome": "sold", "hold": members(&hold)}),
-        Ok(CheckoutOutcome::NotSold(why)) => json!({"outcome": "not-sold", "reason": why.reason()}),
+        Ok(CheckoutOutcome::NotSold(why)) => {
+            json!({"outcome": "not-sold", "reason": why.reason(), "detail": why.to_string()})
+        }
         Ok(CheckoutOutcome::Pending(why)) => pending(&why),
         Err(error) => json!({"outcome": "error", "detail": error.to_string()}),
     };

@@ -57,7 +57,7 @@ def pages_and_transfers(urls, language):
     check(shop, language, [(checkout("page", ORDER, **PAGE, paid=True), "sold")])
     yield 3 * HOUR
     cases = [(each, AWAITED) for each in [*invoices, checkout("unpaid", ORDER, charge=None)]]
-    cases.append((checkout("basket", ORDER, **PAGE), "not-sold hold-expired refund"))
+    cases.append((checkout("basket", ORDER, **PAGE), "not-sold overdue refund"))
     check(shop, language, cases)
     await_unheld(last)
     place(shop.client, "rival", LAST, "confirm")
@@ -69,11 +69,11 @@ def pages_and_transfers(urls, language):
         (checkout("transfer", ORDER, **INVOICE, paid=True), "sold"),
         (checkout("taken", LAST, **INVOICE, paid=True), "not-sold hold-expired refund"),
     ]
-    check(shop, language, cases)
+    assert "cannot take its units again" in check(shop, language, cases)[1]["detail"]
     shop.client.adjust("last", 1, key="in", reason="delivery")
     yield 15 * DAY
     cases[1] = (cases[1][0], "not-sold hold-released refund")
-    check(shop, language, [*cases, (invoices[1], "not-sold hold-expired refund")])
+    check(shop, language, [*cases, (invoices[1], "not-sold overdue refund")])
     eventually(shop.figures, lambda figures: figures == {"held": 0, "sold": 2})
 
 

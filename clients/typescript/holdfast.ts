@@ -2276,11 +2276,7 @@ class Checkout {
     if (hold.state !== "held") return { outcome: "sold", hold };
     const { key, charge } = this.#options;
     const isPaid = this.#isPaid || (await charge(key, hold));
-    if (isPaid == null) {
-      if (hold.pay_in_ms !== 0) return awaiting(hold);
-      const detail = "the time for the payment is over";
-      return this.#cancel(hold, notSold({ reason: "overdue", detail, problem: {} }));
-    }
+    if (isPaid == null) return hold.pay_in_ms === 0 ? this.#cancelOverdue(hold) : awaiting(hold);
     this.#isPaid = checkFlag("the result of charge", isPaid);
     if (this.#isPaid) return this.#confirm(hold);
     const declined = { reason: "declined", detail: "the payment was declined", problem: {} };
@@ -2293,10 +2289,12 @@ class Checkout {
     if (this.#isPaid) {
       const cause = this.#refusedConfirm;
       if (!cause) return this.#confirm(hold);
-      return this.#cancel(hold, notSold(cause.reason === "not-found" ? refused : cause));
+      const hasCause = !["not-found", "hold-expired"].includes(cause.reason);
+      return this.#cancel(hold, notSold(hasCause ? cause : refused));
     }
     // A problem has the payment's times at its top level, and a receipt in its hold.
     const due: Hold = { ...refused.problem, ...hold };
+    if (due.pay_in_ms === 0) return this.#cancelOverdue(hold);
     // `pay_within_ms` renews only for the call that would begin the payment.
     const cannotBegin = "pay_within_ms" in this.#placement.body && refused.problem.renewal_refused;
     return due.pay_in_ms && !cannotBegin ? awaiting(due) : this.#cancel(hold, notSold(refused));
@@ -2311,6 +2309,11 @@ class Checkout {
     // A renewal may still get the units, or another run has renewed the order already.
     this.#refusedConfirm = result;
     return this.run();
+  }
+
+  #cancelOverdue(hold: Hold): Promise<CheckoutResult> {
+    const detail = "the time for the payment is over";
+    return this.#cancel(hold, notSold({ reason: "overdue", detail, problem: {} }));
   }
 
   async #cancel({ id }: Hold, ending: NotSold): Promise<CheckoutResult> {

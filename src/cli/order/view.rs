@@ -38,9 +38,11 @@ pub(in crate::cli) fn print_hold(console: Console, hold: &Value) {
         return console.object(hold);
     };
     console.table(members(&summary(&order)));
-    if order.lines.is_empty() {
+    if hold.get("lines").is_none() {
         let lines = counted(order.line_count, "line");
         console.message(&format!("to see its {lines}: holdfast order show {}", order.id));
+    } else if order.lines.is_empty() {
+        console.message("its lines are missing: never placed, forgotten, or of a deleted item");
     } else {
         console.table(line_table(&order.lines));
         if order.lines.len() < order.line_count && !order.gathering {
@@ -95,6 +97,7 @@ fn summary(order: &Reservation) -> Value {
         "confirm_reference": order.confirm_reference, "release_reason": order.release_reason,
         "replaces": order.replaces, "replaced_by": order.replaced_by, "placed_at": order.placed_at,
         "expires_at": has_deadline.then_some(order.expires_at),
+        "pay_by": order.pay_by, "renews": order.renews,
         "extends_left": is_held.then_some(order.extends_left),
         "gathering": order.gathering.then_some(true), "returning": order.returning.then_some(true),
     }))

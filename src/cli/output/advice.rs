@@ -107,9 +107,9 @@ fn order_detail(problem: &Problem) -> Option<String> {
             order.replaced_by?
         ),
         "hold-expired" => format!(
-            "the order expired at {}. In a cluster of one shard, `holdfast order confirm \
-             --reacquire` sells it late, unless an item was redefined, is spread or has a draw. \
-             Otherwise release it, and then refund it or place a new order.",
+            "the order expired at {}. If it is paid, repeat its checkout, which takes the units \
+             again. On one shard, `holdfast order confirm --reacquire` does that too, but only for \
+             a day. Release the order before you refund it or place a new one.",
             order.expires_at
         ),
         "hold-shipped" => "the order has shipped. If all of it came back, add --after-shipment. \

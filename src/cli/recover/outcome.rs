@@ -112,7 +112,7 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
 fn window_lines(SalesWindow { since, forgotten_before }: SalesWindow) -> Vec<String> {
     let advice = format!(
         "Units whose confirm is lost can sell again, and a refunded order can buy. To prevent \
-         that, pass the orders paid or refunded since {} with --sales.",
+         that, pass the orders paid, sold or refunded since {} with --sales.",
         Timestamp(since.0)
     );
     let warning = forgotten_before.map(|time| {

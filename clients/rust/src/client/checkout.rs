@@ -147,7 +147,7 @@ pub enum CheckoutCause {
         /// The time after which an unpaid checkout cancels the order.
         pay_by: Timestamp,
     },
-    /// The time of [`Checkout::pay_within`] ended while the order was still held.
+    /// The time of [`Checkout::pay_within`] has ended without a payment.
     #[error("the time for the payment is over")]
     Overdue,
 }

@@ -142,7 +142,8 @@ impl Ledger {
         let life_ms = terms.life_ms.min(rules.lifetime_ms_max);
         // A book needs no set-up, so its default must suit every item.
         let default_ms = if cart.is_order() { rules.ttl_ms.min(life_ms) } else { rules.ttl_ms };
-        (cart.ttl_ms.unwrap_or(default_ms), life_ms)
+        let ttl_ms = cart.ttl_ms.unwrap_or(default_ms);
+        (if cart.options.renews.is_some() { ttl_ms.min(life_ms) } else { ttl_ms }, life_ms)
     }
 
     /// Refuses an operation that would separate a cart from its lines.

@@ -219,7 +219,8 @@ impl Ledger {
         let (PlaceOptions { choice, wait_ms, cart, .. }, buyer) = (place.options, place.buyer);
         self.check_cart_role(place, location, item)?;
         let ttl_ms_max = item.rules.hold.ttl_ms_max;
-        if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) {
+        // A renewal must repeat the lifetime that earlier rules have allowed.
+        if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) && place.options.renews.is_none() {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
         check_buyer(item, buyer)?;

@@ -37,7 +37,7 @@ pub struct PlaceOptions {
     /// Whether the key's order is renewed if it has expired (`renewal.rs`).
     #[serde(skip_serializing_if = "is_default")]
     pub reacquire: bool,
-    /// The expired order whose seats a line takes again.
+    /// The expired order that is renewed. A line takes its seats again.
     #[serde(skip_serializing_if = "is_default")]
     pub renews: Option<Box<HoldId>>,
 }

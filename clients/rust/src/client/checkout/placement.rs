@@ -69,13 +69,16 @@ impl CheckoutRun {
             let Some(refused) = &self.refused_confirm else {
                 return CheckoutStep::Confirm { id: hold.id };
             };
-            let cause = if slug(refused) == Some("not-found") { error } else { refused.clone() };
+            let has_cause = !matches!(slug(refused), Some("not-found" | "hold-expired"));
+            let cause = if has_cause { refused.clone() } else { error };
             return CheckoutStep::Release { id: hold.id, cause: cause.into() };
         }
         // `pay_within_ms` renews only for the call that would begin the payment.
         let cannot_begin =
             self.checkout.pay_within.is_some() && expiry.members.contains_key("renewal_refused");
-        if hold.pay_in_ms.is_some_and(|left| left > 0) && !cannot_begin {
+        if hold.pay_in_ms == Some(0) {
+            return CheckoutStep::Release { id: hold.id, cause: CheckoutCause::Overdue };
+        } else if hold.pay_in_ms.is_some() && !cannot_begin {
             return CheckoutStep::End(CheckoutOutcome::Pending(CheckoutCause::awaiting(&hold)));
         }
         CheckoutStep::Release { id: hold.id, cause: error.into() }

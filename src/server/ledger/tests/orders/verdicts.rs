@@ -128,6 +128,19 @@ fn renewal_takes_the_seats_that_the_buyer_has_seen_or_none() {
 }
 
 #[test]
+fn renewal_is_not_refused_for_a_lifetime_that_the_rules_have_shortened() {
+    let mut shop = OrderShop::with_usual_retention(1);
+    let mut order = paid(&shop.order("ann", "a"));
+    order.cart.ttl_ms = Some(900);
+    shop.grant(order.whole());
+    let rules = Some(HoldRules::fitted(None, None, Some(100)));
+    shop.send(Command::SetOrderBook(SetOrderBook { rules, ..SetOrderBook::open("t") }));
+    shop.reach_day(2);
+    let new = shop.grant(order.whole());
+    assert_eq!((new.expires_at.0, shop.grant(order.whole()).id), (shop.now + 100, new.id));
+}
+
+#[test]
 fn renewal_waits_for_the_old_lines_and_never_repeats_an_exchange() {
     let mut shop = OrderShop::with_usual_retention(3);
     let sale = shop.sell("ann", "a*2");
