@@ -50,6 +50,8 @@ impl<'a> RestoredShard<'a> {
             return self.withhold_placement(place);
         } else if let Command::Confirm(it) = command {
             it.key != PAID_NOTE && self.id_waits((&it.hold, &it.tenant), it.reacquire)
+        } else if matches!(command, Command::Release(it) if self.is_freed(&it.hold, &it.tenant)) {
+            false
         } else if let Command::Release(it) | Command::FinalRelease(it) = command {
             // A release with this note frees the units, and leaves the key undecided.
             it.reason.as_deref() != Some(RECOVERY_NOTE)
@@ -76,6 +78,14 @@ impl<'a> RestoredShard<'a> {
             || place.options.replaces.is_some_and(ends_waiting_order);
         // A separate sale of one of the order's lines is a known verdict.
         waits.then(|| self.ledger.check_not_split(place).err().map_or(WITHHELD, |sale| *sale))
+    }
+
+    /// Returns whether a hold or cart is released already. A shop that repeats its lost releases
+    /// cannot know which of them the recovery has made.
+    fn is_freed(&self, id: &HoldId, tenant: &str) -> bool {
+        self.ledger.hold(id, tenant).is_ok_and(|HoldRef { record, bucket, .. }| {
+            !bucket.is_book && record.status_at(self.now.0) == RecordStatus::Released
+        })
     }
 
     fn key_waits(&self, scope: ScopeRef<'_>) -> bool {
