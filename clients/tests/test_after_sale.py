@@ -150,18 +150,16 @@ class Undecided(Proxy):
 
 
 @pytest.mark.parametrize(
-    ("kind", "script", "refusal"),
+    ("kind", "script"),
     [
-        (Proxy, ["lose-answer", "pass"], "unknown"),
-        (Proxy, ["404 not-found", "pass"], "stock-committed"),
-        (Undecided, ["pass"], "unknown"),
+        (Proxy, ["lose-answer", "pass"]),
+        (Proxy, ["404 not-found", "pass"]),
+        (Undecided, ["pass"]),
     ],
     ids=["lost", "older node", "undecided"],
 )
 @each_implementation
-def test_each_change_of_a_batch_has_the_result_of_its_single_call(
-    nodes, language, kind, script, refusal
-):
+def test_each_change_of_a_batch_has_the_result_of_its_single_call(nodes, language, kind, script):
     shop = Shop(nodes, 5)
     cup, cap, pot = (Shop(nodes, 5, name, shop.tenant) for name in ("é +/", "cap", "pot"))
     shop.client.set_allowance(Stock(**row_of(pot)), 9, key="pre-orders")
@@ -174,7 +172,8 @@ def test_each_change_of_a_batch_has_the_result_of_its_single_call(
     ]
     with kind(shop.node, script) as proxy:
         [results] = shop.run(language, [proxy.url], [call("adjust_many", changes)])
-    assert verdicts(results) == [refusal, "adjusted", "counted", "adjusted", "revision-mismatch"]
+    expected = ["stock-committed", "adjusted", "counted", "adjusted", "revision-mismatch"]
+    assert verdicts(results) == expected
     assert (total(shop), results[2]["on_hand"], results[3]["total"]) == (7, 3, 8)
 
 
