@@ -78,10 +78,18 @@ def find_postgres() -> None:
         raise Failure("initdb was not found: install the PostgreSQL server")
 
 
+_GIVEN_PORTS: set[int] = set()
+
+
 def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        held = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [each.getsockname()[1] for each in held]
+    """Returns no port twice, because an empty or killed node leaves its ports unbound."""
+    ports: list[int] = []
+    while len(ports) < count:
+        with socket.create_server(("127.0.0.1", 0)) as probe:
+            if (port := probe.getsockname()[1]) not in _GIVEN_PORTS:
+                _GIVEN_PORTS.add(port)
+                ports.append(port)
+    return ports
 
 
 @contextmanager
