@@ -49,7 +49,7 @@ def memory_on(cluster: Cluster, day: int, keys: int) -> int:
         servers.wait_until(f"{keys} keys on day {day}", has_keys)
         time.sleep(SETTLE_SECONDS)
         resident = node.resident_bytes()
-        cluster.call("shard", "checkpoint", "0")
+        servers.retry(lambda: cluster.call("shard", "checkpoint", "0"))
     return resident
 
 
