@@ -57,7 +57,7 @@ impl ModelCluster {
         self.has_yielded.store(false, Ordering::Relaxed);
         poll_fn(|context| match task.as_mut().poll(context) {
             Poll::Pending if self.has_yielded.load(Ordering::Relaxed) => Poll::Ready(false),
-            polled => polled.map(|()| true),
+            polled @ (Poll::Pending | Poll::Ready(())) => polled.map(|()| true),
         })
         .await
     }
