@@ -175,6 +175,16 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// Returns the refusal of the line that has caused this one, or else this one.
+    pub(crate) fn without_line(&self) -> &Refusal {
+        if let Refusal::Line { why, .. } = self { why } else { self }
+    }
+
+    /// Returns whether another change of the stock could lift the refusal of an adjustment.
+    pub(crate) fn is_about_stock(&self) -> bool {
+        matches!(self.without_line(), Refusal::StockCommitted { .. } | Refusal::Infeasible { .. })
+    }
+
     /// Refuses a field that violates a rule.
     pub(crate) fn invalid(field: &str, rule: &str) -> Refusal {
         Refusal::Invalid { field: field.to_owned(), rule: rule.to_owned() }

@@ -473,9 +473,8 @@ fn shows_receipt(answer: &Answer) -> bool {
         | Answer::Adjusted { replayed, .. }
         | Answer::Moved { replayed, .. } => *replayed,
         Answer::Refused(refusal) => {
-            let cause = if let Refusal::Line { why, .. } = refusal { why } else { refusal };
             matches!(refusal, Refusal::KeyReused { .. } | Refusal::KeyVoided)
-                || matches!(cause, Refusal::Final { .. })
+                || matches!(refusal.without_line(), Refusal::Final { .. })
         }
         Answer::Retired { .. }
         | Answer::Advanced { .. }

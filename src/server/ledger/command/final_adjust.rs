@@ -42,14 +42,14 @@ impl Handler<Box<FinalAdjust>> for FinalAdjust {
             Self::Many(many) => AdjustMany::precheck(many, ledger),
             Self::NotLowered { adjust, why } => {
                 validate::key(&adjust.key)?;
-                require(is_about_stock(why), "why", "must be a refusal of the stock")?;
+                require(why.is_about_stock(), "why", "must be a refusal of the stock")?;
                 let (key, item) = ledger.item_at_home(&adjust.name)?;
                 ledger.check_adjustment_key(key, item, adjust)?;
                 ledger.check_key_under_way(adjust).map(|()| Demand::default())
             }
         };
         match checked.as_ref().map_err(Box::as_ref) {
-            Err(Answer::Refused(why)) if is_about_stock(why) => Ok(Demand::default()),
+            Err(Answer::Refused(why)) if why.is_about_stock() => Ok(Demand::default()),
             Ok(_) | Err(_) => checked,
         }
     }
@@ -67,7 +67,7 @@ impl Handler<Box<FinalAdjust>> for FinalAdjust {
             }
         };
         let Answer::Refused(why) = &answer else { return answer };
-        if !is_about_stock(why) {
+        if !why.is_about_stock() {
             return answer;
         }
         let stored = StoredRefusal::of(why.clone());
@@ -88,10 +88,4 @@ impl Ledger {
             self.remember_change(number, (key, ""), change, None);
         }
     }
-}
-
-/// Returns whether another change of the stock could lift a refusal.
-fn is_about_stock(refusal: &Refusal) -> bool {
-    let cause = if let Refusal::Line { why, .. } = refusal { why } else { refusal };
-    matches!(cause, Refusal::StockCommitted { .. } | Refusal::Infeasible { .. })
 }

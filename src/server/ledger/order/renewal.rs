@@ -59,7 +59,7 @@ impl Refusal {
     /// Returns false if the refusal asks for a retry, or shows the key's sale.
     pub(in crate::server::ledger) fn stops_renewal(&self) -> bool {
         use Refusal::{HoldConfirmed, HoldReleased, ItemPaused, NotLocal, NotOwner, Throttled};
-        let why = if let Refusal::Line { why, .. } = self { why } else { self };
+        let why = self.without_line();
         !matches!(why, ItemPaused { .. } | Throttled(_) | NotOwner | NotLocal)
             && !matches!(why, Refusal::Unexpanded { .. })
             && !matches!(self, HoldConfirmed { .. } | HoldReleased { .. })

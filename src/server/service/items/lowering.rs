@@ -45,7 +45,7 @@ impl ItemSteps<'_> {
         let (true, Err(ItemError::Refused(why, origin))) = (has_steps, &result) else {
             return result;
         };
-        let why = if matches!(**why, Refusal::StockCommitted { .. } | Refusal::Infeasible { .. }) {
+        let why = if why.is_about_stock() {
             Refusal::clone(why)
         } else if matches!(&**why, Refusal::Invalid { field, .. } if field == "delta") {
             // The removal exceeds the total, which a delivery could raise.
