@@ -270,7 +270,7 @@ docs: ## build the API documentation; warnings are errors
 verify: fmt lint test-all docs ## every check that a commit must pass
 
 demo: ## start three nodes on this machine and run a small sale; ARGS="…" is passed on
-	$(CARGO) run -- demo $(ARGS)
+	$(CARGO) run -- demo --shop $(ARGS)
 
 bench: ## measure this machine with the load generator; ARGS="…" is passed on
 	$(CARGO) run --release -- bench $(ARGS)

@@ -5,6 +5,8 @@
 //! command that replays it.
 #![cfg(feature = "sim")]
 
+#[path = "simulation/executor.rs"]
+mod executor;
 #[path = "simulation/peer.rs"]
 mod peer;
 #[path = "simulation/mod.rs"]
@@ -14,13 +16,14 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use holdfast::server::ledger::SchemaVersion;
 use parking_lot::Mutex;
 
 use simulation::cut::{Cut, Keep};
 use simulation::shrink::shrink;
 use simulation::trace::Trace;
 use simulation::verdict::Verdict;
-use simulation::{long_faults, run, scale, stage};
+use simulation::{long_faults, plan, run, scale, senders, stage};
 
 /// The default number of seeds.
 const SEEDS: u64 = 260;
@@ -112,6 +115,12 @@ fn trace_is_decided_by_the_seed_and_by_what_is_left_out_of_it() {
     assert_eq!(smaller.hash, run(7, &cut, Trace::new(false)).hash);
 }
 
+#[test]
+fn default_seeds_begin_at_every_schema_version() {
+    let versions: BTreeSet<u16> = (1..=SEEDS).map(plan::first_schema).collect();
+    assert_eq!(versions, (1..=SchemaVersion::NEWEST.0).collect());
+}
+
 /// A run that fails when it keeps one fault and two decisions is shrunk to these.
 #[test]
 fn failing_run_is_shrunk_to_what_it_needs() {
@@ -142,7 +151,12 @@ fn play_seeds(name: &str, seeds: u64) -> Vec<Verdict> {
         assert!(verdict.is_clean(), "{tail}\nseed {seed} of {name} breaks:\n  {broken}");
         verdict
     };
-    (1..=seeds).map(play).collect()
+    let runs: Vec<Verdict> = (1..=seeds).map(play).collect();
+    for (operation, _) in senders::claims().filter(|it| it.1 == format!("scene {name}")) {
+        let is_sent = runs.iter().flat_map(|run| &run.operations).any(|it| it == operation);
+        assert!(is_sent, "{operation} never succeeded under faults in {name}: see tests/senders");
+    }
+    runs
 }
 
 /// Checks that the runs together counted each of these events at least ten times.
@@ -314,6 +328,41 @@ fn passes_have_exactly_their_parts_and_never_exceed_a_day_under_all_faults() {
     let runs = play_stock("bundles", 9);
     assert_reached(&runs, &["sold pass", "full day", "refund", "refund of a cart", "other parts"]);
     assert_disturbed(&runs);
+}
+
+/// Plays a scene of orders, and checks the floors that apply to any number of shards.
+fn play_orders(name: &str) -> Vec<Verdict> {
+    let runs = play_seeds(name, number("SIM_ORDER_SEEDS").unwrap_or(9));
+    let again = stage::scene(name, 1, Trace::new(false)).expect("there is such a scene");
+    assert_eq!(runs[0].hash, again.hash, "the same seed again");
+    assert_reached(&runs, &["sold order", "short line", "paused line", "closed line"]);
+    assert_reached(&runs, &["callback of a sold key", "callback of an ended key", "voided key"]);
+    assert_reached(&runs, &["renewal", "renewal by a payment's start", "refused renewal"]);
+    assert_reached(&runs, &["shipment", "return of a unit", "return after a shipment"]);
+    assert_reached(&runs, &["whole return", "adjustment in a batch", "refused move"]);
+    assert_reached(&runs, &["recorded sale of a paused item", "recorded refund"]);
+    assert_reached(&runs, &["record of an expired order"]);
+    assert_disturbed(&runs);
+    runs
+}
+
+#[test]
+fn orders_on_one_shard_are_whole_and_sell_once_under_all_faults() {
+    let runs = play_orders("orders");
+    assert_reached(&runs, &["edit", "edit that beats a payment", "payment that beats an edit"]);
+    assert_reached(&runs, &["late confirm", "exchange", "later item of `from`", "joint move"]);
+}
+
+#[test]
+fn orders_across_shards_are_whole_and_sell_once_under_all_faults() {
+    let runs = play_orders("orders-across-shards");
+    assert_reached(&runs, &["gathering order", "end of an incomplete order"]);
+}
+
+#[test]
+fn orders_of_a_shop_are_whole_and_sell_once_beside_a_spread_line_under_all_faults() {
+    let runs = play_orders("orders-in-a-shop");
+    assert_reached(&runs, &["edit", "late confirm", "exchange", "joint move", "gathering order"]);
 }
 
 #[test]

@@ -17,6 +17,8 @@ mod keys;
 mod markers;
 #[path = "tidy/names.rs"]
 mod names;
+#[path = "tidy/operations.rs"]
+mod operations;
 #[path = "tools/ladder/patch.rs"]
 mod patch;
 #[path = "tidy/planted.rs"]
@@ -27,6 +29,7 @@ mod project;
 mod reads;
 #[path = "tidy/released.rs"]
 mod released;
+mod senders;
 #[path = "tidy/sizes.rs"]
 mod sizes;
 #[path = "tidy/source.rs"]

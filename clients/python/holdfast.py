@@ -506,12 +506,16 @@ class Adjusted:
 
 @dataclass(frozen=True)
 class AdjustedItem:
-    """An item's figures after a joint adjustment."""
+    """An item's figures after a joint adjustment.
+
+    `parts_unchanged` names the parts of a bundle, which do not follow its change.
+    """
 
     item: str
     total: int
     available: int
     revision: int
+    parts_unchanged: list[str] | None = field(default=None, hash=False)
 
 
 @dataclass(frozen=True)
@@ -1627,7 +1631,7 @@ class _BaseClient(ABC):
     async def adjust_together(
         self, changes: Sequence[Delta], *, key: str, reason: str, again: bool = False
     ) -> AdjustedTogether | Refused | Unknown:
-        """Changes the totals of up to 250 different items, all or none. Needs one shard."""
+        """Changes the totals of up to 250 different items, all or none. Needs `--shop`."""
         body = {"reason": _text("reason", reason), "changes": _each("changes", changes, _delta)}
         call = _Call("POST", "/v1/adjustments", body, _check_header("key", key))
         last, doubt = await self._settle_adjustment(call, again, time.monotonic() + self._timeout)

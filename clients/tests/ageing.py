@@ -1,6 +1,7 @@
 """A real node that restarts under a later clock, by libfaketime."""
 
 import os
+import socket
 import subprocess
 import time
 from contextlib import ExitStack
@@ -8,6 +9,7 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
+from clusters import SLOW_DISK
 from test_clients import Shop, bound
 from test_stock import eventually
 
@@ -32,9 +34,9 @@ class AgeingNode(ExitStack):
             self.http, self.peer = bound(stack), bound(stack)
         self.urls, self.age_ms = [f"http://{self.http}"], 0
 
-    def found(self, shards):
+    def found(self, founding):
         self.serve("data")
-        init = ["cluster", "init", "--nodes", self.urls[0], "--shards", str(shards)]
+        init = ["cluster", "init", "--nodes", self.urls[0], founding]
         eventually(lambda: self.run(*init), lambda code: code == 0)
 
     def environment(self):
@@ -48,9 +50,16 @@ class AgeingNode(ExitStack):
 
     def serve(self, data):
         keys = [f"node.data_dir={data}", f"http.listen={self.http}", f"peer.listen={self.peer}"]
-        command = [self.binary, "serve", *(f"--set={key}" for key in keys)]
+        command = [self.binary, "serve", *(f"--set={key}" for key in (*SLOW_DISK, *keys))]
         node = subprocess.Popen(command, cwd=self.folder, env=self.environment())
         self.callback(self.enter_context(node).kill)
+        # A proxy would turn a refused connection into an unknown outcome.
+        eventually(self.is_listening, bool)
+
+    def is_listening(self):
+        host, port = self.http.split(":")
+        with socket.socket() as probe:
+            return probe.connect_ex((host, int(port))) == 0
 
     def restart_at(self, age_ms):
         self.close()

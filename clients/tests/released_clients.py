@@ -13,7 +13,7 @@ from test_stock import eventually
 NONE = {"buyer": "ann", "lines": [{"item": "none"}]}
 
 
-def late_callbacks(urls, language, shards):
+def late_callbacks(urls, language, founding):
     """Yields after each phase: day 1, day 2, and the time after a restore."""
     shop = Shop(urls, 9)
     client = shop.client
@@ -25,8 +25,8 @@ def late_callbacks(urls, language, shards):
     check(shop, language, cases)
     client.adjust("none", 1, key="in", reason="delivery")
     abandoned = place(client, "abandoned", ORDER)
-    # Only a cluster of one shard has edits.
-    basket = ORDER | ({"replaces": place(client, "first", ORDER).id} if shards == 1 else {})
+    has_edits = founding == "--shop"
+    basket = ORDER | ({"replaces": place(client, "first", ORDER).id} if has_edits else {})
     lines = abandoned.lines + place(client, "basket", basket).lines
     yield
     eventually(lambda: [client.get_hold(line.id) for line in lines], lambda found: not any(found))
@@ -48,11 +48,11 @@ def late_callbacks(urls, language, shards):
     yield
 
 
-@pytest.mark.parametrize("shards", [1, 4])
-def test_released_checkouts_get_one_verdict(binary, tmp_path, shards):
+@pytest.mark.parametrize("founding", ["--shop", "--shards=4"])
+def test_released_checkouts_get_one_verdict(binary, tmp_path, founding):
     with AgeingNode(binary, tmp_path) as node:
-        node.found(shards)
-        shops = [late_callbacks(node.urls, it, shards) for it in ("python", "typescript", "rust")]
+        node.found(founding)
+        shops = [late_callbacks(node.urls, it, founding) for it in ("python", "typescript", "rust")]
         phases = zip(*shops, strict=True)
         next(phases)
         node.restart_at(2 * DAY)

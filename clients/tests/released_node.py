@@ -1,7 +1,13 @@
 """Today's clients on a node of the last release. `make test-released` runs this file."""
 
+import pytest
 from test_after_sale import each_implementation
 from test_verdicts import sell_below_version_8
+
+
+@pytest.fixture(scope="module")
+def one_shard(start_cluster):
+    return start_cluster(founding="--shards=1")
 
 
 @each_implementation

@@ -45,14 +45,6 @@ def total(shop):
     return shop.client.availability(shop.item, linearizable=True)["total"]
 
 
-def place_many(shop, count):
-    place = {"op": "place", "item": shop.item, "quantity": 1, "buyer": "many"}
-    operations = [place | {"key": f"k{n}"} for n in range(count)]
-    for first in range(0, count, 1_000):
-        batch = {"operations": operations[first : first + 1_000]}
-        shop.client.request("POST", "/v1/holds:batch", batch, key=f"many-{first}")
-
-
 def in_parallel(work, count):
     with ThreadPoolExecutor(32) as pool:
         list(pool.map(work, range(count)))
@@ -194,7 +186,7 @@ def big_shop(nodes):
     """A tenant with more items, holds, adjustments and events than a page has."""
     shop = Shop(nodes, MANY + 2, ODD)
     shop.start = now(shop)
-    place_many(shop, MANY)
+    shop.place_many(MANY)
     shop.sold = shop.client.place(ODD, key="sold", buyer=ODD).hold.id
     shop.client.confirm(shop.sold, key="pay")
 
@@ -243,7 +235,7 @@ def test_events_go_on_beyond_the_first_page_and_end_at_the_newest(big_shop, lang
 def test_cursor_from_the_middle_of_a_page_skips_nothing(nodes, language):
     shop = Shop(nodes, 5)
     start = now(shop)
-    place_many(shop, 5)
+    shop.place_many(5)
     await_events(shop, start, "hold", 5)
 
     def read(after, **options):

@@ -57,8 +57,8 @@ def expire(shop, key, purchase):
 
 @pytest.mark.parametrize("purchase", [HOLD, ORDER], ids=["hold", "order"])
 @each_implementation
-def test_checkout_resumes_from_every_state(one_shard, language, purchase):
-    shop = Shop(one_shard, 20)
+def test_checkout_resumes_from_every_state(shop_node, language, purchase):
+    shop = Shop(shop_node, 20)
     client, brief = shop.client, purchase | BRIEF
     place(client, "held", purchase)
     place(client, "sold", purchase, "confirm")
@@ -84,8 +84,8 @@ def test_checkout_resumes_from_every_state(one_shard, language, purchase):
 
 
 @each_implementation
-def test_checkout_gives_no_paid_unit_back_and_sees_returned_lines(one_shard, language, capfd):
-    shop = Shop(one_shard, 2)
+def test_checkout_gives_no_paid_unit_back_and_sees_returned_lines(shop_node, language, capfd):
+    shop = Shop(shop_node, 2)
     [line] = place(shop.client, "o", ORDER, "confirm").lines
     exchange = ORDER | {"returns": {"hold": line.id, "quantity": 1}}
     try:
@@ -99,10 +99,10 @@ def test_checkout_gives_no_paid_unit_back_and_sees_returned_lines(one_shard, lan
 
 
 @each_implementation
-def test_refusal_is_refunded_only_after_a_void(one_shard, language):
-    shop = Shop(one_shard, 0)
+def test_refusal_is_refunded_only_after_a_void(shop_node, language):
+    shop = Shop(shop_node, 0)
     shop.client.put_item("list", {"total": 0, "limit_per_buyer": 1, "waiting": {}})
-    Shop(one_shard, 1, "paused", shop.tenant).client.pause_item("paused")
+    Shop(shop_node, 1, "paused", shop.tenant).client.pause_item("paused")
     paused = ORDER | {"lines": [{"item": "paused"}]}
     cases = [
         (checkout("first", ORDER, first_try=True), "not-sold sold-out"),
@@ -123,9 +123,9 @@ def test_refusal_is_refunded_only_after_a_void(one_shard, language):
 
 
 @each_implementation
-def test_order_awaits_an_upgrade(one_shard, language):
+def test_order_awaits_an_upgrade(shop_node, language):
     cases = [(checkout("o", ORDER), "pending cluster-refused")]
-    check(Shop(one_shard, 1), language, cases, script=["409 cluster-refused 1 schema-version"])
+    check(Shop(shop_node, 1), language, cases, script=["409 cluster-refused 1 schema-version"])
 
 
 class DuringPayment(Proxy):
@@ -142,8 +142,8 @@ class DuringPayment(Proxy):
 
 
 @each_implementation
-def test_order_changes_while_its_buyer_pays(one_shard, language):
-    shop = Shop(one_shard, 1)
+def test_order_changes_while_its_buyer_pays(shop_node, language):
+    shop = Shop(shop_node, 1)
     client, items = shop.client, {"edited": {}, "expired": BRIEF, "taken": BRIEF}
 
     def act(hold):
@@ -173,8 +173,8 @@ def test_order_changes_while_its_buyer_pays(one_shard, language):
     ids=["lost confirm", "failed release", "lost hold"],
 )
 @each_implementation
-def test_payment_is_kept_while_a_sale_is_possible(one_shard, language, script, expected):
-    shop = Shop(one_shard, 1)
+def test_payment_is_kept_while_a_sale_is_possible(shop_node, language, script, expected):
+    shop = Shop(shop_node, 1)
     check(shop, language, [(checkout("o", ORDER), expected)], script=["pass", *script])
     assert shop.client.checkout(ORDER, key="o", charge=lambda *_: True, refund=pytest.fail).hold
 
@@ -236,10 +236,10 @@ def test_several_shards_sell_an_order_also_late(restored, language):
     check(shop, language, cases)
 
 
-def test_async_payments_are_awaited_and_a_failed_refund_is_repeated(one_shard):
+def test_async_payments_are_awaited_and_a_failed_refund_is_repeated(shop_node):
     from holdfast.aio import AsyncClient
 
-    shop, refunds = Shop(one_shard, 1), []
+    shop, refunds = Shop(shop_node, 1), []
 
     async def refund(key):
         refunds.append(await asyncio.sleep(0, key))
@@ -249,9 +249,9 @@ def test_async_payments_are_awaited_and_a_failed_refund_is_repeated(one_shard):
     options = {"key": "o", "charge": lambda *_: asyncio.sleep(0, False), "refund": refund}
 
     async def attempt():
-        async with AsyncClient(one_shard, tenant=shop.tenant, timeout=60) as client:
+        async with AsyncClient(shop_node, tenant=shop.tenant, timeout=60) as client:
             return await client.checkout(ORDER, **options)
 
-    pytest.raises(TypeError, Client(one_shard).checkout, ORDER, **options)
+    pytest.raises(TypeError, Client(shop_node).checkout, ORDER, **options)
     pytest.raises(ConnectionError, asyncio.run, attempt())
     assert (asyncio.run(attempt()).reason, refunds) == ("hold-released", ["o", "o"])

@@ -90,6 +90,17 @@ class Shop:
         calls = [{"call": "place", "target": self.item, "options": each} for each in options]
         return self.run(language, [proxy.url], calls)
 
+    def place_many(self, count, buyer="many"):
+        """Places holds in batches. A busy node sheds operations within an answer of status 200."""
+        place = {"op": "place", "item": self.item, "quantity": 1, "buyer": buyer}
+        left, deadline = [place | {"key": f"k{n}"} for n in range(count)], time.monotonic() + 60
+        while left:
+            assert time.monotonic() < deadline, f"{len(left)} holds are not placed"
+            batch, left = left[:1_000], left[1_000:]
+            answer = self.client.request("POST", "/v1/holds:batch", {"operations": batch}, key="b")
+            results = zip(batch, answer["results"], strict=True)
+            left = [operation for operation, result in results if result["status"] >= 500] + left
+
     def figures(self):
         figures = self.client.availability(self.item, linearizable=True)
         return {"held": figures["held"], "sold": figures["sold"]}

@@ -27,8 +27,8 @@ def two_items(nodes, x, y):
 
 
 @each_implementation
-def test_order_is_edited_exchanged_and_found(one_shard, language):
-    shop, other = two_items(one_shard, 1, 3)
+def test_order_is_edited_exchanged_and_found(shop_node, language):
+    shop, other = two_items(shop_node, 1, 3)
     first = shop.client.place_order([X], key="1", buyer="ann", reference="é &7").hold
     edit = order("2", X, {"from": ["x", "y"], "quantity": 2}, replaces=first.id)
     edited = run(shop, language, edit, script=["lose-answer", "409 sold-out", "pass"])
@@ -48,8 +48,8 @@ def test_order_is_edited_exchanged_and_found(one_shard, language):
 
 
 @each_implementation
-def test_simultaneous_orders_share_batches_and_are_found_on_all_pages(one_shard, language):
-    shop = Shop(one_shard, 101)
+def test_simultaneous_orders_share_batches_and_are_found_on_all_pages(shop_node, language):
+    shop = Shop(shop_node, 101)
     with Proxy(shop.node, ["pass"]) as proxy:
         calls = [order(f"k{n}", X, reference="r") for n in range(102)]
         results = shop.run(language, [proxy.url], calls)
@@ -60,8 +60,8 @@ def test_simultaneous_orders_share_batches_and_are_found_on_all_pages(one_shard,
 
 
 @each_implementation
-def test_stock_moves_once_and_wholly(one_shard, language):
-    shop, other = two_items(one_shard, 5, 0)
+def test_stock_moves_once_and_wholly(shop_node, language):
+    shop, other = two_items(shop_node, 5, 0)
     move = call("move", "x", "y", quantity=3, key="van", reason="van")
     moved = run(shop, language, move, script=["lose-answer", "pass"])
     items = [X | {"available": 2}, Y | {"total": 3}]
@@ -75,8 +75,8 @@ def test_stock_moves_once_and_wholly(one_shard, language):
 
 
 @each_implementation
-def test_book_keeps_absent_rules_and_a_paid_order_is_recorded(one_shard, language):
-    shop, kept = Shop(one_shard, 1), {"sold_retention_ms": 400 * 86_400_000}
+def test_book_keeps_absent_rules_and_a_paid_order_is_recorded(shop_node, language):
+    shop, kept = Shop(shop_node, 1), {"sold_retention_ms": 400 * 86_400_000}
     shop.client.put_order_book(kept)
     shop.client.pause_item("x")
     rules = {"hold": {"ttl_ms": 5_000}}
@@ -141,7 +141,7 @@ class Fatal(Proxy):
 
 
 def test_six_flows_are_short_and_survive_a_killed_leader(start_cluster, processes):
-    nodes = start_cluster(shards=1)
+    nodes = start_cluster()
     client = Client(nodes, timeout=60)
     totals = dict.fromkeys(["cap", "M", "L", "ticket", "day", "mug/berlin", "jug/lyon"], 1)
     for item, units in (totals | {"hall": 0, "mug/lyon": 5, "jug/berlin": 5}).items():

@@ -16,7 +16,7 @@ import pytest
 from holdfast import Client, Held, HoldfastError, Refused, Unknown
 from holdfast.aio import AsyncClient, AsyncEvents
 from proxy import Proxy
-from test_catalogue import await_events, now, place_many
+from test_catalogue import await_events, now
 from test_clients import OPENAPI, Shop, bound
 from test_stock import eventually
 
@@ -105,7 +105,7 @@ def test_section_that_was_read_can_be_changed_at_its_revision(connect, nodes):
 def test_pages_continue_where_the_events_stopped_and_include_empty_ones(connect, nodes):
     shop = Shop(nodes, 3)
     start = now(shop)
-    place_many(shop, 3)
+    shop.place_many(3)
     await_events(shop, start, "hold", 3)
     client = connect(nodes[0], tenant=shop.tenant, **PATIENT)
     events = client.events(after=start, types=["hold"], follow=False)

@@ -42,8 +42,8 @@ def test_reservation_has_every_member_of_the_document():
 
 
 @pytest.mark.parametrize(("purchase", "target"), [(HOLD, "x"), (ORDER, X)], ids=["hold", "order"])
-def test_key_is_voided_or_shows_its_hold(one_shard, purchase, target):
-    store = Shop(one_shard, 1)
+def test_key_is_voided_or_shows_its_hold(shop_node, purchase, target):
+    store = Shop(shop_node, 1)
     made = {"id": place(store.client, "used", purchase).id}
 
     def both(verb):
@@ -54,16 +54,16 @@ def test_key_is_voided_or_shows_its_hold(one_shard, purchase, target):
     assert has(both("receipt"), [{"state": "committed", "hold": made}, {"state": "voided"}])
 
 
-def test_line_ships_in_part_and_then_with_its_order(one_shard):
-    store = Shop(one_shard, 3)
+def test_line_ships_in_part_and_then_with_its_order(shop_node):
+    store = Shop(shop_node, 3)
     order = place(store.client, "o", ORDER | {"lines": [{"item": "x", "quantity": 3}]}, "confirm")
     part = run(store, "rust", call("ship", order.lines[0].id, shipped=2, lines=True))
     whole = run(store, "rust", call("ship", order.id, lines=True))
     assert (part["hold"]["shipped"], whole["hold"]["lines"][0]["shipped"]) == (2, 3)
 
 
-def test_checkout_goes_on_after_an_error_of_the_shop(one_shard):
-    store = Shop(one_shard, 2)
+def test_checkout_goes_on_after_an_error_of_the_shop(shop_node):
+    store = Shop(shop_node, 2)
     cases = [
         (checkout("a", ORDER, fails="charge"), "error charge"),
         (checkout("b", ORDER, charge=False, fails="refund"), "error charge refund"),

@@ -163,9 +163,7 @@ def test_simultaneous_buyers_of_a_bundle_take_its_parts(nodes, language):
 def test_buyers_holds_are_listed_over_all_items_and_pages(nodes, language):
     shop, empty = Shop(nodes, 1_001), Shop(nodes, 0)
     buyer = "a&n n+é"
-    place = {"op": "place", "item": "x", "quantity": 1, "buyer": buyer}
-    operations = [place | {"key": f"k{n}"} for n in range(1_000)]
-    shop.client.request("POST", "/v1/holds:batch", {"operations": operations}, key="many")
+    shop.place_many(1_000, buyer)
     sold = shop.client.place("x", key="sold", buyer=buyer).hold
     shop.client.confirm(sold.id, key="pay")
     shop.client.ship(sold.id)

@@ -105,13 +105,13 @@ def refunded_single_holds(urls, language):
     all_are_refunded(paid=True)
 
 
-@pytest.mark.parametrize("shards", [1, 4])
-def test_payments_of_two_weeks_get_one_verdict_while_the_job_runs(binary, tmp_path, shards):
+@pytest.mark.parametrize("founding", ["--shop", "--shards=4"])
+def test_payments_of_two_weeks_get_one_verdict_while_the_job_runs(binary, tmp_path, founding):
     stories = [pages_and_transfers, refunded_single_holds]
-    stories += [units_held_for_a_transfer] if shards == 1 else []
-    languages = DRIVERS if shards == 1 else ["rust"]
+    stories += [units_held_for_a_transfer] if founding == "--shop" else []
+    languages = DRIVERS if founding == "--shop" else ["rust"]
     with AgeingNode(binary, tmp_path) as node:
-        node.found(shards)
+        node.found(founding)
         due = {story(node.urls, language): 0 for story in stories for language in languages}
         while due:
             story = min(due, key=due.get)
@@ -122,8 +122,8 @@ def test_payments_of_two_weeks_get_one_verdict_while_the_job_runs(binary, tmp_pa
 
 
 @each_implementation
-def test_checkout_of_its_own_order_makes_two_changes(one_shard, language):
-    shop = Shop(one_shard, 1)
+def test_checkout_of_its_own_order_makes_two_changes(shop_node, language):
+    shop = Shop(shop_node, 1)
     with Proxy(shop.node, ["pass"]) as proxy:
         [sold] = shop.run(language, [proxy.url], [checkout("o", ORDER, pay_within_ms=HOUR)])
     assert summary(sold) == "sold charge"
@@ -131,8 +131,8 @@ def test_checkout_of_its_own_order_makes_two_changes(one_shard, language):
 
 
 @each_implementation
-def test_order_that_another_caller_renews_during_the_payment_is_sold(one_shard, language):
-    shop, confirmed = Shop(one_shard, 1), []
+def test_order_that_another_caller_renews_during_the_payment_is_sold(shop_node, language):
+    shop, confirmed = Shop(shop_node, 1), []
     shop.client.put_order_book({"hold": BRIEF})
 
     def renew(hold):
@@ -150,8 +150,8 @@ def test_order_that_another_caller_renews_during_the_payment_is_sold(one_shard, 
 
 
 @each_implementation
-def test_refused_renewal_ends_the_key_without_a_charge(one_shard, language):
-    shop = Shop(one_shard, 1)
+def test_refused_renewal_ends_the_key_without_a_charge(shop_node, language):
+    shop = Shop(shop_node, 1)
     expire(shop, "o", ORDER)
     rival = place(shop.client, "rival", HOLD)
     check(shop, language, [(checkout("o", ORDER, **PAGE), "not-sold hold-expired refund")])
@@ -160,8 +160,8 @@ def test_refused_renewal_ends_the_key_without_a_charge(one_shard, language):
 
 
 @each_implementation
-def test_order_that_outlives_its_time_to_pay_is_cancelled(one_shard, language):
-    shop = Shop(one_shard, 1)
+def test_order_that_outlives_its_time_to_pay_is_cancelled(shop_node, language):
+    shop = Shop(shop_node, 1)
     body = {"buyer": "ann", "lines": [{"item": "x", "quantity": 1}], "pay_within_ms": 1}
     order = shop.client.request("POST", "/v1/orders", body, key="o")
     while shop.client.get_hold(order["id"]).pay_in_ms:
@@ -171,9 +171,9 @@ def test_order_that_outlives_its_time_to_pay_is_cancelled(one_shard, language):
     check(shop, language, [(checkout("o", ORDER, **PAGE), "not-sold overdue charge refund")])
 
 
-def test_command_line_sets_and_removes_the_hold_for_payments(binary, one_shard):
-    shop = Shop(one_shard, 1)
-    rules = [binary, "--url", one_shard[0], "--tenant", shop.tenant, "order", "rules"]
+def test_command_line_sets_and_removes_the_hold_for_payments(binary, shop_node):
+    shop = Shop(shop_node, 1)
+    rules = [binary, "--url", shop_node[0], "--tenant", shop.tenant, "order", "rules"]
     for text, expected in ("14d", 14 * DAY), ("0", None):
         subprocess.run([*rules, "--hold-for-payment", text], check=True)
         assert shop.client.order_book().get("hold_for_payment_ms") == expected
@@ -197,9 +197,9 @@ class RefusedUntilVoid(Proxy):
 )
 @each_implementation
 def test_expired_order_that_the_void_finds_has_one_verdict(
-    one_shard, language, options, first, then
+    shop_node, language, options, first, then
 ):
-    shop = Shop(one_shard, 1)
+    shop = Shop(shop_node, 1)
     expire(shop, "o", ORDER)
     with RefusedUntilVoid(shop.node, ["pass"]) as proxy:
         [result] = shop.run(language, [proxy.url], [checkout("o", ORDER, **options)])
@@ -208,8 +208,8 @@ def test_expired_order_that_the_void_finds_has_one_verdict(
 
 
 @each_implementation
-def test_only_a_first_try_gives_up_its_key_in_an_outage(one_shard, language):
-    shop, script = Shop(one_shard, 2), ["break", "403 forbidden", "pass"]
+def test_only_a_first_try_gives_up_its_key_in_an_outage(shop_node, language):
+    shop, script = Shop(shop_node, 2), ["break", "403 forbidden", "pass"]
     paid, new = checkout("paid", ORDER, paid=True), checkout("new", ORDER, first_try=True)
     check(shop, language, [(paid, "pending forbidden")], script=script)
     check(shop, language, [(new, "not-sold forbidden")], script=script)
@@ -217,8 +217,8 @@ def test_only_a_first_try_gives_up_its_key_in_an_outage(one_shard, language):
 
 
 @each_implementation
-def test_time_to_pay_needs_an_order_and_has_a_limit(one_shard, language, capfd):
-    shop = Shop(one_shard, 1)
+def test_time_to_pay_needs_an_order_and_has_a_limit(shop_node, language, capfd):
+    shop = Shop(shop_node, 1)
     for purchase, time_ms, advice in (HOLD, 0, "needs an order"), (ORDER, 60 * DAY + 1, "60 days"):
         try:
             error = str(run(shop, language, checkout("o", purchase, pay_within_ms=time_ms)))
@@ -238,9 +238,9 @@ def removals(shop, language, **options):
 
 
 @each_implementation
-def test_repeated_removal_is_refused_for_good(one_shard, language):
-    shop = Shop(one_shard, 2)
-    Shop(one_shard, 0, "y", shop.tenant)
+def test_repeated_removal_is_refused_for_good(shop_node, language):
+    shop = Shop(shop_node, 2)
+    Shop(shop_node, 0, "y", shop.tenant)
     assert removals(shop, language, again=True) == ["stock-committed"] * 3
     with Proxy(shop.node, ["late", "pass"]) as proxy:
         move = call("move", "x", "y", quantity=5, key="late", reason="van")
@@ -262,9 +262,9 @@ class ForgottenLine(Proxy):
 
 
 @each_implementation
-def test_forgotten_line_does_not_count_as_returned(one_shard, language):
-    shop = Shop(one_shard, 1)
-    Shop(one_shard, 1, "none", shop.tenant)
+def test_forgotten_line_does_not_count_as_returned(shop_node, language):
+    shop = Shop(shop_node, 1)
+    Shop(shop_node, 1, "none", shop.tenant)
     cart = place(shop.client, "o", CART, "confirm", "return_units")
     with ForgottenLine(shop.node, ["as-released"]) as proxy:
         results = shop.run(language, [proxy.url], [call("confirm", cart.id, key="confirm")])
@@ -292,7 +292,7 @@ def sell_below_version_8(urls, language):
 
 
 def test_clients_sell_before_the_schema_is_raised(start_cluster):
-    nodes = start_cluster("node.schema_max=7", shards=1)
+    nodes = start_cluster("node.schema_max=7", founding="--shards=1")
     for language in DRIVERS:
         sell_below_version_8(nodes, language)
 
@@ -301,8 +301,8 @@ def blocks_of(page):
     return re.findall(r"(?ms)^```python\n(.*?)^```", (ROOT / "docs" / page).read_text())
 
 
-def test_program_without_a_client_releases_before_it_refunds(one_shard):
-    shop, refunds, program = Shop(one_shard, 1, "ported", "default"), [], {"__name__": "page"}
+def test_program_without_a_client_releases_before_it_refunds(shop_node):
+    shop, refunds, program = Shop(shop_node, 1, "ported", "default"), [], {"__name__": "page"}
     exec(blocks_of("retries.md")[0], program)
     program["NODES"], lines = [shop.node], [{"item": shop.item, "quantity": 1}]
 
@@ -333,7 +333,7 @@ class KillsAtConfirm(Proxy):
 
 
 def test_program_of_the_manual_sells_through_a_killed_leader(start_cluster, processes, capsys):
-    nodes, program = start_cluster(shards=1), {}
+    nodes, program = start_cluster(), {}
 
     def leads(url):
         return Client(url).request("GET", "/admin/v1/cluster")["shards"][0]["role"] == "leader"

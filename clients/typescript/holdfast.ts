@@ -111,7 +111,10 @@ export interface Delta {
 /** All totals were changed. `items` are in the order of the changes. */
 export interface AdjustedTogether {
   outcome: "adjusted";
-  items: Pick<Stock, "item" | "total" | "available" | "revision">[];
+  items: (Pick<Stock, "item" | "total" | "available" | "revision"> & {
+    /** The parts of a bundle, which do not follow its change. */
+    parts_unchanged?: string[];
+  })[];
   replayed: boolean;
 }
 
@@ -1592,7 +1595,7 @@ export class Client {
     return { last: lacks(repeat, "final") ? last : repeat, doubt };
   }
 
-  /** Changes the totals of up to 250 different items, all or none. Needs one shard. */
+  /** Changes the totals of up to 250 different items, all or none. Needs `--shop`. */
   async adjustTogether(
     changes: readonly Delta[],
     options: Keyed & { reason: string },

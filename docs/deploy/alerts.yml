@@ -189,6 +189,15 @@ groups:
           summary: The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
           runbook_url: docs/deploy/backup.md#when-the-backup-alert-fires
 
+      # A node exports this gauge for a week after the last file of `backup --follow`.
+      - alert: HoldfastBackupOverdue
+        expr: min by (job) (holdfast_backup_overdue_seconds) > 300
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The following backup job of {{ $labels.job }} stores no files.
+          runbook_url: docs/deploy/backup.md#when-the-backup-alert-fires
+
       # A node exports the age only after a backup has reported to it.
       - alert: HoldfastBackupMissing
         expr: |

@@ -54,7 +54,18 @@ pub(super) async fn show_item(
     let audit = read(client, item).await?;
     let text = render(&audit)?;
     console.report(&audit, || text);
+    explain_written_off(&[&audit], console);
     verdict(&[(item.to_owned(), is_conserved(&audit))])
+}
+
+/// Keeps the reader of a table from taking every removal for a loss.
+fn explain_written_off(audits: &[&Value], console: Console) {
+    if !console.is_json() && audits.iter().any(|audit| sum(audit, "written_off") > 0) {
+        console.message(
+            "note: `written off` includes units that were moved to another item or cluster. \
+             `holdfast item movements ITEM` shows the cause of each removal",
+        );
+    }
 }
 
 /// Renders an audit as tables of its sums, regions, buckets and transfers.
@@ -143,6 +154,7 @@ async fn show_all(client: &Client, console: Console) -> Result<(), CliError> {
     let result = verdict(&verdicts);
     let items: Vec<_> = audits.iter().map(|(_, audit)| audit).collect();
     console.data(&json!({"conserved": result.is_ok(), "items": items}), || audits_table(&audits));
+    explain_written_off(&items, console);
     if result.is_ok() {
         console.message(&format!("{}, every unit accounted for", counted(audits.len(), "item")));
     }

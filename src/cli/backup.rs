@@ -19,7 +19,7 @@ use self::verify::VerifyArgs;
 pub(super) use self::verify::replay;
 use super::{CliError, GlobalArgs, parse};
 use crate::api::Timestamp;
-use crate::server::backup::BackupMark;
+use crate::server::backup::{BackupMark, EVERY_MS_MAX, EVERY_MS_MIN};
 use crate::server::offline::backup::{BackupFileError, BackupJob, FileFault};
 
 #[derive(Debug, Args)]
@@ -72,7 +72,7 @@ enum BackupVerb {
 }
 
 fn period(text: &str) -> Result<Duration, &'static str> {
-    let ms = parse::span_ms(text).ok().filter(|ms| (1_000..=3_600_000).contains(ms));
+    let ms = parse::span_ms(text).ok().filter(|ms| (EVERY_MS_MIN..=EVERY_MS_MAX).contains(ms));
     ms.map(Duration::from_millis).ok_or("must be from 1s to 1h, with its unit, like 10s")
 }
 

@@ -80,7 +80,7 @@ pub(super) enum Workload {
 
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
-  holdfast bench shop --cluster 3
+  holdfast bench shop --shop --cluster 3
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
   holdfast bench --items 100 --cluster 3 --against unary
@@ -176,6 +176,9 @@ pub(super) struct Bench {
     /// Start a local cluster with this many nodes, and stop it afterwards.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u16).range(1..=7))]
     cluster: Option<u16>,
+    /// Found the local cluster with --shop: all items of a tenant share a shard.
+    #[arg(long, requires = "cluster")]
+    shop: bool,
     /// Number of shards of the local cluster.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: u16,

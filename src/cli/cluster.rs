@@ -6,6 +6,7 @@
 //! logs. The plan is on disk before the first step, so an interrupted run can be repeated. An
 //! existing cluster is never changed: `init` reports it and how it differs from the request.
 
+mod founding;
 mod limits;
 mod plan;
 mod wiped;
@@ -18,16 +19,19 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::{Value, json};
 
+pub(super) use self::founding::{FoundingChoice, lacking};
 use self::plan::{InitPlan, load_or_create};
 use super::output::format::listed;
 use super::output::progress::spinner;
 use super::request::send;
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
-use crate::api::{Adopt, Adopted, Begin, ClusterSettings, Member};
+use crate::api::{Adopted, Begin, ClusterSettings, Member};
 use crate::client::{CallError, Client, Problem};
 use crate::server::collect::CollectTree;
 use crate::server::config::{ClusterSection, NodeConfig};
+use crate::server::http::AdoptBody;
+use crate::server::ledger::{HomeRule, Homes};
 use crate::server::runtime::{now, sleep};
 
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
@@ -40,7 +44,7 @@ const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) enum ClusterVerb {
     /// Create a cluster from running, empty nodes.
     #[command(after_help = "Example (three terminals run `holdfast serve` with n1 ... n3.toml):
-  holdfast cluster init --shards 1 --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
+  holdfast cluster init --shop --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
 
 Safe to repeat: the plan file keeps the cluster's identity between runs.")]
     Init(Init),
@@ -67,6 +71,10 @@ pub(super) struct Init {
     /// Base URLs of all nodes, in id order. Three nodes tolerate one failure, five tolerate two.
     #[arg(long, required = true, value_delimiter = ',', value_name = "URL")]
     nodes: Vec<String>,
+    /// Keep all items of a tenant on one shard, so that orders can be edited and exchanged.
+    /// A hot item can still be spread. Like `cluster.homes = "tenant"`.
+    #[arg(long)]
+    shop: bool,
     /// Number of shards, fixed for the life of the cluster. Default: from --config, or 4.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: Option<u16>,
@@ -93,24 +101,23 @@ impl ClusterVerb {
         let proposed = NodeConfig::load(init.config.as_deref(), std::env::vars(), [])
             .map_err(|e| CliError::Usage(e.to_string()))?
             .cluster;
-        // Only an explicit shard count is compared with an existing cluster.
-        let explicit_shards = init.shards.or(init.config.is_some().then_some(proposed.shards));
+        let shards = init.shards.or(init.config.is_some().then_some(proposed.shards));
+        let choice = FoundingChoice { shards, is_shop: init.shop };
         wiped::refuse_members(&global, &init.nodes).await?;
-        let InitResult { cluster_id, shards, new_slots } =
-            initialise(&global, &init.nodes, explicit_shards, proposed, &init.plan).await?;
-        console.object(&json!({"cluster_id": cluster_id, "nodes": init.nodes, "shards": shards}));
+        let InitResult { cluster_id, homes: homes @ Homes { shards, rule }, new_slots } =
+            initialise(&global, &init.nodes, choice, proposed, &init.plan).await?;
+        console.object(&json!({
+            "cluster_id": cluster_id, "nodes": init.nodes, "shards": shards, "homes": rule,
+        }));
         let Some(slots) = new_slots else {
             let nodes = init.nodes.join(", ");
             console.message(&format!("already a cluster: nodes {nodes}, shards {shards}"));
             return Ok(());
         };
         console.message(&format!("the cluster is ready: shards {shards}, slots {slots}"));
-        if explicit_shards.is_none() && shards > 1 {
-            console.message(&format!(
-                "it has {shards} shards, for good. A shop sells faster on one: to change, empty \
-                 the nodes now and pass --shards 1 (docs/performance.md)"
-            ));
-        }
+        let remedy = "To change that, empty the nodes now and add the flag, or stop them later for \
+                      `holdfast regroup`";
+        lacking(homes, remedy).inspect(|note| console.message(note));
         if init.nodes.len() < 3 {
             console.message("it pauses if a node fails: grow it to three with `holdfast node add`");
         }
@@ -121,7 +128,7 @@ impl ClusterVerb {
 /// A cluster whose shards have leaders.
 pub(super) struct InitResult {
     cluster_id: String,
-    shards: usize,
+    pub(super) homes: Homes,
     /// `cluster.slots`, if this run created the cluster.
     new_slots: Option<u16>,
 }
@@ -138,8 +145,8 @@ fn settings(proposed: ClusterSection) -> ClusterSettings {
     }
 }
 
-/// Creates a cluster from these nodes and waits until every shard has a leader. `shards` overrides
-/// the proposed count, and an existing cluster must match it.
+/// Creates a cluster from these nodes and waits until every shard has a leader. `choice` overrides
+/// the proposed keys, and an existing cluster must match it.
 ///
 /// # Errors
 ///
@@ -147,11 +154,12 @@ fn settings(proposed: ClusterSection) -> ClusterSettings {
 pub(super) async fn initialise(
     global: &GlobalArgs,
     nodes: &[String],
-    shards: Option<u16>,
+    choice: FoundingChoice,
     mut proposed: ClusterSection,
     plan_file: &Path,
 ) -> Result<InitResult, CliError> {
-    proposed.shards = shards.unwrap_or(proposed.shards);
+    let homes = choice.homes(&proposed);
+    proposed.shards = homes.shards;
     let distinct: BTreeSet<_> = nodes.iter().map(|url| url.trim_end_matches('/')).collect_tree();
     if distinct.len() != nodes.len() {
         return Err(CliError::Usage("a node is listed twice".into()));
@@ -169,11 +177,12 @@ pub(super) async fn initialise(
     if let Some(cluster_id) = founded {
         bar.finish_and_clear();
         let views: Vec<&NodeView> = views.iter().flatten().collect();
-        check_same_cluster(&views, shards)?;
-        let shards = wait_for_leaders(&clients).await?;
-        return Ok(InitResult { cluster_id, shards, new_slots: None });
+        let homes = check_same_cluster(&views, choice.shards, homes.rule)?;
+        wait_for_leaders(&clients).await?;
+        return Ok(InitResult { cluster_id, homes, new_slots: None });
     }
-    let plan = load_or_create(plan_file, nodes, settings(proposed))?;
+    founding::require_rule(homes.rule, nodes, &views)?;
+    let plan = load_or_create(plan_file, nodes, settings(proposed), homes.rule)?;
     let foreign = known.iter().flatten().find(|cluster| **cluster != plan.cluster_id);
     if let Some(cluster) = foreign {
         return Err(CliError::Usage(format!(
@@ -198,11 +207,11 @@ pub(super) async fn initialise(
         post(client, url, "/admin/v1/begin", &begin).await?;
     }
     bar.finish_and_clear();
-    let shards = wait_for_leaders(&clients).await?;
+    wait_for_leaders(&clients).await?;
     upgrade_to_newest(&clients).await?;
     // All nodes have the secret now. A leftover file does not affect the cluster.
     let _ = std::fs::remove_file(plan_file);
-    Ok(InitResult { cluster_id: plan.cluster_id, shards, new_slots: Some(plan.settings.slots) })
+    Ok(InitResult { cluster_id: plan.cluster_id, homes, new_slots: Some(plan.settings.slots) })
 }
 
 /// Fetches each node's view of its cluster.
@@ -221,12 +230,16 @@ async fn views(clients: &[(&str, Client)]) -> Result<Vec<Option<NodeView>>, CliE
     Ok(views)
 }
 
-/// Checks that an existing cluster has exactly the given nodes and the requested shard count.
+/// Checks that an existing cluster has exactly the given nodes and the requested homes.
 ///
 /// # Errors
 ///
 /// [`CliError::Usage`] lists the differences. [`CliError::Unavailable`]: no node is active.
-fn check_same_cluster(views: &[&NodeView], shards: Option<u16>) -> Result<(), CliError> {
+fn check_same_cluster(
+    views: &[&NodeView],
+    shards: Option<u16>,
+    rule: HomeRule,
+) -> Result<Homes, CliError> {
     let named: BTreeSet<u64> = views.iter().map(|view| view.node).collect_tree();
     let Some(view) = views.iter().find(|view| view.stopped.is_none() && !view.nodes.is_empty())
     else {
@@ -247,8 +260,11 @@ fn check_same_cluster(views: &[&NodeView], shards: Option<u16>) -> Result<(), Cl
     if let Some(shards) = shards.filter(|shards| usize::from(*shards) != has) {
         differences.push(format!("it has {has} shards, not {shards}, and the count is fixed"));
     }
+    if !rule.is_implied() && view.homes != rule {
+        differences.push("it was founded without --shop, which `holdfast regroup` changes".into());
+    }
     if differences.is_empty() {
-        return Ok(());
+        return Ok(Homes { shards: u16::try_from(has).unwrap_or(u16::MAX), rule: view.homes });
     }
     Err(CliError::Usage(format!(
         "already a cluster, which differs from the request; nothing was changed: {}",
@@ -299,7 +315,7 @@ async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member
     let mut members: Vec<Member> = Vec::new();
     for ((url, client), id) in clients.iter().zip(1_u64..) {
         let (cluster_id, settings) = (plan.cluster_id.clone(), plan.settings.clone());
-        let offer = json!(Adopt { cluster_id, node: id, settings });
+        let offer = json!(AdoptBody { cluster_id, node: id, settings, homes: plan.homes });
         let answer = post(client, url, "/admin/v1/adopt", &offer).await?;
         let Adopted { log_uuid, peer_addr, http_addr, region, .. } = decode(url, answer)?;
         let twin =
@@ -329,16 +345,16 @@ async fn post(client: &Client, url: &str, path: &str, body: &Value) -> Result<Va
     }
 }
 
-/// Waits until every node knows a leader of every shard. Returns the number of shards.
-async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<usize, CliError> {
+/// Waits until every node knows a leader of every shard.
+async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<(), CliError> {
     let bar = spinner("waiting for leader elections");
     let until = now() + LEADERS_TIMEOUT;
     let mut missing = "no node responded".to_owned();
     while now() < until {
-        let (mut ready, mut shards) = (0, 0);
+        let mut ready = 0;
         for (url, client) in clients {
             let Ok(view) = NodeView::fetch(client).await else { break };
-            shards = view.shards.len();
+            let shards = view.shards.len();
             let ill = view.unavailable_shards();
             if shards == 0 || !ill.is_empty() {
                 missing = format!("{url} knows {shards} shards; {}", ill.join(", "));
@@ -347,7 +363,7 @@ async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<usize, CliError>
             ready += 1;
         }
         if ready == clients.len() {
-            return Ok(shards);
+            return Ok(());
         }
         bar.set_message(format!("waiting for leader elections: {missing}"));
         sleep(POLL_INTERVAL).await;
@@ -438,14 +454,16 @@ mod tests {
             NodeView { node, nodes, shards: vec![ShardView::default()], ..NodeView::default() }
         };
         let (one, two, three) = (view(1), view(2), view(3));
-        assert!(check_same_cluster(&[&three, &two, &one], Some(1)).is_ok());
-        assert!(check_same_cluster(&[&one, &two, &three], None).is_ok());
-        let fewer = check_same_cluster(&[&one, &two], None).expect_err("two of three");
+        assert!(check_same_cluster(&[&three, &two, &one], Some(1), HomeRule::Item).is_ok());
+        assert!(check_same_cluster(&[&one, &two, &three], None, HomeRule::Item).is_ok());
+        let fewer =
+            check_same_cluster(&[&one, &two], None, HomeRule::Item).expect_err("two of three");
         assert!(fewer.to_string().contains("node 3 at h:3"), "{fewer}");
-        let shards = check_same_cluster(&[&one, &two, &three], Some(8)).expect_err("other shards");
+        let shards = check_same_cluster(&[&one, &two, &three], Some(8), HomeRule::Item)
+            .expect_err("other shards");
         assert!(shards.to_string().contains("1 shards") && shards.exit_code() == 2, "{shards}");
         let stopped = NodeView { stopped: Some("its log".into()), nodes: vec![], ..view(1) };
-        let stopped = check_same_cluster(&[&stopped], None).expect_err("no part");
+        let stopped = check_same_cluster(&[&stopped], None, HomeRule::Item).expect_err("no part");
         assert!(stopped.to_string().contains("its log"), "{stopped}");
     }
 }

@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde::Serialize;
+use serde_json::json;
 
 use super::output::format::{alert_text, bar, counted, size};
 use super::{CliError, GlobalArgs};
+use crate::server::ledger::HomeRule;
 use crate::server::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
     LogFacts, LogVerdict, Severity, inspect,
 };
-use crate::server::storage::DataDirError;
+use crate::server::storage::{DataDirError, Identity, ReadOnlyDisk};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -35,6 +38,14 @@ pub(super) struct Doctor {
     scratch: Option<PathBuf>,
 }
 
+/// The output with `--json`.
+#[derive(Serialize)]
+struct DoctorReport<'a> {
+    #[serde(flatten)]
+    found: &'a Inspection,
+    homes: Option<HomeRule>,
+}
+
 impl Doctor {
     pub(super) fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
@@ -46,11 +57,11 @@ impl Doctor {
             )),
             DataDirError::Io { .. } => CliError::Usage(error.to_string()),
         })?;
+        let homes = Identity::read(&ReadOnlyDisk, &self.dir).ok().map(|identity| identity.rule);
         if console.is_json() {
-            let json = serde_json::to_string(&found).map_err(std::io::Error::other)?;
-            console.line(&json);
+            console.line(&json!(DoctorReport { found: &found, homes }).to_string());
         } else {
-            console.line(render(&found).trim_end());
+            console.line(render(&found, homes).trim_end());
         }
         verdict(&found)
     }
@@ -66,7 +77,7 @@ fn verdict(found: &Inspection) -> Result<(), CliError> {
         ))),
         (DirectoryKind::Empty, _) => Err(CliError::Usage(format!(
             "{dir} contains no node data. Is its disk mounted? A node started here is new: it \
-             waits for `holdfast cluster init` or joins with `holdfast serve --join`"
+             waits for `holdfast cluster init --shop` or joins with `holdfast serve --join`"
         ))),
         (DirectoryKind::Node, Some(Severity::Broken)) => {
             Err(CliError::Broken("this node cannot rejoin in this state: see above".to_owned()))
@@ -79,11 +90,12 @@ fn verdict(found: &Inspection) -> Result<(), CliError> {
 }
 
 /// Renders the inspection as text.
-fn render(found: &Inspection) -> String {
+fn render(found: &Inspection, homes: Option<HomeRule>) -> String {
     if found.kind != DirectoryKind::Node {
         return String::new();
     }
     let mut lines = vec![head(found)];
+    lines.extend(homes.map(|rule| format!("homes by {}", rule.word())));
     lines.extend(found.log.as_ref().map(log_line));
     for shard in &found.shards {
         let vote = match shard.vote {

@@ -277,6 +277,14 @@ impl HoldArgs {
             let last = format!("{last}\nDo not refund until this confirmation has an answer.");
             return Err(CliError::unknown(key, &last));
         }
+        if matches!(step, Step::Confirm { reacquire: true, .. })
+            && let Changed::Refused(refusal) = &changed
+            && refusal.status == 409
+            && !refusal.members.contains_key("hold")
+        {
+            console
+                .message("note: release it before you refund, or a later callback can still buy");
+        }
         let (hold, replayed) = show_change(console, &body, changed)?;
         if !replayed && !moved_deadline(&step, hold.expires_in_ms) {
             console.message("(deadline unchanged: the hold already lasts longer)");

@@ -138,11 +138,13 @@ hall.json:
   holdfast item availability mug    # shows shipped 4 and revision 7
   holdfast item count mug --on-hand 3 --shipped 4 --if-match 7")]
     Count(adjustments::ShelfCountArgs),
-    /// Move free units from one item to another, in one step. Needs a cluster of one shard.
+    /// Move free units from one item to another, in one step. Needs a --shop cluster.
+    ///
+    /// The parts of a bundle do not follow it: move each of them too.
     #[command(after_help = "Example:
   holdfast item move mug/berlin mug/lyon --quantity 5 --reason 'van 12' --key van-12")]
     Move(moving::MoveItemArgs),
-    /// Add the units of a delivery note, all or none. Needs a cluster of one shard.
+    /// Add the units of a delivery note, all or none. Needs a --shop cluster.
     ///
     /// The note is a CSV file with the columns `item` and `quantity`, or usual headers such as SKU
     /// and Qty. The command is safe to repeat: an item gets each --number once.
@@ -293,14 +295,20 @@ fn calls_per_second(caller: Option<Answered>) -> Option<u64> {
 impl ItemVerb {
     /// Returns whether the verb may take long or ask a question, and shows its own progress.
     pub(super) fn shows_progress(&self) -> bool {
-        matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_) | ItemVerb::Sections(_))
+        self.is_bulk()
             || matches!(self, ItemVerb::Close { .. } | ItemVerb::Delete { .. })
-            || matches!(self, ItemVerb::Movements(_) | ItemVerb::Receive(_))
+            || matches!(self, ItemVerb::Movements(_) | ItemVerb::Sections(_))
+    }
+
+    /// Returns whether the verb makes concurrent calls for the rows of a file.
+    fn is_bulk(&self) -> bool {
+        matches!(self, ItemVerb::Import(_) | ItemVerb::Export(_) | ItemVerb::Receive(_))
             || matches!(self, ItemVerb::Resume(resume) if resume.has_file())
     }
 
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = if self.is_bulk() { global.bulk_client()? } else { global.client()? };
+        let console = global.console();
         let body = match self {
             ItemVerb::Create(create) => create.run(&client, console).await?,
             ItemVerb::Set { item, total: Some(total), .. } => {
@@ -313,6 +321,7 @@ impl ItemVerb {
             ItemVerb::Set { item, total: None, rules } => {
                 let changed = set(&client, &item, &rules).await?;
                 rules.warn_of_open_limit(&changed, console);
+                Box::pin(includes::warn_of_regions(&client, &changed, console)).await;
                 changed
             }
             ItemVerb::Get(ItemArg { item }) => show::read(&client, &item).await?,

@@ -7,6 +7,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::CliError;
+pub(super) use crate::server::http::without_nulls;
 
 /// The largest file that [`read_input`] reads, in MiB.
 const INPUT_MIB_MAX: usize = 16;
@@ -35,14 +36,6 @@ impl JsonFields for Value {
     fn list(&self, name: &str) -> &[Value] {
         self[name].as_array().map_or(&[], Vec::as_slice)
     }
-}
-
-/// Removes an object's `null` fields, so that a request carries only the flags that were given.
-pub(super) fn without_nulls(mut object: Value) -> Value {
-    if let Some(fields) = object.as_object_mut() {
-        fields.retain(|_, value| !value.is_null());
-    }
-    object
 }
 
 /// Reads a user's file, or stdin for `-`, up to one byte more than `bytes_max`, so that endless

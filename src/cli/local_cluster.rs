@@ -45,6 +45,8 @@ pub(super) struct LocalSpec {
     pub(super) nodes: u16,
     /// Number of shards.
     pub(super) shards: u16,
+    /// Whether the cluster is founded with `--shop`.
+    pub(super) is_shop: bool,
     /// The data directory. `None` uses a temporary directory that is removed on drop.
     pub(super) data: Option<PathBuf>,
     /// The first HTTP port. `None` uses the default ports, or free ones.
@@ -128,7 +130,11 @@ impl LocalCluster {
         }
         bar.finish_and_clear();
         let (shards, plan) = (Some(cluster.layout.shards), cluster.data.join("init.json"));
-        cluster::initialise(global, &cluster.urls(), shards, Default::default(), &plan).await?;
+        let choice = cluster::FoundingChoice { shards, is_shop: wanted.is_shop };
+        let made =
+            cluster::initialise(global, &cluster.urls(), choice, Default::default(), &plan).await?;
+        cluster::lacking(made.homes, "Add the flag to try a shop")
+            .inspect(|it| console.message(it));
         Ok(cluster)
     }
 

@@ -31,6 +31,7 @@ mod parse;
 mod paths;
 mod ready;
 mod recover;
+mod regroup;
 mod reopen;
 mod request;
 mod response;
@@ -68,7 +69,7 @@ Exit codes:
   2  the command line or a file is invalid
   3  no node could act, or the outcome is unknown (stderr shows the key to retry with)
   4  done, but something needs attention (backup, cluster limits, doctor, link, order return,
-     recover, restore, status), or stdout could not be written";
+     recover, regroup, restore, status), or stdout could not be written";
 
 /// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
@@ -140,6 +141,15 @@ impl GlobalArgs {
         Ok(self.credentials.client(&self.url, self.client_config(nodes))?)
     }
 
+    /// Returns a client for the concurrent calls of a file. They queue at a slow node, where short
+    /// attempts would all expire, again and again. An attempt therefore grows with `--timeout-ms`.
+    fn bulk_client(&self) -> Result<Client, CliError> {
+        const ATTEMPTS: u32 = 5;
+        let mut config = self.client_config(&self.url);
+        config.attempt_within = config.attempt_within.max(config.operation_within / ATTEMPTS);
+        Ok(self.credentials.client(&self.url, config)?)
+    }
+
     fn client_config(&self, nodes: &[String]) -> ClientConfig {
         let operation_within = Duration::from_millis(self.timeout_ms);
         ClientConfig { tenant: self.tenant.clone(), operation_within, ..ClientConfig::new(nodes) }
@@ -173,7 +183,7 @@ enum CliVerb {
     #[command(
         subcommand,
         after_help = "Example:
-  holdfast cluster init --shards 1 --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103"
+  holdfast cluster init --shop --nodes 127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103"
     )]
     Cluster(cluster::ClusterVerb),
     /// Create, configure, inspect and delete items.
@@ -253,6 +263,8 @@ enum CliVerb {
     Doctor(doctor::Doctor),
     /// Build a new cluster, with every item paused, from the data of one that lost its quorum.
     Recover(recover::Recover),
+    /// Turn a stopped cluster into one as --shop founds it, with every id, key and sale.
+    Regroup(regroup::RegroupArgs),
     /// Copy a running cluster into a directory or a bucket, or check those files.
     Backup(backup::BackupArgs),
     /// Build a new cluster, with every item paused, from a backup.
@@ -332,6 +344,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Ready(ready) => block_on(ready.run(global)),
         CliVerb::Doctor(doctor) => doctor.run(&global),
         CliVerb::Recover(recover) => block_on(recover.run(global)),
+        CliVerb::Regroup(regroup) => block_on(regroup.run(global)),
         CliVerb::Backup(backup) => block_on(backup.run(global)),
         CliVerb::Restore(restore) => block_on(restore.run(global)),
         CliVerb::Reopen(reopen) => block_on(reopen.run(global)),

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
+use self::outcome::NewCluster;
 pub(super) use self::sales::SalesArg;
 use self::survey::OldClusterSurvey;
 use super::output::format::listed;
@@ -88,7 +89,7 @@ impl Recover {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
-        let options = RecoveryOptions { sales: self.sales.read(&global)?, closes: false };
+        let options = RecoveryOptions { sales: self.sales.read(&global)?, ..Default::default() };
         let recovery =
             ClusterRecovery::read_with(&self.dirs, &scratch, self.damaged_log, &options)?;
         let left = recovery.left().clone();
@@ -126,7 +127,7 @@ impl Recover {
             prompt::confirm(console, "Are all other nodes gone for good?")?;
         }
         let unfit = recovery.sales().unfit.len();
-        outcome::write(&global, report, recovery, (&to, consent), false).await?;
+        outcome::write(&global, report, recovery, (&to, consent), NewCluster::Restored).await?;
         if !left.doubts.is_empty() {
             console.message(&reminder(&left));
         }

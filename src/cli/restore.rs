@@ -6,12 +6,15 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::backup::{BackupSourceArgs, coverage, replay};
-use super::output::format::counted;
+use super::output::format::{counted, span};
 use super::output::{progress, prompt};
+use super::recover::outcome::NewCluster;
 use super::recover::survey::OldClusterSurvey;
 use super::recover::{SalesArg, outcome};
 use super::{CliError, GlobalArgs};
 use crate::api::Timestamp;
+use crate::server::backup::BackupMark;
+use crate::server::clock::WallClock;
 use crate::server::ledger::UnixMs;
 use crate::server::offline::backup::{
     BackupDirectory, BackupFileError, BackupState, BackupStore, FileFault, ReplayOptions,
@@ -20,6 +23,9 @@ use crate::server::offline::backup::{
 use crate::server::offline::recover::{
     ClusterRecovery, RecoverOverrides, RecoveryOptions, require_empty,
 };
+
+/// Marks are a second apart, so even a whole log may end this long before `--until`.
+const USUAL_MISSING_MS: u64 = 2_000;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -53,6 +59,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, group = "purpose")]
     closed: bool,
     /// Restore the last state that has no change from after this time, which needs its zone.
+    /// The command says how much earlier that state is.
     #[arg(long, value_name = "TIME", value_parser = Timestamp::read)]
     until: Option<Timestamp>,
     #[command(flatten)]
@@ -72,14 +79,21 @@ impl RestoreArgs {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         self.to.as_deref().map(require_empty).transpose()?;
-        let options = RecoveryOptions { sales: self.sales.read(&global)?, closes: self.closed };
+        let options = RecoveryOptions {
+            sales: self.sales.read(&global)?,
+            closes: self.closed,
+            is_lossless: false,
+        };
         let state = self.read(&self.source.store(console)?)?;
-        let (mut report, text) = describe(&state);
+        let (mut report, text) = describe(&state, self.until);
+        let far_until = self.until.filter(|it| missing_ms(&state.mark, *it) > USUAL_MISSING_MS);
+        let warning = far_until.map(|until| shortfall(&state.mark, until));
         let has_damage = !state.accepted.is_empty();
         let spinner = progress::spinner("reconciling the shards");
         let recovery = ClusterRecovery::from_backup(state, &options)?;
         drop(spinner);
         let overrides = RecoverOverrides { again: self.again, despite_majority: false };
+        let kind = if self.closed { NewCluster::Closed } else { NewCluster::Restored };
         let survey = match self.closed {
             true => None,
             false => Some(OldClusterSurvey::take(&recovery, &global).await?),
@@ -87,7 +101,7 @@ impl RestoreArgs {
         let objection = survey.as_ref().and_then(|it| it.objection(recovery.left(), overrides));
         let objection = objection.map(|it| format!("{it}. For a copy beside it, pass --closed"));
         console.message(&text);
-        console.message(&outcome::findings(&recovery, self.sales.is_given(), self.closed));
+        console.message(&outcome::findings(&recovery, self.sales.is_given(), kind));
         if let Some(survey) = &survey {
             console.message(&survey.report());
             if objection.is_none() {
@@ -115,7 +129,10 @@ impl RestoreArgs {
             prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;
         }
         let (doubts, unfit) = (recovery.left().doubts.len(), recovery.sales().unfit.len());
-        outcome::write(&global, report, recovery, (&to, overrides), self.closed).await?;
+        outcome::write(&global, report, recovery, (&to, overrides), kind).await?;
+        if let Some(warning) = warning {
+            console.message(&format!("warning: {warning}"));
+        }
         if self.closed {
             outcome::require_recorded(unfit)?;
         }
@@ -157,7 +174,7 @@ impl RestoreArgs {
 }
 
 /// Describes the state that was read, as JSON and as text.
-fn describe(state: &BackupState) -> (Value, String) {
+fn describe(state: &BackupState, until: Option<Timestamp>) -> (Value, String) {
     let BackupState { mark, base, logs, accepted, .. } = state;
     let to = Timestamp(mark.to.0);
     let passed: Vec<String> = accepted.iter().map(ToString::to_string).collect();
@@ -170,12 +187,33 @@ fn describe(state: &BackupState) -> (Value, String) {
         counted(*logs, "log"),
         coverage(mark)
     ));
-    let backup = json!({
+    let mut backup = json!({
         "base": base.display().to_string(),
         "logs": logs,
         "from": mark.from.map(|from| Timestamp(from.0)),
         "to": to,
         "passed_over": passed,
     });
+    if let Some(until) = until {
+        backup["missing_ms"] = json!(missing_ms(mark, until));
+        lines.extend((until.0 > mark.to.0).then(|| format!("So {}.", shortfall(mark, until))));
+    }
     (json!({"backup": backup}), lines.join("\n"))
+}
+
+/// Returns the time before `until` for which the state at a mark may lack acknowledged changes.
+fn missing_ms(mark: &BackupMark, until: Timestamp) -> u64 {
+    until.0.saturating_sub(mark.from.unwrap_or(mark.to).0)
+}
+
+fn shortfall(mark: &BackupMark, until: Timestamp) -> String {
+    let ms = missing_ms(mark, until);
+    let advice = if until.0 > WallClock::system().now().0 {
+        ". That time is in the future: check its date and zone"
+    } else if ms > USUAL_MISSING_MS {
+        ". If a `backup --follow` ran then, check that all its files are here"
+    } else {
+        ""
+    };
+    format!("any changes of the last {} before --until {until} are missing{advice}", span(ms))
 }

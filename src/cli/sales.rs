@@ -212,11 +212,11 @@ impl SalesExport {
                  and returns among the missing events."
             ),
             SalesGap::OtherCluster => format!(
-                "The earlier files are from another cluster, or from before a restore or recovery. \
-                 No file will show the sales and returns between {since} and the oldest event of \
-                 this cluster, nor those added with `--sales`. Earlier files may show sales and \
-                 returns that this cluster has lost. Begin again from the opening balance, the \
-                 `books.csv` that the restore or recovery wrote."
+                "The earlier files are from another cluster, or from before a regroup, restore or \
+                 recovery. No file will show the sales and returns between {since} and the oldest \
+                 event of this cluster, nor those added with `--sales`. A restore or recovery may \
+                 have lost some that earlier files show; a regroup loses none. Begin again from \
+                 the opening balance, the `books.csv` that the command wrote."
             ),
         }
     }

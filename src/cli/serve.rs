@@ -32,7 +32,7 @@ const SIGTERM: &str = "SIGTERM";
   HOLDFAST_NODE__DATA_DIR=/var/lib/holdfast holdfast serve --set http.listen=0.0.0.0:7101
 
   holdfast serve --config n4.toml --join http://127.0.0.1:7101 --token hfj-...
-  holdfast serve --dev --shards 1
+  holdfast serve --dev --shop
 
 Without --dev, a new node is empty until `holdfast cluster init` creates a cluster with it, or
 --join adds it to a running cluster (`holdfast node add` prints the token).
@@ -45,7 +45,11 @@ pub(super) struct Serve {
     /// variables are ignored.
     #[arg(long, conflicts_with = "join")]
     dev: bool,
-    /// With --dev: the number of shards, like `--set cluster.shards=N`. A shop takes 1.
+    /// With --dev: keep all items of a tenant on one shard, so that orders can be edited and
+    /// exchanged. Like `--set cluster.homes=tenant`.
+    #[arg(long, requires = "dev")]
+    shop: bool,
+    /// With --dev: the number of shards, like `--set cluster.shards=N`.
     #[arg(long, value_name = "N", requires = "dev")]
     shards: Option<u16>,
     /// The TOML configuration file. Without it, only defaults and the environment apply.
@@ -86,6 +90,7 @@ impl Serve {
                 return Err(CliError::Usage(message.to_owned()));
             }
             self.set.extend(self.shards.map(|it| ("cluster.shards".to_owned(), it.to_string())));
+            self.set.extend(self.shop.then(|| ("cluster.homes".to_owned(), "tenant".to_owned())));
             return dev::run(self.set, self.stop_with_stdin, global);
         }
         let config = NodeConfig::load(self.config.as_deref(), std::env::vars(), self.set)

@@ -5,6 +5,7 @@
 //! because nodes exchange reports once per second and may still miss a node that just returned.
 
 mod alert;
+mod backup;
 pub(super) mod discovery;
 mod memory;
 mod poll;
@@ -76,16 +77,18 @@ impl Status {
             seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
         }
         let ClusterPoll { mut cluster, views, mut alerts, from_other_member } = seen;
+        // A backup reports only to the nodes that it knows and can reach.
+        cluster.backup_age_ms = views.iter().filter_map(|view| view.backup_age_ms).min();
+        cluster.backup_overdue_ms = views.iter().filter_map(|view| view.backup_overdue_ms).min();
         let mut sale_findings = None;
         if cluster.takes_part() && cluster.unavailable_shards().is_empty() {
             let mut findings = shops::findings(&global, &cluster, from_other_member).await;
-            findings.extend(schema::note(&cluster));
+            findings.extend(schema::notes(&cluster));
             findings.extend(restore::notes(&cluster, &views));
+            findings.extend(backup::notes(&cluster));
             alerts.extend(findings.iter().cloned());
             sale_findings = Some(findings);
         }
-        // A backup reports only to the nodes that it knows and can reach.
-        cluster.backup_age_ms = views.iter().filter_map(|view| view.backup_age_ms).min();
         if console.is_json() {
             console.object(&as_json(&cluster, &views[1..], sale_findings));
         } else {
@@ -192,6 +195,7 @@ fn as_json(cluster: &NodeView, others: &[NodeView], findings: Option<Vec<StatusA
         "sale_findings": findings,
         "views": Vec::from_iter(others.iter().map(|view| &view.raw)),
         "backup_age_ms": cluster.backup_age_ms,
+        "backup_overdue_ms": cluster.backup_overdue_ms,
     }));
     let mut body = cluster.raw.clone();
     if let (Value::Object(members), Value::Object(added)) = (&mut body, added) {
@@ -229,10 +233,10 @@ fn uninitialised(cluster: &NodeView) -> String {
     let names = [cluster.name.as_str(), cluster.http_addr.as_str()];
     let named = names.into_iter().filter(|name| !name.is_empty()).collect::<Vec<_>>().join(", at ");
     format!(
-        "the node {named} belongs to no cluster: create one with `holdfast cluster init --nodes \
-         URL,URL,URL`. If the node was wiped and its cluster still runs, do not create a second \
-         one: add a member to --url, and this command prints the `holdfast node replace ID` that \
-         restores it"
+        "the node {named} belongs to no cluster: create one with `holdfast cluster init --shop \
+         --nodes URL,URL,URL`. If the node was wiped and its cluster still runs, do not create a \
+         second one: add a member to --url, and this command prints the `holdfast node replace ID` \
+         that restores it"
     )
 }
 
@@ -246,6 +250,7 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
     let (nodes, shards) = (cluster.nodes.len(), cluster.shards.len());
     let up = cluster.nodes.iter().filter(|node| view_of(views, node).is_some()).count();
     let active = cluster.schema.active.unwrap_or(1);
+    let homes = if cluster.homes.is_implied() { "" } else { "   homes by tenant (--shop)" };
     let more = may_fail(cluster, views);
     let backup = match cluster.backup_age_ms {
         Some(ms) => format!("last backup {} ago", span(ms)),
@@ -253,8 +258,8 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
     };
     let memory = memory::fullest(views).map(|line| format!("\n{line}")).unwrap_or_default();
     format!(
-        "cluster {id}   schema version {active}\n{up} of {nodes} nodes answer, {shards} shards; \
-         {more} more may fail\n{backup}{memory}"
+        "cluster {id}   schema version {active}{homes}\n{up} of {nodes} nodes answer, {shards} \
+         shards; {more} more may fail\n{backup}{memory}"
     )
 }
 

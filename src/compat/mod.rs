@@ -10,6 +10,7 @@ pub mod config;
 pub mod duties;
 pub mod feed;
 pub mod http;
+mod identity;
 pub mod ledger;
 pub mod membership;
 pub mod node;

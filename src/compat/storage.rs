@@ -1,11 +1,12 @@
 //! The write-ahead log and checkpoints.
 
+pub use super::identity::Identity;
 pub use crate::server::storage::{
     Ballast, CheckpointError, CheckpointHeader, CheckpointOrigin, CheckpointReceiver,
     CheckpointState, CheckpointWriter, Checkpoints, DISK_FULL, DataDir, DataDirError, Disk,
-    DiskFault, DiskFile, Identity, IdentityError, LogEntry, LogError, LogHealth, LogOptions,
-    LogPosition, NodeLog, PageWorker, PinnedCheckpoint, ReadOnlyDir, ReadOnlyDisk, ReadOnlyLog,
-    RealDisk, ReceivedCheckpoint, SECTOR_BYTES, ShardLog, ShardLogState, SimDisk, UnsyncedChange,
+    DiskFault, DiskFile, IdentityError, LogEntry, LogError, LogHealth, LogOptions, LogPosition,
+    NodeLog, PageWorker, PinnedCheckpoint, ReadOnlyDir, ReadOnlyDisk, ReadOnlyLog, RealDisk,
+    ReceivedCheckpoint, SECTOR_BYTES, ShardLog, ShardLogState, SimDisk, UnsyncedChange,
     create_dir_durably, is_full, measure_sync, read_if_exists, write_durably,
 };
 
@@ -39,7 +40,8 @@ pub mod data_dir {
 
 /// A node's identity file.
 pub mod identity {
-    pub use crate::server::storage::identity::{FORMAT, IDENTITY_FILE, Identity, IdentityError};
+    pub use super::Identity;
+    pub use crate::server::storage::identity::{FORMAT, IDENTITY_FILE, IdentityError};
 }
 
 /// The write-ahead log.

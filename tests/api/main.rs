@@ -2,6 +2,8 @@
 //! compile either.
 
 mod pinned;
+#[cfg(not(feature = "sim"))]
+mod runtime;
 
 use std::fs;
 use std::path::Path;

@@ -8,6 +8,11 @@
 
 use std::marker::PhantomData;
 
+// The pins name the simulator's types by the crate that the releases used. It does not compile
+// beside openraft 0.10.2, so no program can name it any more, and our executor has its place.
+#[cfg(feature = "sim")]
+use holdfast_client::runtime::sim as openraft_rt_sim;
+
 /// The type of a value, taken before anything can coerce it.
 struct TypeOf<T: ?Sized>(PhantomData<T>);
 

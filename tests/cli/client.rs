@@ -12,20 +12,39 @@ use holdfast::client::{
 use holdfast::server::runtime::now;
 use http::Method;
 
-fn client_of(nodes: &[String]) -> Client {
+fn config_of(nodes: &[String]) -> ClientConfig {
     let mut config = ClientConfig::new(nodes);
-    config.attempt_within = Duration::from_millis(300);
+    // No attempt expires by itself: its repetition would take the script's next step.
+    config.attempt_within = SECONDS;
     config.backoff_first = Duration::from_millis(1);
     config.backoff_max = Duration::from_millis(5);
     config.seed = Some(7);
-    Client::new(config).expect("right URLs")
+    config
+}
+
+fn client_of(nodes: &[String]) -> Client {
+    Client::new(config_of(nodes)).expect("right URLs")
+}
+
+/// Returns a client for a call that runs out of time. Its pauses keep growing, so that the deadline
+/// finds it in a pause and not in an attempt.
+fn tiring_client(server: &Scripted) -> Client {
+    let config = ClientConfig { backoff_max: SECONDS, ..config_of(&[server.url()]) };
+    Client::new(config).expect("a right URL")
+}
+
+/// Returns a client that leaves a silent node after `attempt_within`.
+fn hasty_client(server: &Scripted, attempt_within: Duration) -> Client {
+    Client::new(ClientConfig { attempt_within, ..config_of(&[server.url()]) }).expect("a right URL")
 }
 
 async fn place(client: &Client, within: Duration) -> Placing {
     client.place("x", &NewHold::new(1, "ann"), "key-1", now() + within).await
 }
 
-const SECONDS: Duration = Duration::from_secs(5);
+const SECONDS: Duration = Duration::from_secs(10);
+/// The time of a call that must reach the server and then run out.
+const BRIEF: Duration = Duration::from_secs(3);
 
 #[tokio::test]
 async fn an_unknown_outcome_is_retried_with_the_same_key_and_body() {
@@ -99,7 +118,7 @@ async fn a_refusal_that_cannot_be_voided_is_unresolved_and_names_its_key() {
     let mut steps = vec![Step::Break, problem(409, "sold-out")];
     steps.extend((0..2_000).map(|_| problem(503, "item-paused")));
     let server = Scripted::start(steps);
-    let placing = place(&client_of(&[server.url()]), Duration::from_millis(1_500)).await;
+    let placing = place(&tiring_client(&server), BRIEF).await;
     let Placing::Unresolved { key, by_this_call: true, last } = placing else {
         panic!("{placing:?}")
     };
@@ -109,19 +128,9 @@ async fn a_refusal_that_cannot_be_voided_is_unresolved_and_names_its_key() {
 
 #[tokio::test]
 async fn giving_up_after_silence_voids_first() {
-    let server = Scripted::start(vec![
-        Step::Silence,
-        Step::Silence,
-        Step::Silence,
-        json(200, r#"{"state":"voided"}"#),
-    ]);
-    let mut config = ClientConfig::new([server.url()]);
-    // Three attempts of 200 ms, each with 50 ms for the response to travel, leave only the quarter
-    // of a second that is reserved for the void.
-    config.attempt_within = Duration::from_millis(200);
-    config.backoff_first = Duration::from_micros(1);
-    let client = Client::new(config).expect("a right URL");
-    let placing = place(&client, Duration::from_secs(1)).await;
+    let server = Scripted::start(vec![Step::Silence, json(200, r#"{"state":"voided"}"#)]);
+    // The attempt leaves only the second that is reserved for the void.
+    let placing = place(&client_of(&[server.url()]), Duration::from_secs(4)).await;
     let Placing::GaveUp { key, .. } = placing else { panic!("{placing:?}") };
     assert_eq!(key, "key-1");
     let lines: Vec<_> = server.got().into_iter().map(|got| got.line).collect();
@@ -132,7 +141,7 @@ async fn giving_up_after_silence_voids_first() {
 async fn a_cluster_that_took_nothing_is_given_up_without_a_void() {
     let steps = (0..2_000).map(|_| problem(503, "item-paused")).collect();
     let server = Scripted::start(steps);
-    let placing = place(&client_of(&[server.url()]), Duration::from_millis(200)).await;
+    let placing = place(&tiring_client(&server), BRIEF).await;
     assert!(matches!(placing, Placing::GaveUp { .. }), "{placing:?}");
     let got = server.got();
     assert!(got.len() > 2, "it was tried again");
@@ -143,8 +152,8 @@ async fn a_cluster_that_took_nothing_is_given_up_without_a_void() {
 async fn a_used_key_is_void_before_the_client_reports_that_there_is_no_hold() {
     let again = async |steps: Vec<Step>| {
         let server = Scripted::start(steps);
-        let (client, new) = (client_of(&[server.url()]), NewHold::new(1, "ann"));
-        client.place_again("x", &new, "key-1", now() + Duration::from_millis(400)).await
+        let (client, new) = (tiring_client(&server), NewHold::new(1, "ann"));
+        client.place_again("x", &new, "key-1", now() + BRIEF).await
     };
     let placing = again((0..2_000).map(|_| problem(503, "item-paused")).collect()).await;
     let Placing::Unresolved { by_this_call: false, .. } = placing else {
@@ -275,14 +284,14 @@ async fn every_attempt_tells_the_time_that_is_left_and_one_absolute_deadline() {
     let mut steps: Vec<_> = (0..3).map(|_| problem(504, "outcome-unknown")).collect();
     steps.push(json(201, &hold("hld_1", "held")));
     let server = Scripted::start(steps);
-    let placing = place(&client_of(&[server.url()]), SECONDS).await;
+    let placing = place(&hasty_client(&server, BRIEF), SECONDS).await;
     assert!(matches!(placing, Placing::Placed { .. }), "{placing:?}");
     let number = |name: &str| -> Vec<u64> {
         let got = server.got();
         let texts = got.iter().map(|got| got.header(name).expect("it is sent").to_owned());
         texts.map(|text| text.parse().expect("a number")).collect()
     };
-    assert!(number("holdfast-deadline-ms").iter().all(|left| (1..=300).contains(left)));
+    assert!(number("holdfast-deadline-ms").iter().all(|left| (1..=3_000).contains(left)));
     let absolute = number("holdfast-deadline-at");
     let spread = absolute.iter().max().zip(absolute.iter().min()).map(|(max, min)| max - min);
     assert!(spread.expect("four attempts") <= 20, "one deadline: {absolute:?}");
@@ -302,10 +311,10 @@ async fn attempt_that_ends_before_it_has_a_connection_is_not_unknown() {
 async fn a_silent_cluster_costs_no_more_than_the_deadline() {
     let server = Scripted::start((0..100).map(|_| Step::Silence).collect());
     let begun = now();
-    let placing = place(&client_of(&[server.url()]), Duration::from_millis(600)).await;
+    let placing = place(&client_of(&[server.url()]), BRIEF).await;
     let took = now() - begun;
     assert!(matches!(placing, Placing::Unresolved { .. }), "{placing:?}");
-    assert!(took < Duration::from_millis(1_500), "{took:?}");
+    assert!(took < BRIEF + Duration::from_millis(900), "{took:?}");
 }
 
 #[tokio::test]
@@ -407,7 +416,7 @@ async fn endless_timeouts_do_not_overflow() {
 #[tokio::test]
 async fn retry_of_a_wait_for_events_waits_only_for_the_rest() {
     let server = Scripted::start(vec![Step::Silence, json(200, "{}")]);
-    let read = client_of(&[server.url()]).get("/v1/events?wait_ms=200&limit=5").await;
+    let read = hasty_client(&server, BRIEF).get("/v1/events?wait_ms=200&limit=5").await;
     assert!(read.is_ok(), "{read:?}");
     let lines: Vec<_> = server.got().into_iter().map(|got| got.line).collect();
     assert_eq!(lines, ["GET /v1/events?wait_ms=200&limit=5", "GET /v1/events?wait_ms=0&limit=5"]);

@@ -87,6 +87,19 @@ async fn dev_nodes_sell_side_by_side_and_each_signal_leaves_nothing_behind() {
 }
 
 #[test]
+fn dev_node_says_so_if_it_cannot_edit_orders() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    for (flags, is_lacking) in [(&[][..], true), (&["--shop"], false), (&["--shards=1"], false)] {
+        let mut node = DevNode::start(dev(tmp.path()).args(flags).stderr(Stdio::piped()));
+        let log = node.child.stderr.take().expect("a pipe");
+        node.line();
+        node.stop(Signal::TERM);
+        let log = std::io::read_to_string(log).expect("text");
+        assert_eq!(log.contains("without --shop, orders cannot be edited"), is_lacking, "{log}");
+    }
+}
+
+#[test]
 fn signal_during_the_start_leaves_nothing_behind() {
     let tmp = tempfile::tempdir().expect("a directory");
     let mut command = dev(tmp.path());

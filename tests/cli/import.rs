@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
+use crate::scripted::{Scripted, problem};
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
 /// Imports from stdin, expects an exit code, and returns the report.
@@ -41,6 +42,15 @@ fn sample_is_created_once_and_a_dry_run_creates_nothing() {
     let item = run(&url, "item get concert-balcony", 0);
     assert_eq!(item["sale"]["opens_at"], "2026-12-01T09:00:00.000Z");
     assert_eq!(item["buyer_required"], true);
+}
+
+/// A node that needed over 2 s for the concurrent rows imported none, whatever the timeout.
+#[test]
+fn longer_timeout_gives_a_slow_node_longer_attempts() {
+    let node = Scripted::start((0..9).map(|_| problem(403, "forbidden")).collect());
+    holdfast(&node.url(), "item import examples/stock.csv --timeout-ms 120000");
+    let attempt_ms = node.got()[0].header("holdfast-deadline-ms").and_then(|ms| ms.parse().ok());
+    assert!((Some(2_001)..=Some(24_000)).contains(&attempt_ms), "{attempt_ms:?}");
 }
 
 #[test]

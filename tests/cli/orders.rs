@@ -16,9 +16,9 @@ struct ShirtShop {
 }
 
 impl ShirtShop {
-    fn open(shards: &str) -> ShirtShop {
+    fn open(founding: &str) -> ShirtShop {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut node = DevNode::start(dev(dir.path()).args(["--shards", shards]));
+        let mut node = DevNode::start(dev(dir.path()).arg(founding));
         let url = node.line();
         for item in ["cap", "M", "L"] {
             run(&url, &format!("item create {item} --total 9"), 0);
@@ -57,7 +57,7 @@ fn id(hold: &Value) -> &str {
 
 #[test]
 fn order_is_edited_exchanged_and_returned_by_its_number_and_the_books_follow() {
-    let shop = ShirtShop::open("1");
+    let shop = ShirtShop::open("--shop");
     let first = shop.order("place --buyer ann --reference o7 --line M=1");
     let edit = "edit o7 --line M=2 --from cap,L=3 --key e";
     let order = shop.order(edit);
@@ -91,7 +91,7 @@ fn order_is_edited_exchanged_and_returned_by_its_number_and_the_books_follow() {
 
 #[test]
 fn number_passes_over_an_order_whose_units_were_all_exchanged() {
-    let shop = ShirtShop::open("1");
+    let shop = ShirtShop::open("--shards=1");
     let old = shop.order("place --buyer ann --reference 7 --line M=2 --region eu");
     shop.order("confirm 7 --reference pay");
     shop.says("order confirm 7 --reference again", 0, &["paid twice"]);
@@ -102,15 +102,19 @@ fn number_passes_over_an_order_whose_units_were_all_exchanged() {
 
 #[test]
 fn dry_run_of_a_delivery_fails_where_the_delivery_would() {
-    let shop = ShirtShop::open("2");
+    let shop = ShirtShop::open("--shards=2");
     let note = shop.dir.path().join("note.csv");
     std::fs::write(&note, "item,quantity\ncap,1\n").expect("written");
-    shop.says(&format!("item receive {} --number 1 --dry-run", note.display()), 1, &["--shards 1"]);
+    shop.says(
+        &format!("item receive {} --number 1 --dry-run", note.display()),
+        1,
+        &["--shop", "regroup"],
+    );
 }
 
 #[test]
 fn number_of_two_orders_changes_neither() {
-    let shop = ShirtShop::open("1");
+    let shop = ShirtShop::open("--shop");
     let ann = shop.order("place --buyer ann --reference 7 --line M=1 --line cap=1");
     let bob = shop.order("place --buyer bob --reference 7 --line L=1");
     for verb in ["show 7", "confirm 7", "release 7", "extend 7", "edit 7 --line M=2"] {
@@ -128,7 +132,7 @@ fn number_of_two_orders_changes_neither() {
 
 #[test]
 fn late_confirm_numbers_the_order_in_the_books_and_in_a_restore() {
-    let shop = ShirtShop::open("1");
+    let shop = ShirtShop::open("--shop");
     let order = shop.order("place --buyer ann --line M=2 --ttl-ms 1");
     let order = id(&order);
     assert!((0..1_000).any(|_| shop.order(&format!("show {order}"))["state"] == "expired"));
@@ -151,15 +155,15 @@ fn late_confirm_numbers_the_order_in_the_books_and_in_a_restore() {
 
 #[test]
 fn other_verbs_show_an_order_as_one_and_never_its_book() {
-    let shop = ShirtShop::open("4");
+    let shop = ShirtShop::open("--shards=4");
     shop.order("rules --ttl-ms 120000 --max-extends 5");
     shop.order("rules --sold-retention 400d");
     let rules = shop.order("rules --max-extends 3");
     assert!(rules["hold"]["ttl_ms"] == 120_000 && rules["sold_retention_ms"].is_u64(), "{rules}");
     let order = shop.order("place --buyer ann --reference o7 --line M=2 --line cap=1 --key k");
     let order = id(&order);
-    shop.says("order edit o7 --line M=1", 1, &["--shards 1"]);
-    shop.says("item move M L --quantity 1", 1, &["--shards 1", "item adjust"]);
+    shop.says("order edit o7 --line M=1", 1, &["--shop", "regroup"]);
+    shop.says("item move M L --quantity 1", 1, &["--shop", "regroup", "item adjust"]);
     shop.says("hold receipt k --order --buyer ann", 0, &["committed", order]);
     shop.says("hold void k --order --buyer ann", 0, &["order release"]);
     shop.says("hold void never --order --buyer ann", 0, &["voided"]);

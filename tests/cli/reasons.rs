@@ -17,7 +17,8 @@ fn cluster_init_does_not_take_a_loading_node_for_an_empty_one() {
         let node = Scripted::start(steps.collect());
         let (url, dir) = (node.url(), tempfile::tempdir().expect("a directory"));
         let plan = dir.path().join("plan.json");
-        let line = format!("cluster init --timeout-ms 500 --nodes {url} --plan {}", plan.display());
+        let line =
+            format!("cluster init --timeout-ms 1500 --nodes {url} --plan {}", plan.display());
         let output = holdfast(&url, &line);
         assert_eq!(output.status.code(), Some(3), "{output:?}");
         let adopts = node.got().iter().any(|got| got.line == "POST /admin/v1/adopt");

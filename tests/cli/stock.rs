@@ -112,7 +112,7 @@ fn shipment_is_a_running_total() {
 #[test]
 fn unanswered_shipment_asks_for_a_repetition_without_a_key() {
     let server = Scripted::start(vec![Step::Break]);
-    let message = text(&server.url(), "--timeout-ms 300 hold ship hld_1", 3);
+    let message = text(&server.url(), "--timeout-ms 2000 hold ship hld_1", 3);
     assert!(message.contains("safe to repeat") && !message.contains("--key"), "{message}");
     assert_eq!(server.got()[0].header("idempotency-key"), None);
 }

@@ -66,7 +66,7 @@ fn a_refusal_exits_1_with_the_problem_on_stdout_for_programs() {
 fn an_unknown_outcome_exits_3_and_tells_the_key() {
     let silent = (0..10).map(|_| Step::Silence).collect();
     let server = Scripted::start(silent);
-    let line = ["--timeout-ms", "200", "hold", "place", "x", "--key", "k-7"];
+    let line = ["--timeout-ms", "2000", "hold", "place", "x", "--key", "k-7"];
     let output = holdfast(&server.url(), &line);
     assert_eq!(code(&output), 3, "{}", stderr(&output));
     assert!(stderr(&output).contains("--key k-7"), "{}", stderr(&output));
@@ -84,7 +84,7 @@ fn placing_without_a_quorum_says_one_thing() {
     for (key, says) in [("--key=k-7", "this run took nothing"), ("--buyer=ann", "is certainly no")]
     {
         let server = Scripted::start((0..2_000).map(|_| pause()).collect());
-        let output = holdfast(&server.url(), &["--timeout-ms=300", "hold", "place", "x", key]);
+        let output = holdfast(&server.url(), &["--timeout-ms=2000", "hold", "place", "x", key]);
         let message = stderr(&output);
         assert_eq!(code(&output), 3, "{message}");
         assert!(message.contains("no fresh quorum") && message.contains(says), "{message}");
@@ -478,7 +478,7 @@ fn cluster_init_adopts_all_before_any_begins() {
     let two = node(2, vec![writes(2)]);
     let urls = format!("{},{}", one.url(), two.url());
     let plan_text = plan.display().to_string();
-    let line = ["cluster", "init", "--nodes", &urls, "--plan", &plan_text, "--json"];
+    let line = ["cluster", "init", "--nodes", &urls, "--plan", &plan_text, "--shards=1", "--json"];
     let output = holdfast(&one.url(), &line);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     assert_eq!(stdout_json(&output)["shards"], 1);

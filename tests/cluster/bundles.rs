@@ -66,7 +66,7 @@ async fn offer(fleet: &Fleet) -> Value {
         let path = format!("/v1/items/weekend/availability?consistency={consistency}");
         assert_eq!(figures(&fleet.read(1, &path).await.body), listed, "{consistency}");
     }
-    let sold_out = fleet.read(1, "/v1/sold-out?cursor=t").await.body["items"].take();
+    let sold_out = fleet.read(1, "/v1/sold-out?cursor=v").await.body["items"].take();
     assert!(sold_out[1].is_null(), "{sold_out}");
     json!([listed, sold_out[0]["may_return"]])
 }
@@ -248,6 +248,31 @@ async fn rules_of_a_part_apply_to_its_bundle() {
     );
     let offered = fleet.read_hold(1, waiting.text_of("id")).await;
     assert_eq!(offered.text_of("state"), "held");
+    Box::pin(floors_of_other_regions_are_not_offered(&fleet)).await;
+}
+
+async fn floors_of_other_regions_are_not_offered(fleet: &Fleet) {
+    let regions = json!({"eu": {"quota": 2, "floor": 2}, "us": {"quota": 8, "floor": 7}});
+    fleet.put_item("console", &json!({"total": 10, "regions": regions})).await;
+    fleet.put_item("weekend", &json!({"total": 99, "includes": [{"item": "console"}]})).await;
+    wait_for("the quota arrives", SOON, async || {
+        let read = fleet.read(1, "/v1/items/console/availability?detail=buckets").await;
+        if read.body["regions"]["us"]["available"] == 8 { Ok(()) } else { Err(read.text) }
+    })
+    .await;
+    assert_eq!(offer(fleet).await, json!([[3, "on-sale", "console"], null]));
+    let abroad = place(fleet, 1, "console", "k", json!({"quantity": 1, "region": "us"})).await;
+    assert_eq!(abroad.status, 201, "{abroad:?}");
+    let mut attempts = 0..;
+    let pass = wait_for("the offered units are granted", SOON, async || {
+        let key = format!("k{}", attempts.next().expect("a number"));
+        let pass = place(fleet, 1, "weekend", &key, buying("ann", 3)).await;
+        if pass.status == 201 { Ok(pass.body) } else { Err(pass.text) }
+    })
+    .await;
+    assert_eq!(offer(fleet).await, json!([[0, "sold-out", "console"], true]));
+    act(fleet, &pass, "confirm", json!({})).await;
+    assert_eq!(offer(fleet).await, json!([[0, "sold-out", "console"], false]));
 }
 
 #[tokio::test]

@@ -10,13 +10,13 @@ mod after_sale;
 mod backup;
 mod doors;
 mod orders;
+pub(crate) mod regroup;
 mod sales;
 pub(crate) mod shop;
 mod verdicts;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use crate::access::{call, id_of, run};
 use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_for};
@@ -24,6 +24,9 @@ use serde_json::{Value, json};
 
 /// The newest schema version of this build.
 const NEWEST: u16 = 8;
+/// The data directories of one shard.
+const SAMPLES: [&str; 10] =
+    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8"];
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
@@ -173,7 +176,7 @@ async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
     let offer = json!({"cluster_id": "f0".repeat(16), "node": 1, "settings": settings});
     let adopted = ask(&fleet, "/admin/v1/adopt", "k", &offer).await;
     let own = json!({"node": 1, "log_uuid": adopted["log_uuid"], "region": "default",
-        "peer_addr": "127.0.0.1:7201", "http_addr": "127.0.0.1:7101"});
+        "peer_addr": fleet.peer(1).to_string(), "http_addr": fleet.http(1).to_string()});
     ask(&fleet, "/admin/v1/begin", "k", &json!({"members": [own]})).await;
     fleet.wait_ready().await;
     for next in 1..version {
@@ -243,7 +246,7 @@ async fn make(name: &str) {
         reads.extend(verdicts::note_reads(&fleet).await);
     }
     fleet.terminate(1);
-    fleet.wait_exit(1, Duration::from_secs(10)).await;
+    fleet.wait_exit(1, SOON).await;
     let data = fleet.data_dir(1);
     let mut report = contents(&data);
     report["sold"] = json!(sold);
@@ -348,7 +351,7 @@ async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_
     if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
         make(&name.into_string().expect("a name")).await;
     }
-    for name in ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8"] {
+    for name in SAMPLES {
         goes_on(name, version_of(name)).await;
     }
 }
@@ -413,7 +416,7 @@ async fn keeps_its_data_through_upgrades(mut fleet: Fleet, name: &str, sold: &Va
         ask(&fleet, "/admin/v1/cluster/upgrade", &format!("up{next}"), &json!({})).await;
     }
     fleet.terminate(1);
-    fleet.wait_exit(1, Duration::from_secs(10)).await;
+    fleet.wait_exit(1, SOON).await;
     fleet.start_node(1);
     fleet.wait_ready().await;
     let view = fleet.read(1, "/admin/v1/cluster").await;
@@ -433,13 +436,13 @@ async fn data_of_a_later_version_is_refused_with_a_clear_message_and_left_as_it_
     let mut identity = fs::read(&file).expect("it is there");
     // The magic number and the kind precede the version.
     assert_eq!(identity[6..8], [1, 0], "the version of the envelope");
-    identity[6] = 2;
+    identity[6] = 3;
     fs::write(&file, &identity).expect("written");
     let mut fleet = Fleet::prepare(Plan::new(1, 1));
     fleet.set_on(1, "node.data_dir", data.display());
     let (status, output) = fleet.start_refused(1).await;
     assert!(!status.success(), "{output}");
-    assert!(output.contains("has format 2, and this build reads format 1 only"), "{output}");
+    assert!(output.contains("has format 3, and this build reads up to 2"), "{output}");
     assert_eq!(fs::read(&file).expect("it is there"), identity);
     let doctor = holdfast(&["doctor", &data.display().to_string()]);
     assert_eq!(doctor.code, Some(1), "{}", doctor.output());

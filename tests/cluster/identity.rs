@@ -8,7 +8,7 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::harness::{self, Fleet, Plan, SOON, command, holdfast, pass, wait_for};
+use crate::harness::{self, Fleet, Plan, SOON, command, pass, wait_for};
 use serde_json::json;
 
 async fn place(fleet: &Fleet, node: usize, key: &str) -> harness::Answer {
@@ -164,8 +164,8 @@ async fn node_of_another_cluster_is_not_let_in() {
     let urls = |ids: &[usize]| ids.iter().map(|id| fleet.url(*id)).collect::<Vec<_>>().join(",");
     for (name, nodes) in [("ours", urls(&[1, 2, 3])), ("theirs", urls(&[4]))] {
         let plan = fleet.dir().join(name).display().to_string();
-        let made =
-            holdfast(&["cluster", "init", "--nodes", &nodes, "--shards", "1", "--plan", &plan]);
+        let init = ["cluster", "init", "--nodes", &nodes, "--shards", "1", "--plan", &plan];
+        let made = harness::finish(command(&init).env("HOLDFAST_URL", &nodes));
         assert_eq!(made.code, Some(0), "{}", made.output());
     }
     fleet.put_units("ticket", 1_000).await;
@@ -214,17 +214,18 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
     fleet.put_units("ticket", 100).await;
     sell(&fleet, 1, 10).await;
     fleet.kill(3);
-    let copy = [fleet.data_dir(3), fleet.data_dir(4)];
-    fs::create_dir_all(copy[1].parent().expect("a directory")).expect("a place for it");
-    let copied = std::process::Command::new("cp").arg("-r").args(&copy).status();
-    assert!(copied.expect("cp runs").success());
+    let (original, copy) = (fleet.data_dir(3), fleet.data_dir(4));
+    harness::copy_dir(&original, &copy);
     let runs = [3, 4].map(|id| format!("node 3 runs already, at {}", fleet.peer(id)));
     fleet.start_node(3);
     fleet.wait_ready().await;
     let (status, output) = fleet.start_refused(4).await;
     assert!(!status.success() && output.contains(&runs[0]), "{output}");
-    // While the original is down, the copy counts as the same node at a new address.
+    // While the original is down, the copy counts as the same node at a new address. It is
+    // taken again, because it must have every entry that the original has acknowledged since.
     fleet.kill(3);
+    fs::remove_dir_all(&copy).expect("the first copy goes");
+    harness::copy_dir(&original, &copy);
     fleet.start_node(4);
     fleet.wait_ready().await;
     fleet.kill(2);
@@ -252,7 +253,7 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
 /// Case C02: the same command again changes nothing.
 #[tokio::test]
 async fn cluster_init_on_a_living_cluster_changes_nothing() {
-    let fleet = Fleet::start(Plan::new(3, 2)).await;
+    let fleet = Fleet::start(Plan::new(3, 2).calm()).await;
     fleet.put_units("ticket", 100).await;
     sell(&fleet, 1, 10).await;
     let before = fleet.view(1).await.expect("it answers").cluster_id;
@@ -262,7 +263,8 @@ async fn cluster_init_on_a_living_cluster_changes_nothing() {
     // Two of the three, and another number of shards: still no second cluster.
     let plan = fleet.dir().join("third").display().to_string();
     let some = [fleet.url(1), fleet.url(2)].join(",");
-    holdfast(&["cluster", "init", "--nodes", &some, "--shards", "1", "--plan", &plan]);
+    let init = ["cluster", "init", "--nodes", &some, "--shards", "1", "--plan", &plan];
+    harness::finish(command(&init).env("HOLDFAST_URL", fleet.url(1)));
     for id in fleet.running() {
         let view = fleet.view(id).await.expect("it answers");
         assert_eq!((view.cluster_id.clone(), view.shards.len()), (before.clone(), 2), "{view:?}");
@@ -347,10 +349,7 @@ async fn new_cluster_is_led_without_waiting_for_an_election_timeout() {
 async fn copy_that_advertises_the_address_of_its_original_does_not_start() {
     let mut fleet = Fleet::start(Plan::new(1, 1).spares(1)).await;
     fleet.kill(1);
-    let copy = [fleet.data_dir(1), fleet.data_dir(2)];
-    fs::create_dir_all(copy[1].parent().expect("a directory")).expect("a place for it");
-    let copied = std::process::Command::new("cp").arg("-r").args(&copy).status();
-    assert!(copied.expect("cp runs").success());
+    harness::copy_dir(&fleet.data_dir(1), &fleet.data_dir(2));
     fleet.start_node(1);
     fleet.wait_ready().await;
     let original = fleet.peer(1);

@@ -30,7 +30,8 @@ async fn full_shard_takes_items_again_after_its_limit_is_raised_and_keeps_it_thr
     fleet.wait_ready().await;
     exits(&fleet, create, 0);
     let shard = json!({
-        "shard": 0, "items": 2, "items_per_shard": 2, "sales": 0, "sold_retention_ms": 1_209_600_000
+        "shard": 0, "items": 2, "items_per_shard": 2, "items_max": 2, "sales": 0,
+        "sold_retention_ms": 1_209_600_000
     });
     assert_eq!(report_of(&fleet, "cluster limits", 0)["shards"], json!([shard]));
 

@@ -16,6 +16,7 @@ mod drills;
 mod events;
 mod formats;
 mod harness;
+mod homes;
 mod identity;
 mod layout;
 mod leadership;

@@ -120,7 +120,7 @@ async fn movements_events_and_books_tell_the_same_week() {
 }
 
 #[tokio::test]
-async fn seats_links_and_deficits_have_their_movements() {
+async fn seats_links_deficits_and_moves_have_their_movements() {
     let fleet = Fleet::start(Plan::new(1, 1)).await;
     fleet.put_units("hall", 0).await;
     let section = json!({"blocked": ["A.9"], "rows": [{"row": "A", "numbers": [1, 9]}]});
@@ -145,6 +145,18 @@ async fn seats_links_and_deficits_have_their_movements() {
     assert_eq!(story(&fleet, "gig", "available short").await, expected);
     let mut books = Accountant::new(&fleet, "books");
     assert_eq!(books.next("", "item units"), ["hall|2", "hall|-1", "gig|4"]);
+
+    for (item, total) in [("berlin", 10), ("van", 0), ("lyon", 0)] {
+        fleet.put_units(item, total).await;
+    }
+    adjust(&fleet, "berlin", json!({"on_hand": 10, "shipped": 0})).await;
+    run(&fleet, "item move berlin van --quantity 7 --reason tour");
+    run(&fleet, "item move van lyon --quantity 6 --reason tour");
+    let loss = json!({"reason": "tour", "changes": [{"item": "van", "delta": -1}]});
+    post(&fleet, "/v1/adjustments", loss).await;
+    assert_eq!(story(&fleet, "berlin", "").await, "other created 10, count 0, delta move -7");
+    assert_eq!(story(&fleet, "van", "").await, "delta move 7, delta move -6, delta -1");
+    assert_eq!(command(&fleet, "van", 0).stdout.matches("delta (move)").count(), 2);
 }
 
 #[tokio::test]

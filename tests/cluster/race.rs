@@ -10,24 +10,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::harness::{
-    self, Caller, Dice, Fleet, Plan, holdfast, place_path, rounds, seed, verb_path,
-};
+use crate::harness::{self, Dice, Fleet, Plan, holdfast, place_path, rounds, seed, verb_path};
 use serde_json::json;
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
 /// Lets `buyers` place one unit each, `at_once` at a time on connections of their own, and counts
 /// the answers by status and problem.
-async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> BTreeMap<String, usize> {
+pub(crate) async fn race(
+    fleet: &Fleet,
+    item: &str,
+    buyers: usize,
+    at_once: usize,
+) -> BTreeMap<String, usize> {
     let next = Arc::new(AtomicUsize::new(0));
     let barrier = Arc::new(Barrier::new(at_once));
-    let nodes = fleet.all_http();
+    let nodes = fleet.all_http().len();
     let mut tasks = JoinSet::new();
     for task in 0..at_once {
         let (next, barrier) = (Arc::clone(&next), Arc::clone(&barrier));
         let path = place_path(item);
-        let mut caller = Caller::new(nodes[task % nodes.len()]);
+        let mut caller = fleet.caller(1 + task % nodes);
         tasks.spawn(async move {
             caller.connected().await.expect("the nodes are up");
             barrier.wait().await;

@@ -4,7 +4,9 @@
 //! `make test-released` builds the released binary and names it in `HOLDFAST_RELEASED_BINARY`.
 
 mod checkout;
+mod homes;
 mod orders;
+mod rolling;
 
 use std::fs;
 use std::path::PathBuf;
@@ -98,6 +100,12 @@ async fn released_and_todays_nodes_sell_together_through_upgrades_and_downgrades
     Box::pin(cluster.sell()).await;
 }
 
+#[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn both_builds_lead_hand_over_and_send_checkpoints_in_an_upgrade_under_load() {
+    Box::pin(rolling::upgrade_under_load()).await;
+}
+
 /// Forgetting is part of the digest, so a new rule for it must wait for the upgrade.
 #[tokio::test]
 #[ignore = "needs the last released binary: run `make test-released`"]
@@ -132,6 +140,18 @@ async fn released_and_todays_nodes_agree_on_a_hundred_days_of_orders() {
 #[ignore = "needs the last released client: run `make test-released`"]
 async fn released_checkout_says_sold_after_an_exchange_and_after_a_restore() {
     Box::pin(checkout::repeat_paid_orders()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn released_build_neither_joins_nor_opens_a_shop_or_its_backup() {
+    Box::pin(homes::keep_the_release_out()).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn released_cluster_is_regrouped_and_exchanges_old_sales_during_a_rush() {
+    Box::pin(homes::regroup_and_race()).await;
 }
 
 impl MixedCluster {
@@ -179,7 +199,7 @@ impl MixedCluster {
 
     /// Restarts a node as another build, which loads the old build's checkpoints and log.
     async fn replace(&mut self, node: usize, build: Build) {
-        self.wait_purged(node, &self.first_indexes[node - 1]).await;
+        wait_purged(&self.fleet, node, &self.first_indexes[node - 1]).await;
         let MixedCluster { fleet, workload, .. } = self;
         workload.round_with(0, async { fleet.terminate(node) }).await;
         assert!(fleet.wait_exit(node, SOON).await.success(), "{}", fleet.stderr_of(node));
@@ -195,7 +215,7 @@ impl MixedCluster {
         self.workload.place_plain_carts().await;
         self.workload.round(VERBS_PER_ROUND).await;
         for other in self.fleet.running() {
-            self.wait_purged(other, &had).await;
+            wait_purged(&self.fleet, other, &had).await;
         }
         let installed = |fleet: &Fleet| fleet.stderr_of(node).matches(INSTALLED).count();
         let wanted = installed(&self.fleet) + usize::from(SHARDS);
@@ -209,19 +229,6 @@ impl MixedCluster {
             indexes.push(self.fleet.leader_of_shard(shard).await.1.last_log);
         }
         indexes
-    }
-
-    /// Waits until a node has only checkpoints beyond these indexes, and no log before them.
-    async fn wait_purged(&self, node: usize, indexes: &[u64]) {
-        wait_for(&format!("node {node} has purged beyond {indexes:?}"), SOON, async || {
-            let metrics = self.fleet.metrics(node).await;
-            indexes.iter().enumerate().try_for_each(|(shard, index)| {
-                let label = format!("shard=\"{shard}\"");
-                let purged = metrics.sum("holdfast_shard_purged_index", &[&label]);
-                if purged > *index as f64 { Ok(()) } else { Err(format!("{label}: {purged}")) }
-            })
-        })
-        .await;
     }
 
     async fn start_as(&mut self, node: usize, build: Build) {
@@ -252,6 +259,19 @@ impl MixedCluster {
         })
         .await;
     }
+}
+
+/// Waits until a node has only checkpoints beyond these indexes, and no log before them.
+async fn wait_purged(fleet: &Fleet, node: usize, indexes: &[u64]) {
+    wait_for(&format!("node {node} has purged beyond {indexes:?}"), SOON, async || {
+        let metrics = fleet.metrics(node).await;
+        indexes.iter().enumerate().try_for_each(|(shard, index)| {
+            let label = format!("shard=\"{shard}\"");
+            let purged = metrics.sum("holdfast_shard_purged_index", &[&label]);
+            if purged > *index as f64 { Ok(()) } else { Err(format!("{label}: {purged}")) }
+        })
+    })
+    .await;
 }
 
 /// Hands every shard to `node`. Returns the terms.

@@ -142,12 +142,7 @@ async fn retry_joins_the_entry_in_flight_after_its_first_caller_went_away() {
 
 async fn retry_joins_after(leaving: Leaving) {
     // The lease outlasts the followers' freeze, so the same leader commits the entry.
-    let plan = Plan::new(3, 1)
-        .set("raft.heartbeat_ms", 100)
-        .set("raft.election_min_ms", 6_000)
-        .set("raft.election_max_ms", 8_000)
-        .set("raft.pause_after_ms", 5_000);
-    let fleet = Fleet::start(plan).await;
+    let fleet = Fleet::start(Plan::new(3, 1).calm()).await;
     fleet.put_units("ticket", 10).await;
     let leader = fleet.leader_of("ticket").await;
     for follower in fleet.others(leader) {

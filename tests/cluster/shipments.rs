@@ -21,10 +21,11 @@ pub(crate) fn item_on(shard: u16, stem: &str) -> String {
     (0..99).map(|number| format!("{stem}-{number}")).find(is_there).expect("some name")
 }
 
-async fn hand_over(fleet: &Fleet, shard: u16, node: usize) {
+pub(crate) async fn hand_over(fleet: &Fleet, shard: u16, node: usize) {
     wait_for(&format!("node {node} leads shard {shard}"), SOON, async || {
         let path = format!("/admin/v1/shards/{shard}/leader");
-        let answer = fleet.order("POST", &path, &json!({"node": node})).await;
+        let id = fleet.view(node).await?.node;
+        let answer = fleet.order("POST", &path, &json!({"node": id})).await;
         if fleet.leader_of_shard(shard).await.0 == node { Ok(()) } else { Err(answer.text) }
     })
     .await;

@@ -58,14 +58,14 @@ class Shop:
 
 
 @pytest.fixture
-def shop(one_shard: list[str]) -> Shop:
-    return Shop(one_shard)
+def shop(shop_node: list[str]) -> Shop:
+    return Shop(shop_node)
 
 
-def test_program_prints_what_its_page_shows(one_shard: list[str]) -> None:
+def test_program_prints_what_its_page_shows(shop_node: list[str]) -> None:
     env = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "clients/python")}
     folder = ROOT / "examples/basket"
-    output = run(sys.executable, folder / "run_basket.py", ",".join(one_shard), env=env)
+    output = run(sys.executable, folder / "run_basket.py", ",".join(shop_node), env=env)
     assert f"```text\n{output.strip()}\n```" in (folder / "README.md").read_text()
 
 
@@ -120,9 +120,9 @@ def test_basket_that_expires_during_the_payment_keeps_the_sold_id(shop: Shop) ->
     assert isinstance(shop.client.ship(str(shop.stored.order)), Done)
 
 
-def test_crash_before_any_save_sells_the_basket_once(one_shard: list[str]) -> None:
+def test_crash_before_any_save_sells_the_basket_once(shop_node: list[str]) -> None:
     for saves in itertools.count(1):
-        shop = Shop(one_shard)
+        shop = Shop(shop_node)
         shop.saves_left = saves
         try:
             shop.fill()

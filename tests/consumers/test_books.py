@@ -40,7 +40,7 @@ def test_sale_lost_in_a_recovery_is_listed_as_unsettled(binary: Path, tmp_path: 
         return placed.hold.id
 
     with run_orders.database() as (db, _):
-        with cluster(tmp_path, str(binary)) as nodes:
+        with cluster(tmp_path, str(binary), shards=1) as nodes:
             client = Client(nodes.urls, timeout=60)
             client.request("PUT", "/v1/items/lamp", {"total": 9}, key="create")
             # Without node 2, node 0 must store each entry.

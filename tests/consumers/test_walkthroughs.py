@@ -22,9 +22,9 @@ TOPICS = (
     "seats carts bundles waiting crowds spread events movements books requests"
 )
 PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
-# The topics that need the other number of shards: the tour's node has one, and the demo four.
-LEFT_OUT = {"dev": {"spread"}, "demo": {"tour", "checkout", "modelling", "orders", "deliveries"}}
-SERVE = "serve --dev --shards 1 --set http.listen=127.0.0.1:7101"
+# The topics that need `--shop`. The tour's node has it, and the demo is founded without it.
+LEFT_OUT = {"dev": set(), "demo": {"tour", "checkout", "modelling", "orders", "deliveries"}}
+SERVE = "serve --dev --shop --set http.listen=127.0.0.1:7101"
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
 # A block with one of these texts is not run.
 NOT_RUN = {

@@ -82,7 +82,7 @@ def test_recovery_stops_a_webhook_and_keeps_its_secret(binary: Path, tmp_path: P
     requests, path = Requests(), "/v1/webhooks/orders"
     with receiver(binary, tmp_path / "ca", requests) as url:
         keys = [f"events.webhook_ca={tmp_path}/ca/ca.pem", f"events.webhook_origins={url}"]
-        with cluster(tmp_path, str(binary), *keys) as nodes:
+        with cluster(tmp_path, str(binary), *keys, shards=1) as nodes:
             # Without node 2, node 0 must store each entry.
             nodes.nodes[2].kill()
             hook = Client(nodes.urls, timeout=60).request("PUT", path, {"url": url}, key="retry")

@@ -71,7 +71,7 @@ async fn bodies_with_newer_members_decode_as_the_released_types() {
 
     let cart = r#"{"quantity":1,"buyer":"ann","lines":[{"item":"shirt","quantity":1}]}"#;
     decodes_as::<api::Hold>(&shop.place("shirt", "cart", cart).await, &["/line_count", "/lines"]);
-    let newer = ["/memory_resident_bytes", "/memory_limit_bytes", "/tenants"];
+    let newer = ["/memory_resident_bytes", "/memory_limit_bytes", "/tenants", "/homes"];
     decodes_as::<api::Cluster>(&shop.get("/admin/v1/cluster").await, &newer);
 }
 

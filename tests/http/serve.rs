@@ -121,7 +121,10 @@ impl Client {
                 }
             }
             let mut chunk = [0; 4_096];
-            let n = self.stream.read(&mut chunk).expect("an answer comes");
+            let n = match self.stream.read(&mut chunk) {
+                Err(e) if e.kind() == ErrorKind::Interrupted => continue,
+                read => read.expect("an answer comes"),
+            };
             assert!(n > 0, "closed before its answer: {}", String::from_utf8_lossy(&bytes));
             bytes.extend_from_slice(&chunk[..n]);
         }
@@ -135,14 +138,8 @@ impl Client {
     /// Reads until the server closes.
     fn rest(&mut self) -> String {
         let mut bytes = Vec::new();
-        let mut chunk = [0; 4_096];
-        loop {
-            match self.stream.read(&mut chunk) {
-                Ok(0) => break,
-                Ok(n) => bytes.extend_from_slice(&chunk[..n]),
-                Err(e) if e.kind() == ErrorKind::ConnectionReset => break,
-                Err(e) => panic!("{e} instead of a close"),
-            }
+        if let Err(e) = self.stream.read_to_end(&mut bytes) {
+            assert_eq!(e.kind(), ErrorKind::ConnectionReset, "{e} instead of a close");
         }
         String::from_utf8_lossy(&bytes).into_owned()
     }
@@ -167,11 +164,12 @@ fn with_body(method: &str, path: &str, headers: &str, body: &str) -> String {
 
 const GET: &str = "GET /v1/items/shirt HTTP/1.1\r\nhost: h\r\n\r\n";
 
+/// Returns limits that a test can wait for, and that a prompt client meets on a busy machine.
 fn quick() -> Limits {
     Limits {
-        header_timeout: Duration::from_millis(150),
-        body_timeout: Duration::from_millis(150),
-        idle_timeout: Duration::from_millis(400),
+        header_timeout: Duration::from_secs(2),
+        body_timeout: Duration::from_secs(2),
+        idle_timeout: Duration::from_secs(4),
         write_timeout: Duration::from_millis(150),
         drain_max: Duration::from_millis(300),
         ..Limits::default()
@@ -231,10 +229,10 @@ fn a_client_that_dribbles_its_head_is_closed_in_bounded_time() {
 fn an_idle_connection_lives_longer_than_a_slow_head_and_is_closed_in_the_end() {
     let server = Server::start(quick());
     let mut client = server.connect();
-    assert!(client.ask(GET).starts_with("HTTP/1.1 200"));
     let began = Instant::now();
+    assert!(client.ask(GET).starts_with("HTTP/1.1 200"));
     assert_eq!(client.rest(), "");
-    assert!(began.elapsed() >= Duration::from_millis(300), "{:?}", began.elapsed());
+    assert!(began.elapsed() >= Duration::from_secs(3), "{:?}", began.elapsed());
 }
 
 #[test]

@@ -66,6 +66,7 @@ impl Plan {
             config.raft.election_min_ms = 600;
             config.raft.election_max_ms = 1_200;
             config.raft.pause_after_ms = 1_000;
+            (config.log.hung_ms, config.log.dead_ms) = (60_000, 120_000);
             (self.tune)(&mut config);
             config.validate().expect("a valid configuration");
             let controller =

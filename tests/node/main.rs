@@ -5,6 +5,5 @@ mod embedded;
 mod health;
 mod node_parts;
 mod peer_tcp;
-mod promises;
 mod released_api;
 mod start;

@@ -23,6 +23,19 @@ const HOLD: u16 = 2;
 const REFUSE: u16 = 3;
 const DROP: u16 = 4;
 const BLOAT: u16 = 5;
+/// The deadline of a call that must be sent and then expire.
+const BRIEF: Duration = Duration::from_millis(500);
+
+/// Returns limits under which a stall breaks no connection. A test shortens the one that it checks.
+fn patient() -> PeerLimits {
+    let long = Duration::from_secs(60);
+    PeerLimits {
+        connect_timeout: long,
+        handshake_timeout: long,
+        tcp_user_timeout: long,
+        ..PeerLimits::default()
+    }
+}
 
 fn peer_id(node: u64) -> PeerId {
     PeerId { node: NodeId(node), log_uuid: [u8::try_from(node).expect("small"); 16] }
@@ -109,7 +122,7 @@ async fn serve(addr: &str, limits: PeerLimits, spawner: Spawner) -> Server {
 }
 
 async fn server() -> Server {
-    serve("127.0.0.1:0", PeerLimits::default(), spawner_here()).await
+    serve("127.0.0.1:0", patient(), spawner_here()).await
 }
 
 impl Server {
@@ -220,7 +233,7 @@ async fn welcomed(server: &Server) -> TcpStream {
 #[tokio::test]
 async fn calls_arrive_in_order_and_are_answered_in_any_order() {
     let mut server = server().await;
-    let (_network, link) = link_to(server.address(), PeerLimits::default());
+    let (_network, link) = link_to(server.address(), patient());
     let pending: Vec<_> = (0..500).map(|n| link.send(HOLD, number(n), soon())).collect();
     let mut held = Vec::new();
     for expected in 0..500 {
@@ -239,7 +252,7 @@ async fn calls_arrive_in_order_and_are_answered_in_any_order() {
 #[tokio::test]
 async fn what_is_queued_in_one_turn_goes_out_in_one_write() {
     let server = server().await;
-    let (network, link) = link_to(server.address(), PeerLimits::default());
+    let (network, link) = link_to(server.address(), patient());
     echo(&link, b"warm").await.expect("answered");
     let (before, there) = (network.counters(), server.network.counters());
     let pending: Vec<_> = (0..1000).map(|n| link.send(ECHO, number(n), soon())).collect();
@@ -257,7 +270,7 @@ async fn what_is_queued_in_one_turn_goes_out_in_one_write() {
 #[tokio::test]
 async fn large_bodies_arrive_whole_beside_small_ones() {
     let server = server().await;
-    let (_network, link) = link_to(server.address(), PeerLimits::default());
+    let (_network, link) = link_to(server.address(), patient());
     let body = |n: usize| -> Bytes {
         let bytes = if n.is_multiple_of(2) { 1 << 20 } else { n };
         (0..bytes).map(|at| u8::try_from((at * 31 + n) % 251).expect("below 251")).collect()
@@ -271,9 +284,9 @@ async fn large_bodies_arrive_whole_beside_small_ones() {
 #[tokio::test]
 async fn a_call_past_its_deadline_is_forgotten_and_its_late_answer_dropped() {
     let mut server = server().await;
-    let (network, link) = link_to(server.address(), PeerLimits::default());
+    let (network, link) = link_to(server.address(), patient());
     echo(&link, b"warm").await.expect("answered");
-    let call = link.send(HOLD, number(1), now() + Duration::from_millis(30));
+    let call = link.send(HOLD, number(1), now() + BRIEF);
     let (body, reply) = server.held().await;
     assert_eq!(call.await, Err(PeerError::Deadline { sent: true }));
     reply.send(body);
@@ -291,7 +304,7 @@ async fn a_call_past_its_deadline_is_forgotten_and_its_late_answer_dropped() {
 #[tokio::test]
 async fn a_refusal_is_definite_and_a_dropped_call_is_unknown() {
     let server = server().await;
-    let (_network, link) = link_to(server.address(), PeerLimits::default());
+    let (_network, link) = link_to(server.address(), patient());
     let refused = link.send(REFUSE, Bytes::new(), soon()).await.expect_err("refused");
     assert_eq!(refused, PeerError::Refused("not today".to_owned()));
     assert!(refused.is_definite());
@@ -306,8 +319,8 @@ async fn a_refusal_is_definite_and_a_dropped_call_is_unknown() {
 #[tokio::test]
 async fn a_body_above_the_lanes_bound_is_not_sent() {
     let server = server().await;
-    let (network, link) = link_to(server.address(), PeerLimits::default());
-    let limit = PeerLimits::default().frame_bytes_max.append;
+    let (network, link) = link_to(server.address(), patient());
+    let limit = patient().frame_bytes_max.append;
     let error = link.send(ECHO, vec![0; limit + 1].into(), soon()).await.expect_err("too large");
     assert_eq!(error, PeerError::TooLarge { bytes: limit + 1, limit });
     let whole = link.send(ECHO, vec![9; limit].into(), soon()).await.expect("fits");
@@ -318,7 +331,7 @@ async fn a_body_above_the_lanes_bound_is_not_sent() {
 #[tokio::test]
 async fn a_flipped_byte_at_any_position_closes_that_connection_only() {
     let mut server = server().await;
-    let (_network, link) = link_to(server.address(), PeerLimits::default());
+    let (_network, link) = link_to(server.address(), patient());
     echo(&link, b"before").await.expect("answered");
     let good = frame(CALL, HOLD, 1, b"one unit");
     for at in 0..good.len() {
@@ -345,7 +358,7 @@ async fn a_flipped_byte_at_any_position_closes_that_connection_only() {
 #[tokio::test]
 async fn a_hostile_length_or_role_closes_the_connection_before_its_body() {
     let server = server().await;
-    let vote_limit = PeerLimits::default().frame_bytes_max.vote;
+    let vote_limit = patient().frame_bytes_max.vote;
     let over = u32::try_from(vote_limit + 1).expect("small");
     let hostile = [
         header(CALL, ECHO, 1, u32::MAX),
@@ -431,7 +444,7 @@ async fn a_damaged_hello_is_never_welcomed() {
 #[tokio::test]
 async fn a_call_through_a_refused_link_is_refused() {
     let server = server().await;
-    let stranger = network_of(PeerId { log_uuid: [9; 16], ..peer_id(2) }, PeerLimits::default());
+    let stranger = network_of(PeerId { log_uuid: [9; 16], ..peer_id(2) }, patient());
     let link = stranger.link(server.address(), Some(ShardId(0)), Lane::Vote);
     let error = echo(&link, b"vote for me").await.expect_err("refused");
     assert!(matches!(&error, PeerError::Refused(why) if why.contains("no member")), "{error}");
@@ -442,7 +455,7 @@ async fn a_call_through_a_refused_link_is_refused() {
 async fn a_node_with_another_log_than_the_members_is_not_talked_to() {
     let mut server = server().await;
     let wiped = Address { log_uuid: [99; 16], ..server.address() };
-    let (_network, link) = link_to(wiped, PeerLimits::default());
+    let (_network, link) = link_to(wiped, patient());
     let error = link.send(HOLD, number(1), soon()).await.expect_err("not the log meant");
     assert!(matches!(&error, PeerError::Refused(why) if why.contains("was meant")), "{error}");
     server.closed.recv().await.expect("its connection ends");
@@ -453,13 +466,13 @@ async fn a_node_with_another_log_than_the_members_is_not_talked_to() {
 async fn a_restarted_peer_is_dialled_again() {
     let first = server().await;
     let addr = first.listener.local_addr().to_owned();
-    let (network, link) = link_to(first.address(), PeerLimits::default());
+    let (network, link) = link_to(first.address(), patient());
     echo(&link, b"one").await.expect("answered");
     first.listener.close();
     first.listener.released().await;
     let error = echo(&link, b"two").await.expect_err("nobody there");
     assert!(matches!(error, PeerError::NotSent(_) | PeerError::Unknown(_)), "{error}");
-    let _second = serve(&addr, PeerLimits::default(), spawner_here()).await;
+    let _second = serve(&addr, patient(), spawner_here()).await;
     // One more connection attempt may fail; the next must succeed.
     let mut answered = false;
     for _ in 0..3 {
@@ -472,7 +485,7 @@ async fn a_restarted_peer_is_dialled_again() {
 #[tokio::test]
 async fn calls_are_unknown_or_not_sent_as_the_peer_dies() {
     let mut server = server().await;
-    let limits = PeerLimits { in_flight_max: 2, ..PeerLimits::default() };
+    let limits = PeerLimits { in_flight_max: 2, ..patient() };
     let (_network, link) = link_to(server.address(), limits);
     let calls: Vec<_> = (0..5).map(|n| link.send(HOLD, number(n), soon())).collect();
     let _one = server.held().await;
@@ -495,7 +508,7 @@ async fn a_frame_that_was_not_written_whole_is_not_sent() {
     // be sent completely.
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let addr = listener.local_addr().expect("bound").to_string();
-    let defaults = PeerLimits::default();
+    let defaults = patient();
     let limits = PeerLimits {
         frame_bytes_max: LaneBytes { forward: 64 << 20, ..defaults.frame_bytes_max },
         queue_bytes_max: 128 << 20,
@@ -531,13 +544,12 @@ async fn welcome_by_hand(listener: &TcpListener) -> TcpStream {
 async fn a_silent_connection_is_given_up_and_dialled_again() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let addr = listener.local_addr().expect("bound").to_string();
-    let limits =
-        PeerLimits { tcp_user_timeout: Duration::from_millis(60), ..PeerLimits::default() };
+    let limits = PeerLimits { tcp_user_timeout: 3 * BRIEF, ..patient() };
     let (network, link) = link_to(address(&addr), limits);
     let long = link.send(HOLD, number(1), soon());
     let mut socket = welcome_by_hand(&listener).await;
     read_frame(&mut socket).await.expect("the long call");
-    let short = link.send(HOLD, number(2), now() + Duration::from_millis(20));
+    let short = link.send(HOLD, number(2), now() + BRIEF);
     assert_eq!(short.await, Err(PeerError::Deadline { sent: true }));
     let error = long.await.expect_err("given up");
     assert!(matches!(&error, PeerError::Unknown(why) if why.contains("silent")), "{error}");
@@ -556,7 +568,7 @@ async fn a_silent_connection_is_given_up_and_dialled_again() {
 async fn a_bad_answer_ends_the_connection_with_its_calls_unknown() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let addr = listener.local_addr().expect("bound").to_string();
-    let (network, link) = link_to(address(&addr), PeerLimits::default());
+    let (network, link) = link_to(address(&addr), patient());
     let call = link.send(HOLD, number(1), soon());
     let mut socket = welcome_by_hand(&listener).await;
     read_frame(&mut socket).await.expect("the call");
@@ -571,25 +583,21 @@ async fn a_bad_answer_ends_the_connection_with_its_calls_unknown() {
 
 #[tokio::test]
 async fn silent_callers_do_not_stand_in_the_door() {
-    let limits = PeerLimits {
-        handshakes_max: 4,
-        handshake_timeout: Duration::from_secs(3600),
-        ..PeerLimits::default()
-    };
+    let limits =
+        PeerLimits { handshakes_max: 4, handshake_timeout: Duration::from_secs(3600), ..patient() };
     let server = serve("127.0.0.1:0", limits, spawner_here()).await;
     let mut silent = Vec::new();
     for _ in 0..8 {
         silent.push(TcpStream::connect(server.listener.local_addr()).await.expect("connects"));
     }
-    let (_network, link) = link_to(server.address(), PeerLimits::default());
+    let (_network, link) = link_to(server.address(), patient());
     assert_eq!(echo(&link, b"let me in").await.expect("answered"), "let me in");
     assert!(ends(&mut silent[0]).await, "the oldest went first");
 }
 
 #[tokio::test]
 async fn a_caller_that_never_says_hello_is_dropped() {
-    let limits =
-        PeerLimits { handshake_timeout: Duration::from_millis(30), ..PeerLimits::default() };
+    let limits = PeerLimits { handshake_timeout: Duration::from_millis(30), ..patient() };
     let server = serve("127.0.0.1:0", limits, spawner_here()).await;
     let mut socket = TcpStream::connect(server.listener.local_addr()).await.expect("connects");
     socket.write_all(&hello_bytes(&hello())[..30]).await.expect("half a hello");
@@ -599,7 +607,7 @@ async fn a_caller_that_never_says_hello_is_dropped() {
 
 #[tokio::test]
 async fn a_frame_that_is_never_finished_closes_its_connection() {
-    let limits = PeerLimits { frame_timeout: Duration::from_millis(30), ..PeerLimits::default() };
+    let limits = PeerLimits { frame_timeout: Duration::from_millis(30), ..patient() };
     let server = serve("127.0.0.1:0", limits, spawner_here()).await;
     let mut socket = welcomed(&server).await;
     socket.write_all(&frame(CALL, ECHO, 1, b"whole")).await.expect("writes");
@@ -612,11 +620,11 @@ async fn a_frame_that_is_never_finished_closes_its_connection() {
 
 #[tokio::test]
 async fn a_full_house_turns_the_next_caller_away() {
-    let limits = PeerLimits { accepted_max: 1, ..PeerLimits::default() };
+    let limits = PeerLimits { accepted_max: 1, ..patient() };
     let mut server = serve("127.0.0.1:0", limits, spawner_here()).await;
-    let (_network, first) = link_to(server.address(), PeerLimits::default());
+    let (_network, first) = link_to(server.address(), patient());
     echo(&first, b"first").await.expect("answered");
-    let (_network, second) = link_to(server.address(), PeerLimits::default());
+    let (_network, second) = link_to(server.address(), patient());
     let error = echo(&second, b"second").await.expect_err("no seat");
     assert!(matches!(error, PeerError::NotSent(_)), "{error}");
     assert_eq!(server.network.counters().crowded_out, 1);
@@ -631,9 +639,9 @@ async fn a_full_house_turns_the_next_caller_away() {
 
 #[tokio::test]
 async fn no_more_calls_are_read_than_may_be_in_flight() {
-    let limits = PeerLimits { in_flight_max: 3, ..PeerLimits::default() };
+    let limits = PeerLimits { in_flight_max: 3, ..patient() };
     let mut server = serve("127.0.0.1:0", limits, spawner_here()).await;
-    let (_network, link) = link_to(server.address(), PeerLimits::default());
+    let (_network, link) = link_to(server.address(), patient());
     let outstanding = AtomicUsize::new(0);
     let calls: Vec<_> = (0..40).map(|n| link.send(HOLD, number(n), soon())).collect();
     let mut held = Vec::new();
@@ -666,7 +674,7 @@ async fn nobody_there_fails_at_once_and_the_pause_keeps_deadlines() {
     let limits = PeerLimits {
         redial_pause_min: Duration::from_secs(60),
         redial_pause_max: Duration::from_secs(60),
-        ..PeerLimits::default()
+        ..patient()
     };
     let (network, link) = link_to(address(&addr), limits);
     let error = echo(&link, b"anybody?").await.expect_err("nobody");
@@ -680,7 +688,7 @@ async fn nobody_there_fails_at_once_and_the_pause_keeps_deadlines() {
 async fn a_peer_that_never_welcomes_is_not_waited_for() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let addr = listener.local_addr().expect("bound").to_string();
-    let limits = PeerLimits { connect_timeout: Duration::from_millis(60), ..PeerLimits::default() };
+    let limits = PeerLimits { connect_timeout: 3 * BRIEF, ..patient() };
     let (_network, link) = link_to(address(&addr), limits);
     let short = link.send(ECHO, number(1), now() + Duration::from_millis(10));
     let long = link.send(ECHO, number(2), soon());
@@ -692,7 +700,7 @@ async fn a_peer_that_never_welcomes_is_not_waited_for() {
 #[tokio::test]
 async fn a_full_queue_sheds_instead_of_growing() {
     let server = server().await;
-    let limits = PeerLimits { queue_max: 3, ..PeerLimits::default() };
+    let limits = PeerLimits { queue_max: 3, ..patient() };
     let (_network, link) = link_to(server.address(), limits);
     let calls: Vec<_> = (0..4).map(|n| link.send(ECHO, number(n), soon())).collect();
     for (n, call) in calls.into_iter().enumerate() {
@@ -708,7 +716,7 @@ async fn a_full_queue_sheds_instead_of_growing() {
 #[tokio::test]
 async fn a_closed_link_settles_everything() {
     let mut server = server().await;
-    let limits = PeerLimits { in_flight_max: 1, ..PeerLimits::default() };
+    let limits = PeerLimits { in_flight_max: 1, ..patient() };
     let (_network, link) = link_to(server.address(), limits);
     let sent = link.send(HOLD, number(1), soon());
     let queued = link.send(HOLD, number(2), soon());
@@ -723,7 +731,7 @@ async fn a_closed_link_settles_everything() {
 #[tokio::test]
 async fn a_runtime_that_ends_leaves_no_call_waiting() {
     let mut server = server().await;
-    let limits = PeerLimits { in_flight_max: 1, ..PeerLimits::default() };
+    let limits = PeerLimits { in_flight_max: 1, ..patient() };
     let (_network, link) = link_to(server.address(), limits);
     let (begun_to, begun) = tokio::sync::oneshot::channel();
     let (end_to, end) = tokio::sync::oneshot::channel::<()>();
@@ -762,8 +770,8 @@ async fn a_conversation_is_held_where_its_service_says() {
         .expect("spawns");
     let handle = handle.recv().expect("the shard runs");
     let spawner: Spawner = Arc::new(move |future| drop(handle.spawn(future)));
-    let mut server = serve("127.0.0.1:0", PeerLimits::default(), spawner).await;
-    let (_network, link) = link_to(server.address(), PeerLimits::default());
+    let mut server = serve("127.0.0.1:0", patient(), spawner).await;
+    let (_network, link) = link_to(server.address(), patient());
     echo(&link, b"where are you?").await.expect("answered");
     let seen = server.seen.recv().await.expect("seen");
     assert_eq!(seen.thread.as_deref(), Some("shard-3"));

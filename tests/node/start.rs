@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::node_parts::{adopt, eventually, free_address, offer, parts, spawner};
 use holdfast::server::config::NodeConfig;
@@ -235,47 +235,22 @@ async fn peers_accept_votes_and_appends_from_no_other_pair_of_node_and_log() {
     handle.0.stop().await;
 }
 
-/// Connects to a peer port until it opens. Returns the number of refused attempts.
-async fn refusals_before_it_opens(place: &Place) -> usize {
-    let mut refused = 0;
-    eventually("the peer port opens", async || {
-        match tokio::net::TcpStream::connect(place.config.peer.listen).await {
-            Ok(_) => Some(refused),
-            Err(_) => {
-                refused += 1;
-                None
+/// A node that waited for the end of a lease would time this test out.
+#[tokio::test]
+async fn peer_port_is_open_once_a_new_or_restarted_node_has_started() {
+    for (mut place, is_new) in [(Place::new(), true), (Place::lived("c1").await, false)] {
+        place.config.raft.election_max_ms = 60_000;
+        let started = tokio::time::timeout(Duration::from_secs(50), async {
+            let handle = place.open().await;
+            if is_new {
+                handle.begin(vec![adopt(&handle, "c1", 1).await]).await.expect("it begins");
             }
-        }
-    })
-    .await
-}
-
-/// A restarted node waits until every lease that it may have granted has expired.
-#[tokio::test]
-async fn peer_port_with_a_log_opens_after_the_election_timeout() {
-    let mut place = Place::lived("c1").await;
-    place.config.raft.election_max_ms = 1_500;
-    let started = Instant::now();
-    let (handle, refused) = tokio::join!(place.open(), refusals_before_it_opens(&place));
-    let waited = started.elapsed();
-    println!("open after {waited:?}, {refused} refused");
-    assert!(waited >= Duration::from_millis(1_500), "open after {waited:?}");
-    assert!(refused > 0, "nobody knocked before");
-    handle.0.stop().await;
-}
-
-#[tokio::test]
-async fn the_peer_port_of_a_node_without_a_log_opens_at_once() {
-    let mut place = Place::new();
-    place.config.raft.election_max_ms = 30_000;
-    let handle = place.open().await;
-    let members = vec![adopt(&handle, "c1", 1).await];
-    let begun = Instant::now();
-    handle.begin(members).await.expect("it begins");
-    assert_eq!(refusals_before_it_opens(&place).await, 0, "it opens before it says that it began");
-    let waited = begun.elapsed();
-    assert!(waited < Duration::from_millis(30_000), "it has nothing to wait for: {waited:?}");
-    handle.0.stop().await;
+            handle
+        });
+        let handle = started.await.expect("it has nothing to wait for");
+        tokio::net::TcpStream::connect(place.config.peer.listen).await.expect("it listens");
+        handle.0.stop().await;
+    }
 }
 
 const NEVER_VOTES: [&str; 2] = ["it must not vote under this id", "docs/operations.md"];

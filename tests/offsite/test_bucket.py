@@ -1,6 +1,5 @@
 """Backups into a real S3 server, through a proxy that fails on purpose."""
 
-import json
 import os
 import re
 import secrets
@@ -9,10 +8,12 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
 import pytest
+from backup_site import BUYER, Site
 from fault_proxy import (
     FaultProxy,
     Request,
@@ -23,80 +24,20 @@ from fault_proxy import (
     flip_bit,
     lose_response,
 )
+from holdfast import Client
 from seaweed import BUCKET, Seaweed, seaweed
 from servers import run, wait_until
 
 ROOT = Path(__file__).parent.parent.parent
-BUYER = "Wilhelmina-Quartermaine"
 PART_BYTES = 8 << 20
 
 
-class Site:
-    """The machine of a backup job, with its own key pair and prefix."""
+def now() -> datetime:
+    return datetime.now(timezone.utc)
 
-    def __init__(self, binary: Path, folder: Path, s3: Seaweed, env: dict[str, str]) -> None:
-        self.binary, self.folder, self.s3, self.env = binary, folder, s3, env
-        self.prefix = secrets.token_hex(8)
-        self.public_key = self.make_key("backup.key")
 
-    @property
-    def url(self) -> str:
-        return f"s3://{BUCKET}/{self.prefix}"
-
-    def make_key(self, file: str, *flags: str) -> str:
-        run("age-keygen", *flags, "-o", self.folder / file)
-        return run("age-keygen", "-y", self.folder / file)
-
-    def shell(self, script: str, code: int = 0) -> str:
-        """Returns stdout, or stderr if a failure is expected. Neither may have a credential."""
-        done = subprocess.run(
-            ["bash", "-ec", script], cwd=self.folder, env=self.env, capture_output=True, timeout=180
-        )
-        output = (done.stdout + done.stderr).decode()
-        assert done.returncode == code, output
-        assert self.s3.secret not in output and "X-Amz-Signature" not in output
-        return (done.stderr if code else done.stdout).decode()
-
-    def call(self, command: str, code: int = 0) -> Any:
-        output = self.shell(
-            f"holdfast {command} --timeout-ms 60000 {'' if code else '--json'}", code
-        )
-        return output if code else json.loads(output)
-
-    def back_up(self, flags: str = "", code: int = 0) -> Any:
-        return self.call(f"backup --to '{self.url}' --encrypt-to {self.public_key} {flags}", code)
-
-    def verify(self, flags: str = "-i backup.key", code: int = 0) -> Any:
-        return self.call(f"backup verify '{self.url}' {flags}", code)
-
-    def objects(self, kind: str = "") -> list[str]:
-        return [key for key in self.s3.list_keys(self.prefix) if kind in key]
-
-    def sell(self) -> int:
-        """Sells one unit, and returns the number of all that are sold."""
-        self.call(f"hold confirm {self.call(f'hold place ticket --buyer {BUYER}')['id']}")
-        return int(self.call("item audit ticket")["sold"])
-
-    def sell_until_backed_up(self) -> None:
-        sold, logs = self.sell(), len(self.objects(".log"))
-        wait_until("another log is stored", lambda: len(self.objects(".log")) > logs)
-        wait_until("the sale is stored", lambda: self.verify()["restores"]["sold"] == sold)
-
-    @contextmanager
-    def following(self) -> Iterator[None]:
-        """Runs a following job, from its first file to a clean stop."""
-        flags = ["--to", self.url, "--follow", "--every=1s", "--encrypt-to", self.public_key]
-        command = [str(self.binary), "backup", "--timeout-ms=60000", *flags]
-        out = self.folder / secrets.token_hex(8)
-        with out.open("w") as file, subprocess.Popen(command, env=self.env, stdout=file) as job:
-            try:
-                wait_until("a file is stored", lambda: bool(out.read_text() or job.poll()))
-                assert job.poll() is None
-                yield
-                job.terminate()
-                assert job.wait(120) == 0
-            finally:
-                job.kill()
+def time_of(text: str) -> datetime:
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
 @pytest.fixture(scope="module")
@@ -115,27 +56,32 @@ def proxy(s3: Seaweed) -> Iterator[FaultProxy]:
 
 
 @pytest.fixture(scope="module")
-def small_node(binary: Path, one_shard: list[str]) -> str:
-    run(binary, "item", "create", "ticket", "--total=1000", "--url", one_shard[0])
-    return one_shard[0]
+def small_node(binary: Path, shop_node: list[str]) -> str:
+    run(binary, "item", "create", "ticket", "--total=1000", "--url", shop_node[0])
+    return shop_node[0]
+
+
+@contextmanager
+def new_node(binary: Path) -> Iterator[str]:
+    command = [str(binary), "serve", "--dev", "--shards=1"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
+        try:
+            assert node.stdout
+            yield node.stdout.readline().strip()
+        finally:
+            node.terminate()
 
 
 @pytest.fixture(scope="module")
 def large_node(binary: Path) -> Iterator[str]:
     """Another cluster, whose base needs two parts."""
-    command = [str(binary), "serve", "--dev", "--shards=1"]
     rows = [f'i{n},1,"{{""text"":""{secrets.token_hex(2000)}""}}"\n' for n in range(2200)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
-        try:
-            assert node.stdout
-            url = node.stdout.readline().strip()
-            # On a busy machine, one import of all rows misses its deadline.
-            for first in range(0, len(rows), 50):
-                items = "item,total,metadata\n" + "".join(rows[first : first + 50])
-                run(binary, "item", "import", "-", "--url", url, "--timeout-ms=60000", input=items)
-            yield url
-        finally:
-            node.terminate()
+    with new_node(binary) as url:
+        # On a busy machine, one import of all rows misses its deadline.
+        for first in range(0, len(rows), 50):
+            items = "item,total,metadata\n" + "".join(rows[first : first + 50])
+            run(binary, "item", "import", "-", "--url", url, "--timeout-ms=60000", input=items)
+        yield url
 
 
 @pytest.fixture
@@ -169,6 +115,26 @@ def test_list_goes_on_after_a_full_and_after_an_empty_page(site: Site, proxy: Fa
     assert site.verify()["bases"] == 1
 
 
+def test_service_with_another_namespace_works(
+    site: Site, proxy: FaultProxy, large_node: str
+) -> None:
+    def like_google(request: Request) -> Response | None:
+        if request.action == "complete" and "if-none-match" in request.headers:
+            return error(400, "NotImplemented")(request)
+        response = request.forward()
+        if request.action in ("list", "begin"):
+            response.body, count = re.subn(rb' xmlns=".*?"', namespace, response.body)
+            assert count
+        return response
+
+    namespace = b" xmlns='http://doc.s3.amazonaws.com/2006-03-01'"
+    proxy.otherwise = like_google
+    site.back_up(f"--url {large_node}")
+    assert site.verify("--no-decrypt")["bases"] == 1
+    proxy.otherwise = lambda _: Response(200, b"<html><body>Sign in</body></html>")
+    assert "does not answer like S3" in site.back_up(code=2)
+
+
 def test_throttled_requests_are_repeated(site: Site, proxy: FaultProxy) -> None:
     site.back_up()
     sold = site.sell()
@@ -185,7 +151,7 @@ def test_throttled_requests_are_repeated(site: Site, proxy: FaultProxy) -> None:
 def test_failed_put_leaves_one_whole_object(site: Site, proxy: FaultProxy, fault: Any) -> None:
     proxy.faults = {"put": [fault], "get": [cut_response]}
     site.back_up()
-    assert site.verify()["bases"] == len(site.objects()) == 1
+    assert site.verify()["bases"] == len(site.objects(".age")) == 1
 
 
 def test_object_that_the_service_has_cut_does_not_count(site: Site, proxy: FaultProxy) -> None:
@@ -207,7 +173,8 @@ def test_taken_name_is_not_overwritten(site: Site, proxy: FaultProxy) -> None:
     site.back_up()
     other, proxy.faults["put"] = site.s3.call("GET", site.objects()[0]), [come_first]
     site.back_up()
-    assert [site.s3.call("GET", key) == other for key in site.objects()] == [True, True, False]
+    bases = site.objects(".age")
+    assert [site.s3.call("GET", key) == other for key in bases] == [True, True, False]
 
 
 def test_multipart_base_survives_a_fault_in_each_step(
@@ -219,7 +186,7 @@ def test_multipart_base_survives_a_fault_in_each_step(
         "complete": [error(200, "InternalError"), error(200, "ServiceUnavailable"), lose_response],
     }
     assert site.back_up(f"--url {large_node}")["bytes"] > PART_BYTES
-    assert site.verify()["bases"] == len(site.objects()) == 1
+    assert site.verify()["bases"] == len(site.objects(".age")) == 1
     assert not site.s3.list_keys(".uploads")
 
 
@@ -230,7 +197,7 @@ def test_conflict_at_the_end_begins_a_new_upload(
     proxy.faults = {"begin": [Request.forward] * 2, "complete": [conflict]}
     site.back_up(f"--url {large_node}")
     assert not proxy.faults["begin"] and not site.s3.list_keys(".uploads")
-    assert site.verify("--no-decrypt")["bases"] == len(site.objects()) == 1
+    assert site.verify("--no-decrypt")["bases"] == len(site.objects(".age")) == 1
 
 
 def test_completed_upload_counts_although_the_service_has_forgotten_its_id(
@@ -289,6 +256,79 @@ def test_deleted_log_is_noticed_and_leads_to_a_new_base(site: Site) -> None:
     assert "missing" in site.call(f"restore {site.url} -i backup.key --closed --to no", code=2)
 
 
+def test_follower_outlasts_refusals_unless_only_a_restart_can_renew_its_key(
+    site: Site, proxy: FaultProxy
+) -> None:
+    def expire(request: Request) -> Response | None:
+        is_log = request.key.startswith("expired/") and ".log" in request.key
+        return error(400, "ExpiredToken")(request) if is_log else deny(request)
+
+    def deny(request: Request) -> Response | None:
+        is_own = request.action == "put" and request.key.startswith(site.prefix)
+        return refusals.pop()(request) if is_own and refusals else request.forward()
+
+    refusals = [error(403, "AccessDenied")] * 5
+    with site.following():
+        proxy.otherwise = expire
+        message = site.call(f"backup --to s3://{BUCKET}/expired --follow --every 1s", code=2)
+        assert "start the job again" in message
+        wait_until("five writes are refused", lambda: not refusals)
+        site.sell_until_backed_up()
+    assert site.verify()["bases"] == 1
+
+
+def test_status_names_a_backup_that_has_stopped(site: Site) -> None:
+    def report(age: timedelta, **pace: int) -> None:
+        notice = {"cluster_id": cluster_id, "from": (now() - age).isoformat(), **pace}
+        Client(url, timeout=60).request("POST", "/admin/v1/backup/stored", notice, key="notice")
+
+    def findings() -> str:
+        return "; ".join(finding["what"] for finding in site.call("status")["sale_findings"])
+
+    with new_node(site.binary) as url:
+        site.env["HOLDFAST_URL"] = url
+        cluster_id = site.call("status")["cluster_id"]
+        report(timedelta(days=30))
+        assert "nothing to act on" not in site.shell("holdfast status")
+        assert findings() == "the last backup is 30 d old"
+        report(timedelta(days=8), every_ms=10_000)
+        assert findings() == "the last backup is 8 d old"
+        report(timedelta(hours=3), every_ms=3_600_000)
+        site.back_up()
+        assert findings() == "the next file of `backup --follow` is 2 h overdue"
+        with site.following():
+            wait_until("the finding ends", lambda: not findings())
+
+
+def test_verify_reads_a_small_file_once_and_does_not_count_its_own_time(
+    site: Site, proxy: FaultProxy
+) -> None:
+    def note_time(request: Request) -> Response:
+        times.append(now())
+        return request.forward()
+
+    with site.following():
+        site.sell_until_backed_up()
+    site.back_up()
+    times: list[datetime] = []
+    proxy.actions, proxy.otherwise = [], note_time
+    state = site.verify()["restores"]
+    age = max(timedelta(0), times[0] - time_of(state["from"]))
+    assert timedelta(milliseconds=state["age_ms"]) <= age
+    # The replay reads the newest base again.
+    assert proxy.actions.count("get") == len(site.objects(".age")) + 1
+
+
+def test_restore_says_how_much_is_missing_before_until(site: Site) -> None:
+    base = site.back_up()
+    restore = f"restore {site.url} -i backup.key --closed --until"
+    assert "--until" not in site.shell(f"holdfast {restore} {base['to']} --to exact 2>&1")
+    late = (time_of(base["from"]) + timedelta(hours=3)).isoformat()
+    last = site.shell(f"holdfast {restore} {late} --to late 2>&1").split("warning: ")[-1]
+    assert "the last 3 h before --until" in last and "future" in last
+    assert site.call(f"{restore} {late} --to json")["backup"]["missing_ms"] == 3 * 3_600_000
+
+
 def test_jobs_share_a_prefix(site: Site) -> None:
     with site.following():
         with site.following():
@@ -310,15 +350,18 @@ def test_prefix_refuses_another_cluster(site: Site, large_node: str) -> None:
 def test_cluster_that_loses_the_race_for_a_prefix_withdraws(
     site: Site, proxy: FaultProxy, large_node: str
 ) -> None:
-    is_taken = threading.Event()
-    proxy.otherwise = lambda it: it.forward() if it.action != "put" or is_taken.wait(120) else None
+    def delay_small_base(request: Request) -> Response | None:
+        is_delayed = request.action == "put" and ".base" in request.key
+        return request.forward() if not is_delayed or is_taken.wait(120) else None
+
+    is_taken, proxy.otherwise = threading.Event(), delay_small_base
     with ThreadPoolExecutor() as pool:
         late = pool.submit(site.back_up, code=2)
         wait_until("the first job uploads", lambda: "put" in proxy.actions)
         winner = site.back_up(f"--url {large_node}")
         is_taken.set()
         assert "cluster" in late.result()
-    assert [f"s3://{BUCKET}/{key}" for key in site.objects()] == [winner["file"]]
+    assert [f"s3://{BUCKET}/{key}" for key in site.objects(".age")] == [winner["file"]]
 
 
 def test_wrong_key_is_named_and_a_changed_key_needs_both(site: Site) -> None:
@@ -334,12 +377,31 @@ def test_wrong_key_is_named_and_a_changed_key_needs_both(site: Site) -> None:
     assert site.verify("-i new.key -i backup.key")["bases"] == 2
 
 
-def test_only_the_private_key_finds_damage_inside_a_file(site: Site) -> None:
+def test_base_that_is_damaged_inside_replaces_no_other(site: Site, proxy: FaultProxy) -> None:
+    def store_changed(request: Request) -> Response:
+        response, stored = request.forward(), bytearray(request.body)
+        # The upload reads the last 4 KiB back.
+        stored[-5000] ^= 1
+        site.s3.call("PUT", request.key, bytes(stored))
+        return response
+
+    for item in "a", "b":
+        wish = {"total": 1, "metadata": {"text": secrets.token_hex(2000)}}
+        client = Client(site.env["HOLDFAST_URL"], timeout=60)
+        client.request("PUT", f"/v1/items/{site.prefix}{item}", wish, key=site.prefix)
+    whole, proxy.faults["put"] = site.back_up()["file"], [store_changed]
+    assert "damaged" in site.back_up("--keep 1ms", code=4)
+    assert site.call(f"backup verify {whole} -i backup.key")["ok"]
+    site.back_up("--keep 1ms")
+    assert [Path(key).suffix for key in site.objects()] == [".age", ".sha256"]
+
+
+def test_damage_inside_a_base_is_found_with_and_without_the_private_key(site: Site) -> None:
     site.back_up()
-    [key] = site.objects()
+    [key] = site.objects(".age")
     whole = site.s3.call("GET", key)
     site.s3.call("PUT", key, whole[:-1] + bytes([whole[-1] ^ 1]))
-    assert site.verify("--no-decrypt")["ok"]
+    assert "damaged" in site.verify("--no-decrypt", code=1)
     assert "damaged" in site.verify(code=1)
     site.s3.call("PUT", key, whole[:-1])
     assert "cut" in site.verify("--no-decrypt", code=1)
@@ -406,6 +468,7 @@ def test_local_directory_is_encrypted_as_the_reference_shows(site: Site) -> None
     site.sell()
     site.shell("rm backup.key\n" + encrypt)
     site.shell(f"grep -r {BUYER} encrypted", code=1)
+    site.shell("cd encrypted; sha256sum -c *.sha256")
     site.call("restore encrypted -i backup.key --closed --to copy")
     site.shell(f"{decrypt}grep -rq {BUYER} encrypted")
 

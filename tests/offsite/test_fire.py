@@ -165,7 +165,7 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     assert terminal.run(variables + "echo $AWS_ENDPOINT_URL") == s3.url
     terminal.run("".join(jobs))
     terminal.run("holdfast sales export --tenant shop --to books")
-    wait_until("the job follows", lambda: len(s3.list_keys("first")) > 1)
+    wait_until("the job follows", lambda: any(".log" in key for key in s3.list_keys("first")))
 
     s3.process.kill()
     (terminal.folder / "outage").touch()
@@ -229,7 +229,7 @@ def units_in_books(folder: Path) -> Counter[str]:
 def check_encryption(terminal: Terminal, s3: Seaweed, prefix: str, sold: int) -> None:
     """The buyers are readable only after `age` has opened the objects, which then restore."""
     (terminal.folder / prefix).mkdir()
-    for key in s3.list_keys(prefix):
+    for key in [key for key in s3.list_keys(prefix) if not key.endswith(".sha256")]:
         content = s3.call("GET", key)
         assert BUYER.encode() not in content and b"ticket" not in content
         (terminal.folder / key).write_bytes(content)

@@ -437,6 +437,27 @@ tests:
       - {alertname: HoldfastWebhookStuck, eval_time: 15m, exp_alerts: []}
       - {alertname: HoldfastWebhookStuck, eval_time: 16m, exp_alerts: *stuck}
 
+  - name: a following job is overdue on every node, until its next file
+    interval: 1m
+    input_series:
+      - series: holdfast_backup_overdue_seconds{job="holdfast",instance="a"}
+        values: 0+60x10 0x5
+      # A node that the job does not reach.
+      - series: holdfast_backup_overdue_seconds{job="holdfast",instance="b"}
+        values: 9000+60x16
+      - series: holdfast_backup_overdue_seconds{job="holdfast-test",instance="c"}
+        values: 0x16
+    alert_rule_test:
+      - {alertname: HoldfastBackupOverdue, eval_time: 7m, exp_alerts: []}
+      - alertname: HoldfastBackupOverdue
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast}
+            exp_annotations:
+              summary: The following backup job of holdfast stores no files.
+              runbook_url: docs/deploy/backup.md#when-the-backup-alert-fires
+      - {alertname: HoldfastBackupOverdue, eval_time: 11m, exp_alerts: []}
+
   # From here on, samples are five minutes apart: 12 an hour.
   - name: a backup is stale after 26 hours on every node, until the next one
     interval: 5m

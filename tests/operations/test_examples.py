@@ -62,7 +62,7 @@ def test_only_the_strategy_without_a_lock_oversells(binary: Path) -> None:
 @needs("pgbench")
 def test_both_shops_sell_the_orders_that_they_acknowledge(binary: Path) -> None:
     flags = ["--turns=1", "--seconds=1", "--loads=4,8@50"]
-    done = run([sys.executable, "strategies/orders.py", *flags, f"{binary}:1"])
+    done = run([sys.executable, "strategies/orders.py", *flags, str(binary)])
     assert done.returncode == 0, done.stdout
     rows = [line.replace(",", "").split() for line in done.stdout.splitlines()[1:5]]
     postgres, holdfast, *paced = (float(row[-6]) for row in rows)

@@ -70,14 +70,18 @@ def scrape(
     batch = [{"op": "place", "item": "x", "key": "batched", "quantity": 1}]
     client.request("POST", "/v1/holds:batch", {"operations": batch}, key="batch")
     backups = tmp_path_factory.mktemp("backups")
-    subprocess.run([binary, "backup", "--to", backups, "--url", url], check=True)
+    awaited = "holdfast_clock_offset_seconds{", "\nholdfast_backup_overdue_seconds "
     deadline = time.monotonic() + 60
-    while True:
-        with urlopen(f"{url}/metrics", timeout=60) as response:
-            text: str = response.read().decode()
-        if "holdfast_clock_offset_seconds{" in text or time.monotonic() > deadline:
-            return text
-        time.sleep(0.1)
+    with subprocess.Popen([binary, "backup", "--to", backups, "--follow", "--url", url]) as job:
+        try:
+            while True:
+                with urlopen(f"{url}/metrics", timeout=60) as response:
+                    text: str = response.read().decode()
+                if all(name in text for name in awaited) or time.monotonic() > deadline:
+                    return text
+                time.sleep(0.1)
+        finally:
+            job.kill()
 
 
 def unknown_names(query: str, scrape: str) -> set[str]:

@@ -192,6 +192,9 @@ impl World {
         if took > limit && is_undisturbed() {
             self.broken(format!("an answer of n{} came past its deadline: {ask:?}", at + 1));
         }
+        if answer.status < 300 {
+            self.note_success(&ask);
+        }
         if let Err(why) = self.judge.hear(&ask, &answer) {
             self.broken(why);
         }

@@ -402,6 +402,7 @@ impl World {
         serde_json::json!({
             "cluster_id": hex(self.plan.seed + 1),
             "node": self.machines[at].node_id().0,
+            "homes": if self.plan.is_shop { "tenant" } else { "item" },
             "settings": {
                 "shards": self.plan.shards, "tag_key": hex(self.plan.seed + 2), "slots": 16,
                 "sweep_max": 8, "receipt_retention_ms": 86_400_000_u64,

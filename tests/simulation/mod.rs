@@ -28,6 +28,7 @@ pub(crate) mod long_faults;
 pub(crate) mod machine;
 pub(crate) mod nemesis;
 pub(crate) mod operators;
+pub(crate) mod orders;
 pub(crate) mod phases;
 pub(crate) mod plan;
 pub(crate) mod receiver;
@@ -38,6 +39,8 @@ pub(crate) mod retention;
 pub(crate) mod revocation;
 pub(crate) mod scale;
 pub(crate) mod seats;
+#[path = "../senders/mod.rs"]
+pub(crate) mod senders;
 pub(crate) mod shrink;
 pub(crate) mod side_sale;
 pub(crate) mod slow_links;

@@ -71,7 +71,7 @@ pub(super) async fn decided(
     Err(format!("no node decides {ask:?}"))
 }
 
-/// Returns an item name whose home is this shard.
+/// Returns an item name whose home is this shard, unless the plan is a shop's.
 pub(super) fn probe_of(world: &World, shard: u16) -> String {
     let name = |n: u32| format!("probe-{n}");
     let home = |item: String| {

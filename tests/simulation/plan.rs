@@ -155,6 +155,8 @@ pub(crate) struct Plan {
     /// Changes every node's configuration, after all other settings.
     pub(crate) tune: fn(&mut NodeConfig),
     pub(crate) shards: u16,
+    /// Whether the cluster is founded as by `--shop`.
+    pub(crate) is_shop: bool,
     pub(crate) items: Vec<ItemPlan>,
     pub(crate) buyers: u32,
     pub(crate) clients: u64,
@@ -236,6 +238,7 @@ impl Plan {
             nodes: NODES,
             tune: |_| {},
             shards,
+            is_shop: false,
             items,
             buyers: one_of(rng, &[3, 10, 40]),
             clients: rng.random_range(3..=8),
@@ -281,6 +284,7 @@ impl Plan {
             nodes: NODES,
             tune: |_| {},
             shards,
+            is_shop: false,
             items,
             buyers: 0,
             clients: 0,
@@ -379,10 +383,18 @@ impl Plan {
     }
 }
 
-/// A quarter of the seeds begin with the newest rules; operators upgrade the others.
-fn first_schema(seed: u64) -> u16 {
+/// A quarter of the seeds begin with the newest rules; the others take the older versions in turn,
+/// and operators upgrade them. Four consecutive seeds share a version, because scenes vary by
+/// `seed % 4`.
+pub(crate) fn first_schema(seed: u64) -> u16 {
     let newest = SchemaVersion::NEWEST.0;
-    [1, 3, newest - 1, newest, 1, 3, 5, newest][(seed / 4 % 8) as usize]
+    let group = seed / 4;
+    if group % 4 == 3 {
+        return newest;
+    }
+    // The oldest and the latest alternate, so that a scene with few seeds meets both.
+    let turn = ((group - group / 4) % u64::from(newest - 1)) as u16;
+    if turn.is_multiple_of(2) { 1 + turn / 2 } else { newest - 1 - turn / 2 }
 }
 
 fn calm_wire() -> SimDefaults {

@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 37] = [
+pub(crate) const SCENES: [(&str, Scene); 40] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -65,6 +65,9 @@ pub(crate) const SCENES: [(&str, Scene); 37] = [
     ("warehouse", super::warehouse::scene),
     ("pre-orders", super::warehouse::pre_orders),
     ("bundles", super::bundles::scene),
+    ("orders", super::orders::on_one_shard),
+    ("orders-across-shards", super::orders::on_several_shards),
+    ("orders-in-a-shop", super::orders::on_one_home),
 ];
 
 /// Plays a scene by its name.

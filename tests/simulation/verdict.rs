@@ -32,6 +32,8 @@ pub(crate) struct Verdict {
     pub(crate) effects: BTreeMap<String, u32>,
     /// Operators' orders by verb: the numbers sent and accepted.
     pub(crate) orders: BTreeMap<String, (u32, u32)>,
+    /// The operations of the API that succeeded while the nemesis was at work.
+    pub(crate) operations: Vec<String>,
     /// Empty machines that replaced a lost node.
     pub(crate) joins: u32,
     /// Leaderships that wrote entries, over all shards.
@@ -67,6 +69,7 @@ impl Verdict {
             faults: by_name(&faults),
             effects: by_name(&effects),
             orders: orders.iter().map(|(label, count)| ((*label).to_owned(), *count)).collect(),
+            operations: world.tally.operations.lock().iter().map(|it| (*it).to_owned()).collect(),
             joins: world.tally.joins.load(Ordering::Relaxed),
             leaderships: world.judge.leaderships(),
             entries: stocks.entries,

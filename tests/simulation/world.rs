@@ -1,9 +1,9 @@
 //! The simulated world of one seed: the machines, their network, the checks and the statistics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use holdfast::server::peer::SimNetwork;
 use holdfast::server::raft::ApplyObserver;
@@ -12,12 +12,13 @@ use parking_lot::Mutex;
 use rand::RngExt as _;
 use rand::rngs::SmallRng;
 
-use super::call::Commit;
+use super::call::{Ask, Commit};
 use super::cut::Cut;
 use super::judge::Judge;
 use super::machine::Machine;
 use super::plan::{Kind, Plan, stream};
 use super::receiver::Endpoint;
+use super::senders;
 use super::stock::Stocks;
 use super::trace::Trace;
 
@@ -51,6 +52,8 @@ pub(crate) struct Tally {
     pub(crate) effects: Mutex<BTreeMap<Kind, u32>>,
     /// Operators' orders by verb: the numbers sent and accepted.
     pub(crate) orders: Mutex<BTreeMap<&'static str, (u32, u32)>>,
+    /// The operations of the API that succeeded while the nemesis was at work.
+    pub(crate) operations: Mutex<BTreeSet<&'static str>>,
     pub(crate) refused_starts: AtomicU32,
     /// Empty machines that joined as a new node.
     pub(crate) joins: AtomicU32,
@@ -133,6 +136,19 @@ impl World {
         let (sent, done) = orders.entry(label).or_default();
         *sent += 1;
         *done += u32::from(taken);
+    }
+
+    /// Records the operation of a successful request, if the nemesis is at work.
+    pub(crate) fn note_success(&self, ask: &Ask) {
+        static KNOWN: LazyLock<BTreeSet<&str>> =
+            LazyLock::new(|| senders::claims().map(|claim| claim.0).collect());
+        let is_calm =
+            self.faults_over.load(Ordering::Relaxed) || self.tally.faults.lock().is_empty();
+        if !is_calm && ask.method != "GET" {
+            let request = format!("{} {}", ask.method, ask.path);
+            let operation = KNOWN.iter().find(|known| senders::fits(known, &request));
+            self.tally.operations.lock().extend(operation);
+        }
     }
 
     /// Records that everything is healed.

@@ -14,6 +14,7 @@ const DIR: &str = "/data";
 
 fn identity(node: u64) -> Identity {
     Identity {
+        rule: Default::default(),
         cluster_id: [3; 16],
         node: NodeId(node),
         log_uuid: [9; 16],
@@ -97,10 +98,10 @@ fn every_flipped_byte_and_every_cut_of_an_identity_is_an_error() {
 #[test]
 fn another_format_is_named_and_not_guessed() {
     let disk = sim();
-    put(&disk, &codec::seal(0x0313, FORMAT + 1, b"whatever comes later"));
+    put(&disk, &codec::seal(0x0313, FORMAT + 2, b"whatever comes later"));
     let read = Identity::read(&disk, Path::new(DIR));
     let Err(IdentityError::OtherFormat { found }) = read else { panic!("{read:?}") };
-    assert_eq!(found, FORMAT + 1);
+    assert_eq!(found, FORMAT + 2);
 }
 
 #[test]

@@ -67,7 +67,12 @@ fn entries_are_readable_at_once_and_durable_when_acknowledged() {
         assert_eq!(log.read(0..9, 100).expect("in memory"), [entry(1, 0, b"zero")]);
         assert_eq!(log.state().last, Some(position(1, 0)));
         synced(done).await;
-        log.save_vote(Bytes::from_static(b"a vote")).await.expect("durable");
+        disk.set_hung(true);
+        let mut vote = std::pin::pin!(log.save_vote(Bytes::from_static(b"a vote")));
+        let early = runtime::timeout(Duration::from_millis(20), vote.as_mut()).await;
+        disk.set_hung(false);
+        assert!(early.is_err(), "the vote was acknowledged before its sync");
+        vote.await.expect("durable");
         disk.power_cut(0);
         drop(node);
         let node = reopen(&disk);

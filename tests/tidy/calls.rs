@@ -21,7 +21,9 @@ const IMPURE: &str = "std::time std::fs std::io std::net std::env std::thread st
     tracing println eprintln f32 f64 RandomState HashMap::new HashSet::new HashMap::with_capacity";
 
 /// Where a test may wait by the clock, each with its reason.
-const SLEEPS: [(&str, &str); 5] = [
+const SLEEPS: [(&str, &str); 7] = [
+    ("tests/api/runtime.rs", "the sleep is the call under test"),
+    ("src/server/raft/fixtures.rs", "between two looks at a group, never instead of looking"),
     ("tests/simulation", "time is virtual there"),
     (
         "tests/storage/wal_driver.rs",

@@ -57,7 +57,7 @@ const BESIDE: [(&str, &str, &str); 2] = [
 ];
 
 /// Crates that only these places of the product may name.
-const CRATES: [(&str, &[&str]); 7] = [
+const CRATES: [(&str, &[&str]); 6] = [
     // Other files use these re-exports, whose paths have floors.
     (
         "holdfast_client",
@@ -73,7 +73,6 @@ const CRATES: [(&str, &[&str]); 7] = [
     ("openraft", &["src/server/raft/"]),
     ("openraft_rt", &["src/server/raft/", "clients/rust/src/runtime"]),
     ("openraft_rt_tokio", &["src/server/raft/", "clients/rust/src/runtime"]),
-    ("openraft_rt_sim", &["src/server/raft/", "clients/rust/src/runtime"]),
     ("sled", &["src/server/storage/"]),
     ("axum", &["src/server/http/", "src/server/offline/recover/tests/verdicts/wire.rs"]),
 ];
@@ -177,7 +176,7 @@ fn library_out_of_place_is_noticed() {
     finds(rule, "src/server/shard/gate.rs", "use openraft::Raft;", 1);
     finds(rule, "src/server/raft/mod.rs", "use sled::Db;", 1);
     finds(rule, "src/server/node.rs", "use axum as web;", 1);
-    finds(rule, "src/server/node.rs", "fn f() { openraft_rt_sim::SimRuntime::new() }", 1);
+    finds(rule, "src/server/node.rs", "fn f() { openraft_rt_tokio::TokioRuntime::new() }", 1);
     finds(rule, "clients/rust/src/runtime.rs", "use openraft_rt::Instant;", 0);
     finds(rule, "src/server/ledger/mod.rs", "use holdfast_client::Client;", 1);
     finds(rule, "src/server/runtime.rs", "use openraft::Raft;", 1);

@@ -5,7 +5,7 @@ use super::project::{PRODUCT, read, root, sources, texts};
 use super::{Source, assert_none};
 
 /// The calls of `planted` in the product. This number may only fall.
-const HOOKS: usize = 136;
+const HOOKS: usize = 135;
 const KNOWN_TESTS: &str = "tests/tools/ladder/known.txt";
 
 fn hooks(file: &Source) -> usize {

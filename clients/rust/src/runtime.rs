@@ -14,6 +14,8 @@ use openraft_rt::{AsyncRuntime, Instant as _};
 #[cfg(feature = "sim")]
 pub mod life;
 pub mod random;
+#[cfg(feature = "sim")]
+pub mod sim;
 
 /// The runtime that every task of a node runs on.
 #[cfg(not(feature = "sim"))]
@@ -106,5 +108,5 @@ pub fn since_start_ms() -> u64 {
 /// Returns whether this thread is running a simulation. Virtual time is unavailable otherwise.
 #[cfg(feature = "sim")]
 pub fn is_running() -> bool {
-    openraft_rt_sim::SimInstant::try_now().is_some()
+    sim::SimInstant::try_now().is_some()
 }

@@ -3,6 +3,7 @@
 mod settings;
 mod transport;
 mod upload;
+mod xml;
 
 use std::ops::Range;
 use std::path::Path;
@@ -68,7 +69,7 @@ impl RemoteFiles for S3Bucket {
                 signed(action, &[], &Bytes::new())
             })?;
             let page =
-                ListObjectsV2::parse_response(self.transport.accept("list", response)?.text());
+                ListObjectsV2::parse_response(&self.transport.accept("list", response)?.xml());
             let page = page.map_err(|error| self.transport.not_s3(error))?;
             let folders = page.common_prefixes.iter().map(|folder| &folder.prefix);
             let keys = page.contents.iter().map(|object| &object.key).chain(folders);

@@ -324,8 +324,8 @@ impl BackupRun {
         });
         let text = || format!("{}: {} with {}", path.display(), size(*bytes), coverage(end));
         self.bar.suspend(|| self.console.report(&value, text));
-        if let (BackupJob::Follow(_), Some(id), Some(from)) = (self.job, cluster_id, end.from) {
-            drop(runtime::spawn(self.nodes.report(id, from)));
+        if let (BackupJob::Follow(every), Some(id), Some(from)) = (self.job, cluster_id, end.from) {
+            drop(runtime::spawn(self.nodes.report(id, from, Some(every))));
         }
     }
 
@@ -343,7 +343,7 @@ impl BackupRun {
     /// Tells the nodes of a stored base. Fails if the base may lack acknowledged changes.
     async fn report(&self, cluster_id: [u8; 16], end: &BackupMark) -> Result<(), CliError> {
         if let Some(from) = end.from
-            && !self.nodes.report(cluster_id, from).await
+            && !self.nodes.report(cluster_id, from, None).await
         {
             self.note("no node could be told of this backup, so their metric shows an older one");
         }

@@ -129,20 +129,33 @@ impl BackupNodes {
         Err(refusal.expect("there is at least one node"))
     }
 
-    /// Tells every node the time that a stored file covers. Returns whether any has noted it.
+    /// Tells every node the time that a stored file covers, and the pace of a following job.
+    /// Returns whether any has noted it.
     pub(super) fn report(
         &self,
         cluster_id: [u8; 16],
         from: UnixMs,
+        every: Option<Duration>,
     ) -> impl Future<Output = bool> + Send + use<> {
         let body = json!({"cluster_id": uuid_hex(&cluster_id), "from": Timestamp(from.0)});
+        let mut paced = body.clone();
+        if let Some(every) = every {
+            paced["every_ms"] = json!(every.as_millis() as u64);
+        }
         let client = |url: &String| self.global.client_for(std::slice::from_ref(url)).ok();
         let clients: Vec<Client> = self.urls().iter().filter_map(client).collect();
         async move {
             let (path, deadline) = (Route::NoteBackup.path(), now() + ATTEMPT_MIN / 2);
-            let send =
-                |client| Client::send(client, Method::POST, path, Some(&body), None, deadline);
-            join_all(clients.iter().map(send)).await.iter().any(Result::is_ok)
+            let (body, paced) = (&body, &paced);
+            let tell = |client: Client| async move {
+                let send = |body| client.send(Method::POST, path, Some(body), None, deadline);
+                match send(paced).await {
+                    // An older node does not know `every_ms`.
+                    Err(CallError::Refused(it)) if it.status == 422 => send(body).await.is_ok(),
+                    sent => sent.is_ok(),
+                }
+            };
+            join_all(clients.into_iter().map(tell)).await.contains(&true)
         }
     }
 }

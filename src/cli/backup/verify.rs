@@ -12,6 +12,7 @@ use crate::cli::output::{Console, progress};
 use crate::cli::{CliError, parse};
 use crate::server::backup::BackupMark;
 use crate::server::clock::WallClock;
+use crate::server::ledger::UnixMs;
 use crate::server::offline::backup::{
     BackupDirectory, BackupFileError, BackupState, FileFault, ReplayOptions, WantedLogs,
 };
@@ -31,11 +32,12 @@ Contacts no node and writes nothing.")]
 pub(in crate::cli) struct VerifyArgs {
     #[command(flatten)]
     source: BackupSourceArgs,
-    /// Of encrypted files, check only that none is missing or cut. This needs no private key, and
-    /// rebuilds no state.
+    /// Of encrypted files, check only that none is missing or cut, and each base's checksum. This
+    /// needs no private key, and rebuilds no state.
     #[arg(long, conflicts_with = "identity")]
     no_decrypt: bool,
-    /// Fail unless the backup has everything that was acknowledged this long ago, such as 5m.
+    /// Fail unless the backup has everything that was acknowledged this long before the command
+    /// started, such as 5m.
     #[arg(long, value_name = "SPAN", value_parser = parse::span_ms)]
     max_age: Option<u64>,
 }
@@ -63,8 +65,10 @@ fn failure(error: BackupFileError) -> CliError {
 impl VerifyArgs {
     pub(super) fn run(self, console: Console) -> Result<(), CliError> {
         let store = self.source.store(console)?;
-        let spinner = progress::spinner("listing the files");
-        let files = BackupDirectory::list(&store, WantedLogs::All).map_err(failure)?;
+        // The check may take long, and does not see the files that are stored meanwhile.
+        let started = WallClock::system().now();
+        let spinner = progress::spinner("reading the files");
+        let files = BackupDirectory::list(&store, WantedLogs::AllChecked).map_err(failure)?;
         drop(spinner);
         let state = match self.no_decrypt {
             true if files.counts().0 == 0 => Err(files.no_base(None)),
@@ -99,9 +103,8 @@ impl VerifyArgs {
             size(files.bytes())
         );
         if let Ok(Some(BackupState { head, mark, ledgers, .. })) = &state {
-            let now = WallClock::system().now();
-            let age_ms = mark.from.map(|from| now.0.saturating_sub(from.0));
-            faults.extend(self.judge_age(&store.path, mark, now.0));
+            let age_ms = mark.from.map(|from| started.0.saturating_sub(from.0));
+            faults.extend(self.judge_age(&store.path, mark, started));
             let held: u64 = ledgers.iter().map(|ledger| ledger.figures().units_held).sum();
             let sold: u64 = ledgers.iter().map(|ledger| ledger.figures().units_sold).sum();
             let (id, from) = (uuid_hex(&head.cluster_id), mark.from.map(|from| Timestamp(from.0)));
@@ -111,8 +114,11 @@ impl VerifyArgs {
             value["restores"] = json!({"cluster_id": id, "from": from, "to": Timestamp(mark.to.0),
                 "age_ms": age_ms, "held": held, "sold": sold});
         } else if let Some(mark) = files.newest_mark().filter(|_| self.no_decrypt) {
-            faults.extend(self.judge_age(&store.path, mark, WallClock::system().now().0));
+            faults.extend(self.judge_age(&store.path, mark, started));
             text += &format!("\nNothing was decrypted. The labels promise {}", coverage(mark));
+            for base in files.bases_without_checksum().map(Path::display) {
+                console.message(&format!("note: {base} has no checksum; check it with --identity"));
+            }
         }
         (value["ok"], value["faults"]) = (json!(faults.is_empty()), json!(faults));
         console.report(&value, || text);
@@ -124,16 +130,16 @@ impl VerifyArgs {
         Err(CliError::Broken(last))
     }
 
-    fn judge_age(&self, path: &Path, mark: &BackupMark, now_ms: u64) -> Option<String> {
+    fn judge_age(&self, path: &Path, mark: &BackupMark, started: UnixMs) -> Option<String> {
         let (max_ms, path) = (self.max_age?, path.display());
-        let limit = span(max_ms);
+        let (limit, now_ms) = (span(max_ms), WallClock::system().now().0);
         match mark.from {
             None => Some(format!("{path}: the backup's age is unknown: no mark had every leader")),
-            Some(from) if from.0.abs_diff(now_ms) <= max_ms => None,
-            Some(from) if from.0 < now_ms => Some(format!(
+            Some(from) if started.0.saturating_sub(from.0) > max_ms => Some(format!(
                 "{path}: the backup is {} old, more than {limit}: check the job that writes it",
-                span(now_ms - from.0)
+                span(started.0 - from.0)
             )),
+            Some(from) if from.0.saturating_sub(now_ms) <= max_ms => None,
             Some(from) => Some(format!(
                 "{path}: the backup is dated {} ahead: check this clock and those of the nodes",
                 span(from.0 - now_ms)

@@ -54,8 +54,15 @@ struct ShardUsageView {
     shard: u16,
     items: u64,
     items_per_shard: u64,
+    items_max: Option<u64>,
     sales: u64,
     sold_retention_ms: u64,
+}
+
+impl ShardUsageView {
+    fn most(&self) -> u64 {
+        self.items_max.unwrap_or(self.items_per_shard)
+    }
 }
 
 fn retention_ms(text: &str) -> Result<u64, String> {
@@ -92,7 +99,7 @@ impl LimitsArgs {
             let verb = if self.dry_run { "would be" } else { "are being" };
             console.message(&format!("sales that {verb} forgotten: {}", sales(&limits)));
         }
-        let is_full = |it: &&ShardUsageView| it.items >= it.items_per_shard;
+        let is_full = |it: &&ShardUsageView| it.items >= it.most();
         let full = Vec::from_iter(limits.shards.iter().filter(is_full).map(|it| &it.shard));
         if !full.is_empty() {
             console.message(&format!(
@@ -129,8 +136,8 @@ fn table_of(limits: &LimitsView) -> Table {
         table.add_row([
             shard.shard.to_string(),
             grouped(shard.items as f64),
-            grouped(shard.items_per_shard as f64),
-            bar(shard.items, shard.items_per_shard, 12),
+            grouped(shard.most() as f64),
+            bar(shard.items, shard.most(), 12),
             grouped(shard.sales as f64),
             exact_span(shard.sold_retention_ms),
         ]);

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::ClusterSettings;
 use crate::cli::CliError;
 use crate::cli::json::read_file;
+use crate::server::ledger::HomeRule;
 use crate::server::whole_file::write_whole;
 
 /// The identity and settings offered to the nodes.
@@ -16,6 +17,9 @@ pub(super) struct InitPlan {
     pub(super) cluster_id: String,
     pub(super) nodes: Vec<String>,
     pub(super) settings: ClusterSettings,
+    /// The plan of an older build has none.
+    #[serde(default)]
+    pub(super) homes: HomeRule,
 }
 
 /// Reads the plan of an earlier run, or creates and syncs a new one.
@@ -23,22 +27,24 @@ pub(super) fn load_or_create(
     file: &Path,
     nodes: &[String],
     settings: ClusterSettings,
+    homes: HomeRule,
 ) -> Result<InitPlan, CliError> {
     if file.exists() {
         let plan: InitPlan = read_file(file)?;
-        if plan.nodes != nodes || plan.settings.shards != settings.shards {
+        if plan.nodes != nodes || plan.settings.shards != settings.shards || plan.homes != homes {
             let message = format!(
-                "an earlier run offered {} with {} shards; run that again, or remove the file if \
-                 no node has adopted it",
+                "an earlier run offered {} with {} shards, {} --shop; run that again, or remove \
+                 the file if no node has adopted it",
                 plan.nodes.join(","),
-                plan.settings.shards
+                plan.settings.shards,
+                if plan.homes.is_implied() { "without" } else { "and" }
             );
             return Err(CliError::file(file, message));
         }
         return Ok(plan);
     }
     let cluster_id = format!("{:032x}", rand::random::<u128>());
-    let plan = InitPlan { cluster_id, nodes: nodes.to_vec(), settings };
+    let plan = InitPlan { cluster_id, nodes: nodes.to_vec(), settings, homes };
     let bytes = serde_json::to_vec_pretty(&plan).map_err(|e| CliError::file(file, e))?;
     write_whole(file, &bytes, 0o600).map_err(|e| CliError::file(file, e))?;
     Ok(plan)
@@ -56,12 +62,14 @@ mod tests {
         let file = dir.path().join("plan.json");
         let nodes = ["http://a:1".to_owned()];
         let of = |shards| settings(ClusterSection { shards, ..ClusterSection::default() });
-        let first = load_or_create(&file, &nodes, of(4)).expect("made");
-        let again = load_or_create(&file, &nodes, of(4)).expect("read");
+        let first = load_or_create(&file, &nodes, of(4), HomeRule::Item).expect("made");
+        let again = load_or_create(&file, &nodes, of(4), HomeRule::Item).expect("read");
         assert_eq!(first, again);
         let known = [Some(first.cluster_id), None];
         assert_eq!(existing_cluster(&known, true).expect("goes on"), None);
-        let other = load_or_create(&file, &nodes, of(8)).expect_err("another number of shards");
+        load_or_create(&file, &nodes, of(4), HomeRule::Tenant).expect_err("another rule");
+        let other = load_or_create(&file, &nodes, of(8), HomeRule::Item)
+            .expect_err("another number of shards");
         assert!(other.to_string().contains("earlier run"), "{other}");
     }
 }

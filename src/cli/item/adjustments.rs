@@ -6,7 +6,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::barcodes::note_barcode;
+use super::includes::unchanged_parts;
 use super::outline::ItemOutline;
+use super::sheet::print_note;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
@@ -14,6 +16,7 @@ use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::parse::{signed_units, total_units};
 use crate::cli::request::{KeyArg, fetch_as, invalid_field, item_path, next_cursor, with_key};
+use crate::cli::response::decode;
 use crate::client::{CallError, Client, Problem};
 
 #[derive(Debug, Args)]
@@ -28,7 +31,7 @@ pub(in crate::cli) struct AdjustArgs {
     #[arg(long, value_name = "UNITS", allow_negative_numbers = true, conflicts_with = "set_total")]
     delta: Option<i64>,
     /// With a negative --delta: refuse unless the units are available and on the shelf. Use it to
-    /// move units elsewhere.
+    /// move units in a cluster without --shop, which lacks `item move`.
     #[arg(long, requires = "delta", conflicts_with_all = ["set_total", "shelf"])]
     only_free: bool,
     /// The region whose quota changes too. Required to remove units from an item with several
@@ -134,7 +137,14 @@ impl AdjustArgs {
         };
         let problem = match with_key(&key, sent).await? {
             Err(CallError::Refused(problem)) => problem,
-            answered => return Ok(answered?.body),
+            answered => {
+                let body = answered?.body;
+                let parts = decode::<ItemOutline>(&body).unwrap_or_default().parts();
+                if let Some(note) = unchanged_parts(&item, &parts) {
+                    print_note(&note, console);
+                }
+                return Ok(body);
+            }
         };
         if on_hand.is_some() && problem.slug == "revision-mismatch" {
             return Err(CliError::Refused(with_recount_advice(problem, &item)));

@@ -73,6 +73,7 @@ impl CreateArgs {
         self.rules.write_into(&mut body);
         let created = create(client, console, &self.item, body.into()).await?;
         self.rules.warn_of_open_limit(&created, console);
+        Box::pin(super::includes::warn_of_regions(client, &created, console)).await;
         Ok(created)
     }
 }

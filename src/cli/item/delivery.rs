@@ -3,33 +3,32 @@
 //! The note's number gives the key, which settles races and lost answers. Keys are forgotten after
 //! a day, so the command first seeks the number among the reasons of each item's adjustments.
 
+mod history;
+
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 use unicode_normalization::UnicodeNormalization;
-use xxhash_rust::xxh3::xxh3_128;
 
-use super::concurrency;
+use self::history::DeliveryHistory;
 use super::moving::joint_failure;
 use super::sheet::delivery::{DeliveryColumns, DeliveryRow};
-use super::sheet::{Sheet, SkippedRow};
-use crate::api::{ItemAdjustment, Timestamp};
+use super::sheet::{Sheet, SkippedRow, print_note};
+use crate::api::Timestamp;
 use crate::cli::CliError;
 use crate::cli::output::format::counted;
-use crate::cli::output::{Console, escape_controls, progress, rows};
+use crate::cli::output::{Console, escape_controls, rows};
 use crate::cli::request::repeatable;
 use crate::client::{CallError, Client, ItemDelta, JointAdjustment, Problem};
 use crate::server::ledger::JOINT_ITEMS_MAX;
 
 /// The longest number of a note, in bytes: that of an order's.
 const NUMBER_BYTES_MAX: usize = 128;
-/// The adjustments of an item that outlive their keys.
-const HISTORY_MAX: usize = 1_000;
-/// The advice for a cluster of several shards.
-const INSTEAD: &str = "add each row with `holdfast item adjust --delta`";
+/// The advice for a cluster without --shop.
+const INSTEAD: &str = "add each row with `holdfast item adjust --delta`, and a --key for the note";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ReceiveArgs {
@@ -38,6 +37,10 @@ pub(in crate::cli) struct ReceiveArgs {
     /// The note's own number, like acme-4711. Each item records the reason `delivery NUMBER`.
     #[arg(long, value_parser = note_number)]
     number: String,
+    /// The file corrects a note that was received with this number: add only the units that each
+    /// item still lacks.
+    #[arg(long)]
+    complete: bool,
     /// Check the file, its names and the number. Change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -45,16 +48,7 @@ pub(in crate::cli) struct ReceiveArgs {
     columns: DeliveryColumns,
 }
 
-/// The trace of a note in one item's adjustments.
-enum DeliveryTrace {
-    NoItem,
-    Absent,
-    /// Absent, but older adjustments may be forgotten.
-    OutOfReach,
-    Received(ItemAdjustment),
-}
-
-#[derive(Clone, Copy, Serialize)]
+#[derive(Clone, Copy, PartialEq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum DeliveryOutcome {
     Received,
@@ -71,10 +65,11 @@ fn note_number(text: &str) -> Result<String, String> {
 impl ReceiveArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut note = self.columns.read(&self.file, console)?;
-        note.rows.retain(|row| row.units > 0);
+        // A row that was corrected to 0 must be compared too.
+        note.rows.retain(|row| row.units > 0 || self.complete);
         if note.rows.is_empty() {
             return Err(CliError::file(&self.file, "the note has no units; nothing was received"));
-        } else if note.rows.len() > JOINT_ITEMS_MAX {
+        } else if note.rows.iter().filter(|row| row.units > 0).count() > JOINT_ITEMS_MAX {
             let cause = format!(
                 "the note has {} different items, and one step takes {JOINT_ITEMS_MAX}. Split it \
                  into files that share no item; nothing was received",
@@ -83,92 +78,44 @@ impl ReceiveArgs {
             return Err(CliError::file(&self.file, cause));
         }
         let reason = format!("delivery {}", self.number);
-        let earlier = match received_at(client, &note.rows, &reason, console).await {
+        let mut history = DeliveryHistory::read(client, &note.rows, &reason).await?;
+        if history.missing(false).is_err() {
             // Another run may have received the note between two of the reads.
-            Err(CliError::Broken(_)) => received_at(client, &note.rows, &reason, console).await?,
-            earlier => earlier?,
-        };
-        let outcome = match earlier {
-            Some(_) => DeliveryOutcome::AlreadyReceived,
-            None if self.dry_run => rehearse(client).await?,
-            None => receive(client, &note.rows, reason).await?,
-        };
+            history = DeliveryHistory::read(client, &note.rows, &reason).await?;
+        }
+        let (earlier, mut steps) = (history.received_at(), BTreeMap::<_, Vec<_>>::new());
+        for (bookings, row) in history.missing(self.complete)? {
+            steps.entry(history.key(bookings)).or_default().push(row);
+        }
+        for remark in history.notes() {
+            print_note(&remark, console);
+            note.notes.push(remark);
+        }
+        let mut outcome = DeliveryOutcome::AlreadyReceived;
+        let mut added = Vec::new();
+        for (key, rows) in steps {
+            let step = match self.dry_run {
+                true => rehearse(client).await,
+                false => receive(client, &rows, &reason, &key).await,
+            };
+            if step.is_err() && outcome == DeliveryOutcome::Received {
+                console.message("a first step has added some units. The next one has failed:");
+            }
+            match step? {
+                DeliveryOutcome::AlreadyReceived => {}
+                step @ (DeliveryOutcome::Received | DeliveryOutcome::DryRun) => {
+                    outcome = step;
+                    added.extend(rows);
+                }
+            }
+        }
+        if !added.is_empty() {
+            added.sort_by_key(|row| row.number);
+            note.rows = added;
+        }
         report(&note, outcome, earlier, console);
         Ok(())
     }
-}
-
-/// Returns the time at which the note was received, if it was.
-///
-/// # Errors
-///
-/// An item does not exist, or the number was used for other units.
-async fn received_at(
-    client: &Client,
-    rows: &[DeliveryRow],
-    reason: &str,
-    console: Console,
-) -> Result<Option<Timestamp>, CliError> {
-    let bar = progress::bar(rows.len() as u64, "items");
-    let reads = stream::iter(rows).map(|row| trace_of(client, &row.item, reason));
-    let reads = reads.buffered(concurrency(client).await).inspect(|_| bar.inc(1));
-    let traces: Vec<_> = reads.try_collect().await?;
-    if traces.iter().all(|trace| matches!(trace, DeliveryTrace::OutOfReach)) {
-        console.message(
-            "warning: the number is not among the last 1,000 adjustments of any item, and \
-             older ones are forgotten. If the note is older, check that it is not received twice",
-        );
-    }
-    let at = traces.iter().find_map(|trace| match trace {
-        DeliveryTrace::Received(earlier) => Some(earlier.at),
-        DeliveryTrace::NoItem | DeliveryTrace::Absent | DeliveryTrace::OutOfReach => None,
-    });
-    let mistakes =
-        rows.iter().zip(traces).filter_map(|(DeliveryRow { number, item, units }, trace)| {
-            let mistake = match trace {
-                DeliveryTrace::NoItem => "does not exist".to_owned(),
-                DeliveryTrace::Absent if at.is_some() => "was not in that delivery".to_owned(),
-                DeliveryTrace::Received(earlier) if earlier.delta != Some(*units) => {
-                    format!("got {}, not {units}", earlier.delta.unwrap_or_default())
-                }
-                DeliveryTrace::Absent | DeliveryTrace::OutOfReach | DeliveryTrace::Received(_) => {
-                    return None;
-                }
-            };
-            Some(format!("\n  row {number}: {item:?} {mistake}"))
-        });
-    match (String::from_iter(mistakes), at) {
-        (mistakes, _) if mistakes.is_empty() => Ok(at),
-        (mistakes, None) => Err(CliError::Broken(format!(
-            "nothing was received:{mistakes}\nCheck the names and --item-suffix, or create each \
-             new item with --total 0"
-        ))),
-        (mistakes, Some(at)) => Err(CliError::Broken(format!(
-            "a different note with this number was received at {at}, and nothing now:{mistakes}\n\
-             To correct that delivery, use `holdfast item adjust`. Give a further delivery its own \
-             --number"
-        ))),
-    }
-}
-
-async fn trace_of(client: &Client, item: &str, reason: &str) -> Result<DeliveryTrace, CallError> {
-    let mut history = client.list_adjustments(item);
-    for _ in 0..HISTORY_MAX {
-        let next = match history.next().await {
-            Err(CallError::Refused(problem)) if problem.status == 404 => {
-                return Ok(DeliveryTrace::NoItem);
-            }
-            next => next?,
-        };
-        match next {
-            Some(earlier) if earlier.reason.eq_ignore_ascii_case(reason) => {
-                return Ok(DeliveryTrace::Received(earlier));
-            }
-            Some(_) => {}
-            None => return Ok(DeliveryTrace::Absent),
-        }
-    }
-    Ok(DeliveryTrace::OutOfReach)
 }
 
 /// Sends a note for an item that cannot exist, which meets any refusal of the cluster or the token.
@@ -184,17 +131,22 @@ async fn rehearse(client: &Client) -> Result<DeliveryOutcome, CliError> {
 async fn receive(
     client: &Client,
     rows: &[DeliveryRow],
-    reason: String,
+    reason: &str,
+    key: &str,
 ) -> Result<DeliveryOutcome, CliError> {
-    let key = format!("delivery-{:032x}", xxh3_128(reason.as_bytes()));
     let changes = rows.iter().map(|row| ItemDelta::new(&row.item, row.units));
     let note = JointAdjustment::new(changes, reason);
-    let adding = client.adjust_together(&note, &key, client.deadline());
+    let adding = client.adjust_together(&note, key, client.deadline());
     let error = match repeatable(adding).await? {
         Ok(added) if added.replayed => return Ok(DeliveryOutcome::AlreadyReceived),
         Ok(_) => return Ok(DeliveryOutcome::Received),
         // The command has no --key: a second run derives the same one.
         Err(CallError::Unknown { last, .. }) => CallError::Unknown { key: None, last },
+        Err(CallError::Refused(problem)) if problem.slug == "idempotency-key-reused" => {
+            let cause = "another run has just received a note with this number. Repeat the command \
+                         to compare this note with it";
+            return Err(CliError::Broken(cause.to_owned()));
+        }
         Err(CallError::Refused(problem)) => CallError::Refused(with_row(problem, rows)),
         Err(error) => error,
     };
@@ -226,6 +178,12 @@ fn report(
     console.data(&body, || rows(&items, &["row", "item", "quantity"]));
     for SkippedRow { number, reason, .. } in &note.skipped {
         console.message(&escape_controls(&format!("row {number} skipped: {reason}")));
+    }
+    if !note.skipped.is_empty() && outcome != DeliveryOutcome::DryRun {
+        console.message(
+            "if a skipped row has goods, correct it, and receive the whole note again with the \
+             same --number and --complete",
+        );
     }
     let units = note.rows.iter().map(|row| row.units as usize).sum();
     let sum = format!("{} of {}", counted(units, "unit"), counted(items.len(), "item"));

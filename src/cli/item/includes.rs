@@ -1,10 +1,15 @@
-//! The flags for the parts of a bundle.
+//! The flags for the parts of a bundle, and the warnings about them.
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::outline::ItemOutline;
+use crate::cli::output::Console;
+use crate::cli::output::format::listed;
 use crate::cli::parse::quantity;
-use crate::client::BundlePart;
+use crate::cli::request::{fetch_as, item_path};
+use crate::cli::response::decode;
+use crate::client::{BundlePart, Client};
 
 #[derive(Debug, Default, Args)]
 pub(super) struct IncludesArgs {
@@ -42,4 +47,30 @@ impl IncludesArgs {
 /// Returns the parts of an item as `--includes` takes them.
 pub(in crate::cli) fn spelled(parts: &[BundlePart]) -> Vec<String> {
     parts.iter().map(|part| format!("{}={}", part.item, part.quantity)).collect()
+}
+
+/// Says that a change of a bundle's stock leaves its parts alone. Returns `None` for another item.
+pub(super) fn unchanged_parts(item: &str, parts: &[String]) -> Option<String> {
+    let names = listed(parts.iter().map(|part| format!("{part:?}")));
+    (!parts.is_empty()).then(|| format!(
+"{item:?} is a bundle, so only its own limit changes. Its parts do not follow: if goods \
+             have come or gone, also change the stock of {names}"))
+}
+
+/// Warns of each part with several regions, because a bundle uses only one. The bundle is already
+/// defined, so a failed read is no error.
+pub(super) async fn warn_of_regions(client: &Client, bundle: &Value, console: Console) {
+    for part in decode::<ItemOutline>(bundle).unwrap_or_default().parts() {
+        let Ok(found) = fetch_as::<ItemOutline>(client, &item_path(&part, "")).await else {
+            return;
+        };
+        if found.regions.len() > 1 {
+            console.message(&format!(
+                "warning: the bundle takes {part:?} from its default region {:?} for every buyer, \
+                 and cannot sell the floors of its other regions. To sell those, order the part \
+                 as a line of its own with a region",
+                found.default_region
+            ));
+        }
+    }
 }

@@ -122,11 +122,15 @@ fn csv_line(movement: &Value, delimiter: Delimiter) -> String {
 fn table_of(raw: &[Value], movements: &[Movement]) -> comfy_table::Table {
     let is_spread = movements.iter().any(|movement| movement.bucket > 0);
     let row = |(raw, movement): (&Value, &Movement)| {
-        let parcel = if movement.after_shipment { " after shipment" } else { "" };
+        let kind = match movement.change.detail.as_deref() {
+            Some("move") => " (move)",
+            _ if movement.after_shipment => " after shipment",
+            _ => "",
+        };
         let notes = [&movement.hold, &movement.change.reason, &movement.change.detail];
         let mut notes = notes.into_iter().filter_map(Option::as_deref);
         let mut row = raw.clone();
-        row["cause"] = json!(format!("{}{parcel}", movement.change.cause));
+        row["cause"] = json!(format!("{}{kind}", movement.change.cause));
         row["units"] = json!(movement.change.units.map(|units| format!("{units:+}")));
         row["hold or reason"] = json!(notes.find(|note| !note.is_empty()).map(escape_controls));
         row["bucket"] = json!(is_spread.then_some(movement.bucket));

@@ -3,6 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
+use super::includes::unchanged_parts;
 use crate::cli::CliError;
 use crate::cli::output::{Console, list_in, rows};
 use crate::cli::parse::quantity;
@@ -33,11 +34,18 @@ impl MoveItemArgs {
         let changes = JointAdjustment::moving(&self.from, &self.to, self.quantity, self.reason);
         let key = self.key.or_fresh(client);
         let moving = client.adjust_together(&changes, &key, client.deadline());
-        let instead =
-            "take the units out with `holdfast item adjust --only-free`, and then add them";
+        let instead = "take the units out with `holdfast item adjust --only-free`, and then add \
+                       them with the same --reason";
         let moved = with_key(&key, moving).await?.map_err(|error| joint_failure(error, instead))?;
         let body = json!(moved);
         console.data(&body, || rows(list_in(&body), &["item", "total", "available"]));
+        // Bundles with the same parts share their goods.
+        if moved.items.windows(2).any(|ends| ends[0].parts_unchanged != ends[1].parts_unchanged) {
+            let ends = moved.items.iter();
+            for warning in ends.filter_map(|end| unchanged_parts(&end.item, &end.parts_unchanged)) {
+                console.message(&format!("warning: {warning}"));
+            }
+        }
         if moved.replayed {
             console.message("(already done: nothing was changed now)");
         }
@@ -51,6 +59,8 @@ pub(super) fn joint_failure(error: CallError, instead: &str) -> CliError {
     if problem.reason_code() != Some("several-shards") {
         return CliError::Refused(problem);
     }
-    let detail = format!("this needs a cluster that was founded with --shards 1. Here, {instead}.");
+    let detail = format!(
+        "this needs a cluster founded with --shop, or `holdfast regroup`. Here, {instead}."
+    );
     CliError::Refused(Problem { detail, ..problem })
 }

@@ -31,6 +31,11 @@ pub(in crate::cli) struct ItemOutline {
 }
 
 impl ItemOutline {
+    /// Returns the names of a bundle's parts.
+    pub(super) fn parts(&self) -> Vec<String> {
+        self.includes.iter().map(|part| part.item.clone()).collect()
+    }
+
     /// Returns the number of buckets, unless the item has several regions.
     pub(super) fn buckets(&self) -> Option<usize> {
         (self.regions.len() == 1).then_some(self.layout.buckets.len())

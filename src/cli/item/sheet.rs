@@ -15,6 +15,7 @@ pub(super) mod mapping;
 mod money;
 mod quantity;
 mod remarks;
+mod rivals;
 mod shops;
 mod signs;
 pub(in crate::cli) mod table;

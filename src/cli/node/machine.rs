@@ -23,13 +23,13 @@ impl EmptyMachine {
     pub(super) async fn find(global: &GlobalArgs, url: &str) -> Result<EmptyMachine, CliError> {
         let client = global.client_for(&[url.to_owned()])?;
         let view = NodeView::fetch(&client).await.inspect_err(|_| {
-            global.console().message(&format!("cannot use the node at {url}; nothing was changed"));
+            global.console().message(&format!("cannot use the node at {url}; it was not added"));
         })?;
         let node = view.node;
         if node != 0 {
             return Err(CliError::Broken(format!(
                 "refused: {url} is not empty: it has the data of node {node}. If that node was \
-                 removed, start it again with an empty data directory. Nothing was changed"
+                 removed, start it again with an empty data directory. It was not added"
             )));
         }
         Ok(EmptyMachine { url: url.to_owned(), client })

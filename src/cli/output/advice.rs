@@ -53,8 +53,8 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              stock."
             .to_owned(),
         "hold-expired" => format!(
-            "the hold expired at {}. Refund the payment, or use `holdfast hold confirm \
-             --reacquire` to sell it if stock remains.",
+            "the hold expired at {}. `holdfast hold confirm --reacquire` sells it if stock \
+             remains. Release the hold before you refund it.",
             text("expired_at")?
         ),
         "hold-shipped" => "the units have shipped. If their parcel came back, add \
@@ -73,7 +73,8 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              (`holdfast item get`)."
             .to_owned(),
         "item-paused" if text("reason") == Some("operator") => "an operator paused the item; it \
-             grants again after `holdfast item resume`."
+             grants again after `holdfast item resume`. After a restore, first record the paid \
+             sales, and use `holdfast reopen`."
             .to_owned(),
         "item-paused" if text("reason") == Some("invariant") => {
             "the item's units do not add up, so it stays paused until `holdfast item resume`. \
@@ -108,7 +109,7 @@ fn order_detail(problem: &Problem) -> Option<String> {
         ),
         "hold-expired" => format!(
             "the order expired at {}. If it is paid, repeat its checkout, which takes the units \
-             again. On one shard, `holdfast order confirm --reacquire` does that too, but only for \
+             again. With --shop, `holdfast order confirm --reacquire` does that too, but only for \
              a day. Release the order before you refund it or place a new one.",
             order.expires_at
         ),

@@ -1,4 +1,4 @@
-//! The output that `recover` and `restore` share: findings, the resume file and the next steps.
+//! The output that `recover`, `restore` and `regroup` share: findings, files and the next steps.
 
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
@@ -23,6 +23,16 @@ use crate::server::offline::recover::{
 /// The most rows of `--sales` that are printed as text. `--json` has all.
 const ROWS_SHOWN: usize = 100;
 
+/// The kind of cluster that a command writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::cli) enum NewCluster {
+    /// It may have lost changes, and will sell again.
+    Restored,
+    /// A copy that never sells.
+    Closed,
+    Regrouped,
+}
+
 /// Describes the end of one shard.
 pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
     let RecoveredShard { shard, last, leader, from, items, held, sold, .. } = recovered;
@@ -37,7 +47,7 @@ pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
 pub(in crate::cli) fn findings(
     recovery: &ClusterRecovery,
     has_sales: bool,
-    is_closed: bool,
+    kind: NewCluster,
 ) -> String {
     let left = recovery.left();
     let sum = |figure: fn(&RecoveredShard) -> u64| left.shards.iter().map(figure).sum::<u64>();
@@ -47,7 +57,7 @@ pub(in crate::cli) fn findings(
         "Cluster {} had {items}, {} of them on sale, with {held} units held and {sold} sold.",
         left.cluster_id, left.paused
     )];
-    if has_sales || !is_closed {
+    if has_sales || kind == NewCluster::Restored {
         lines.extend(sales_lines(recovery, has_sales));
     }
     lines.extend(doubt_lines(&left.doubts));
@@ -80,6 +90,7 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
         released,
         unknown_predecessors,
         undated,
+        misspelt,
         unfit,
     } = recovery.sales();
     let mut lines = vec![format!(
@@ -98,6 +109,7 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
     }
     lines.extend(super::sales::unknown_predecessors(unknown_predecessors));
     lines.extend(super::sales::undated(undated));
+    lines.extend(super::sales::misspelt(misspelt));
     for UnfitSale { row, tenant, item, key, why } in unfit.iter().take(ROWS_SHOWN) {
         let why = escape_controls(why);
         lines.push(format!("  row {row}: key {key:?} on {item:?} of tenant {tenant}: {why}."));
@@ -163,8 +175,9 @@ pub(in crate::cli) async fn write(
     report: Value,
     recovery: ClusterRecovery,
     (to, overrides): (&Path, RecoverOverrides),
-    is_closed: bool,
+    kind: NewCluster,
 ) -> Result<(), CliError> {
+    let is_closed = kind == NewCluster::Closed;
     let resumable = (!is_closed).then(|| recovery.resumable());
     let (text, wall) = (resume_text(resumable.as_deref().unwrap_or_default()), WallClock::system());
     let resume = |_: &[Ledger], out: &mut dyn Write| out.write_all(text.as_bytes());
@@ -178,7 +191,7 @@ pub(in crate::cli) async fn write(
     let (made, paths) = Box::pin(recovery.write_with(to, &wall, overrides, files)).await?;
     drop(spinner);
     access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
-    print_made(global, report, &old_cluster, &made, &paths);
+    print_made(global, report, &old_cluster, (&made, kind), &paths);
     Ok(())
 }
 
@@ -205,7 +218,7 @@ fn print_made(
     global: &GlobalArgs,
     mut report: Value,
     old_cluster: &str,
-    made: &RecoveredCluster,
+    (made, kind): (&RecoveredCluster, NewCluster),
     paths: &[PathBuf],
 ) {
     let [file, books] = [0, 1].map(|at| paths.get(at).map(|path| path.display().to_string()));
@@ -222,13 +235,23 @@ fn print_made(
          of access.operator_token_file.",
         shell_quote(&format!("{dir}/operator-token"))
     );
+    let others = match kind {
+        // Only the directories that were read are retired, and they may be copies.
+        NewCluster::Regrouped => {
+            "keep that directory, empty the old data directory on every other machine, and start \
+             their nodes"
+        }
+        NewCluster::Restored | NewCluster::Closed => {
+            "start empty nodes on the other machines; repeat lost shipments and returns"
+        }
+    };
     let rest = match &file {
         None => format!(
             "Every item is closed for good. Beside the live cluster, give the node other ports \
              with http.listen and peer.listen.\n{tokens}"
         ),
         Some(file) => format!(
-            "  2. start empty nodes on the other machines; repeat lost shipments and returns\n  \
+            "  2. {others}\n  \
              3. holdfast reopen --machines URL,URL --from {} --webhooks --tokens\n  \
              4. holdfast sales export --tenant NAME --to DIR --accept-gap, if you keep books\n  \
              5. holdfast backup --to NEW_PLACE --follow --encrypt-to PUBLIC_KEY\n\

@@ -12,7 +12,7 @@ use crate::cli::item::sheet::SheetError;
 use crate::cli::item::sheet::cells;
 use crate::cli::item::sheet::table::{TableFormat, TableRow, read_table};
 use crate::cli::output::Console;
-use crate::cli::output::format::counted;
+use crate::cli::output::format::{counted, listed};
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::clock::WallClock;
 use crate::server::http::NameRule;
@@ -187,6 +187,25 @@ pub(in crate::cli) fn undated(rows: &[usize]) -> Option<String> {
          twice: restore with that column, or return the sale",
         counted(rows.len(), "row"),
         rows.iter().min()?
+    ))
+}
+
+/// Warns that the new sales of a file may not have the keys and buyers of their callbacks.
+pub(in crate::cli) fn misspelt(rows: &[usize]) -> Option<String> {
+    /// `--json` has all.
+    const ROWS_SHOWN: usize = 30;
+    let mut rows = Some(rows.to_vec()).filter(|rows| !rows.is_empty())?;
+    rows.sort_unstable();
+    let more = if rows.len() > ROWS_SHOWN { ", …" } else { "" };
+    Some(format!(
+        "warning: a spreadsheet or an export seems to have changed the key or the buyer in {} \
+         ({}{more}), and may have changed others. A lost sale or refund is recorded as its row \
+         spells it, so its repeated callback would buy again. Compare the rows with your shop's \
+         records. If they differ, export the whole file again as text, and restore with it before \
+         you reopen. On an open cluster, first pause the items of those rows. Then return each \
+         misspelt sale as a whole, and pass the new file to `holdfast sales record --from`",
+        counted(rows.len(), "row"),
+        listed(rows.iter().take(ROWS_SHOWN))
     ))
 }
 

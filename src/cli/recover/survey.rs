@@ -165,6 +165,14 @@ impl OldClusterSurvey {
         format!("The old cluster's addresses:{}", if lines.is_empty() { " none" } else { &lines })
     }
 
+    /// Returns the reason to refuse a regroup, if a node of the old cluster runs.
+    pub(in crate::cli) fn still_running(&self) -> Option<String> {
+        let running = listed(self.running.iter().map(|node| node.0));
+        (!running.is_empty()).then(|| {
+            format!("These nodes still run: {running}. Stop them before you copy any directory")
+        })
+    }
+
     /// Returns the reason to refuse a recovery, if the responses give one.
     pub(in crate::cli) fn objection(
         &self,

@@ -39,7 +39,11 @@ fn sample(schema: &Value, prefers_null: bool) -> Value {
             Map::from_iter(members.map(|(name, member)| (name.clone(), inner(member)))).into()
         }
         Some("array") => json!([inner(&schema["items"])]),
-        Some("string") => json!(schema["enum"][0].as_str().unwrap_or("text")),
+        Some("string") => {
+            let choices = schema["pattern"].as_str().and_then(|it| it.strip_prefix("^("));
+            let first = choices.and_then(|it| Some(it.split_once('|')?.0));
+            json!(schema["enum"][0].as_str().or(first).unwrap_or("text"))
+        }
         Some("integer") => json!(1),
         Some("number") => json!(0.5),
         Some("boolean") => json!(true),

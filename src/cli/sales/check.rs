@@ -1,6 +1,6 @@
 //! Sends rows of paid sales to `POST /v1/sales:check`, in groups that can be checked apart.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use http::Method;
 use serde_json::{Value, json};
@@ -10,7 +10,7 @@ use crate::cli::CliError;
 use crate::cli::json::without_nulls;
 use crate::cli::response::decode;
 use crate::client::{CallError, Client};
-use crate::server::http::{CheckResult, SalesCheckBody};
+use crate::server::http::{CheckResult, CheckWarning, SalesCheckBody};
 use crate::server::ledger::KeyScope;
 use crate::server::ledger::paid::{PaidSale, PredecessorName, SalePredecessor, key_family};
 
@@ -49,7 +49,7 @@ pub(super) async fn check(
     searches_all: bool,
 ) -> Result<SalesCheckBody, CallError> {
     let mut body = json!({"rows": Vec::from_iter(sales.iter().copied().map(row_body))});
-    let mut reasons = HashMap::new();
+    let (mut reasons, mut misspelt) = (HashMap::new(), HashSet::new());
     loop {
         let sent =
             client.send(Method::POST, "/v1/sales:check", Some(&body), None, client.deadline());
@@ -59,6 +59,14 @@ pub(super) async fn check(
         }
         for row in page.rows.iter_mut().filter(|row| row.result == CheckResult::Doubtful) {
             row.why = reasons.entry(row.row).or_insert(row.why.take()).clone();
+        }
+        // Each page has seen other records.
+        for row in &mut page.rows {
+            if row.warnings.contains(&CheckWarning::Misspelt) {
+                misspelt.insert(row.row);
+            } else if misspelt.contains(&row.row) {
+                row.warnings.push(CheckWarning::Misspelt);
+            }
         }
         match &page.next_cursor {
             Some(cursor) if searches_all => body["cursor"] = json!(cursor),

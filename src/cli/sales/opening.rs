@@ -8,7 +8,7 @@ use super::row::{COLUMNS, header};
 use crate::api::Timestamp;
 use crate::cli::item::sheet::cells::{Delimiter, quoted};
 use crate::cli::item::sheet::guard::UserCell;
-use crate::server::ledger::{Found, HoldView, Ledger, Query};
+use crate::server::ledger::{BucketRef, Found, HoldView, Homes, ItemName, Ledger, Query};
 
 /// Writes a row for each remembered sale, and one for the forgotten sales of each bucket.
 pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Result<()> {
@@ -17,7 +17,7 @@ pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Resu
     let (time, mut number) = (quoted(&Timestamp(now).to_string()), 0_u64);
     for (bucket, forgotten, sales) in ledgers.iter().flat_map(Ledger::sales_by_bucket) {
         // An item that is deleted, or that its home shard has lost, has no `sold`.
-        let Some(name) = ledgers[usize::from(bucket.home.0)].name_at(bucket) else { continue };
+        let Some(name) = name_at_home(ledgers, bucket) else { continue };
         let forgotten = (forgotten > 0).then_some((forgotten, None));
         for (units, hold) in forgotten.into_iter().chain(sales.map(|it| (it.sold, Some(it)))) {
             number += 1;
@@ -40,10 +40,16 @@ pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Resu
     Ok(())
 }
 
+fn name_at_home(ledgers: &[Ledger], bucket: BucketRef) -> Option<ItemName> {
+    let name = ledgers.iter().find_map(|ledger| ledger.name_at(bucket))?;
+    ledgers.get(usize::from(Homes::among(ledgers).of(name.borrowed()).0))?.name_at(bucket)
+}
+
 fn order_of(line: &HoldView, ledgers: &[Ledger]) -> Option<Box<HoldView>> {
     let id = line.facts.as_ref()?.line?.cart;
     let query = Query::Hold { id, tenant: line.name.tenant.clone() };
-    let Found::Hold(cart) = ledgers.get(usize::from(id.home.0))?.run_query(&query) else {
+    let home = Homes::among(ledgers).of_item(&line.name.tenant, id.home);
+    let Found::Hold(cart) = ledgers.get(usize::from(home.0))?.run_query(&query) else {
         return None;
     };
     cart.is_order().then_some(cart)

@@ -19,7 +19,7 @@ use crate::cli::item::outline::StockOutline;
 use crate::cli::json::without_nulls;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls};
-use crate::cli::recover::sales::{read_sales, undated, unknown_predecessors};
+use crate::cli::recover::sales::{misspelt, read_sales, undated, unknown_predecessors};
 use crate::cli::request::{item_path, repeatable};
 use crate::cli::response::decode;
 use crate::cli::{CliError, GlobalArgs};
@@ -85,11 +85,13 @@ struct RecordReport {
     undated: Vec<usize>,
     /// The rows whose parcels were restocked for lack of `returns_restock`.
     restock_assumed: Vec<usize>,
+    /// The rows whose key or buyer seems changed by a spreadsheet, recorded or not.
+    misspelt: Vec<usize>,
 }
 
 impl RecordArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let (client, console) = (global.bulk_client()?, global.console());
         let Some(file) = &self.from else {
             let RecordArgs { item, key, buyer, region, quantity, units: seats, further, .. } = self;
             let name = ItemName { tenant: String::new(), item: item.unwrap_or_default() };
@@ -144,6 +146,13 @@ async fn record_one(
                 )));
             }
         }
+        if found.warnings.contains(&CheckWarning::Misspelt) {
+            console.message(
+                "warning: a spreadsheet seems to have changed the key or the buyer, so a repeated \
+                 callback would buy again. If your shop's record differs, keep the item paused, \
+                 return this sale, and record the right one",
+            );
+        }
         if found.warnings.contains(&CheckWarning::Undated) {
             console.message(
                 "warning: the item has forgotten its oldest sales. If this is one of them, it now \
@@ -187,7 +196,7 @@ async fn record_all(
     let mut tenants: BTreeMap<_, Vec<_>> = BTreeMap::new();
     sales.iter().for_each(|sale| tenants.entry(&sale.scope.name.tenant).or_default().push(sale));
     for (tenant, sales) in tenants {
-        let client = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.client()?;
+        let client = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.bulk_client()?;
         let items = SalesRecorder::run(&client, &sales, rows).await?;
         warn_of_deficits(&client, items, global.console()).await?;
     }
@@ -209,8 +218,11 @@ impl RecordReport {
                     report.refused.push(UnfitSale::new(sale, why))
                 }
             }
-            for warning in warnings.into_iter().filter(|_| has_changed) {
+            for warning in
+                warnings.into_iter().filter(|it| has_changed || *it == CheckWarning::Misspelt)
+            {
                 match warning {
+                    CheckWarning::Misspelt => report.misspelt.push(sale.row),
                     CheckWarning::Undated => report.undated.push(sale.row),
                     CheckWarning::UnknownPredecessor => report.unknown_predecessors.push(sale.row),
                     CheckWarning::RestockAssumed => report.restock_assumed.push(sale.row),
@@ -223,6 +235,7 @@ impl RecordReport {
     fn print(&self, console: Console) {
         unknown_predecessors(&self.unknown_predecessors).inspect(|it| console.message(it));
         undated(&self.undated).inspect(|it| console.message(it));
+        misspelt(&self.misspelt).inspect(|it| console.message(it));
         for row in &self.restock_assumed {
             console.message(&format!(
                 "warning: a parcel came back in the exchange of row {row}, and was restocked \

@@ -173,7 +173,8 @@ impl<'a> SalesRecorder<'a> {
         else {
             return;
         };
-        if found.result == CheckResult::Missing && !row.has_changed {
+        if matches!(found.result, CheckResult::Missing | CheckResult::Doubtful) && !row.has_changed
+        {
             row.warnings = found.warnings;
         }
         let why = || found.why.unwrap_or_else(|| STILL_MISSING.to_owned());

@@ -110,7 +110,11 @@ async fn found(config: NodeConfig, url: &str, global: GlobalArgs) -> Result<(), 
     let credentials = CredentialArgs::new(token.exists().then_some(token), None);
     let own = GlobalArgs { url: vec![url.to_owned()], tenant: None, credentials, ..global };
     let plan = dir.join("init.json");
-    cluster::initialise(&own, &own.url, None, config.cluster, &plan).await.map(drop)
+    let made =
+        cluster::initialise(&own, &own.url, Default::default(), config.cluster, &plan).await?;
+    cluster::lacking(made.homes, "Add the flag to test a shop")
+        .inspect(|it| own.console().message(it));
+    Ok(())
 }
 
 /// Replaces port 0 by a free port. While the socket lives, the system gives that port to no other

@@ -45,6 +45,7 @@ fn paused_books(cluster: &NodeView) -> Option<StatusAlert> {
     Some(as_note(warning(
         &format!("the orders of these tenants are paused: {}", listed(tenants.iter())),
         "after a restore, no order is placed, sold or ended until an item of its tenant resumes",
-        "record the paid sales, then resume the items. Without any: holdfast reopen --orders",
+        "record the paid sales that were lost (a regroup loses none), then resume the items. \
+         Without items: holdfast reopen --orders",
     )))
 }

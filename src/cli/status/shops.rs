@@ -125,7 +125,9 @@ impl TenantSale {
         let global = GlobalArgs { tenant: Some(name.clone()), ..global.clone() };
         // With this `low`, every item on sale counts as low or as sold out.
         let path = format!("/v1/catalog?filter=paused&limit={NAMED_MAX}&low={UNITS_MAX}");
-        let catalog = match read(&global, &path).await {
+        let catalog = match read(&global, &format!("{path}&max_age_ms=0")).await {
+            // The node's build does not know that parameter.
+            Err(CallError::Refused(problem)) if problem.status == 400 => read(&global, &path).await,
             // The node's build has no catalogue.
             Err(CallError::Refused(problem)) if problem.status == 404 => Ok(CatalogView::default()),
             catalog => catalog,

@@ -184,8 +184,8 @@ pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
             unknown.iter().map(|unknown_node| unknown_node.http_addr.as_str()).collect();
         let first = addresses.first().copied().unwrap_or_default();
         let lost = unknown.iter().filter_map(|unknown_node| unknown_node.in_place_of);
-        let lost: String =
-            lost.map(|node| format!(". Then, for its machine: {}", replace(node))).collect();
+        let advice = |node| format!(". Only if you keep the one at {own}: {}", replace(node));
+        let lost: String = lost.map(advice).collect();
         let alert = warning(
             &format!(
                 "TWO CLUSTERS answer here, not one: {id} at {own}, and {other} at {}",
@@ -196,7 +196,8 @@ pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
             &format!(
                 "see which one has your sales (holdfast audit --url http://{own}; holdfast audit \
                  --url http://{first}), name only its nodes in --url and HOLDFAST_URL, and stop \
-                 the nodes of the other{lost}"
+                 the nodes of the other. After a regroup, restore or recovery, keep the new \
+                 one{lost}"
             ),
         );
         found.push(StatusAlert { severity: AlertLevel::Broken, ..alert });
@@ -273,6 +274,7 @@ mod tests {
         for partition in ["TWO CLUSTERS", "c at h:1", "d at h:2, h:9", "node replace 2"] {
             assert!(message.contains(partition), "{partition}: {message}");
         }
+        assert!(message.contains("keep the new one. Only if you keep the one at h:1"), "{message}");
         assert!(are_two_clusters(&seen));
     }
 

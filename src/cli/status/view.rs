@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::alert::StatusAlert;
 use crate::cli::response::decode;
 use crate::client::{CallError, Client};
+use crate::server::ledger::HomeRule;
 
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -25,6 +26,7 @@ pub(in crate::cli) struct NodeView {
     pub(in crate::cli) stopped: Option<String>,
     pub(in crate::cli) nodes: Vec<MemberView>,
     pub(in crate::cli) shards: Vec<ShardView>,
+    pub(in crate::cli) homes: HomeRule,
     pub(in crate::cli) schema: SchemaView,
     pub(in crate::cli) disk: DiskView,
     pub(in crate::cli) clock: ClockView,
@@ -32,6 +34,7 @@ pub(in crate::cli) struct NodeView {
     pub(in crate::cli) timers: BTreeMap<String, Value>,
     pub(in crate::cli) troubles: Vec<StatusAlert>,
     pub(in crate::cli) backup_age_ms: Option<u64>,
+    pub(in crate::cli) backup_overdue_ms: Option<u64>,
     pub(in crate::cli) memory_resident_bytes: Option<u64>,
     pub(in crate::cli) memory_limit_bytes: Option<u64>,
     pub(in crate::cli) retained_records: Option<u64>,

@@ -51,7 +51,7 @@ impl Service {
     pub fn learn_some(&self, shard: ShardId, from: ItemCursor, steps: usize) -> ItemCursor {
         let Some(handle) = self.router.shard(shard) else { return from };
         let (items, next) = handle.replica().read().ledger.spread_from(from, steps);
-        items.into_iter().for_each(|(item, _)| self.router.learn_locally(item));
+        items.into_iter().for_each(|(item, _)| self.router.learn_locally(shard, item));
         next
     }
 

@@ -16,12 +16,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::server::codec::{self, CodecError, ENVELOPE_HEADER_BYTES, MAGIC, RECORD_BYTES_MAX};
 use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::{LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs};
+use crate::server::ledger::{HomeRule, LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs};
 use crate::server::routing::MemberSpec;
 use crate::server::storage::LogPosition;
 
 const FRAME_KIND: u16 = 0x0501;
 const FRAME_VERSION: u16 = 1;
+/// The version of a head that is followed by its rule for homes. Builds without that rule refuse
+/// it.
+const HEAD_WITH_RULE: u16 = 2;
 /// The size of the length that follows each envelope.
 pub(crate) const FRAME_TRAILER_BYTES: usize = 4;
 
@@ -73,6 +76,9 @@ pub struct BackupHead {
     pub after: Option<Vec<LogIndex>>,
     /// The size of a base's pages in bytes, as an estimate for progress displays.
     pub page_bytes: u64,
+    /// The cluster's rule for the homes of items.
+    #[serde(skip)]
+    pub rule: HomeRule,
 }
 
 /// A state of all shards that can be restored.
@@ -121,7 +127,7 @@ pub enum FrameFault {
     #[error("is not a frame of a backup")]
     Foreign,
     /// The frame has an unknown version.
-    #[error("has format {0}, and this build reads format {FRAME_VERSION}: install a newer build")]
+    #[error("has format {0}, and this build reads up to {HEAD_WITH_RULE}: install a newer build")]
     Version(u16),
     /// The length, the checksum or the content is wrong.
     #[error("does not match its checksum")]
@@ -135,7 +141,13 @@ impl BackupFrame {
     ///
     /// [`CodecError`] if the frame is larger than [`RECORD_BYTES_MAX`].
     pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
-        let mut bytes = codec::seal(FRAME_KIND, FRAME_VERSION, &codec::encode(self)?);
+        let mut bytes = if let BackupFrame::Head(head) = self
+            && !head.rule.is_implied()
+        {
+            codec::seal(FRAME_KIND, HEAD_WITH_RULE, &codec::encode(&(head, head.rule))?)
+        } else {
+            codec::seal(FRAME_KIND, FRAME_VERSION, &codec::encode(self)?)
+        };
         let length = u32::try_from(bytes.len()).expect("a record is limited");
         bytes.reserve_exact(FRAME_TRAILER_BYTES);
         bytes.extend(length.to_le_bytes());
@@ -180,7 +192,7 @@ impl FrameDecoder {
             return Ok(None);
         };
         let (version, payload_bytes) = (header.get_u16_le(), header.get_u32_le());
-        if version != FRAME_VERSION {
+        if ![FRAME_VERSION, HEAD_WITH_RULE].contains(&version) {
             return Err(FrameFault::Version(version));
         }
         if u64::from(payload_bytes) > RECORD_BYTES_MAX {
@@ -190,8 +202,12 @@ impl FrameDecoder {
         let Some(mut trailer) = self.buffer.get(length..length + FRAME_TRAILER_BYTES) else {
             return Ok(None);
         };
-        let frame = codec::open(FRAME_KIND, FRAME_VERSION, &self.buffer[..length]);
-        let frame = frame.and_then(codec::decode).ok();
+        let payload = codec::open(FRAME_KIND, version, &self.buffer[..length]);
+        let head = |(rest, rule)| BackupFrame::Head(BackupHead { rule, ..rest });
+        let frame = match version {
+            HEAD_WITH_RULE => payload.and_then(codec::decode).map(head).ok(),
+            _ => payload.and_then(codec::decode).ok(),
+        };
         let frame = frame.filter(|_| trailer.get_u32_le() as usize == length);
         let frame = frame.ok_or(FrameFault::Damaged)?;
         self.buffer.advance(length + FRAME_TRAILER_BYTES);

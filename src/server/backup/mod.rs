@@ -7,11 +7,13 @@
 
 mod frame;
 mod marks;
+mod reported;
 mod source;
 mod stream;
 
 pub(crate) use frame::FRAME_TRAILER_BYTES;
 pub use frame::{BackupFrame, BackupHead, BackupMark, FrameDecoder, FrameFault, ShardEnd};
+pub(crate) use reported::{DUE_FILE, STORED_FILE};
 pub use source::BackupSource;
-pub(crate) use source::{BackupError, BackupParts, BackupRequest, STORED_FILE};
+pub(crate) use source::{BackupError, BackupParts, BackupRequest, EVERY_MS_MAX, EVERY_MS_MIN};
 pub(crate) use stream::{BackupStream, READER_PAUSE_MAX};

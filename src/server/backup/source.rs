@@ -5,24 +5,24 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::marks::MarkMaker;
+use super::reported::{DUE_FILE, ReportedTime, STORED_FILE};
 use super::{BackupHead, BackupStream};
 use crate::server::access::AccessControl;
-use crate::server::codec;
 use crate::server::ledger::{LogIndex, ShardId, UnixMs};
 use crate::server::routing::Router;
 use crate::server::shard::ShardHandle;
-use crate::server::storage::{Disk, Identity, PageWorker, read_if_exists, write_durably};
+use crate::server::storage::{Disk, Identity, PageWorker};
 
 /// The most streams of one node. Each reads every entry of the log.
 const STREAMS_MAX: usize = 4;
-/// The file in the data directory that has the time of the last stored backup.
-pub(crate) const STORED_FILE: &str = "backed-up";
-const STORED_KIND: u16 = 0x0502;
-const STORED_VERSION: u16 = 1;
+/// The shortest and the longest time between two files of a following job.
+pub(crate) const EVERY_MS_MIN: u64 = 1_000;
+pub(crate) const EVERY_MS_MAX: u64 = 3_600_000;
+/// A following job that is silent for a week counts as retired.
+const OVERDUE_MAX: Duration = Duration::from_secs(7 * 86_400);
 
 /// The parts of a node that backups need.
 pub(crate) struct BackupParts {
@@ -80,7 +80,8 @@ pub struct BackupSource {
     streams: Arc<Semaphore>,
     /// Allows one base at a time, because each needs the space of a database.
     bases: Arc<Semaphore>,
-    stored: Arc<Mutex<Option<UnixMs>>>,
+    stored: ReportedTime,
+    due: ReportedTime,
 }
 
 impl std::fmt::Debug for BackupSource {
@@ -92,16 +93,14 @@ impl std::fmt::Debug for BackupSource {
 impl BackupSource {
     /// Starts the source. An unreadable time of the last backup counts as none, which alerts.
     pub(crate) fn start(parts: BackupParts) -> io::Result<Arc<BackupSource>> {
-        let bytes = read_if_exists(parts.disk.as_ref(), &parts.dir.join(STORED_FILE), 1 << 10);
-        let stored = bytes.ok().flatten().and_then(|bytes| {
-            codec::open(STORED_KIND, STORED_VERSION, &bytes).and_then(codec::decode).ok()
-        });
+        let [stored, due] = [STORED_FILE, DUE_FILE].map(|file| ReportedTime::read(&parts, file));
         Ok(Arc::new(BackupSource {
             parts,
             worker: PageWorker::named("backup")?,
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             bases: Arc::new(Semaphore::new(1)),
-            stored: Arc::new(Mutex::new(stored)),
+            stored,
+            due,
         }))
     }
 
@@ -110,7 +109,7 @@ impl BackupSource {
         self: &Arc<Self>,
         request: BackupRequest,
     ) -> Result<BackupStream, BackupError> {
-        let Identity { cluster_id, node, settings, .. } = self.parts.identity.clone();
+        let Identity { cluster_id, node, settings, rule, .. } = self.parts.identity.clone();
         let BackupRequest { after, follows, needs_leaders, .. } = request;
         if request.cluster_id.is_some_and(|id| id != cluster_id)
             || after.as_ref().is_some_and(|after| after.len() != self.shards().len())
@@ -141,7 +140,7 @@ impl BackupSource {
             return Err(BackupError::Unconfirmed(*shard));
         }
         let members = self.parts.router.members();
-        let head = BackupHead { cluster_id, settings, node, members, after, page_bytes };
+        let head = BackupHead { cluster_id, settings, node, members, after, page_bytes, rule };
         let permits = (permit, base_permit);
         Ok(BackupStream::new(Arc::clone(self), head, marks, pins, permits, follows))
     }
@@ -163,27 +162,22 @@ impl BackupSource {
 
     /// Records that a reader has stored a backup of all that was acknowledged before `from`. The
     /// node cannot know that itself: a stream may end in a socket's buffer or on a full disk.
-    pub(crate) async fn note_stored(&self, from: UnixMs) -> io::Result<()> {
+    /// A following job also promises its next file after `every_ms`.
+    pub(crate) async fn note_stored(&self, from: UnixMs, every_ms: Option<u64>) -> io::Result<()> {
         let from = from.min(self.now());
-        let (disk, dir) = (Arc::clone(&self.parts.disk), self.parts.dir.clone());
-        let stored = Arc::clone(&self.stored);
-        // The worker runs one job at a time, so the file's time never goes back.
-        let store = move || {
-            if *stored.lock() >= Some(from) {
-                return Ok(());
-            }
-            *stored.lock() = Some(from);
-            let payload = codec::encode(&from).map_err(io::Error::other)?;
-            let bytes = codec::seal(STORED_KIND, STORED_VERSION, &payload);
-            write_durably(disk.as_ref(), &dir, STORED_FILE, &bytes)
-        };
-        self.worker.run(store).await?
+        let stored = self.stored.advance(self, from).await;
+        let Some(every_ms) = every_ms else { return stored };
+        stored.and(self.due.advance(self, UnixMs(from.0.saturating_add(every_ms))).await)
     }
 
     /// Returns the time since the moment that the last stored backup covers, if there is one.
     pub(crate) fn age(&self) -> Option<Duration> {
-        let stored = (*self.stored.lock())?;
-        Some(Duration::from_millis(self.now().0.saturating_sub(stored.0)))
+        self.stored.age_at(self.now())
+    }
+
+    /// Returns how late the next file of a following job is. Another job's base does not hide that.
+    pub(crate) fn overdue(&self) -> Option<Duration> {
+        self.due.age_at(self.now()).filter(|overdue| *overdue <= OVERDUE_MAX)
     }
 
     pub(crate) fn cluster_id(&self) -> [u8; 16] {

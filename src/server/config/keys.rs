@@ -100,6 +100,9 @@ keys! {
         /// The number of Raft groups that items are spread over. Each has its own leader, so
         /// several machines can share the work. On one machine, extra shards only add overhead.
         shards: u16 = 4, integer(1, 64);
+        /// With `tenant`, all items of a tenant share a shard, so its orders can be edited and
+        /// exchanged; `--shop` chooses this. With `item`, each item's name chooses its shard.
+        homes: ItemHomes = ItemHomes::Item, Rule::OneOf(ItemHomes::WORDS);
         /// The number of partitions of a bucket's holds, which keep maps and pages small.
         slots: u16 = 256, integer(1, 1024);
         /// The most due holds that one log entry expires, beyond those that its commands need.
@@ -216,8 +219,8 @@ keys! {
         /// The minimum election timeout: the time without a leader before a node starts an
         /// election.
         election_min_ms: u64 = 200, integer(20, MINUTE_MS);
-        /// The maximum election timeout, which is also the lease. A restarted node waits this long
-        /// before it opens its peer port, so that any lease it granted has expired.
+        /// The maximum election timeout, which is also the lease. A restarted follower waits this
+        /// long before it votes, so that any lease it granted has expired.
         election_max_ms: u64 = 400, integer(40, MINUTE_MS);
         /// The age of the last quorum acknowledgement at which a shard pauses and stops answering
         /// from memory. More than two heartbeats, and less than the lease.
@@ -427,5 +430,16 @@ keyword_enum! {
         Open = "open",
         /// Calls need a token.
         Required = "required"
+    }
+}
+
+keyword_enum! {
+    /// The name that chooses an item's shard.
+    #[non_exhaustive]
+    pub ItemHomes {
+        /// The item's own.
+        Item = "item",
+        /// Its tenant's.
+        Tenant = "tenant"
     }
 }

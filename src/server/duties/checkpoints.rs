@@ -168,7 +168,7 @@ mod tests {
     use super::*;
     use crate::server::ledger::Command;
     use crate::server::raft::fixtures::{
-        Alone, Site, define, item, member, network, options, position, run, until,
+        Alone, Site, define, eventually, item, member, network, options, position, run, until,
     };
     use crate::server::raft::{PeerDirectory, start_group};
     use crate::server::storage::{LogEntry, ShardLog};
@@ -244,12 +244,14 @@ mod tests {
             schedule.poll(runtime::now() + every).await;
             schedule.poll(runtime::now()).await;
             assert_eq!(newest(), Some(1), "no more often than that");
-            let deadline = runtime::now() + Duration::from_secs(10);
-            while opened.log.health().segments > 1 {
-                assert!(runtime::now() < deadline, "the log is kept: {:?}", group.state());
+            eventually("the removal of old segments", async || {
+                if opened.log.health().segments <= 1 {
+                    return Some(());
+                }
                 schedule.poll(runtime::now() + every).await;
-                runtime::yield_now().await;
-            }
+                None
+            })
+            .await;
             let frames = busy.frames_of_node();
             for _ in 0..3 {
                 schedule.poll(runtime::now() + every).await;

@@ -324,16 +324,12 @@ mod tests {
         shards: &[ShardHandle],
         place: usize,
     ) {
-        let deadline = runtime::now() + Duration::from_secs(10);
-        while !shards[place].is_leader() {
-            assert!(runtime::now() < deadline, "the leadership did not move in time");
-            if let Some(at) = shards.iter().position(ShardHandle::is_leader) {
-                let to = Some(three.seats[place].node);
-                // A new leader has no heartbeat responses yet, so the handover may need a retry.
-                shards[at].hand_over(three.seats[at].node, to).await.ok();
-            }
-            runtime::yield_now().await;
-        }
+        use crate::server::raft::fixtures::until;
+        let at = three.led().await;
+        let (from, to) = (three.seats[at].node, three.seats[place].node);
+        until("a successor", || shards[at].could_lead(from, to)).await;
+        shards[at].hand_over(from, Some(to)).await.expect("it has caught up");
+        assert_eq!(three.led().await, place);
     }
 
     /// A re-elected leader must not wait for digests at an index that the others have forgotten.
@@ -341,7 +337,7 @@ mod tests {
     #[test]
     fn pause_without_a_majority_ends_with_the_leadership() {
         use crate::server::ledger::UnixMs;
-        use crate::server::raft::fixtures::{Three, run, until};
+        use crate::server::raft::fixtures::{Three, eventually, run, until};
         const LONG: Duration = Duration::from_secs(3_600);
         let limits = ShardLimits::for_tests();
         run(async {
@@ -377,14 +373,7 @@ mod tests {
             assert!(!shard.leads(), "as long as this leadership lasts");
             lead(&three, &shards, (place + 1) % 3).await;
             lead(&three, &shards, place).await;
-            let deadline = runtime::now() + Duration::from_secs(10);
-            let next = loop {
-                assert!(runtime::now() < deadline, "it is still paused");
-                if let Some(next) = comparison.next_index().await {
-                    break next;
-                }
-                runtime::yield_now().await;
-            };
+            let next = eventually("the pause's end", async || comparison.next_index().await).await;
             assert!(next.1 > first.1, "{next:?} after {first:?}");
             until("a fresh quorum", || shard.leads()).await;
         });

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 
 use crate::server::ledger::draw::NUMBER_RANGE;
-use crate::server::ledger::{Command, ItemNumber, SetMark};
+use crate::server::ledger::{Command, ItemRef, SetMark};
 use crate::server::routing::Router;
 use crate::server::runtime;
 use crate::server::shard::ShardHandle;
@@ -23,7 +23,7 @@ pub(crate) async fn raise_marks(
     router: Arc<Router>,
     stop: watch::Receiver<bool>,
 ) {
-    let mut cursor = ItemNumber(0);
+    let mut cursor = None;
     while !*stop.borrow() {
         if shard.leads() {
             let deadline = runtime::now() + COMMAND_TIMEOUT;
@@ -36,10 +36,10 @@ pub(crate) async fn raise_marks(
 }
 
 /// Returns the raises that are due among the next draws, and advances the cursor.
-fn due_commands(shard: &ShardHandle, cursor: &mut ItemNumber) -> Vec<Command> {
+fn due_commands(shard: &ShardHandle, cursor: &mut Option<ItemRef>) -> Vec<Command> {
     let state = shard.replica.read();
     let draws: Vec<_> = state.ledger.draws_after(*cursor).take(DRAWS_PER_POLL).collect();
-    *cursor = draws.get(DRAWS_PER_POLL - 1).map_or(ItemNumber(0), |last| last.item.item);
+    *cursor = draws.get(DRAWS_PER_POLL - 1).map(|last| last.item);
     let mut commands = Vec::new();
     for draw in draws {
         let mark = draw.mark();

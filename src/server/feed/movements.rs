@@ -173,7 +173,11 @@ impl ShardWalk {
         ShardWalk {
             shard,
             first_bucket: here.map(|placement| placement.bucket).min(),
-            not_before: if shard == query.item.home { query.item.created_at } else { UnixMs(0) },
+            not_before: if shard == query.item.home_shard() {
+                query.item.created_at
+            } else {
+                UnixMs(0)
+            },
             index: events.quiet_span().through,
             events,
             rows: 0,

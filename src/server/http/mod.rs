@@ -40,6 +40,7 @@ pub(crate) use self::holds::sales_check::{
     CheckResult, CheckWarning, CheckedRowBody, SaleCallBody, SalesCheckBody,
 };
 pub(crate) use access::browser::host_name;
+pub(crate) use admin::bodies::AdoptBody;
 pub(crate) use events::bodies::encode_event;
 pub(crate) use health::alerts::AlertKind;
 pub(crate) use health::lifecycle::ServiceStage;
@@ -52,6 +53,7 @@ pub use openapi::{document, document_json};
 pub use problem::pages::page;
 pub(crate) use problem::refusals::describe_refusal;
 pub(crate) use request::names::NameRule;
+pub(crate) use response::without_nulls;
 pub use route::Route;
 pub(crate) use seats::draft::HallDraft;
 pub use server::connections::Connections;

@@ -1,11 +1,11 @@
-//! Refuses features that the cluster's schema version or its number of shards does not support.
+//! Refuses features that the cluster's schema version or its founding does not support.
 
 use std::sync::atomic::Ordering;
 
 use super::problem::HttpError;
 use super::state::HttpState;
 use crate::api::ProblemKind;
-use crate::server::ledger::SchemaVersion;
+use crate::server::ledger::{Homes, SchemaVersion, ShardId};
 use crate::server::printable::is_printable;
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::Instant;
@@ -62,12 +62,26 @@ impl HttpState {
         Err(HttpError::new(ProblemKind::ClusterRefused, detail).with_reason("schema-version"))
     }
 
-    /// Refuses `feature` in a cluster of several shards, and says what to do `instead`.
-    pub(crate) fn require_one_shard(&self, feature: &str, instead: &str) -> Result<(), HttpError> {
-        let shards @ 2.. = self.all_shards()?.len() else { return Ok(()) };
+    /// Returns the homes of the items, or `not-serving` if the node has no shards.
+    pub(crate) fn homes(&self) -> Result<Homes, HttpError> {
+        self.all_shards().map(|_| self.node.homes())
+    }
+
+    /// Returns the shards on which a tenant's items can be at home.
+    pub(crate) fn homes_of(&self, tenant: &str) -> Result<Vec<ShardId>, HttpError> {
+        self.all_shards().map(|_| self.gateway.homes_of(tenant))
+    }
+
+    /// Refuses `feature` unless a tenant's items share a home, and says what to do `instead`.
+    pub(crate) fn require_one_home(&self, feature: &str, instead: &str) -> Result<(), HttpError> {
+        let homes @ Homes { shards, .. } = self.homes()?;
+        if homes.keeps_tenants_whole() {
+            return Ok(());
+        }
         let detail = format!(
-            "{feature} needs a cluster that was founded with `--shards 1`, and this one has \
-             {shards} shards. Nothing was changed. {instead}"
+            "{feature} needs a cluster that was founded with `--shop`. This one divides its items \
+             among {shards} shards, which `holdfast regroup` changes. Nothing was changed. \
+             {instead}"
         );
         let mut failure = HttpError::new(ProblemKind::ClusterRefused, detail);
         failure.problem.retryable = false;

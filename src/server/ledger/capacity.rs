@@ -56,7 +56,7 @@ impl Ledger {
 
     /// Refuses a new item on a full shard.
     pub(super) fn check_room_for_item(&self) -> Checked<()> {
-        let most = self.items_max();
+        let most = self.homes().effective(self.items_max());
         if self.counted_items() < most {
             return Ok(());
         }
@@ -90,6 +90,18 @@ impl Ledger {
             sold_retention_ms: self.sold_retention_ms(),
             sold_retention_ms_min: self.context.settings.receipt_retention_ms,
         }
+    }
+
+    /// Sets limits under which this shard can keep everything that one of `others` does.
+    pub(super) fn take_greatest_limits(&mut self, others: &[Ledger]) {
+        let of = |limit: fn(&Ledger) -> u64| others.iter().map(limit);
+        let (items_max, sold_retention_ms) =
+            (of(Ledger::items_max).max(), of(Ledger::sold_retention_ms).max());
+        let limits = StoredLimits {
+            set: LimitChange { items_max, sold_retention_ms },
+            shortest_retention_ms: of(Ledger::shortest_retention_ms).min(),
+        };
+        self.limits.update(&mut self.context, |stored| stored.0 = limits);
     }
 
     /// Stores checked limits.

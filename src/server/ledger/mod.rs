@@ -26,6 +26,7 @@
 //! | `compact/` | containers that keep an item small |
 //! | `access/` | tokens, tenants, the audit log |
 //! | `page/` | checkpoints, loading, the digest |
+//! | `regroup/` | moving all items to the homes of their tenants |
 //! | `frozen/` | the formats of schema versions 1 to 5, and their conversions |
 //!
 //! A hold is *due* from its deadline until it is *swept*, that is, stored as expired. A record is
@@ -46,6 +47,7 @@ mod entry;
 pub(crate) mod events;
 pub(crate) mod frozen;
 mod hold;
+mod homes;
 mod ids;
 mod item;
 mod key;
@@ -57,6 +59,7 @@ mod query;
 pub(crate) mod recent_sales;
 mod record;
 mod refusal;
+mod regroup;
 mod roster;
 mod schema;
 pub(crate) mod seats;
@@ -84,6 +87,7 @@ pub use hold::replace::{ReplaceObstacle, ReturnedUnits};
 pub(crate) use hold::restored::RestoredShard;
 pub(crate) use hold::substitutes::{paid_key, paid_line_key};
 pub use hold::view::{HoldState, HoldView};
+pub use homes::{HomeRule, Homes};
 pub use ids::*;
 pub(crate) use item::adjustments::AdjustmentView;
 pub(crate) use item::definition::DEFAULT_REGION;
@@ -102,6 +106,7 @@ pub use query::duties::DutyCursor;
 pub(crate) use query::search::{FoundHolds, HoldSearch, SearchPoint};
 pub use query::*;
 pub use refusal::*;
+pub(crate) use regroup::regroup;
 pub use roster::*;
 pub use schema::{SchemaRange, SchemaVersion};
 pub use shelf::ShelfFigures;
@@ -174,6 +179,8 @@ pub struct Ledger {
     /// Has a page from schema version 6 on.
     last_change: Singleton<LogIndex>,
     limits: Singleton<Tagged<StoredLimits>>,
+    /// Has a page unless the rule is implied.
+    home_rule: Singleton<HomeRule>,
     access: AccessPages,
     webhooks: WebhookPages,
 }
@@ -262,6 +269,7 @@ impl Ledger {
             rules_version: Singleton::new(PageKind::RulesVersion),
             last_change: Singleton::new(PageKind::LastChange),
             limits: Singleton::new(PageKind::Limits),
+            home_rule: Singleton::new(PageKind::Homes),
             access: AccessPages::new(),
             webhooks: WebhookPages::new(PageKind::Webhooks),
         };

@@ -168,7 +168,8 @@ pub enum Refusal {
     NotRenewed { hold: Box<HoldView>, why: Box<Refusal> },
     /// Answers a probe: the key's order has expired, and the request would renew it.
     Renewable { hold: Box<HoldView> },
-    /// The key's order has expired, and can be renewed once its lines have ended.
+    /// The key's order has expired, and the call must wait for the end of its lines, or of those
+    /// of its substitute.
     LinesEnding,
     /// The refusal is stored under the adjustment's key, which therefore never acts.
     Final { why: Box<Refusal> },

@@ -28,11 +28,13 @@ mod deadline;
 #[cfg(test)]
 mod draw;
 #[cfg(test)]
-mod duties;
+pub(crate) mod duties;
 #[cfg(test)]
 mod events;
 #[cfg(test)]
 mod gate;
+#[cfg(test)]
+mod homes;
 #[cfg(test)]
 mod link_model;
 #[cfg(test)]

@@ -163,7 +163,9 @@ impl Coordinator {
             let (roster, now) =
                 self.read_roster(deadline).await.map_err(OrderError::Unavailable)?;
             let token = (operation, token_fingerprint(&self.tag_key(), operation, &token));
-            let active = self.schema_of(&roster, deadline).await?;
+            // An interrupted founding leaves an early version, whose builds do not know the rule.
+            let active =
+                self.schema_of(&roster, deadline).await?.max(self.router.homes.rule.since());
             let (node, change) = admit((&roster, active), &claim, token, now)?;
             let seated = match change {
                 None => roster,

@@ -112,19 +112,20 @@ impl Coordinator {
         }
         let deadline = deadline.min(runtime::now() + Duration::from_secs(3));
         self.run_on(&leader, MemberRequest::HandOver { shard, to }, deadline).await?;
-        self.await_new_leader(shard, to, deadline).await
+        self.await_new_leader(shard, leader.node, to, deadline).await
     }
 
     /// Waits until the shard has a leader with a fresh quorum, and reports which node it is.
     async fn await_new_leader(
         &self,
         shard: ShardId,
+        from: NodeId,
         to: Option<NodeId>,
         deadline: Instant,
     ) -> Result<OrderOutcome, OrderError> {
         loop {
             if let Some(leader) = self.poll_leader(shard).await {
-                return handover_outcome(shard, to, leader, self.router.preferred(shard));
+                return handover_outcome(shard, from, to, leader, self.router.preferred(shard));
             }
             if runtime::now() >= deadline {
                 let message = format!(
@@ -189,6 +190,7 @@ impl Coordinator {
 /// Derives the outcome of a handover from the node that leads afterwards.
 fn handover_outcome(
     shard: ShardId,
+    from: NodeId,
     to: Option<NodeId>,
     leader: NodeId,
     preferred: Option<NodeId>,
@@ -199,6 +201,11 @@ fn handover_outcome(
              again"
         );
         return Err(OrderError::rule("leader-is-the-one-named", message));
+    }
+    if leader == from {
+        let message =
+            format!("node {leader} leads shard {shard} again: an election intervened. Try again");
+        return Err(OrderError::rule("leader-is-another-node", message));
     }
     let back = match preferred.filter(|preferred| *preferred != leader) {
         Some(home) => format!(
@@ -218,7 +225,13 @@ mod tests {
     #[test]
     fn transfer_is_done_only_when_its_target_leads_and_otherwise_names_the_leader() {
         let took = |to: Option<u64>, leader, home| {
-            handover_outcome(ShardId(1), to.map(NodeId), NodeId(leader), Some(NodeId(home)))
+            handover_outcome(
+                ShardId(1),
+                NodeId(1),
+                to.map(NodeId),
+                NodeId(leader),
+                Some(NodeId(home)),
+            )
         };
         let done = |message: &str| Ok(OrderOutcome::Done(message.to_owned()));
         assert_eq!(took(Some(3), 3, 3), done("node 3 leads shard 1 now"));
@@ -227,5 +240,7 @@ mod tests {
         assert!(message.contains("meant for node 2"), "{message}");
         let Err(OrderError::Rule(rule)) = took(Some(3), 1, 2) else { panic!("another leads") };
         assert!(rule.words.contains("node 1 leads shard 1 now, and not node 3"), "{rule:?}");
+        let Err(OrderError::Rule(rule)) = took(None, 1, 2) else { panic!("nothing has moved") };
+        assert!(rule.words.contains("node 1 leads shard 1 again"), "{rule:?}");
     }
 }

@@ -1,7 +1,7 @@
 //! The life cycle of a node: empty, adopted, running, stopped.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ use super::running::RunningNode;
 use super::startup::NodeStartup;
 use crate::server::access::AccessControl;
 use crate::server::config::NodeConfig;
-use crate::server::ledger::{SchemaVersion, ShardId};
+use crate::server::ledger::{HomeRule, Homes, SchemaVersion, ShardId};
 use crate::server::membership::OrderError;
 use crate::server::peer::Spawner;
 use crate::server::routing::MemberSpec;
@@ -87,6 +87,8 @@ pub struct NodeController {
     pub(super) reports: ReportHook,
     pub(super) started: Instant,
     pub(super) phase: Mutex<NodePhase>,
+    /// Set with the identity, and readable in every later phase.
+    pub(super) homes: OnceLock<Homes>,
     /// Serialises phase changes.
     pub(super) changing: AsyncMutex<()>,
     /// Serialises [`NodeController::store`]: two writes of one file would share a temporary file.
@@ -102,6 +104,25 @@ impl std::fmt::Debug for NodeController {
             .field("data_dir", &self.config.node.data_dir)
             .finish_non_exhaustive()
     }
+}
+
+/// Refuses a directory that needs a later schema version than this node reads.
+fn check_schema(config: &NodeConfig, disk: &dyn Disk, rule: HomeRule) -> Result<(), NodeError> {
+    let active = files::read_schema(disk, &config.node.data_dir)
+        .map_err(|error| NodeError::io("the schema version of this directory", error))?;
+    let (active, reads) = (active.max(rule.since()), limits::supported_schemas(config));
+    if !reads.has(active) {
+        return Err(NodeError::Schema { active, reads });
+    }
+    if reads.newest < SchemaVersion::NEWEST {
+        tracing::warn!(
+            "`node.schema_max` keeps the cluster at schema version {} or below, and this build \
+             reads up to {}: remove the key before `holdfast cluster upgrade`",
+            reads.newest,
+            SchemaVersion::NEWEST
+        );
+    }
+    Ok(())
 }
 
 impl NodeController {
@@ -136,25 +157,16 @@ impl NodeController {
             .map_err(|error| NodeError::io(dir.display().to_string(), error))?;
         adoption::undo(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io("rolling back an interrupted `cluster init`", error))?;
+        let homes = OnceLock::new();
         let phase = match Identity::read(parts.disk.as_ref(), &dir) {
-            Ok(identity) => NodePhase::Adopted { identity, log: None, is_new: false },
+            Ok(identity) => {
+                homes.get_or_init(|| identity.homes());
+                NodePhase::Adopted { identity, log: None, is_new: false }
+            }
             Err(IdentityError::NotInitialised) => NodePhase::Empty,
             Err(error) => return Err(error.into()),
         };
-        let active = files::read_schema(parts.disk.as_ref(), &dir)
-            .map_err(|error| NodeError::io("the schema version of this directory", error))?;
-        let reads = limits::supported_schemas(&config);
-        if !reads.has(active) {
-            return Err(NodeError::Schema { active, reads });
-        }
-        if reads.newest < SchemaVersion::NEWEST {
-            tracing::warn!(
-                "`node.schema_max` keeps the cluster at schema version {} or below, and this build \
-                 reads up to {}: remove the key before `holdfast cluster upgrade`",
-                reads.newest,
-                SchemaVersion::NEWEST
-            );
-        }
+        check_schema(&config, parts.disk.as_ref(), homes.get().copied().unwrap_or_default().rule)?;
         let removed = files::REMOVAL
             .read(parts.disk.as_ref(), &dir)
             .map_err(|error| NodeError::io("the removal of this node", error))?;
@@ -181,6 +193,7 @@ impl NodeController {
             reports: ReportHook::default(),
             started: runtime::now(),
             phase: Mutex::new(phase),
+            homes,
             changing: AsyncMutex::new(()),
             storing: AsyncMutex::new(()),
             ended: watch::Sender::new(None),
@@ -408,8 +421,8 @@ impl NodeController {
         match &*self.phase.lock() {
             NodePhase::Empty | NodePhase::Adopted { .. } => format!(
                 "this node belongs to no cluster yet: there is nothing in {}. `holdfast cluster \
-                 init` makes a new cluster; a node whose directory was wiped comes back with \
-                 `holdfast node replace ID` on another node",
+                 init --shop` makes a new cluster; a node whose directory was wiped comes back \
+                 with `holdfast node replace ID` on another node",
                 self.dir().display()
             ),
             NodePhase::Running(_) => "the node has just started: try again".to_owned(),

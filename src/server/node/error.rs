@@ -41,10 +41,11 @@ pub enum NodeError {
         /// The data directory.
         dir: std::path::PathBuf,
     },
-    /// `holdfast recover` gave this directory's state to a new cluster.
+    /// `holdfast recover` or `regroup` gave this directory's state to a new cluster.
     #[error(
-        "{} is given up: its state was recovered into the new cluster named in the file `{}`. \
-         Starting it again would sell the same stock twice",
+        "{} is given up: its state has moved to the new cluster named in the file `{}`. Starting \
+         it again would sell the same stock twice. To join that cluster, start this node on an \
+         empty directory",
         dir.display(),
         crate::server::storage::read_only::RETIRED_FILE
     )]

@@ -16,7 +16,9 @@ use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
 use crate::server::backup::BackupSource;
 use crate::server::feed::EventFeed;
-use crate::server::ledger::{CommitPoint, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs};
+use crate::server::ledger::{
+    CommitPoint, HomeRule, Homes, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs,
+};
 use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
 use crate::server::raft::AppliedIndex;
 use crate::server::routing::{MemberSpec, uuid_hex};
@@ -148,6 +150,10 @@ impl NodeApi for NodeHandle {
         running.map(|own| own.shards.iter().map(|one| one.shard()).collect()).unwrap_or_default()
     }
 
+    fn homes(&self) -> Homes {
+        self.0.homes.get().copied().unwrap_or_default()
+    }
+
     fn has_stopped(&self) -> bool {
         self.0.running().is_none()
     }
@@ -236,7 +242,15 @@ impl NodeApi for NodeHandle {
     }
 
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
-        self.run_to_completion(|controller| async move { controller.adopt(offer).await })
+        self.adopt_under(offer, HomeRule::Item)
+    }
+
+    fn adopt_under(
+        &self,
+        offer: Adopt,
+        rule: HomeRule,
+    ) -> BoxFuture<'static, Result<Adopted, String>> {
+        self.run_to_completion(|controller| async move { controller.adopt(offer, rule).await })
     }
 
     fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>> {

@@ -24,7 +24,7 @@ use crate::server::peer::{LocalIdentity, Network, PeerId, Spawner};
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
 use crate::server::routing::MemberSpec;
-use crate::server::runtime::{self, Instant};
+use crate::server::runtime;
 use crate::server::service::{SURVEY_TIMEOUT, Service};
 use crate::server::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
 use crate::server::storage::events::{EVENTS_DIR, EventStore, EventStoreOptions};
@@ -60,7 +60,6 @@ impl NodeStartup<'_> {
     /// Opens the log unless it is given, starts every shard and listens for peers.
     pub(super) async fn open(self, log: Option<NodeLog>) -> Result<RunningNode, NodeError> {
         let NodeController { config, parts, main_thread, access, .. } = self.controller;
-        let began = runtime::now();
         let log = log.map_or_else(|| self.controller.open_log(&self.identity), Ok)?;
         let events = self.start_event_store()?;
         let local = LocalIdentity {
@@ -101,10 +100,10 @@ impl NodeStartup<'_> {
                 spawner(task);
             }
         }
-        let vacated_addr = if self.has_granted_no_lease() {
+        let vacated_addr = if self.takes_part_at_once() {
             None
         } else {
-            self.wait_out_leases(&network, &service, began).await?
+            self.consult_members(&network, &service).await?
         };
         let peers = PeerService {
             directory: directory.clone(),
@@ -183,14 +182,12 @@ impl NodeStartup<'_> {
         floor_bytes.saturating_add(floor_bytes / 2)
     }
 
-    /// Waits until every lease granted before the restart has expired, because leases are not
-    /// persisted. Only then may the node open its peer port and stand for election. Meanwhile
-    /// checks for a duplicate, and returns the node's previous address if it has moved.
-    async fn wait_out_leases(
+    /// Learns what changed while the node was down, and checks for a duplicate. Only then may the
+    /// node open its peer port and stand for election. Returns its old address if it has moved.
+    async fn consult_members(
         &self,
         network: &Network,
         service: &Arc<Service>,
-        began: Instant,
     ) -> Result<Option<String>, NodeError> {
         let (node, config) = (self.identity.node, &self.controller.config);
         // The cluster may have required or revoked tokens while this node was down.
@@ -212,12 +209,11 @@ impl NodeStartup<'_> {
         if duplicate::has_own_address(network, &config.peer).await {
             return Err(NodeError::Twin { node, addr: config.peer.advertised() });
         }
-        runtime::sleep_until(began + ms(config.raft.election_max_ms)).await;
         Ok(known)
     }
 
-    /// Returns whether no leader can hold a lease from this node, so it may vote and stand at once.
-    fn has_granted_no_lease(&self) -> bool {
+    /// Returns whether no copy of this node's data can exist, so it may vote and stand at once.
+    fn takes_part_at_once(&self) -> bool {
         self.is_new || planted(Fault::PortAtOnce)
     }
 
@@ -264,14 +260,15 @@ impl NodeStartup<'_> {
         let checkpoints =
             Checkpoints::open(store, self.identity.origin(shard), page_worker.clone()).await?;
         let options = self.start_options(shard, directory.clone());
-        let stands = options.electable;
+        let (stands, rule) = (options.electable, self.identity.rule);
         let (log, network) = (log.shard(shard), network.clone());
         let limits = limits::shard(&self.controller.config);
         let (clocks, abstaining) = (Arc::clone(clocks), abstaining.clone());
         let agreed: AgreedClock = Arc::new(move || clocks.agreed());
         let opened = run_on(spawner, async move {
             let group =
-                start_group_with(log, checkpoints, page_worker, network, options, events).await?;
+                start_group_with(log, checkpoints, page_worker, network, options, rule, events)
+                    .await?;
             let service = open_shard(group, limits, agreed, abstaining);
             // A separate cause, so that lifting another one does not make the node electable.
             service.stand(FenceCause::Node, stands);
@@ -294,7 +291,7 @@ impl NodeStartup<'_> {
             append_bytes_max: usize::try_from(config.peer.append_bytes_max).unwrap_or(1 << 20),
             cut_pages: config.checkpoint.cut_pages,
             chunk_timeout: ms(config.peer.chunk_timeout_ms),
-            electable: self.has_granted_no_lease(),
+            electable: self.takes_part_at_once(),
             fetch_max: FETCH_TIMEOUT,
             reads: limits::supported_schemas(config),
         }

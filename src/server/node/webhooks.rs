@@ -166,10 +166,13 @@ impl LeaderHost {
         let hook = state.ledger.webhooks().find(|hook| hook.id == id)?.clone();
         let (webhooks, applied) = (state.ledger.webhooks().count() as u64, state.applied);
         drop(state);
+        let last_change =
+            |it: &ShardHandle| it.replica.read().ledger.last_change().unwrap_or_default();
+        let last_changes = self.router.shards().iter().map(last_change).collect();
         let kept_by_each = self.duty.kept_by_each.lock().clone();
         let is_current =
             self.shard.fence.may_answer(applied).is_ok() || planted(Fault::DeposedSenderPosts);
-        Some((Assignment { hook, webhooks, kept_by_each }, is_current))
+        Some((Assignment { hook, webhooks, kept_by_each, last_changes }, is_current))
     }
 }
 

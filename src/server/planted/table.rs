@@ -67,7 +67,7 @@ faults! {
     TailLost "tail-lost" "10: the loss of synced frames is treated as a torn write",
     DamageIsTear "damage-is-tear" "10: damage before synced frames is treated as a torn write",
     ForeignLog "foreign-log" "10: peers accept votes and appends with any log",
-    PortAtOnce "port-at-once" "10: a node with a log opens its peer port at once",
+    PortAtOnce "port-at-once" "10: a restarted node admits peers before it seeks a duplicate",
     PurgeAhead "purge-ahead" "5: the log is purged up to the newer of two checkpoints",
     CheckpointNotSynced "checkpoint-not-synced" "5: a checkpoint is current before it is synced",
     DigestUnchecked "digest-unchecked" "1: a received checkpoint's digest is not verified",

@@ -48,13 +48,37 @@ pub(crate) fn run<T>(future: impl Future<Output = T>) -> T {
     crate::server::runtime::Rt::new(1).block_on(future)
 }
 
-/// Waits up to ten seconds for a condition.
+/// One step of the tests' own clock. A stall of the process counts as one step, however long.
+const STEP: Duration = Duration::from_millis(1);
+/// The limit of a wait that is expected to succeed.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Waits for a condition, and leaves the processor to the log's and the pages' threads meanwhile.
 pub(crate) async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = runtime::now() + Duration::from_secs(10);
-    while !is_so() {
-        assert!(runtime::now() < deadline, "{what} timed out");
-        runtime::yield_now().await;
+    eventually(what, async || is_so().then_some(())).await;
+}
+
+/// Repeats `look` until it finds something.
+pub(crate) async fn eventually<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+    for _ in 0..PATIENCE.as_millis() / STEP.as_millis() {
+        if let Some(found) = look().await {
+            return found;
+        }
+        runtime::sleep(STEP).await;
     }
+    panic!("{what} timed out")
+}
+
+/// Awaits `future` for at most `limit` of time in which this thread was not stalled.
+#[cfg(not(feature = "sim"))]
+pub(crate) async fn within<T>(limit: Duration, future: impl Future<Output = T> + Send) -> T {
+    let (mut future, step) = (Box::pin(future), 20 * STEP);
+    for _ in 0..limit.as_millis() / step.as_millis() {
+        if let Ok(output) = runtime::timeout(step, &mut future).await {
+            return output;
+        }
+    }
+    panic!("no answer within {limit:?}")
 }
 
 pub(crate) fn settings() -> Settings {
@@ -200,7 +224,15 @@ impl Opened {
     /// Runs the start up to the point where openraft takes over.
     pub(super) async fn prepare(&self, options: &StartOptions) -> Result<LoadedState, StartError> {
         let network = network(self.node);
-        prepare(&self.shard_log(), &self.checkpoints, &self.page_worker, &network, options).await
+        prepare(
+            &self.shard_log(),
+            &self.checkpoints,
+            &self.page_worker,
+            &network,
+            options,
+            Default::default(),
+        )
+        .await
     }
 
     /// Closes the storage cleanly.
@@ -213,7 +245,18 @@ impl Opened {
 #[cfg(not(feature = "sim"))]
 pub(crate) fn network(node: NodeId) -> Network {
     let id = PeerId { node, log_uuid: uuid(node) };
-    Network::tcp(LocalIdentity { cluster_id: CLUSTER, id }, PeerLimits::default())
+    Network::tcp(LocalIdentity { cluster_id: CLUSTER, id }, peer_limits())
+}
+
+/// Returns limits under which a stall breaks no connection.
+#[cfg(not(feature = "sim"))]
+pub(crate) fn peer_limits() -> PeerLimits {
+    PeerLimits {
+        connect_timeout: PATIENCE,
+        handshake_timeout: PATIENCE,
+        tcp_user_timeout: PATIENCE,
+        ..PeerLimits::default()
+    }
 }
 
 #[cfg(feature = "sim")]
@@ -385,6 +428,16 @@ impl crate::server::peer::ConnectionHandler for Peers {
     }
 }
 
+/// The election timers of a group.
+#[cfg(not(feature = "sim"))]
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Timers {
+    /// No lease or vote runs out during a test, so only the test moves the leadership.
+    Stopped,
+    /// The timers of a real node, for a test that waits for the end of a lease.
+    Shipped,
+}
+
 /// A group of three on the loopback, on one thread.
 #[cfg(not(feature = "sim"))]
 pub(crate) struct Three {
@@ -396,8 +449,12 @@ pub(crate) struct Three {
 
 #[cfg(not(feature = "sim"))]
 impl Three {
-    /// Starts three replicas; the first founds the group.
+    /// Starts three replicas; the first founds the group, and leads until the test intervenes.
     pub(crate) async fn start() -> Three {
+        Three::with_timers(Timers::Stopped).await
+    }
+
+    pub(crate) async fn with_timers(timers: Timers) -> Three {
         let nodes = [1, 2, 3].map(NodeId);
         let mut three =
             Three { seats: Vec::new(), forwards: Vec::new(), directory: PeerDirectory::default() };
@@ -405,7 +462,8 @@ impl Three {
         for node in nodes {
             let site = Site::simulated(node, &SimDisk::new(), &SimPages::new(node.0));
             let forward = Arc::default();
-            let seat = Seat::open(site, "127.0.0.1:0", PeerDirectory::default(), &forward).await;
+            let seat =
+                Seat::open(site, "127.0.0.1:0", PeerDirectory::default(), &forward, timers).await;
             members.insert(node, member(node, seat.listener.local_addr()));
             three.seats.push(seat);
             three.forwards.push(forward);
@@ -423,12 +481,12 @@ impl Three {
         let site = seat.stop().await;
         change(self, &site).await;
         let forward = Arc::clone(&self.forwards[place]);
-        let seat = Seat::open(site, &addr, self.directory.clone(), &forward).await;
+        let seat = Seat::open(site, &addr, self.directory.clone(), &forward, Timers::Stopped).await;
         self.seats.insert(place, seat);
     }
 
     /// Stops all replicas, runs `change` on the storage at `place`, and starts that replica and one
-    /// other concurrently.
+    /// other concurrently. They elect a leader by themselves.
     pub(crate) async fn restart_two(&mut self, place: usize, change: impl FnOnce(&Site)) {
         let mut stopped = Vec::new();
         for (seat, forward) in self.seats.drain(..).zip(&self.forwards) {
@@ -439,7 +497,9 @@ impl Three {
         change(&first.0);
         let open = |(site, addr, forward): (Site, String, _)| {
             let directory = self.directory.clone();
-            Box::pin(async move { Seat::open(site, &addr, directory, forward).await })
+            Box::pin(
+                async move { Seat::open(site, &addr, directory, forward, Timers::Shipped).await },
+            )
         };
         let (first, second) = futures_util::future::join(open(first), open(second)).await;
         self.seats = vec![first, second];
@@ -454,8 +514,7 @@ impl Three {
                 leads.is_some_and(|own| own.acked.is_some() && applied == Some(own.id))
             })
         };
-        until("a leader", || place().is_some()).await;
-        place().expect("just seen")
+        eventually("a leader", async || place()).await
     }
 
     /// Waits until all replicas have the same applied position.
@@ -472,12 +531,21 @@ impl Three {
 #[cfg(not(feature = "sim"))]
 impl Seat {
     /// Starts a replica at a site.
-    async fn open(site: Site, addr: &str, directory: PeerDirectory, forward: &Forward) -> Seat {
+    async fn open(
+        site: Site,
+        addr: &str,
+        directory: PeerDirectory,
+        forward: &Forward,
+        timers: Timers,
+    ) -> Seat {
         let node = site.node;
         let opened = site.open().await.expect("the site opens");
         let network = network(node);
         let mut options = options(node, directory);
-        options.fetch_max = Duration::from_secs(10);
+        options.fetch_max = PATIENCE;
+        if timers == Timers::Stopped {
+            (options.election_min, options.election_max) = (10 * PATIENCE, 20 * PATIENCE);
+        }
         let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
         let started =
             start_group(log, opened.checkpoints, page_worker.clone(), network.clone(), options);

@@ -6,14 +6,15 @@
 //! The layout of a living item is never evicted, so the cache grows with the spread items.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::RwLock;
 
 use crate::server::ledger::{
-    BucketId, BucketPlacement, BucketRef, ItemNumber, ItemRef, ItemView, NameRef, RegionOrdinal,
-    ScopeRef, ShardId,
+    BucketId, BucketPlacement, BucketRef, ItemRef, ItemView, NameRef, RegionOrdinal, ScopeRef,
+    ShardId,
 };
 
 /// Beyond this number of cached layouts, those of deleted items are evicted.
@@ -63,7 +64,7 @@ impl SpreadLayout {
 
     /// Returns the distinct shards of the item's buckets, home shard first.
     pub(crate) fn shards(&self) -> Vec<ShardId> {
-        let mut shards = vec![self.view.home];
+        let mut shards = vec![self.view.home_shard()];
         for place in &self.view.buckets {
             if !shards.contains(&place.shard) {
                 shards.push(place.shard);
@@ -162,18 +163,18 @@ impl Directory {
         }
     }
 
-    /// Examines up to `steps` layouts of one home shard, and evicts those of deleted items. Does
-    /// nothing within [`LAYOUTS_MAX`]. Returns the item at which the next call continues.
+    /// Examines up to `steps` layouts, and evicts those of deleted items. Does nothing within
+    /// [`LAYOUTS_MAX`]. Returns the item at which the next call continues.
     pub(crate) fn evict_deleted(
         &self,
-        from: ItemRef,
+        from: Option<ItemRef>,
         steps: usize,
         is_deleted: impl Fn(ItemRef) -> bool,
-    ) -> ItemRef {
+    ) -> Option<ItemRef> {
         if self.count.load(Ordering::Acquire) <= LAYOUTS_MAX {
             return from;
         }
-        let range = from..=ItemRef { item: ItemNumber(u64::MAX), ..from };
+        let range = (from.map_or(Bound::Unbounded, Bound::Included), Bound::Unbounded);
         let items: Vec<ItemRef> =
             self.known.read().by_number.range(range).map(|it| *it.0).take(steps + 1).collect();
         for item in items.iter().take(steps).filter(|item| is_deleted(**item)) {
@@ -185,7 +186,7 @@ impl Directory {
             }
             self.count.store(known.by_number.len(), Ordering::Release);
         }
-        items.get(steps).copied().unwrap_or(ItemRef { item: ItemNumber(0), ..from })
+        items.get(steps).copied()
     }
 
     /// Drops the mapping of a name that its home shard does not know.
@@ -193,10 +194,15 @@ impl Directory {
         self.forget(name, u64::MAX);
     }
 
+    /// Returns the home shard of an item. Without its layout, assumes that it has never moved.
+    pub(crate) fn home_of(&self, item: ItemRef) -> ShardId {
+        self.numbered(item).map_or(item.home, |layout| layout.view.home_shard())
+    }
+
     /// Returns the shard of a bucket, if known. Bucket 0 always lives on the home shard.
     pub(crate) fn shard_of_bucket(&self, bucket: BucketRef) -> Option<ShardId> {
         if bucket.bucket == BucketId(0) {
-            return Some(bucket.home);
+            return Some(self.home_of(item_of(bucket)));
         }
         Some(self.numbered(item_of(bucket))?.place_of(bucket.bucket)?.shard)
     }
@@ -210,7 +216,7 @@ pub(crate) fn item_of(bucket: BucketRef) -> ItemRef {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::ledger::ItemName;
+    use crate::server::ledger::{ItemName, ItemNumber};
 
     fn item(number: u64) -> ItemRef {
         ItemRef { home: ShardId(0), item: ItemNumber(number) }
@@ -232,15 +238,15 @@ mod tests {
         let (directory, full) = (Directory::default(), LAYOUTS_MAX as u64);
         let is_deleted = |it: ItemRef| [2, 3].contains(&it.item.0);
         (1..=full).for_each(|number| directory.learn(&view(number, number)));
-        directory.evict_deleted(item(0), 10, is_deleted);
+        directory.evict_deleted(None, 10, is_deleted);
         assert!(directory.numbered(item(2)).is_some(), "hold ids still refer to it");
 
         // The first of these takes over the name of item 3.
         for (name, number) in [(3, full + 1), (full + 2, full + 2), (full + 3, full + 3)] {
             directory.learn(&view(name, number));
         }
-        assert_eq!(directory.evict_deleted(item(0), 2, is_deleted), item(3));
-        assert_eq!(directory.evict_deleted(item(3), LAYOUTS_MAX * 2, is_deleted), item(0));
+        assert_eq!(directory.evict_deleted(None, 2, is_deleted), Some(item(3)));
+        assert_eq!(directory.evict_deleted(Some(item(3)), LAYOUTS_MAX * 2, is_deleted), None);
         let gone = (1..=full + 3).filter(|number| directory.numbered(item(*number)).is_none());
         assert_eq!(gone.collect::<Vec<_>>(), [2, 3]);
         let named = |item| directory.known.read().named(NameRef { tenant: "t", item });

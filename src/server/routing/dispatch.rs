@@ -14,8 +14,8 @@ use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Addressed, Consistency, Hop, Outcome, Reply, Statement};
 use crate::server::trace::Recorder;
 
-/// The period after startup in which requests wait for a leader. The peer port opens late, and
-/// elections follow.
+/// The period after startup in which requests wait for a leader. The last leader's lease must
+/// end, and elections follow.
 const STARTUP_GRACE: Duration = Duration::from_millis(1_500);
 
 /// The polling interval during that wait.

@@ -14,7 +14,7 @@ use super::router::Router;
 use super::target::{LastRoute, item_of_key_lookup, item_routed_by_buyer, unlocated_bucket};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{
-    Answer, BucketRef, Found, ItemName, ItemRef, NameRef, PauseReason, Query, Scope, home_shard,
+    Answer, BucketRef, Found, ItemName, ItemRef, NameRef, PauseReason, Query, Scope, ShardId,
 };
 use crate::server::runtime::Instant;
 use crate::server::shard::{
@@ -55,7 +55,7 @@ impl Router {
         let mut replies = PartialReplies::new(requests.len());
         let (mut groups, mut last) = (ShardGroups::default(), LastRoute::default());
         for (at, Request { statement, consistency, .. }) in requests.into_iter().enumerate() {
-            let shard = last.shard_of(&statement, self.shard_count(), &self.directory);
+            let shard = last.shard_of(&statement, self.homes, &self.directory);
             let shard = shard.filter(|_| !failures.blocks(&statement));
             let Some(handle) = shard.and_then(|shard| self.shard(shard)) else {
                 replies.put(at, self.unroutable(&statement, &failures));
@@ -82,13 +82,14 @@ impl Router {
         statements: impl IntoIterator<Item = &Statement>,
         deadline: Instant,
     ) -> LookupFailures {
-        let mut unlocated: Vec<BucketRef> = Vec::new();
+        let mut unlocated: Vec<(BucketRef, ShardId)> = Vec::new();
         let mut stale_layouts: BTreeSet<ItemName> = BTreeSet::new();
         for statement in statements {
-            if let Some(bucket) = unlocated_bucket(statement, &self.directory)
-                && !unlocated.contains(&bucket)
+            if let Some((bucket, tenant)) = unlocated_bucket(statement, &self.directory)
+                && let home = tenant.map_or(bucket.home, |it| self.homes.of_item(it, bucket.home))
+                && !unlocated.contains(&(bucket, home))
             {
-                unlocated.push(bucket);
+                unlocated.push((bucket, home));
             }
             if let Some(name) = item_of_key_lookup(statement)
                 && self.directory.named(name).is_some()
@@ -97,8 +98,8 @@ impl Router {
             }
         }
         let mut failures = LookupFailures::default();
-        for bucket in unlocated {
-            if Box::pin(self.is_absent(bucket, deadline)).await {
+        for (bucket, home) in unlocated {
+            if Box::pin(self.is_absent(bucket, home, deadline)).await {
                 failures.absent.push(bucket);
             }
             failures.is_late = is_expired(deadline);
@@ -114,17 +115,17 @@ impl Router {
 
     /// Looks up a bucket in the local replica of its home shard, then at that shard's leader.
     /// Returns whether the bucket is known not to exist.
-    async fn is_absent(&self, bucket: BucketRef, deadline: Instant) -> bool {
+    async fn is_absent(&self, bucket: BucketRef, home: ShardId, deadline: Instant) -> bool {
         let item = item_of(bucket);
-        let Some(handle) = self.shard(item.home) else { return true };
-        self.learn_locally(item);
+        let Some(handle) = self.shard(home) else { return true };
+        self.learn_locally(home, item);
         if self.directory.shard_of_bucket(bucket).is_some() {
             return false;
         }
         let response = if handle.is_leader() {
-            self.local_layout(item.home, item)
+            self.local_layout(home, item)
         } else {
-            self.call_leader(item.home, BucketRequest::Layout(item), deadline).await
+            self.call_leader(home, BucketRequest::Layout(item), deadline).await
         };
         let Some(BucketResponse::Layout(view)) = response else { return false };
         let Some(view) = view else { return true };
@@ -135,7 +136,7 @@ impl Router {
     /// Returns the reply to a statement that could not be routed.
     pub(crate) fn unroutable(&self, statement: &Statement, failures: &LookupFailures) -> Reply {
         let bucket = unlocated_bucket(statement, &self.directory);
-        let may_exist = bucket.is_some_and(|bucket| !failures.absent.contains(&bucket));
+        let may_exist = bucket.is_some_and(|(bucket, _)| !failures.absent.contains(&bucket));
         if may_exist || failures.blocks(statement) {
             return late_or_paused(failures.is_late, PauseReason::QuorumLost);
         }
@@ -145,7 +146,7 @@ impl Router {
     /// Groups misrouted statements by their correct shard, fetching layouts if the cache has no
     /// better route. Also returns the replies for failed lookups. Statements with no other route
     /// are omitted.
-    pub(crate) async fn regroup(
+    pub(crate) async fn reroute(
         &self,
         misrouted: Positioned,
         deadline: Instant,
@@ -183,7 +184,7 @@ impl Router {
 
     /// Fetches an item's layout from its home shard's leader. Returns whether the leader answered.
     pub(crate) async fn learn(&self, name: NameRef<'_>, deadline: Instant) -> bool {
-        let home = home_shard(name, self.shard_count());
+        let home = self.homes.of(name);
         let statement = Statement::query(Query::Item(name.owned()), Some(home));
         let outcome = self.send_to_shard(home, statement, deadline).await.outcome;
         if let Outcome::Found(Found::Item(view)) = &outcome {
@@ -203,7 +204,7 @@ impl Router {
         if self.directory.named(name).is_some() {
             return;
         }
-        let Some(handle) = self.shard(home_shard(name, self.shard_count())) else { return };
+        let Some(handle) = self.shard(self.homes.of(name)) else { return };
         let Some(state) = handle.replica.try_read() else { return };
         let found = state.ledger.run_query(&Query::Item(name.owned()));
         drop(state);
@@ -215,8 +216,8 @@ impl Router {
     }
 
     /// Caches the layout of an item from the local replica of its home shard, if that is newer.
-    pub(crate) fn learn_locally(&self, item: ItemRef) {
-        let Some(handle) = self.shard(item.home) else { return };
+    pub(crate) fn learn_locally(&self, home: ShardId, item: ItemRef) {
+        let Some(handle) = self.shard(home) else { return };
         let view = handle.replica.read().ledger.item_by_number(item.home, item.item);
         if let Some(view) = view {
             self.directory.learn(&view);

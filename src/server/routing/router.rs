@@ -12,7 +12,7 @@ use super::leader_preference::LeaderPreference;
 use super::member::{MemberSpec, uuid_bytes};
 use super::target::shard_of;
 use crate::server::collect::CollectTree;
-use crate::server::ledger::{NodeId, ShardId};
+use crate::server::ledger::{Homes, NodeId, ShardId};
 use crate::server::peer::{Address, Lane, Link, Network};
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Addressed, PendingCalls, Reply, ShardHandle, Statement};
@@ -23,6 +23,7 @@ pub(crate) struct Router {
     node: NodeId,
     pub(super) begun: Instant,
     shards: Vec<ShardHandle>,
+    pub(crate) homes: Homes,
     members: RwLock<BTreeMap<NodeId, MemberSpec>>,
     network: Network,
     /// The cached layouts of spread items.
@@ -63,6 +64,7 @@ impl Router {
             id: NEXT_ROUTER_ID.fetch_add(1, Ordering::Relaxed),
             node,
             begun: runtime::now(),
+            homes: replicas.first().map(|it| it.read().ledger.homes()).unwrap_or_default(),
             shards,
             members: RwLock::new(members),
             network,
@@ -167,7 +169,7 @@ impl Router {
 
     /// Returns a statement's shard, or `None` if that is unknown or does not exist.
     pub(crate) fn shard_for(&self, statement: &Statement) -> Option<ShardId> {
-        let shard = shard_of(statement, self.shard_count(), &self.directory)?;
+        let shard = shard_of(statement, self.homes, &self.directory)?;
         self.shard(shard).map(|_| shard)
     }
 

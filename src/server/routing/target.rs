@@ -2,7 +2,7 @@
 
 use super::directory::Directory;
 use crate::server::ledger::{
-    BucketRef, Destination, NameRef, Query, ROSTER_SHARD, ShardId, home_shard,
+    BucketId, BucketRef, Destination, Homes, NameRef, Query, ROSTER_SHARD, ShardId,
 };
 use crate::server::raft::{PackedCommand, PackedPlace};
 use crate::server::shard::Statement;
@@ -11,7 +11,7 @@ fn named(statement: &Statement) -> Destination<'_> {
     match statement {
         Statement::Query { shard: Some(shard), .. } => Destination::Shard(*shard),
         Statement::Query { query, shard: None } => match &**query {
-            Query::Hold { id, .. } => Destination::of_hold(id),
+            Query::Hold { id, tenant } => Destination::of_hold(id, tenant),
             Query::Receipt(scope) => Destination::Owner(scope.borrowed()),
             Query::Item(name)
             | Query::Availability(name)
@@ -21,7 +21,7 @@ fn named(statement: &Statement) -> Destination<'_> {
             | Query::Sums(name)
             | Query::Recount { name, .. }
             | Query::Holds { name, .. } => Destination::Home(name.borrowed()),
-            Query::Levels(item) | Query::Copy { item, .. } => Destination::Shard(item.home),
+            Query::Levels(item) | Query::Copy { item, .. } => Destination::Item(*item),
             Query::Items { .. } | Query::SoldOut { .. } | Query::Duties { .. } => {
                 Destination::Unspecified
             }
@@ -38,20 +38,24 @@ fn named(statement: &Statement) -> Destination<'_> {
 /// whose layout is not cached.
 pub(crate) fn shard_of(
     statement: &Statement,
-    shards: u16,
+    homes: Homes,
     directory: &Directory,
 ) -> Option<ShardId> {
     match named(statement) {
         Destination::Shard(shard) => Some(shard),
-        Destination::Home(name) => Some(home_shard(name, shards)),
+        Destination::Home(name) => Some(homes.of(name)),
         Destination::Owner(scope) => {
             let name = scope.name;
             let owner = directory.named(name).and_then(|layout| layout.owner(scope));
             // The home shard answers for single-bucket items and unknown regions. Otherwise it
             // replies `not-owner`.
-            Some(owner.map_or_else(|| home_shard(name, shards), |place| place.shard))
+            Some(owner.map_or_else(|| homes.of(name), |place| place.shard))
         }
-        Destination::Bucket(bucket) => directory.shard_of_bucket(bucket),
+        Destination::Item(item) => Some(directory.home_of(item)),
+        Destination::Bucket(BucketRef { home, bucket: BucketId(0), .. }, Some(tenant)) => {
+            Some(homes.of_item(tenant, home))
+        }
+        Destination::Bucket(bucket, _) => directory.shard_of_bucket(bucket),
         Destination::Unspecified => None,
     }
 }
@@ -65,18 +69,18 @@ impl LastRoute {
     pub(crate) fn shard_of(
         &mut self,
         statement: &Statement,
-        shards: u16,
+        homes: Homes,
         directory: &Directory,
     ) -> Option<ShardId> {
         let Statement::Command(PackedCommand::Place(place)) = statement else {
-            return shard_of(statement, shards, directory);
+            return shard_of(statement, homes, directory);
         };
         if let Some((last, home)) = &self.0
             && place.is_beside(last)
         {
             return Some(*home);
         }
-        let shard = shard_of(statement, shards, directory)?;
+        let shard = shard_of(statement, homes, directory)?;
         // For a spread item, the shard depends on the buyer.
         let is_spread = directory.named(place.borrowed().name).is_some();
         self.0 = (!is_spread).then(|| (place.clone(), shard));
@@ -84,13 +88,17 @@ impl LastRoute {
     }
 }
 
-/// Returns the bucket that a statement targets, if its shard is not cached.
-pub(crate) fn unlocated_bucket(statement: &Statement, directory: &Directory) -> Option<BucketRef> {
+/// Returns the bucket that a statement targets and its tenant, if its shard is not cached.
+pub(crate) fn unlocated_bucket<'a>(
+    statement: &'a Statement,
+    directory: &Directory,
+) -> Option<(BucketRef, Option<&'a str>)> {
     if is_place(statement) {
         return None;
     }
-    let Destination::Bucket(bucket) = named(statement) else { return None };
-    directory.shard_of_bucket(bucket).is_none().then_some(bucket)
+    let Destination::Bucket(bucket, tenant) = named(statement) else { return None };
+    let is_located = bucket.bucket == BucketId(0) || directory.shard_of_bucket(bucket).is_some();
+    (!is_located).then_some((bucket, tenant))
 }
 
 fn is_place(statement: &Statement) -> bool {

@@ -227,7 +227,7 @@ impl Service {
         if misrouted.is_empty() {
             return Vec::new();
         }
-        let (groups, mut replies) = Box::pin(self.router.regroup(misrouted, deadline)).await;
+        let (groups, mut replies) = Box::pin(self.router.reroute(misrouted, deadline)).await;
         for (positions, routed) in self.attempt_all(groups, deadline, hop).await {
             replies.extend(positions.into_iter().zip(routed.replies));
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::node_api::NodeApi;
 use crate::server::access::AccessControl;
 use crate::server::ledger::{
-    Answer, CommitPoint, Found, KeyScope, Ledger, NameRef, NodeId, Query, ShardId, home_shard,
+    Answer, CommitPoint, Found, KeyScope, Ledger, NameRef, NodeId, Query, ShardId,
 };
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
@@ -127,12 +127,21 @@ impl Gateway {
         self.read_local(shard, |ledger| ledger.run_query(query))
     }
 
-    pub(super) fn home_of(&self, name: NameRef<'_>) -> ShardId {
-        home_among(name, &self.node.shards())
+    /// Returns the shards on which a tenant's items can be at home.
+    pub(crate) fn homes_of(&self, tenant: &str) -> Vec<ShardId> {
+        self.node.homes().of_tenant(tenant).map_or_else(|| self.node.shards(), |home| vec![home])
     }
-}
 
-/// Returns the home shard of an item, given every shard of the cluster.
-pub(crate) fn home_among(name: NameRef<'_>, shards: &[ShardId]) -> ShardId {
-    home_shard(name, u16::try_from(shards.len()).unwrap_or(u16::MAX))
+    /// Returns the further shards with holds of a tenant, by this node's replica of its home. A
+    /// read of all its holds waits for no other shard, because that one may be paused.
+    pub(crate) fn shards_beside_homes(&self, tenant: &str) -> Vec<ShardId> {
+        let home = self.node.homes().of_tenant(tenant);
+        let shards =
+            home.and_then(|home| self.read_local(home, |it| it.shards_with_copies(tenant)));
+        shards.into_iter().flatten().collect()
+    }
+
+    pub(crate) fn home_of(&self, name: NameRef<'_>) -> ShardId {
+        self.node.homes().of(name)
+    }
 }

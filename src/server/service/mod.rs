@@ -26,7 +26,7 @@ pub(crate) use carts::obstacle::CartObstacle;
 pub(crate) use carts::shipping::ShipReach;
 pub(crate) use carts::{CartDecision, CartError, RefusedLine};
 pub use entrance::Service;
-pub(crate) use gateway::{FailedReply, Gateway, Origin, home_among};
+pub(crate) use gateway::{FailedReply, Gateway, Origin};
 pub(crate) use items::lowering::Adjusted;
 pub(crate) use items::{ItemError, ItemSteps};
 pub use lobby::Lobby;

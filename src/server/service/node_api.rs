@@ -13,7 +13,9 @@ use crate::api;
 use crate::server::access::{AccessControl, AccessSurvey};
 use crate::server::backup::BackupSource;
 use crate::server::feed::EventFeed;
-use crate::server::ledger::{CommitPoint, Ledger, LogIndex, NodeId, SchemaVersion, ShardId};
+use crate::server::ledger::{
+    CommitPoint, HomeRule, Homes, Ledger, LogIndex, NodeId, SchemaVersion, ShardId,
+};
 use crate::server::membership::{
     Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome,
 };
@@ -44,6 +46,13 @@ pub trait NodeApi: Send + Sync + 'static {
     /// every metric.
     fn shards(&self) -> Vec<ShardId> {
         self.status().shards.iter().map(|shard| shard.shard).collect()
+    }
+
+    /// Returns the rule for the homes of items. The default reads it from a replica.
+    fn homes(&self) -> Homes {
+        let mut rule = HomeRule::default();
+        self.read_replica(ShardId(0), &mut |ledger, _| rule = ledger.homes().rule);
+        Homes { shards: u16::try_from(self.shards().len()).unwrap_or(u16::MAX), rule }
     }
 
     /// Returns whether the node has closed its shards, or has none yet. A request that is under way
@@ -131,6 +140,18 @@ pub trait NodeApi: Send + Sync + 'static {
     /// Runs the first step of `cluster init`: an empty node takes the offered identity, creates its
     /// log and returns the log's UUID. The call is idempotent.
     fn adopt(&self, offer: Adopt) -> BoxFuture<'static, Result<Adopted, String>>;
+
+    /// As [`NodeApi::adopt`], for any rule. The default knows only the implied one.
+    fn adopt_under(
+        &self,
+        offer: Adopt,
+        rule: HomeRule,
+    ) -> BoxFuture<'static, Result<Adopted, String>> {
+        if rule.is_implied() {
+            return self.adopt(offer);
+        }
+        Box::pin(async { Err("this program's node cannot be founded with --shop".to_owned()) })
+    }
 
     /// Runs the second step of `cluster init`: opens the shards with these members. Each shard's
     /// preferred leader initialises its Raft group.

@@ -83,10 +83,9 @@ fn serve_bucket_rpc(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {
         let response = match call.request {
             BucketRequest::Levels(item) => exchange.report_levels(shard, item),
             BucketRequest::Pull(pull) => exchange.give(shard, pull, deadline).await,
-            BucketRequest::SoldOut(item, region) if item.home == shard => {
-                exchange.sold_out_verdict(item, region, deadline).await
+            BucketRequest::SoldOut(item, region) => {
+                exchange.sold_out_verdict((shard, item), region, deadline).await
             }
-            BucketRequest::SoldOut(..) => None,
             BucketRequest::Layout(item) => service.router.local_layout(shard, item),
         };
         respond(reply_to, &response.unwrap_or(BucketResponse::NotHere));

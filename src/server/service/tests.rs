@@ -13,16 +13,17 @@ use crate::server::ledger::{
     Answer, Command, Confirm, Found, HoldId, KeyScope, PauseReason, Place, Query, Receipt, Refusal,
     ShardId, UnixMs,
 };
-use crate::server::raft::fixtures::{Three, apply_on, define, item, run, until, uuid};
+use crate::server::raft::fixtures::{
+    PATIENCE as LONG, Three, apply_on, define, eventually, item, run, until, uuid, within,
+};
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::runtime;
+use crate::server::runtime::suspend::tests::suspend_for_an_hour;
 use crate::server::shard::{
     Addressed, Consistency, Hop, Outcome, Reply, Request, ShardHandle, ShardLimits, Statement,
     open_shard,
 };
 use crate::server::transfer::{NoTransfers, TransferLimits};
-
-const LONG: Duration = Duration::from_secs(10);
 
 /// Three nodes with one shard and one item.
 struct Cluster {
@@ -87,8 +88,46 @@ impl Cluster {
                 shard.fence.may_answer(applied).is_ok()
             })
         };
-        until("a leader that grants", || place().is_some()).await;
-        place().expect("just seen")
+        eventually("a leader that grants", async || place()).await
+    }
+
+    /// Hands the leadership over, and returns the new leader once the old one follows it.
+    async fn hand_over(&self, old: usize) -> usize {
+        let (shard, seats) = (&self.shards[old], &self.three.seats);
+        let own = seats[old].node;
+        until("a successor", || seats.iter().any(|to| shard.could_lead(own, to.node))).await;
+        let applied = shard.replica().read().applied;
+        shard.hand_over(own, None).await.expect("somebody has caught up");
+        assert_eq!(shard.fence.may_answer(applied), Err(PauseReason::Moving));
+        let new = self.leader().await;
+        assert_ne!(new, old);
+        until("news of the leader", || {
+            shard.group.leader() == Some(seats[new].node) && !shard.fence.leader_is_silent()
+        })
+        .await;
+        new
+    }
+
+    /// Stops the followers. The leader's quorum stays fresh until the test moves the clock.
+    async fn isolate(&mut self, leader: usize) {
+        let last = self.three.seats.split_off(leader + 1);
+        for seat in self.three.seats.drain(..leader).chain(last) {
+            seat.stop().await;
+        }
+    }
+
+    /// Places on an isolated leader with a short deadline. Repeats a call that a stall has made
+    /// late before the gate took it.
+    async fn place_briefly(&self, leader: usize, key: &str) -> Outcome {
+        let time = Duration::from_millis(150);
+        for _ in 0..100 {
+            let answer = self.serve(leader, place(key), time);
+            let outcome = within(time + Duration::from_millis(400), answer).await.outcome;
+            if outcome != Outcome::Late {
+                return outcome;
+            }
+        }
+        Outcome::Late
     }
 
     async fn serve(&self, at: usize, statement: Statement, time: Duration) -> Reply {
@@ -160,8 +199,7 @@ fn a_request_goes_to_the_leader_in_one_hop_and_a_read_index_shows_its_effect() {
 fn short_deadline_in_a_healthy_shard_is_late_and_no_lost_quorum() {
     run(async {
         let cluster = Cluster::open(5).await;
-        // The leader's read index, then a follower's forward. Either may also win its race, and a
-        // busy machine may really lose the quorum for a moment.
+        // The leader's read index, then a follower's forward. Either may also win its race.
         for offset in [0, 1] {
             let until = runtime::now() + LONG;
             loop {
@@ -186,19 +224,7 @@ fn a_former_leader_answers_nothing_and_forwards_its_requests() {
         let cluster = Cluster::open(1).await;
         let old = cluster.leader().await;
         let hold = held(cluster.serve(old, place("k"), LONG).await);
-        let own = cluster.three.seats[old].node;
-        let applied = cluster.shards[old].replica().read().applied;
-        cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
-        let fence = &cluster.shards[old].fence;
-        assert_eq!(fence.may_answer(applied), Err(PauseReason::Moving));
-        let new = cluster.leader().await;
-        assert_ne!(new, old);
-        until("news of the leader", || {
-            let place = &cluster.shards[old];
-            let leader = place.group.leader() == Some(cluster.three.seats[new].node);
-            leader && !place.fence.leader_is_silent()
-        })
-        .await;
+        let new = cluster.hand_over(old).await;
         // The old leader forwards, so the receipt and the refusal come from the new one.
         assert_eq!(held(cluster.serve(old, place("k"), LONG).await), hold);
         let refused = cluster.serve(old, place("other"), LONG).await;
@@ -215,7 +241,6 @@ fn many_requests_during_a_handover_go_to_the_next_leader() {
     run(async {
         let cluster = Cluster::open(5).await;
         let old = cluster.leader().await;
-        let own = cluster.three.seats[old].node;
         let keys = ["a", "b", "c"];
         let requests = || {
             let deadline = runtime::now() + LONG;
@@ -228,15 +253,7 @@ fn many_requests_during_a_handover_go_to_the_next_leader() {
             keys.iter().map(request).collect::<Vec<_>>()
         };
         let first = Arc::clone(&cluster.services[old]).serve_all(requests()).await;
-        cluster.shards[old].hand_over(own, None).await.expect("somebody has caught up");
-        let new = cluster.leader().await;
-        assert_ne!(new, old);
-        until("news of the leader", || {
-            let place = &cluster.shards[old];
-            let leader = place.group.leader() == Some(cluster.three.seats[new].node);
-            leader && !place.fence.leader_is_silent()
-        })
-        .await;
+        cluster.hand_over(old).await;
         let second = Arc::clone(&cluster.services[old]).serve_all(requests()).await;
         let holds = |replies: Vec<Reply>| replies.into_iter().map(held).collect::<Vec<_>>();
         assert_eq!(holds(first), holds(second));
@@ -249,30 +266,13 @@ fn lost_quorum_refuses_new_calls_and_leaves_proposals_unknown() {
         let mut cluster = Cluster::open(5).await;
         let leader = cluster.leader().await;
         let hold = held(cluster.serve(leader, place("before"), LONG).await);
-        let last = cluster.three.seats.split_off(leader + 1);
-        let first = cluster.three.seats.drain(..leader).collect::<Vec<_>>();
-        for seat in first.into_iter().chain(last) {
-            seat.stop().await;
-        }
-        let shard = &cluster.shards[leader];
-        let begun = runtime::now();
-        // The request is proposed while the quorum seems fresh, or refused at once. It never hangs.
-        let time = Duration::from_millis(600);
-        let proposed = cluster.serve(leader, place("proposed"), time).await;
-        assert!(runtime::now() - begun < time + Duration::from_millis(400));
-        let known = matches!(
-            proposed.outcome,
-            Outcome::Unknown | Outcome::Paused(PauseReason::QuorumLost | PauseReason::Moving)
-        );
-        assert!(known, "{proposed:?}");
-        until("a stale quorum", || shard.fence.leadership().is_none() || shard.fence.is_stale())
-            .await;
+        cluster.isolate(leader).await;
+        assert_eq!(cluster.place_briefly(leader, "proposed").await, Outcome::Unknown);
+        suspend_for_an_hour();
         for statement in [place("before"), place("new"), availability()] {
-            let sent_at = runtime::now();
-            let reply = cluster.serve(leader, statement, LONG).await;
-            let paused = matches!(reply.outcome, Outcome::Paused(_));
-            assert!(paused, "{reply:?}");
-            assert!(runtime::now() - sent_at < LONG / 2, "at once");
+            let reply =
+                within(Duration::from_secs(5), cluster.serve(leader, statement, LONG)).await;
+            assert!(matches!(reply.outcome, Outcome::Paused(_)), "{reply:?}");
         }
         let linearizable = Consistency::Linearizable;
         let short = Duration::from_millis(300);
@@ -307,13 +307,9 @@ fn failed_layout_lookup_does_not_report_a_missing_receipt() {
         };
         let answered = reroute(LONG).await;
         assert_eq!(answered, [], "the home knows no better place: what it said stands");
-        let last = cluster.three.seats.split_off(leader + 1);
-        for seat in cluster.three.seats.drain(..leader).chain(last) {
-            seat.stop().await;
-        }
-        let fence = &cluster.shards[leader].fence;
-        until("a stale quorum", || fence.leadership().is_none() || fence.is_stale()).await;
-        let answered = reroute(Duration::from_millis(300)).await;
+        cluster.isolate(leader).await;
+        suspend_for_an_hour();
+        let answered = reroute(LONG).await;
         let [(7, Reply { outcome, .. })] = &answered[..] else { panic!("{answered:?}") };
         assert_eq!(*outcome, Outcome::Paused(PauseReason::Moving));
     });
@@ -324,22 +320,12 @@ fn retry_of_a_key_in_flight_without_quorum_is_unknown_too() {
     run(async {
         let mut cluster = Cluster::open(1).await;
         let leader = cluster.leader().await;
-        let last = cluster.three.seats.split_off(leader + 1);
-        let first = cluster.three.seats.drain(..leader).collect::<Vec<_>>();
-        for seat in first.into_iter().chain(last) {
-            // Stop abruptly, so that the leader gets no notice.
-            drop(seat);
-        }
-        let short = Duration::from_millis(150);
-        let proposed = cluster.serve(leader, place("k"), short).await;
-        if proposed.outcome != Outcome::Unknown {
-            assert!(matches!(proposed.outcome, Outcome::Paused(_)), "{proposed:?}");
-            return;
-        }
+        cluster.isolate(leader).await;
+        assert_eq!(cluster.place_briefly(leader, "k").await, Outcome::Unknown);
         let in_flight = cluster.shards[leader].meter.traffic().in_flight;
         assert_eq!(in_flight, 1, "a deadline does not decide");
-        let retry = cluster.serve(leader, place("k"), short).await;
-        assert_eq!(retry.outcome, Outcome::Unknown, "it joined the first");
+        let retry = cluster.place_briefly(leader, "k").await;
+        assert_eq!(retry, Outcome::Unknown, "it joined the first");
     });
 }
 
@@ -392,7 +378,7 @@ fn leader_that_was_suspended_answers_nothing_from_memory() {
         let leader = &cluster.shards[cluster.three.led().await];
         let may_answer = || leader.fence.may_answer(leader.replica().read().applied);
         until("a fresh quorum", || may_answer().is_ok()).await;
-        runtime::suspend::tests::suspend_for_an_hour();
+        suspend_for_an_hour();
         assert_eq!(may_answer(), Err(PauseReason::QuorumLost));
         until("a fresh quorum again", || cluster.shards.iter().any(ShardHandle::leads)).await;
     });

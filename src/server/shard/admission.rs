@@ -105,7 +105,7 @@ impl GateAdmission {
         };
         // The ledger gives no stock to a request without a buyer.
         let buyer = buyer?;
-        let home = draw.item.home;
+        let home = state.ledger.homes().of(name);
         let other = (home != self.shard).then(|| self.replica(home)).flatten();
         let other = other.map(Replica::read_nested);
         let at_home = other.as_ref().and_then(|home| home.ledger.draw_of(draw.item));

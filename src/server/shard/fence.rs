@@ -10,8 +10,9 @@
 //!
 //! A voter gives up this leader's lease early only for a transfer that this leader ordered, and the
 //! gate closes before that order. A delayed request from an earlier leader's transfer does not
-//! count (`raft/group/votes.rs`). A voter that lacks this leader's entries could otherwise grant
-//! it, and then help to elect a third node while its acknowledgement is still fresh here.
+//! count (`raft/network/wire.rs`). A voter that lacks this leader's entries could otherwise grant
+//! it, and then help to elect a third node while its acknowledgement is still fresh here. A voter
+//! that restarts gives its last leader a whole new lease.
 
 use std::time::Duration;
 

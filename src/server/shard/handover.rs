@@ -16,10 +16,18 @@ use crate::server::runtime;
 const TRANSFER_MAX: Duration = Duration::from_secs(1);
 /// The time that the successor has to receive the whole log.
 const CATCH_UP_MAX: Duration = Duration::from_millis(250);
+/// Either step may take this many heartbeats, if that is longer. A heartbeat exceeds a round trip,
+/// and both steps wait for a peer's answer and for its disk.
+const STEP_HEARTBEATS: u32 = 4;
 /// The polling interval during a handover.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl ShardHandle {
+    /// Returns the time for a step that takes at most `usual` between near nodes.
+    fn step_max(&self, usual: Duration) -> Duration {
+        usual.max(self.heartbeat.saturating_mul(STEP_HEARTBEATS))
+    }
+
     /// Returns the electable voters that responded within two heartbeats, least lag first.
     /// With `exact`, only voters that have the whole log qualify.
     fn successors(&self, own: NodeId, exact: bool) -> Vec<NodeId> {
@@ -38,6 +46,7 @@ impl ShardHandle {
     }
 
     /// Hands leadership to `to`, or to any eligible voter. Does nothing unless this node leads.
+    /// Success means that this leadership has ended. The successor may still lose its election.
     ///
     /// # Errors
     ///
@@ -58,7 +67,7 @@ impl ShardHandle {
                 Some(to) => format!(
                     "node {to} cannot take over: it has not answered within two heartbeats, or \
                      still lacks entries after {} ms",
-                    CATCH_UP_MAX.as_millis()
+                    self.step_max(CATCH_UP_MAX).as_millis()
                 ),
                 None => "no voter has caught up in time".to_owned(),
             });
@@ -67,7 +76,7 @@ impl ShardHandle {
         // After a transfer request openraft accepts no more entries from this leadership, whatever
         // the result. The gate therefore stays closed for it.
         gate.is_armed = transfer.is_err();
-        let deadline = runtime::now() + TRANSFER_MAX;
+        let deadline = runtime::now() + self.step_max(TRANSFER_MAX);
         while transfer.is_ok() && runtime::now() < deadline {
             if self.fence.leadership().map(|leadership| leadership.id) != Some(closed) {
                 tracing::info!(shard = %self.sender.shard, %to, "leadership was handed over");
@@ -99,7 +108,7 @@ impl ShardHandle {
     /// Waits until `to`, or any voter, has the whole log. The gate is closed, so the log does not
     /// grow.
     async fn caught_up(&self, own: NodeId, to: Option<NodeId>) -> Option<NodeId> {
-        let deadline = runtime::now() + CATCH_UP_MAX;
+        let deadline = runtime::now() + self.step_max(CATCH_UP_MAX);
         loop {
             let exact = self.successors(own, true);
             let chosen = match to {

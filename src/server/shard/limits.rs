@@ -28,18 +28,19 @@ pub struct ShardLimits {
 
 #[cfg(all(test, not(feature = "sim")))]
 impl ShardLimits {
-    /// Returns limits for tests.
+    /// Returns limits that no busy machine reaches. A test ages a quorum by a pretended suspension.
     pub(crate) fn for_tests() -> ShardLimits {
+        let long = Duration::from_secs(300);
         ShardLimits {
-            pause_after: Duration::from_millis(300),
+            pause_after: long,
             entry_bytes_max: 64 << 10,
             entries_in_flight_max: 2,
             queue_max: 1024,
             finish_lane: 256,
-            queue_age_max: Duration::from_secs(10),
+            queue_age_max: long,
             park_max: 64,
-            lease: Duration::from_millis(400),
-            heartbeat: Duration::from_millis(50),
+            lease: 2 * long,
+            heartbeat: Duration::from_secs(5),
         }
     }
 }

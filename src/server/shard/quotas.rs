@@ -172,7 +172,7 @@ impl HoldEstimates {
     ) -> Option<Reply> {
         let place = command.placing()?;
         let (tenant, lines) = (place.name.tenant, place.whole_lines().len() as u64);
-        let quota = access.limits_of(tenant).holds?.get();
+        let quota = ledger.homes().effective(access.limits_of(tenant).holds?.get());
         let valid_for = Some((leader, access.generation()));
         if self.valid_for != valid_for {
             *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };

@@ -17,7 +17,7 @@ use super::checkpoint::CheckpointOrigin;
 use super::disk::if_exists;
 use super::{Disk, read_if_exists, write_durably};
 use crate::server::codec::{self, CodecError};
-use crate::server::ledger::{NodeId, Settings, ShardId, UnixMs};
+use crate::server::ledger::{HomeRule, Homes, Ledger, NodeId, Settings, ShardId, UnixMs};
 
 /// The name of the identity file within the data directory.
 pub const IDENTITY_FILE: &str = "identity";
@@ -25,14 +25,15 @@ pub const IDENTITY_FILE: &str = "identity";
 pub(crate) const UNFINISHED_FILE: &str = "identity.unfinished";
 /// The envelope kind of an identity.
 const IDENTITY_KIND: u16 = 0x0313;
-/// The format of a data directory that this build reads and writes.
+/// The format of a data directory whose cluster was founded without `--shop`.
 pub const FORMAT: u16 = 1;
+/// The format in which the rule for homes follows the identity. Builds without that rule refuse it.
+const FORMAT_WITH_RULE: u16 = 2;
 /// The largest identity file, in bytes.
 const IDENTITY_BYTES_MAX: u64 = 16 << 10;
 
 /// The owner of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
 pub struct Identity {
     /// The cluster's random id, assigned by `cluster init`.
     pub cluster_id: [u8; 16],
@@ -46,6 +47,9 @@ pub struct Identity {
     pub region: String,
     /// The creation time by this node's wall clock. Informative only.
     pub created_at: UnixMs,
+    /// The cluster's rule for the homes of items.
+    #[serde(skip)]
+    pub rule: HomeRule,
 }
 
 /// A failure to read or write the identity.
@@ -70,7 +74,7 @@ pub enum IdentityError {
     )]
     Damaged(CodecError),
     /// This build does not read the directory's format.
-    #[error("the data directory has format {found}, and this build reads format {FORMAT} only")]
+    #[error("the data directory has format {found}, and this build reads up to {FORMAT_WITH_RULE}")]
     OtherFormat {
         /// The format found.
         found: u16,
@@ -95,8 +99,14 @@ impl Identity {
         if bytes.len() as u64 > IDENTITY_BYTES_MAX {
             return Err(IdentityError::Damaged(CodecError::Envelope("far too long")));
         }
-        let opened = codec::open(IDENTITY_KIND, FORMAT, &bytes);
-        match opened.and_then(codec::decode) {
+        let read = match codec::open(IDENTITY_KIND, FORMAT, &bytes) {
+            Err(CodecError::Version { found: FORMAT_WITH_RULE, .. }) => {
+                let opened = codec::open(IDENTITY_KIND, FORMAT_WITH_RULE, &bytes);
+                opened.and_then(codec::decode).map(|(rest, rule)| Identity { rule, ..rest })
+            }
+            opened => opened.and_then(codec::decode),
+        };
+        match read {
             Ok(identity) => Ok(identity),
             Err(CodecError::Version { found, .. }) => Err(IdentityError::OtherFormat { found }),
             Err(error) => Err(IdentityError::Damaged(error)),
@@ -125,18 +135,19 @@ impl Identity {
         Ok(write_durably(disk, dir, IDENTITY_FILE, &self.sealed()?)?)
     }
 
-    /// Turns the directory's [`UNFINISHED_FILE`] into this identity, atomically and durably.
-    pub(crate) fn finish(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
+    /// Writes the identity into the directory's [`UNFINISHED_FILE`], durably.
+    pub(crate) fn prepare(&self, disk: &dyn Disk, dir: &Path) -> Result<(), IdentityError> {
         let file = disk.create(&dir.join(UNFINISHED_FILE))?;
         file.write_at(0, &self.sealed()?)?;
-        file.sync_data()?;
-        disk.rename(&dir.join(UNFINISHED_FILE), &dir.join(IDENTITY_FILE))?;
-        Ok(disk.sync_dir(dir)?)
+        Ok(file.sync_data()?)
     }
 
     fn sealed(&self) -> Result<Vec<u8>, IdentityError> {
-        let payload = codec::encode(self).map_err(IdentityError::Damaged)?;
-        let sealed = codec::seal(IDENTITY_KIND, FORMAT, &payload);
+        let mut payload = codec::encode(self).map_err(IdentityError::Damaged)?;
+        if self.format() == FORMAT_WITH_RULE {
+            codec::encode_into(&mut payload, &self.rule).map_err(IdentityError::Damaged)?;
+        }
+        let sealed = codec::seal(IDENTITY_KIND, self.format(), &payload);
         if sealed.len() as u64 > IDENTITY_BYTES_MAX {
             let reason = "the identity does not fit its file";
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason).into());
@@ -152,9 +163,24 @@ impl Identity {
         std::array::from_fn(|at| tag.as_ref()[at])
     }
 
-    /// Returns the origin that one shard's page databases must have.
+    /// Returns the origin that one shard's page databases must have. It covers the rule, so a node
+    /// takes no pages that were written under another.
     pub fn origin(&self, shard: ShardId) -> CheckpointOrigin {
-        CheckpointOrigin::new(self.cluster_id, &self.settings, shard)
+        let origin = CheckpointOrigin::new(self.cluster_id, &self.settings, shard);
+        CheckpointOrigin { settings: origin.settings ^ self.rule as u128, ..origin }
+    }
+
+    pub(crate) fn format(&self) -> u16 {
+        if self.rule.is_implied() { FORMAT } else { FORMAT_WITH_RULE }
+    }
+
+    pub(crate) fn homes(&self) -> Homes {
+        Homes { shards: self.settings.shards, rule: self.rule }
+    }
+
+    /// Returns a shard's ledger before its first entry.
+    pub(crate) fn empty_ledger(&self, shard: ShardId) -> Ledger {
+        Ledger::founded(shard, self.settings.clone(), self.rule)
     }
 }
 
@@ -163,7 +189,7 @@ fn missing(disk: &dyn Disk, dir: &Path) -> io::Result<IdentityError> {
     let names = if_exists(disk.list(dir))?.unwrap_or_default();
     if names.iter().any(|name| name == UNFINISHED_FILE) {
         return Err(io::Error::other(
-            "it is unfinished, because `holdfast restore` or `holdfast recover` was interrupted \
+            "it is unfinished, because `holdfast restore`, `recover` or `regroup` was interrupted \
              while it wrote this directory. Run that command again",
         ));
     }

@@ -168,7 +168,7 @@ async fn perform(exchange: &StockExchange, shard: ShardId, duty: Duty) -> bool {
             update_copy(exchange, shard, erase.item, to, Command::EraseCopy(erase)).await
         }
         Duty::Lower { item, begun, earmarked, needed } => {
-            advance_lowering(exchange, item, begun, earmarked, needed).await
+            advance_lowering(exchange, (shard, item), begun, earmarked, needed).await
         }
         Duty::Delete { item, name, held } => {
             end_deletion(exchange, shard, Delete { name, item: item.item }, held).await

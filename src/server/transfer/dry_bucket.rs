@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use super::exchange::StockExchange;
 use super::waiters::WaiterNotice;
-use crate::server::ledger::{Answer, BucketRef, NameRef, PlaceRef, Refusal, ShardId, home_shard};
+use crate::server::ledger::{Answer, BucketRef, NameRef, PlaceRef, Refusal, ShardId};
 use crate::server::planted::{Fault, planted};
 use crate::server::routing::{Routed, is_dry};
 use crate::server::runtime::{self, Instant};
@@ -149,7 +149,7 @@ impl StockExchange {
     fn is_spread(&self, addressed: &Addressed) -> bool {
         let Statement::Command(command) = &addressed.statement else { return false };
         command.placing().is_some_and(|place| {
-            home_shard(place.name, self.router.shard_count()) != addressed.shard
+            self.router.homes.of(place.name) != addressed.shard
                 || self.router.directory.named(place.name).is_some()
         })
     }

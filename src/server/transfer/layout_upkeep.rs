@@ -1,6 +1,6 @@
 //! Keeps a node's cache of layouts in step with its replica of one home shard.
 
-use crate::server::ledger::{ItemNumber, ItemRef};
+use crate::server::ledger::ItemRef;
 use crate::server::routing::Router;
 use crate::server::shard::ShardHandle;
 
@@ -14,7 +14,7 @@ const EVICTION_POLLS: u32 = 100;
 pub(super) struct LayoutUpkeep {
     polls: u32,
     /// The item at which the search for deleted ones continues.
-    next: ItemNumber,
+    next: Option<ItemRef>,
 }
 
 impl LayoutUpkeep {
@@ -24,13 +24,14 @@ impl LayoutUpkeep {
         for item in shard.replica().take_changed_layouts(LAYOUTS_PER_POLL) {
             // The name of a deleted item may belong to another one by now.
             if !is_deleted(item) {
-                router.learn_locally(item);
+                router.learn_locally(shard.shard(), item);
             }
         }
         self.polls = self.polls.wrapping_add(1);
         if self.polls.is_multiple_of(EVICTION_POLLS) {
-            let from = ItemRef { home: shard.shard(), item: self.next };
-            self.next = router.directory.evict_deleted(from, LAYOUTS_PER_POLL, is_deleted).item;
+            let is_gone =
+                |item| router.directory.home_of(item) == shard.shard() && is_deleted(item);
+            self.next = router.directory.evict_deleted(self.next, LAYOUTS_PER_POLL, is_gone);
         }
     }
 }

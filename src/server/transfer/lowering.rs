@@ -3,13 +3,13 @@
 
 use super::exchange::StockExchange;
 use crate::server::ledger::{
-    Answer, BucketId, BucketRef, Command, ItemRef, LowerBegin, LowerEnd, UnixMs,
+    Answer, BucketId, BucketRef, Command, ItemRef, LowerBegin, LowerEnd, ShardId, UnixMs,
 };
 
 /// Performs the next step of a lowering and returns whether it made progress.
 pub(crate) async fn advance_lowering(
     exchange: &StockExchange,
-    item: ItemRef,
+    (home, item): (ShardId, ItemRef),
     begun: LowerBegin,
     earmarked: u64,
     needed: u64,
@@ -17,7 +17,7 @@ pub(crate) async fn advance_lowering(
     let LowerBegin { name, item: number, key, until, .. } = begun;
     let end = LowerEnd { name, item: number, key };
     let step = |command| async move {
-        matches!(exchange.execute(item.home, command).await, Some(Answer::Item { .. }))
+        matches!(exchange.execute(home, command).await, Some(Answer::Item { .. }))
     };
     if earmarked >= needed {
         return step(Command::LowerCommit(end)).await;
@@ -30,6 +30,6 @@ pub(crate) async fn advance_lowering(
     }
     // Abort if all buckets together have too little, or the deadline has passed.
     let in_vain = gathered.left.is_some_and(|left| left < missing);
-    let is_late = exchange.ledger_time(item.home) >= until && until > UnixMs(0);
+    let is_late = exchange.ledger_time(home) >= until && until > UnixMs(0);
     (in_vain || is_late) && step(Command::LowerAbort(end)).await
 }

@@ -20,7 +20,7 @@ impl StockExchange {
     /// Serves [`BucketRequest::SoldOut`] on the leader of the item's home shard.
     pub(crate) async fn sold_out_verdict(
         &self,
-        item: ItemRef,
+        (home, item): (ShardId, ItemRef),
         region: RegionOrdinal,
         deadline: Instant,
     ) -> Option<BucketResponse> {
@@ -33,7 +33,7 @@ impl StockExchange {
         {
             return Some(verdict.response(now));
         }
-        let home = self.router.shard(item.home)?;
+        let home = self.router.shard(home)?;
         let view = home.replica.read().ledger.item_by_number(item.home, item.item)?;
         let verdict = self.collect(&view, region, deadline).await;
         self.meter.collected(matches!(verdict.finding, StockFinding::SoldOut { .. }));
@@ -68,7 +68,7 @@ impl StockExchange {
     async fn round(&self, view: &ItemView, region: RegionOrdinal, deadline: Instant) -> Round {
         let item = ItemRef { home: view.home, item: view.number };
         let mut shards: Vec<ShardId> = view.buckets.iter().map(|place| place.shard).collect();
-        shards.push(view.home);
+        shards.push(view.home_shard());
         shards.sort_unstable();
         shards.dedup();
         let survey = self.read_levels(item, shards, deadline).await;
@@ -95,10 +95,11 @@ impl StockExchange {
     ) {
         let requested_at = runtime::now();
         let item = item_of(bucket);
-        let response = if self.router.leads(item.home) {
-            Box::pin(self.sold_out_verdict(item, region, deadline)).await
+        let home = self.router.directory.home_of(item);
+        let response = if self.router.leads(home) {
+            Box::pin(self.sold_out_verdict((home, item), region, deadline)).await
         } else {
-            self.router.call_leader(item.home, BucketRequest::SoldOut(item, region), deadline).await
+            self.router.call_leader(home, BucketRequest::SoldOut(item, region), deadline).await
         };
         let Some(BucketResponse::Verdict { finding, age_us, credits }) = response else { return };
         let StockFinding::SoldOut { may_return } = finding else { return };

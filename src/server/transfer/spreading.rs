@@ -48,7 +48,9 @@ impl StockExchange {
             return Spreading::Done;
         }
         for _ in 0..SENDS_PER_TURN {
-            let Some(layout) = self.fresh_layout(bucket) else { return Spreading::Unfinished };
+            let Some(layout) = self.fresh_layout(shard, bucket) else {
+                return Spreading::Unfinished;
+            };
             let Some(levels) = self.local_levels(shard, layout.item()) else {
                 return Spreading::Unfinished;
             };
@@ -72,7 +74,7 @@ impl StockExchange {
     /// arrived. Units move only from buckets above their share and for buckets below it, so they
     /// cannot circulate.
     pub(crate) async fn collect_surplus(&self, shard: ShardId, bucket: BucketRef) -> bool {
-        let Some(layout) = self.fresh_layout(bucket) else { return false };
+        let Some(layout) = self.fresh_layout(shard, bucket) else { return false };
         let Some(own) = &self.local_level(shard, bucket) else { return false };
         let deadline = self.step_deadline();
         let mut survey = self.survey(&layout, deadline).await;
@@ -102,8 +104,8 @@ impl StockExchange {
     }
 
     /// Returns the layout with current quotas, from the local replica of the home shard.
-    fn fresh_layout(&self, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
-        self.router.learn_locally(item_of(bucket));
+    fn fresh_layout(&self, home: ShardId, bucket: BucketRef) -> Option<Arc<SpreadLayout>> {
+        self.router.learn_locally(home, item_of(bucket));
         self.layout_of(bucket)
     }
 

@@ -13,11 +13,11 @@ use http::{Request, StatusCode};
 use super::delivery::{BODY_BYTES_MAX, BodyLimit, EVENTS_MAX, WebhookDelivery};
 use super::{NodeWebhooks, PostOutcome};
 use crate::server::feed::{EventPage, FeedError, FeedQuery};
-use crate::server::ledger::events::{EventCursor, EventFilter, EventKinds};
+use crate::server::ledger::events::{EventCursor, EventFilter, EventKinds, EventPosition};
 use crate::server::ledger::webhooks::{
     WebhookFailure, WebhookProgress, WebhookRecord, WebhookSpec,
 };
-use crate::server::ledger::{UnixMs, WebhookReached};
+use crate::server::ledger::{LogIndex, UnixMs, WebhookReached};
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::Instant;
 use crate::server::runtime::random::SplitMix64;
@@ -57,6 +57,8 @@ pub(crate) struct Assignment {
     pub webhooks: u64,
     /// The oldest cursor that each member can serve without the others.
     pub kept_by_each: EventCursor,
+    /// By shard, the entry after which none has events. It is 0 before schema version 6.
+    pub last_changes: Vec<LogIndex>,
 }
 
 /// The state of one webhook that is not stored yet.
@@ -103,13 +105,17 @@ impl WebhookSender {
         Duration::ZERO
     }
 
-    /// A cursor that has only passed other events is stored too, or it would expire. Reports are
-    /// log entries themselves, so it must move further than all webhooks' reports can move it. Any
-    /// move counts while some member lacks the stored position: that member may be left alone.
+    /// A cursor that has only passed other events is stored too, or it would expire, and a regroup
+    /// would take it for a backlog. Reports are entries of shard 0 themselves, so after the
+    /// shards' last changes it must move further than all webhooks' reports can move it. Any move
+    /// counts while some member lacks the stored position: that member may be left alone.
     fn has_news(&self, job: &Assignment) -> bool {
         let stored = &job.hook.progress;
         let slack = if stored.cursor.covers(&job.kept_by_each) { 2 * job.webhooks } else { 0 };
+        let changes = job.last_changes.iter().map(|index| EventPosition::end_of(index.0));
+        let mut moves = stored.cursor.shards.iter().zip(&self.progress.cursor.shards).zip(changes);
         self.progress.cursor.entries_since(&stored.cursor) > slack
+            || moves.any(|((from, to), change)| *from < change && change <= *to)
             || *stored != WebhookProgress { cursor: stored.cursor.clone(), ..self.progress.clone() }
     }
 

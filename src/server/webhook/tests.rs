@@ -14,7 +14,7 @@ use crate::server::feed::{EventPage, FeedError, FeedEvent, FeedQuery};
 use crate::server::ledger::events::EventCursor;
 use crate::server::ledger::tests::webhooks::{cursor, new_webhook};
 use crate::server::ledger::webhooks::{WebhookFailure, WebhookRecord};
-use crate::server::ledger::{ShardId, UnixMs, WebhookReached};
+use crate::server::ledger::{LogIndex, ShardId, UnixMs, WebhookReached};
 use crate::server::runtime::{self, Instant};
 
 const EVENT_BYTES: usize = 1_000;
@@ -27,6 +27,7 @@ struct Script {
     is_expired: bool,
     /// The entries before which some member has no events.
     kept_by_each: [u64; 2],
+    last_change: LogIndex,
     /// The receiver responds to a longer body with 413.
     body_bytes_max: Option<usize>,
     /// The length of every attempt's body.
@@ -67,7 +68,9 @@ impl ScriptedHost {
         let end = self.now() + Duration::from_secs(seconds);
         while self.now() < end {
             let kept_by_each = cursor(&self.script.lock().kept_by_each);
-            let job = Assignment { hook: self.hook.lock().clone(), webhooks: 1, kept_by_each };
+            let (hook, last_change) = (self.hook.lock().clone(), self.script.lock().last_change);
+            let last_changes = vec![last_change, LogIndex(self.script.lock().entries[1])];
+            let job = Assignment { hook, webhooks: 1, kept_by_each, last_changes };
             let pause = sender.step(self, &job).now_or_never().expect("nothing waits");
             self.script.lock().elapsed += pause;
         }
@@ -262,6 +265,11 @@ fn quiet_webhook_follows_the_log_but_not_its_own_reports() {
     host.run(&mut sender, 600);
     assert_eq!(host.hook.lock().progress.cursor, cursor(&[51, 0]), "a member begins there");
     assert_eq!(host.script.lock().entries[0], 52);
+    host.script.lock().entries[0] = 53;
+    host.script.lock().last_change = LogIndex(53);
+    host.run(&mut sender, 600);
+    assert_eq!(host.hook.lock().progress.cursor, cursor(&[53, 0]), "another tenant has sold");
+    assert_eq!(host.script.lock().entries[0], 54);
 }
 
 #[test]

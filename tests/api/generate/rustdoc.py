@@ -21,7 +21,6 @@ PUBLIC_MODULES = {
     "bytes::bytes": "bytes",
     "http::header::map": "http",
     "openraft_rt::async_runtime": "openraft_rt",
-    "openraft_rt_sim::runtime": "openraft_rt_sim",
     "parking_lot::rwlock": "parking_lot",
     "socket2::socket": "socket2",
     "std::collections::btree::map": "std::collections",

@@ -130,7 +130,7 @@ fn assert_absent(dir: &Path, secret: &str) {
 
 #[tokio::test]
 async fn tokens_end_on_every_node_and_leave_no_secret_in_any_file_or_response() {
-    let mut fleet = secured(Plan::new(3, 1).set("log_output.level", "debug")).await;
+    let mut fleet = secured(Plan::new(3, 1).calm().set("log_output.level", "debug")).await;
     let token = shop(&fleet, "shop", 10).await;
     for node in 1..=3 {
         place(&token, "ann", &format!("k{node}")).gets(201, &fleet, node).await;

@@ -51,7 +51,9 @@ async fn both(fleet: &mut Fleet, to: &str, codes: [i32; 2], check: impl AsyncFn(
         assert_eq!(*one, other);
     }
     assert_eq!(offline["unfit"], online["refused"]);
-    assert_eq!(list(&offline["undated"]), list(&online["undated"]));
+    for warning in ["undated", "misspelt"] {
+        assert_eq!(list(&offline[warning]), list(&online[warning]), "{warning}");
+    }
     assert_eq!(
         [&offline["known"], &offline["ended"], &json!(0)],
         [&online["known"], &online["ended"], &online["remaining"]]
@@ -141,6 +143,52 @@ async fn random_rows_get_the_same_result_from_both_programs() {
         let again = report_of(&fleet, "sales record --from paid.csv", 1);
         assert_eq!([&again["recorded"], &again["ended"]], [0, 0], "{again}");
     }
+}
+
+#[tokio::test]
+async fn lost_sales_that_a_spreadsheet_has_changed_are_named_when_they_are_recorded() {
+    let mut fleet = open_shop(Plan::new(1, 1)).await;
+    for key in ["001041", "Order-4"] {
+        send(&fleet, "orders", key, &order(&[("mug", 1)]), 201).await;
+    }
+    exits(&fleet, "backup --to backup", 0);
+    let changed = "mug,ann,1042,1,yes\nmug,Ann\u{a0}Lee,a,1\nmug,ZoÃ«,b,1,yes,yes\n\
+                   mug,ann,1234567890123450,1";
+    let right = "cup,Zoë,001043,1\ncup,9234567890123450,c,1\ncup,8234567890123451,101044,1";
+    write(&fleet, &format!("{changed}\n{right}"));
+    let report = both(&mut fleet, "new", [0, 0], async |_| ()).await;
+    assert_eq!(report["misspelt"], json!([2, 3, 4, 5]));
+    let one = exits(&fleet, "sales record cup --quantity 1 --key 1.23457E+15", 0);
+    assert!(one.stderr.contains("would buy again"), "{}", one.output());
+
+    // The advised correction records the order only once the misspelt one is returned.
+    write(&fleet, "mug,ann,001042,1,yes");
+    let refused = report_of(&fleet, "sales record --from paid.csv", 1);
+    let mut words = refused["refused"][0]["why"].as_str().expect("a reason").split(' ');
+    let id = words.find(|it| it.starts_with("hld_")).expect("the misspelt order");
+    exits(&fleet, &format!("order return {id}"), 0);
+    assert_eq!(report_of(&fleet, "sales record --from paid.csv", 0)["recorded"], 1);
+
+    // Only the row of the known order shows that the keys have lost their capitals.
+    write(&fleet, "cup,ann,order-5,1,yes\nmug,ann,order-4,1,yes");
+    let online = exits(&fleet, "sales record --from paid.csv", 1).output();
+    fleet.kill(1);
+    let offline = exits(&fleet, "restore backup --to last --accept-loss --sales paid.csv", 4);
+    for output in [online, offline.output()] {
+        assert!(output.contains("(3), and may have changed others"), "{output}");
+    }
+}
+
+/// A shard without any entry since the upgrade made the rows separate sales, which sold again.
+#[tokio::test]
+async fn rows_are_recorded_as_an_order_beside_idle_shards() {
+    let fleet = open_shop(Plan::new(1, 12)).await;
+    set_all(&fleet, "pause").await;
+    write(&fleet, "mug,ann,lost,1,yes");
+    exits(&fleet, "sales record --from paid.csv", 0);
+    set_all(&fleet, "resume").await;
+    let repeat = send(&fleet, "orders", "lost", &order(&[("mug", 1)]), 409).await;
+    assert_eq!(repeat["type"], "/problems/hold-confirmed");
 }
 
 #[tokio::test]

@@ -41,14 +41,23 @@ async fn commands_pass_a_node_that_has_lost_its_disk_and_a_wrong_token_still_fai
     let mut job = Job::follow(&fleet, "--token-file valid").await;
 
     is_refused(&fleet, "backup --to backup --token-file wrong", 1, &["token is not known"]);
+    // Only a node that serves can reject a token, so the dead address must not cost the quorum.
+    let dead = std::net::TcpListener::bind((fleet.http(3).ip(), 0)).and_then(|it| it.local_addr());
+    let urls = format!("{},{},http://{}", fleet.url(1), fleet.url(2), dead.expect("a free port"));
+    let line = format!("node list --token-file wrong --url {urls}");
+    is_refused(&fleet, &line, 1, &["token is not known"]);
     fleet.kill(3);
-    is_refused(&fleet, "node list --token-file wrong", 1, &["token is not known"]);
     let alone = format!("node list --token-file valid --url {}", fleet.url(1));
     is_refused(&fleet, &alone, 1, &["is empty or was removed"]);
 
     // While only the empty node answers, the token is not to blame.
     fleet.kill(2);
-    is_refused(&fleet, "node list --token-file valid --timeout-ms 500", 3, &["not know the token"]);
+    is_refused(
+        &fleet,
+        "node list --token-file valid --timeout-ms 2000",
+        3,
+        &["not know the token"],
+    );
     job.prints("still trying").await;
     fleet.start_node(2);
     fleet.start_node(3);

@@ -247,7 +247,7 @@ async fn two_full_disks_of_three_pause_the_sale_and_it_goes_on_when_there_is_roo
         let within = std::time::Duration::from_millis(1_000);
         let sent = fleet.caller(1).place_within("ticket", "during", &body, within).await;
         match sent {
-            Ok(answer) if answer.status == 503 => Ok(()),
+            Ok(answer) if answer.slug() == "item-paused" => Ok(()),
             other => Err(format!("{other:?}")),
         }
     })

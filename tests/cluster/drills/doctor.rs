@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::harness::{Finished, Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Finished, Fleet, Plan, SOON, copy_dir, holdfast, wait_for};
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
@@ -72,7 +72,7 @@ async fn end_all(mut fleet: Fleet, to: &Path, names: &[&str]) {
         }
         if fleet.ids().all(|id| finished(&fleet.data_dir(id))) {
             for (id, name) in fleet.ids().zip(names) {
-                copy(&fleet.data_dir(id), &to.join(name));
+                copy_dir(&fleet.data_dir(id), &to.join(name));
             }
             return;
         }
@@ -105,24 +105,11 @@ async fn prepare() -> Prepared {
     Prepared { dir, cluster_id, first }
 }
 
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a directory");
-    for entry in fs::read_dir(from).expect("a directory") {
-        let entry = entry.expect("a directory");
-        let target = to.join(entry.file_name());
-        if entry.file_type().expect("a file").is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("copied");
-        }
-    }
-}
-
 /// Copies a prepared directory for a test to damage.
 fn patient(prepared: &Prepared, which: &str) -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().expect("a directory");
     let data = dir.path().join("data");
-    copy(&prepared.dir.path().join(which), &data);
+    copy_dir(&prepared.dir.path().join(which), &data);
     (dir, data)
 }
 
@@ -309,7 +296,7 @@ async fn data_of_another_cluster_is_told_apart_from_damage() {
     let prepared = prepared().await;
     let (_dir, data) = patient(prepared, "n1");
     fs::remove_dir_all(data.join("shard-0")).expect("its own goes");
-    copy(&prepared.dir.path().join("other/shard-0"), &data.join("shard-0"));
+    copy_dir(&prepared.dir.path().join("other/shard-0"), &data.join("shard-0"));
     let (people, report) = examine(&data);
     assert_eq!(people.code, Some(1), "{}", people.output());
     assert_eq!(report["shards"][0]["databases"][0]["state"], "foreign");
@@ -317,7 +304,7 @@ async fn data_of_another_cluster_is_told_apart_from_damage() {
 
     let (_dir, data) = patient(prepared, "n1");
     fs::remove_dir_all(data.join("log")).expect("its own goes");
-    copy(&prepared.dir.path().join("other/log"), &data.join("log"));
+    copy_dir(&prepared.dir.path().join("other/log"), &data.join("log"));
     let (people, report) = examine(&data);
     assert_eq!(people.code, Some(1), "{}", people.output());
     assert_eq!(report["log"]["verdict"], "foreign");

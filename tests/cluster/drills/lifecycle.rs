@@ -80,13 +80,20 @@ async fn read_error_of_the_log_ends_the_process() {
     assert!(fleet.stderr_of(1).contains("the replica of shard 0 has stopped"));
 }
 
+/// Starts node 1 with a pipe in the place of a checkpoint's seal, so that opening it never ends.
+fn start_loading_for_ever(fleet: &mut Fleet) {
+    let pipe = fleet.dir().join("pipe");
+    let made = std::process::Command::new("mkfifo").arg(&pipe).status();
+    assert!(made.expect("mkfifo runs").success());
+    fs::rename(pipe, fleet.data_dir(1).join("shard-0/a.seal")).expect("the shard has a directory");
+    fleet.start_node(1);
+}
+
 #[tokio::test]
 async fn loading_node_is_alive_but_not_ready_and_stops_on_sigterm() {
     let mut fleet = Fleet::start(Plan::new(1, 1)).await;
     fleet.kill(1);
-    // A start lasts at least one election timeout.
-    fleet.set_on(1, "raft.election_max_ms", 60_000);
-    fleet.start_node(1);
+    start_loading_for_ever(&mut fleet);
     until_status(&fleet, "/livez", 200).await;
     assert!(until_status(&fleet, "/readyz", 503).await.text.contains("loading"));
     let refused = fleet.caller(1).place("ticket", "k", &json!({"quantity": 1})).await;
@@ -100,8 +107,7 @@ async fn loading_node_is_alive_but_not_ready_and_stops_on_sigterm() {
 async fn loading_node_names_its_reason_and_keeps_the_phrase_for_older_commands() {
     let mut fleet = Fleet::start(Plan::new(1, 1)).await;
     fleet.kill(1);
-    fleet.set_on(1, "raft.election_max_ms", 60_000);
-    fleet.start_node(1);
+    start_loading_for_ever(&mut fleet);
     let refused = until_status(&fleet, "/v1/items", 503).await;
     assert_eq!(refused.text_of("reason"), "loading");
     assert!(refused.text_of("detail").contains("is loading its data"), "{}", refused.text);
@@ -112,8 +118,7 @@ async fn recovery_counts_a_loading_node_as_running() {
     let mut fleet = Fleet::start(Plan::new(3, 1)).await;
     fleet.settle().await;
     fleet.kill_all(&[1, 2, 3]);
-    fleet.set_on(1, "raft.election_max_ms", 60_000);
-    fleet.start_node(1);
+    start_loading_for_ever(&mut fleet);
     until_status(&fleet, "/livez", 200).await;
     let [from, to] =
         [fleet.data_dir(2), fleet.dir().join("new")].map(|dir| dir.display().to_string());

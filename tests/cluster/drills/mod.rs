@@ -43,6 +43,7 @@ mod spread;
 mod steps;
 mod stopped;
 mod traces;
+mod twins;
 mod versions;
 mod waiting;
 mod year;

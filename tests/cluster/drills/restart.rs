@@ -9,7 +9,6 @@
 use std::time::Duration;
 
 use crate::harness::{self, Buying, Fleet, Plan, pass, place_path, rounds, seed};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 /// Case S04: acknowledged changes survive when all processes are killed at once.
@@ -205,57 +204,25 @@ async fn nodes_start_again_after_their_logs_were_purged() {
     records.verify(&fleet, "ticket").await;
 }
 
-/// Connects to a node's peer port until it opens. Returns the number of refused attempts.
-async fn refusals_before_it_opens(fleet: &Fleet, id: usize) -> usize {
-    let mut refused = 0;
-    harness::wait_for("the peer port opens", harness::SOON, async || {
-        TcpStream::connect(fleet.peer(id)).await.map_err(|error| {
-            refused += 1;
-            error.to_string()
-        })
-    })
-    .await;
-    refused
-}
-
-/// A restarted node has forgotten the leases that it granted. It opens its peer port only after all
-/// of them must have expired.
+/// A restarted node has forgotten when it last answered its leader, which may still count on that.
 #[tokio::test]
-async fn peer_port_with_a_log_waits_for_the_longest_election_timeout() {
-    let longest = Duration::from_millis(1_500);
-    let plan = Plan::new(3, 2).set("raft.election_max_ms", longest.as_millis());
+async fn restarted_followers_elect_nobody_within_a_lease() {
+    let lease = Duration::from_millis(1_500);
+    let plan = Plan::new(3, 1).set("raft.election_max_ms", lease.as_millis());
     let mut fleet = Fleet::start(plan).await;
-    fleet.put_units("ticket", 1_000_000).await;
-    let (mut orderly, mut refused) = (false, 0);
-    for id in [1, 2, 3, 1] {
-        if orderly {
-            fleet.terminate(id);
-            fleet.wait_exit(id, Duration::from_secs(10)).await;
-        } else {
-            fleet.kill(id);
-        }
-        orderly = !orderly;
+    fleet.put_units("ticket", 10).await;
+    for _ in 0..rounds(2) {
+        fleet.settle().await;
+        let leader = fleet.leader_of("ticket").await;
+        let followers = fleet.others(leader);
+        fleet.kill_all(&fleet.running());
         let started = Instant::now();
-        fleet.start_node(id);
-        refused += refusals_before_it_opens(&fleet, id).await;
-        let waited = started.elapsed();
-        println!("node {id}: open after {waited:?}, {refused} refused so far");
-        assert!(waited >= longest, "node {id} let peers in after {waited:?}");
+        for id in followers {
+            fleet.start_node(id);
+        }
+        fleet.leader_of_shard(0).await;
+        assert!(started.elapsed() >= lease, "a leader after {:?}", started.elapsed());
+        fleet.start_node(leader);
         fleet.wait_ready().await;
     }
-    assert!(refused > 0, "nobody knocked before");
-    fleet.settle().await;
-}
-
-/// A node without a log has granted no lease.
-#[tokio::test]
-async fn peer_port_of_a_node_without_a_log_opens_at_once() {
-    let longest = Duration::from_millis(20_000);
-    let fleet = Fleet::start_empty(Plan::new(1, 2).set("raft.election_max_ms", 20_000)).await;
-    assert!(TcpStream::connect(fleet.peer(1)).await.is_err(), "it belongs to no cluster yet");
-    let begun = Instant::now();
-    fleet.found().await;
-    refusals_before_it_opens(&fleet, 1).await;
-    let waited = begun.elapsed();
-    assert!(waited < longest, "it has nothing to wait for: {waited:?}");
 }

@@ -150,8 +150,7 @@ async fn follower_killed_while_a_checkpoint_is_sent_to_it_catches_up_all_the_sam
         written += 300;
         wait_purged_past(&fleet, had, &[1, 2]).await;
         fleet.start_node(3);
-        // The transfer begins when the peer port opens, 400 ms after the start.
-        let delay = Duration::from_micros(300_000 + dice.below(1_200_000));
+        let delay = Duration::from_micros(dice.below(1_200_000));
         pass(delay).await;
         let installed = count(&fleet.stderr_of(3), INSTALLED);
         println!("round {round}: killed {delay:?} after its start; {installed} installed so far");

@@ -8,6 +8,7 @@
 //! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once.
 
 use std::fs;
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
@@ -23,11 +24,13 @@ const SHARDS: u16 = 2;
 /// The records of the first round are pages, those of the second are entries of the base, and those
 /// of the third are entries of the log file.
 const ROUNDS: u32 = 3;
+/// The sample of the bytes that only a restored cluster writes.
+const REOPENED: &str = "backup-v8-reopened";
 /// The private key of `backup-v7-age`, after its prefix.
 const SAMPLE_KEY: &str = "1CCTC4QQTK9GUX79CZXFYWUX2SY495RDRXNU5NAWQSK5AP99TZ3XQ37925Q";
 
 /// Writes a spread item with regions, a transfer, a cart across shards and another tenant's sale.
-async fn add_spread_records(fleet: &Fleet, round: u32) {
+pub(super) async fn add_spread_records(fleet: &Fleet, round: u32) {
     let item = format!("pass-{round}");
     let regions = json!({"eu": {"quota": 60, "floor": 4, "buckets": 2}, "us": {"quota": 40}});
     fleet.put_item(&item, &json!({"total": 100, "limit_per_buyer": 4, "regions": regions})).await;
@@ -113,21 +116,55 @@ async fn make(name: &str) {
     Job::follow(&fleet, "").await.stop().await;
     let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();
     restores["age_ms"].take();
-    let dir = formats().join(name);
-    fs::create_dir(&dir).expect("a sample is made only once");
-    for file in [".base", ".log"].iter().flat_map(|kind| names_in(&fleet, "backup", kind)) {
-        fs::copy(fleet.dir().join("backup").join(&file), dir.join(file)).expect("copied");
-    }
+    let dir = keep_files(&fleet, name);
     let known = json!({"restores": restores, "answers": answers, "reads": reads, "tokens": tokens});
     let text = serde_json::to_string_pretty(&known).expect("JSON") + "\n";
     fs::write(dir.with_extension("json"), text).expect("written");
 }
 
+/// Writes the backup of a restored cluster. It has reopened items in its pages and in an entry.
+async fn make_reopened() {
+    let mut fleet = Fleet::start(Plan::new(1, 1)).await;
+    for item in ["mug", "cap", "pen"] {
+        fleet.put_units(item, 9).await;
+    }
+    // The mark follows the tagged settings of an item that has some.
+    fleet.put_item("pass", &json!({"total": 9, "sold_retention_ms": 400 * 86_400_000_u64})).await;
+    exits(&fleet, "backup --to first", 0);
+    fleet.kill(1);
+    report_of(&fleet, "restore first --to new --accept-loss", 0);
+    serve(&mut fleet, 1, "new").await;
+    for item in ["mug", "pass"] {
+        exits(&fleet, &format!("item resume {item}"), 0);
+    }
+    checkpoint(&fleet, 1).await;
+    exits(&fleet, "item resume cap", 0);
+    exits(&fleet, "backup --to backup", 0);
+    keep_files(&fleet, REOPENED);
+}
+
+/// Copies a cluster's backup into a new sample, and returns its folder.
+pub(super) fn keep_files(fleet: &Fleet, name: &str) -> PathBuf {
+    let dir = formats().join(name);
+    fs::create_dir(&dir).expect("a sample is made only once");
+    for file in [".base", ".log"].iter().flat_map(|kind| names_in(fleet, "backup", kind)) {
+        fs::copy(fleet.dir().join("backup").join(&file), dir.join(file)).expect("copied");
+    }
+    dir
+}
+
 #[tokio::test]
 async fn backup_of_each_version_is_restored_to_its_known_contents() {
-    if let Ok(name) = std::env::var("HOLDFAST_MAKE_BACKUP") {
-        Box::pin(make(&name)).await;
+    match std::env::var("HOLDFAST_MAKE_BACKUP").as_deref() {
+        Ok(REOPENED) => Box::pin(make_reopened()).await,
+        Ok(name) => Box::pin(make(name)).await,
+        Err(_) => {}
     }
+    // The command compares the digests, which cover the mark of a reopened item.
+    let fleet = Fleet::prepare(Plan::new(1, 1));
+    std::os::unix::fs::symlink(formats().join(REOPENED), fleet.dir().join("backup"))
+        .expect("a link");
+    exits(&fleet, "backup verify backup", 0);
     for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8"] {
         Box::pin(is_restored(name)).await;
     }

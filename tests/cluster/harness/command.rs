@@ -35,7 +35,7 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
 }
 
 /// Builds a [`command`] for any build.
-pub(super) fn command_of(binary: &Path, arguments: &[&str]) -> Command {
+pub(crate) fn command_of(binary: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(binary);
     for (name, _) in std::env::vars() {
         if name.starts_with("HOLDFAST_") {

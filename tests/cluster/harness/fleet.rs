@@ -1,22 +1,25 @@
 //! Starts, kills, freezes, resumes and stops the processes of one cluster.
 
 use std::fs;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::addresses::{node_address, own_address};
 use super::command::{binary, command_of, finish};
-use super::process::{NodeProcess, free_addresses, read_log};
+use super::process::{NodeProcess, read_log};
 use super::turn::Turn;
 use super::view::{Digests, NodeView, ShardView};
 use super::wire::{Answer, Caller, Lost, Sent};
 use super::{Finished, Metrics, SOON, wait_for};
+
+/// The deadline of a request to a calm cluster. After a timeout, the retry would be a replay.
+const CALM_DEADLINE: Duration = Duration::from_secs(20);
 
 /// The size and configuration of a test cluster.
 #[derive(Debug, Clone)]
@@ -28,14 +31,21 @@ pub(crate) struct Plan {
     /// Extra configuration for every node.
     pub(crate) set: Vec<(String, String)>,
     undisturbed: bool,
+    is_shop: bool,
+    /// Whether a request may take [`CALM_DEADLINE`], because no election will interrupt it.
+    is_calm: bool,
 }
 
 impl Plan {
     pub(crate) fn new(nodes: usize, shards: u16) -> Plan {
-        // Small files: these nodes live for seconds.
-        let set = [("log.segment_bytes", "4194304"), ("log.ballast_bytes", "0")];
-        let set = set.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Plan { nodes, shards, spares: 0, set: set.into(), undisturbed: false }
+        let (set, is_calm) = (Vec::new(), nodes == 1);
+        Plan { nodes, shards, spares: 0, set, undisturbed: false, is_shop: false, is_calm }
+            // Small files: these nodes live for seconds.
+            .set("log.segment_bytes", 4_194_304)
+            .set("log.ballast_bytes", 0)
+            // Other work on the machine's disk must neither move a leader nor stop a node.
+            .set("log.hung_ms", 60_000)
+            .set("log.dead_ms", 120_000)
     }
 
     /// Reserves addresses for more nodes without starting them.
@@ -43,6 +53,11 @@ impl Plan {
         self.nodes += spares;
         self.spares = spares;
         self
+    }
+
+    /// Founds the cluster with `--shop`.
+    pub(crate) fn shop(self) -> Plan {
+        Plan { is_shop: true, ..self }
     }
 
     /// Sets one more key on every node.
@@ -58,7 +73,8 @@ impl Plan {
 
     /// Lengthens the timers for a busy machine. For tests that do not check failover time.
     pub(crate) fn calm(self) -> Plan {
-        self.set("raft.heartbeat_ms", 100)
+        Plan { is_calm: true, ..self }
+            .set("raft.heartbeat_ms", 100)
             .set("raft.election_min_ms", 6_000)
             .set("raft.election_max_ms", 8_000)
             .set("raft.pause_after_ms", 5_000)
@@ -90,19 +106,6 @@ pub(crate) struct Fleet {
     plan: Plan,
     dir: tempfile::TempDir,
     _turn: Turn,
-}
-
-/// A loopback address that no other test uses: a port that is free here stays free.
-fn own_address() -> IpAddr {
-    static NEXT: AtomicU32 = AtomicU32::new(1);
-    let next = NEXT.fetch_add(1, Ordering::Relaxed);
-    let [_, b, c, d] = (std::process::id() << 8 | (2 + next % 250)).to_be_bytes();
-    let own = IpAddr::V4(Ipv4Addr::new(127, b, c, d));
-    // Fall back to 127.0.0.1 where it is the only loopback address.
-    match TcpListener::bind((own, 0)) {
-        Ok(_) => own,
-        Err(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
-    }
 }
 
 impl Fleet {
@@ -154,10 +157,10 @@ impl Fleet {
         let turn = Turn::wait(plan.undisturbed);
         let dir = tempfile::Builder::new().prefix("holdfast-cluster-").tempdir();
         let dir = dir.expect("a temporary directory");
-        let free = free_addresses(own_address(), 2 * plan.nodes).expect("free ports");
-        let places = free.chunks(2).zip(1..).map(|(free, id)| Place {
-            http: free[0],
-            peer: free[1],
+        let ip = own_address();
+        let places = (1..=plan.nodes).map(|id| Place {
+            http: node_address(ip),
+            peer: node_address(ip),
             dir: dir.path().join(format!("n{id}")),
             binary: binary(),
             child: None,
@@ -229,12 +232,14 @@ impl Fleet {
     /// Gives a node other addresses, for its next start.
     pub(crate) fn move_node(&mut self, id: usize) {
         let place = &mut self.places[id - 1];
-        let free = free_addresses(place.http.ip(), 2).expect("free ports");
-        (place.http, place.peer) = (free[0], free[1]);
+        let ip = place.http.ip();
+        (place.http, place.peer) = (node_address(ip), node_address(ip));
     }
 
     pub(crate) fn caller(&self, id: usize) -> Caller {
-        Caller::new(self.http(id))
+        let mut caller = Caller::new(self.http(id));
+        caller.deadline = self.plan.is_calm.then_some(CALM_DEADLINE);
+        caller
     }
 
     /// Runs `holdfast cluster init` over all nodes, with a plan file of this name.
@@ -244,6 +249,7 @@ impl Fleet {
         let shards = self.plan.shards.to_string();
         let nodes = urls.join(",");
         let init = ["cluster", "init", "--nodes", &nodes, "--shards", &shards, "--plan", &plan];
+        let init = Vec::from_iter(init.into_iter().chain(self.plan.is_shop.then_some("--shop")));
         // The command also asks the node at this address, which defaults to a fixed local port.
         finish(command_of(&self.places[0].binary, &init).env("HOLDFAST_URL", self.url(1)))
     }
@@ -467,7 +473,7 @@ impl Fleet {
     /// Retries on one node with the same key until the answer is definite. On a busy machine a
     /// shard can briefly lose its quorum.
     pub(crate) async fn insist(&self, id: usize, path: &str, key: &str, body: &Value) -> Answer {
-        let within = Duration::from_millis(1_000);
+        let within = if self.plan.is_calm { CALM_DEADLINE } else { Duration::from_secs(1) };
         wait_for(&format!("{path} is answered"), SOON, async || {
             let sent = self.caller(id).post_within(path, key, body, within).await;
             if try_again(&sent) { Err(format!("{sent:?}")) } else { Ok(sent.expect("definite")) }
@@ -575,9 +581,9 @@ impl Fleet {
             let audit = self.read(id, &path).await;
             assert_eq!(audit.status, 200, "node {id}: {audit:?}");
             assert_eq!(audit.body["conserved"], json!(true), "node {id}: {}", audit.text);
-            let [available, held, sold, total] =
-                ["available", "held", "sold", "total"].map(|name| audit.number_of(name));
-            assert_eq!(available + held + sold, total, "node {id}: {}", audit.text);
+            let units = |name| audit.body[name].as_i64().expect("a number");
+            let all = units("available") + units("in_transit") + units("held") + units("sold");
+            assert_eq!(all, units("total"), "node {id}: {}", audit.text);
             last = Some(audit);
         }
         last.expect("a node runs")

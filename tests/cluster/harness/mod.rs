@@ -6,6 +6,7 @@
 
 #![allow(dead_code, unused_imports, reason = "each test file uses its own part")]
 
+mod addresses;
 mod browser;
 mod clock;
 mod command;
@@ -26,7 +27,9 @@ mod witness;
 pub(crate) use crate::dice::Dice;
 pub(crate) use browser::Browser;
 pub(crate) use clock::Clock;
-pub(crate) use command::{Finished, binary, command, finish, holdfast, holdfast_with_cluster};
+pub(crate) use command::{
+    Finished, binary, command, command_of, finish, holdfast, holdfast_with_cluster,
+};
 pub(crate) use fleet::{Fleet, Plan, try_again};
 pub(crate) use metrics::Metrics;
 pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};
@@ -36,6 +39,8 @@ pub(crate) use view::{NodeView, ShardView};
 pub(crate) use wire::{Answer, Caller, Lost, Sent};
 pub(crate) use witness::Witness;
 
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -84,4 +89,18 @@ pub(crate) async fn wait_for<T>(
 /// Sleeps for a fixed time while the processes under test run or are frozen.
 pub(crate) async fn pass(time: Duration) {
     tokio::time::sleep(time).await;
+}
+
+/// Copies a directory with everything below it.
+pub(crate) fn copy_dir(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("a directory");
+    for entry in fs::read_dir(from).expect("a directory") {
+        let entry = entry.expect("a directory");
+        let target = to.join(entry.file_name());
+        if entry.file_type().expect("a file").is_dir() {
+            copy_dir(&entry.path(), &target);
+        } else {
+            fs::copy(entry.path(), target).expect("copied");
+        }
+    }
 }

@@ -84,6 +84,14 @@ impl Fleet {
         super::holdfast(&[&["recover", "--url", &urls.join(",")], arguments].concat())
     }
 
+    /// Stops all running nodes with SIGTERM.
+    pub(crate) async fn stop_all(&mut self) {
+        self.running().into_iter().for_each(|id| self.terminate(id));
+        for id in self.running() {
+            assert!(self.wait_exit(id, SOON).await.success(), "node {id}");
+        }
+    }
+
     /// Starts a spare node with a token.
     pub(crate) async fn join(&mut self, id: usize, by: usize, token: &str) {
         let more = ["--join".to_owned(), self.url(by), "--token".to_owned(), token.to_owned()];

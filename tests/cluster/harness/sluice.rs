@@ -34,7 +34,11 @@ pub(crate) struct Sluices {
 impl Sluices {
     /// Starts a cluster whose nodes talk through sluices.
     pub(crate) async fn start(plan: Plan) -> (Fleet, Sluices) {
-        let mut fleet = Fleet::prepare(plan);
+        Sluices::unite(Fleet::prepare(plan)).await
+    }
+
+    /// Like [`Sluices::start`], for prepared nodes.
+    pub(crate) async fn unite(mut fleet: Fleet) -> (Fleet, Sluices) {
         let (shut, seen) = watch::channel(BTreeSet::new());
         let mut ports = Vec::new();
         for id in fleet.ids() {
@@ -62,6 +66,11 @@ impl Sluices {
         self.shut.send_modify(|shut| {
             shut.insert((shard, Some(node as u64)));
         });
+    }
+
+    /// Ends every cut.
+    pub(crate) fn open_all(&self) {
+        self.shut.send_modify(Cuts::clear);
     }
 
     /// Lets a shard's connections through again.

@@ -9,6 +9,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+const DEADLINE: &str = "Holdfast-Deadline-Ms";
 /// The connect timeout.
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 /// The response timeout. It exceeds every deadline that a test sets, so reaching it means a hang.
@@ -73,18 +74,22 @@ pub(crate) type Sent = Result<Answer, Lost>;
 #[derive(Debug)]
 pub(crate) struct Caller {
     pub(crate) at: SocketAddr,
+    /// Replaces the node's default for a request that names no deadline.
+    pub(super) deadline: Option<Duration>,
     stream: Option<BufReader<TcpStream>>,
+    /// The last request, for the message of a hang.
+    sent: String,
 }
 
 impl Caller {
     pub(crate) fn new(at: SocketAddr) -> Caller {
-        Caller { at, stream: None }
+        Caller { at, deadline: None, stream: None, sent: String::new() }
     }
 
     /// Switches to another node.
     pub(crate) fn turn_to(&mut self, at: SocketAddr) {
         if self.at != at {
-            *self = Caller::new(at);
+            (self.at, self.stream) = (at, None);
         }
     }
 
@@ -107,7 +112,7 @@ impl Caller {
         within: Duration,
     ) -> Sent {
         let within = within.as_millis().to_string();
-        let headers = [("Idempotency-Key", key), ("Holdfast-Deadline-Ms", within.as_str())];
+        let headers = [("Idempotency-Key", key), (DEADLINE, within.as_str())];
         self.send("POST", path, &headers, Some(body)).await
     }
 
@@ -135,6 +140,10 @@ impl Caller {
         for (name, value) in headers {
             text.push_str(&format!("{name}: {value}\r\n"));
         }
+        let has_own = headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(DEADLINE));
+        if let Some(deadline) = self.deadline.filter(|_| !has_own) {
+            text.push_str(&format!("{DEADLINE}: {}\r\n", deadline.as_millis()));
+        }
         if let Some(body) = body {
             let body = body.to_string();
             text.push_str("Content-Type: application/json\r\n");
@@ -147,6 +156,7 @@ impl Caller {
             self.stream = None;
             return Err(Lost::Unknown(error.to_string()));
         }
+        self.sent = text;
         Ok(())
     }
 
@@ -158,7 +168,7 @@ impl Caller {
         let answer = match timeout(ANSWER_WITHIN, read_answer(&mut stream)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => return Err(Lost::Unknown(error.to_string())),
-            Err(_) => panic!("{} has not answered within {ANSWER_WITHIN:?}: it hangs", self.at),
+            Err(_) => panic!("no answer within {ANSWER_WITHIN:?} to {:?}: it hangs", self.sent),
         };
         let closes = answer.header("connection").is_some_and(|v| v.eq_ignore_ascii_case("close"));
         if !closes {

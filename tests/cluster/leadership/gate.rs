@@ -134,7 +134,14 @@ pub(super) async fn attempts_are_counted_from_zero(stage: Rc<Stage>) {
         stage.enter(step).await;
         let attempt = |key: &str| one("ticket", key, "ann").header("Holdfast-Tenant", "attempts");
         stage.gets(201, attempt(&format!("{step:?}"))).await;
-        assert_eq!(stage.gets(429, attempt("more")).await.text_of("reason"), "buyer");
+        // A key that shares a cell of the in-flight filter with one of another probe's batch passes
+        // for a retry, and is not counted.
+        let mut reasons = Vec::new();
+        for key in (0..5).map(|number| format!("{step:?}-{number}")) {
+            reasons
+                .push(attempt(&key).to(stage.fleet(), stage.leader()).await.body["reason"].take());
+        }
+        assert!(reasons.contains(&json!("buyer")), "{step:?}: {reasons:?}");
     }
 }
 

@@ -50,8 +50,6 @@ async fn start(loss: Loss, receiver: &Receiver) -> (Fleet, Option<Sluices>) {
         .set("raft.heartbeat_ms", 400)
         // Only the test moves leadership.
         .set("raft.prefer_every_ms", 86_400_000)
-        .set("log.hung_ms", 30_000)
-        .set("log.dead_ms", 60_000)
         // A cut-off leader still has a queue and a running pull when its fence closes.
         .set("batch.entry_bytes_max", 4_096)
         .set("stock.wait_ms_max", 5_000)

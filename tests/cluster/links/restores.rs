@@ -6,7 +6,6 @@
 //! offer and the paid ones add up to the stock whenever `link run --once` has passed.
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -15,7 +14,7 @@ use self::LinkStep::{Accepted, Release, Sell, Sent};
 use super::pair;
 use crate::access::call;
 use crate::backup::{exits, report_of, serve};
-use crate::harness::{Fleet, verb_path};
+use crate::harness::{Fleet, copy_dir, verb_path};
 use crate::sales::{change, place};
 
 #[derive(Debug, Clone, Copy)]
@@ -168,9 +167,7 @@ async fn preserve(fleet: &mut Fleet, fate: RegionFate) {
         RegionFate::Restored => drop(exits(fleet, "backup --to old", 0)),
         RegionFate::Recovered => {
             fleet.kill(1);
-            let mut copy = Command::new("cp");
-            copy.arg("-a").arg(fleet.data_dir(1)).arg(fleet.dir().join("old"));
-            assert!(copy.status().expect("cp runs").success());
+            copy_dir(&fleet.data_dir(1), &fleet.dir().join("old"));
             fleet.start_node(1);
             fleet.wait_ready().await;
         }

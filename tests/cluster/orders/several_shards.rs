@@ -7,6 +7,7 @@ use crate::access::{Call, call, everywhere, prepare};
 use crate::cart_rules::{act, in_batch};
 use crate::draw;
 use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::homes::Till;
 use crate::sales::{change, post, sell};
 
 #[tokio::test]
@@ -33,22 +34,12 @@ async fn orders_meet_spread_items_draws_and_tenants_and_refuse_what_needs_one_sh
     fleet.settle().await;
 }
 
-/// Waits until an item has these held and sold units.
-async fn has_taken(fleet: &Fleet, item: &str, wanted: [u64; 2]) {
-    wait_for(&format!("{item} has {wanted:?}"), SOON, async || {
-        let audit = fleet.read(1, &format!("/v1/items/{item}/audit")).await;
-        let taken = ["held", "sold"].map(|name| audit.number_of(name));
-        if taken == wanted { Ok(()) } else { Err(audit.text) }
-    })
-    .await;
-}
-
 async fn abilities_of_one_shard_are_refused(fleet: &Fleet, item: &str) {
     let one = || basket(item, &[item]);
     let late = expired(fleet, &format!("late-{item}"), one()).await;
     let held = post(fleet, "/v1/orders", one()).await;
     let sold = sell(fleet, item, json!({"buyer": "ann", "quantity": 1})).await;
-    has_taken(fleet, item, [1, 1]).await;
+    Till::of(fleet, "default").has_taken(item, [1, 1]).await;
     let cursor = &mut cursor_now(fleet).await;
     let changes = json!({"reason": "van", "changes": [{"item": item, "delta": 1}]});
     let mut problems = Vec::new();
@@ -69,7 +60,8 @@ async fn abilities_of_one_shard_are_refused(fleet: &Fleet, item: &str) {
     for problem in problems {
         let shown = json!(["status", "type", "reason"].map(|name| &problem[name]));
         assert_eq!(shown, json!([409, "/problems/cluster-refused", "several-shards"]), "{problem}");
-        assert!(problem["detail"].to_string().contains("--shards 1"), "{problem}");
+        let detail = problem["detail"].to_string();
+        assert!(detail.contains("--shop") && detail.contains("holdfast regroup"), "{problem}");
     }
     act(&late, "confirm", "pay").json(json!({"reacquire": true})).gets(410, fleet, 3).await;
     fleet.settle().await;
@@ -89,7 +81,7 @@ async fn longest_order_reaches_every_shard(fleet: &Fleet, items: &[&str]) {
     for (verb, body, sold) in [("confirm", paid, 9), ("ship", json!({}), 9), ("return", back, 1)] {
         change(fleet, &placed, verb, body).await;
         for item in items {
-            has_taken(fleet, item, [2, sold]).await;
+            Till::of(fleet, "default").has_taken(item, [2, sold]).await;
         }
     }
     let found = fleet.read(2, "/v1/orders?reference=pay-7").await.body;
@@ -115,8 +107,8 @@ async fn spread_item_sells_its_last_unit(fleet: &Fleet, item: &str) {
     let refused = order("k", pair("bob", item, "pass", 1)).gets(409, fleet, 3).await;
     assert_eq!((refused.number_of("line"), refused.text_of("item")), (1, "pass"));
     change(fleet, &all, "confirm", json!({})).await;
-    has_taken(fleet, "pass", [0, 8]).await;
-    has_taken(fleet, item, [2, 2]).await;
+    Till::of(fleet, "default").has_taken("pass", [0, 8]).await;
+    Till::of(fleet, "default").has_taken(item, [2, 2]).await;
 }
 
 async fn draw_decides_on_the_whole_order(fleet: &Fleet, item: &str) {
@@ -128,7 +120,7 @@ async fn draw_decides_on_the_whole_order(fleet: &Fleet, item: &str) {
         assert_eq!(["line", "number"].map(|name| refused.number_of(name)), [1, *number]);
         order("k", pair(early, item, "ticket", 1)).gets(201, fleet, node).await;
     }
-    has_taken(fleet, item, [5, 2]).await;
+    Till::of(fleet, "default").has_taken(item, [5, 2]).await;
 }
 
 async fn tenants_have_their_own_order_books_and_limits(fleet: &Fleet) {

@@ -14,6 +14,11 @@ impl Workload {
     pub(crate) fn use_order_book(&mut self) {
         self.market.has_book = true;
     }
+
+    /// Tells the record that the items now share a home.
+    pub(crate) fn allow_late_confirms(&self) {
+        self.market.record.borrow_mut().has_late_confirms = true;
+    }
 }
 
 impl Order {

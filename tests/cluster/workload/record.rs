@@ -196,6 +196,8 @@ pub(super) struct Record {
     pub(super) parted: BTreeSet<String>,
     /// How often each feature was reached.
     pub(super) reached: BTreeMap<String, u64>,
+    /// Whether the lines of an order expire with it, so that a late confirm can sell them.
+    pub(super) has_late_confirms: bool,
     keys: u64,
 }
 
@@ -227,7 +229,9 @@ impl Record {
         assert_eq!(*id, hold.id, "one key has made two holds: {hold:?}");
         if let Some(before) = self.holds.remove(&hold.id) {
             let is_same = before.reference == hold.reference && before.quantity == hold.quantity;
-            let is_explained = self.unsure.contains(&hold.id) || effect.explains(&before, &hold);
+            let is_explained = self.unsure.contains(&hold.id)
+                || effect.explains(&before, &hold)
+                || self.follows_late_order(&before, &hold);
             assert!(is_same && is_explained, "{effect:?} cannot turn {before:?} into {hold:?}");
             match (before.state, hold.state) {
                 (HoldPhase::Waiting, _) if hold.offered_at.is_some() => self.note("offer"),
@@ -240,6 +244,14 @@ impl Record {
             hold.shipped = hold.shipped.max(before.shipped);
         }
         self.holds.insert(hold.id.clone(), hold);
+    }
+
+    fn follows_late_order(&self, before: &SeenHold, after: &SeenHold) -> bool {
+        use HoldPhase::{Expired, Held, Released, Sold};
+        self.has_late_confirms
+            && after.is_line()
+            && self.orders.get(after.origin().0).is_some_and(|order| order.is_in_book)
+            && matches!((before.state, after.state), (Held, Expired) | (Expired, Sold | Released))
     }
 
     /// Forgets the holds and keys of a deleted item.

@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::Workload;
 use super::catalog::{PLAIN_WARES, Shape, TRACKED};
+use super::laws::agrees;
 use super::link::Ask;
 use super::record::{Fate, HoldPhase, Record, SeenHold};
-use crate::harness::{hold_path, place_path};
+use crate::harness::{SOON, hold_path, place_path, wait_for};
 
 /// The holds that every shard of the surviving node is known to have, by id.
 pub(crate) struct SafeHolds(BTreeMap<String, SeenHold>);
@@ -34,6 +35,41 @@ impl Workload {
             join_all(customers.map(|it| Box::pin(it.place_plain_cart(market, pays)))).await;
         }
         Box::pin(market.judge()).await;
+    }
+
+    /// Waits until no hold will expire within a minute. Returns the ids of all holds.
+    pub(crate) async fn come_to_rest(&self) -> Vec<String> {
+        let (market, link) = (&self.market, &mut self.market.link());
+        let ids = Vec::from_iter(market.record.borrow().holds.keys().cloned());
+        let mut earlier = Vec::new();
+        // An expiry can make an offer to a hold that was already read, so two passes must agree.
+        wait_for("the brief holds end", SOON, async || {
+            let mut open = Vec::new();
+            for id in &ids {
+                let hold = link.read(&hold_path(id)).await;
+                if matches!(hold.text_of("state"), "held" | "waiting") {
+                    agrees(hold.number_of("expires_in_ms") > 60_000, || hold.text.clone())?;
+                    open.push(hold.number_of("revision"));
+                }
+            }
+            agrees(std::mem::replace(&mut earlier, open) == earlier, || "a change".to_owned())
+        })
+        .await;
+        Box::pin(market.judge()).await;
+        ids
+    }
+
+    /// Checks that every placement so far repeats its outcome, and judges the cluster.
+    pub(crate) async fn repeat_placements(&self) {
+        let (market, link) = (&self.market, &mut self.market.link());
+        let keys = Vec::from_iter(market.record.borrow().orders.keys().cloned());
+        for key in keys {
+            market.replay(link, &key).await;
+        }
+        // Marks rise with time, and a twin of this cluster starts from the earlier ones.
+        let marks = Vec::from_iter(market.wares.iter().map(|ware| ware.borrow().mark));
+        Box::pin(market.judge()).await;
+        market.wares.iter().zip(marks).for_each(|(ware, mark)| ware.borrow_mut().mark = mark);
     }
 
     /// Judges the paused cluster that `report` describes, and continues the record from it.

@@ -59,6 +59,7 @@ fn headers_of_checkpoints_are_read_or_refused() {
 fn identities_are_read_or_refused() {
     campaign("identities", |rng| {
         let identity = Identity {
+            rule: Default::default(),
             cluster_id: rng.random(),
             node: NodeId(rng.random()),
             log_uuid: rng.random(),

@@ -62,7 +62,7 @@ fn check_mark(
         let sales = paid_sales(orders);
         let options = Some((sales.clone(), WallClock::system()));
         let (_, paid) =
-            restore(directory, mark, &RecoveryOptions { sales: options, closes: false })?;
+            restore(directory, mark, &RecoveryOptions { sales: options, ..Default::default() })?;
         check_items(&paid).map_err(|law| format!("with the paid sales, {law}"))?;
         RestoredOrders::of(&paid, &promise).check_sales(orders, &sales, &listed)?;
         let report = paid.sales();

@@ -35,7 +35,7 @@ impl JointAdjustment {
         }
     }
 
-    /// Moves free units from one item to another.
+    /// Moves free units from one item to another. The parts of a bundle do not follow.
     pub fn moving(
         from: &str,
         to: &str,
@@ -97,10 +97,13 @@ pub struct AdjustedItem {
     pub available: u64,
     /// The item's revision now.
     pub revision: u64,
+    /// The parts, if the item is a bundle. They do not follow its change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts_unchanged: Vec<String>,
 }
 
 impl Client {
-    /// Changes several totals, all or none, once for each `key`. Needs a cluster of one shard.
+    /// Changes several totals, all or none, once for each `key`. Needs a `--shop` cluster.
     ///
     /// # Errors
     ///

@@ -12,7 +12,7 @@ use crate::api::{LIST_LIMIT_MAX, Timestamp};
 pub struct StockCause {
     /// `sale`, `shipment`, `return`, `write-off`, `delta`, `count`, `allowance`, `link` or `other`.
     pub cause: String,
-    /// A finer cause, such as `created` or `transfer`.
+    /// A finer cause, such as `created`, `move` or `transfer`.
     pub detail: Option<String>,
     /// Positive if units come, and negative if they go. May be absent before schema version 7.
     pub units: Option<i64>,

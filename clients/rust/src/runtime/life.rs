@@ -16,10 +16,10 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend};
-use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 
 use super::random::SplitMix64;
+use super::sim::SimRuntime;
 
 thread_local! {
     /// The life of the running task.

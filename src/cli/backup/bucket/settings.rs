@@ -96,6 +96,11 @@ pub(super) fn credentials() -> Result<Credentials, String> {
     })
 }
 
+/// Returns whether the credentials come from the variables, which only a restart can change.
+pub(super) fn has_fixed_credentials() -> bool {
+    credentials_of(variable).is_some()
+}
+
 fn credentials_of(value: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
     let (id, secret) = (value("AWS_ACCESS_KEY_ID")?, value("AWS_SECRET_ACCESS_KEY")?);
     Some(match value("AWS_SESSION_TOKEN") {

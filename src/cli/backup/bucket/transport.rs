@@ -14,7 +14,8 @@ use indicatif::ProgressBar;
 use rusty_s3::S3Action;
 use tokio::runtime::{Builder, Runtime};
 
-use super::settings::{credentials, variable};
+use super::settings::{credentials, has_fixed_credentials, variable};
+use super::xml::in_s3_namespace;
 use crate::cli::output::{Console, escape_controls};
 use crate::client::Credentials;
 use crate::client::connector::{Connector, Pool, TlsRejection};
@@ -43,6 +44,14 @@ const PASSING: [&str; 7] = [
     "RequestTimeout",
     "ServiceUnavailable",
     "SlowDown",
+];
+/// Errors that refuse the access key itself, as status 401 does.
+const BAD_KEY: [&str; 5] = [
+    "ExpiredToken",
+    "InvalidAccessKeyId",
+    "InvalidSecurity",
+    "InvalidToken",
+    "SignatureDoesNotMatch",
 ];
 
 /// Drives the connections, because the callers block.
@@ -81,7 +90,11 @@ impl S3Response {
         self.headers.get(name)?.to_str().ok()
     }
 
-    pub(super) fn text(&self) -> &str {
+    pub(super) fn xml(&self) -> String {
+        in_s3_namespace(self.text())
+    }
+
+    fn text(&self) -> &str {
         std::str::from_utf8(&self.body).unwrap_or_default()
     }
 
@@ -207,15 +220,16 @@ impl S3Transport {
         action: &str,
         response: S3Response,
     ) -> Result<S3Response, FileFault> {
-        match (response.status, response.code()) {
-            (200..300, "") => Ok(response),
-            _ => Err(FileFault::Io(format!(
-                "{} refuses to {action}: {}. {}",
-                self.origin,
-                response.describe(),
-                response.advice()
-            ))),
+        let (status, code) = (response.status, response.code());
+        if let (200..300, "") = (status, code) {
+            return Ok(response);
         }
+        let (cause, advice) = (response.describe(), response.advice());
+        let text = format!("{} refuses to {action}: {cause}. {advice}", self.origin);
+        if (status == 401 || BAD_KEY.contains(&code)) && has_fixed_credentials() {
+            return Err(FileFault::Credentials(text));
+        }
+        Err(FileFault::Io(text))
     }
 
     /// Describes a success that lacks what S3 promises.

@@ -86,7 +86,7 @@ impl<'a> ObjectUpload<'a> {
                 signed(address.create_multipart_upload(credentials, key), &[], &Bytes::new())
             })?;
             let begun =
-                CreateMultipartUpload::parse_response(transport.accept("write", response)?.text());
+                CreateMultipartUpload::parse_response(&transport.accept("write", response)?.xml());
             self.id = Some(begun.map_err(|error| transport.not_s3(error))?.upload_id().to_owned());
         }
         let (id, number) = (self.id.as_deref().unwrap_or_default(), self.etags.len() as u16 + 1);

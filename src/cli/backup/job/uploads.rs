@@ -35,9 +35,11 @@ const WAITING_MAX: usize = 256;
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// The time for deleting the parts of an interrupted upload.
 const ABORT_WITHIN: Duration = Duration::from_secs(5);
-/// A service that has just started may refuse for a moment, so a running job asks this often.
-const REFUSALS_MAX: u32 = 5;
-const UPLOAD_PAUSE: Duration = Duration::from_secs(2);
+/// A service that has just started may not know its keys yet, so a running job asks this often.
+const KEY_REFUSALS_MAX: u32 = 5;
+/// The pause after a failed step doubles, because the step may upload a whole base.
+const UPLOAD_PAUSE_MIN: Duration = Duration::from_millis(500);
+const UPLOAD_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// The state that both halves share.
 struct BucketJob {
@@ -221,26 +223,31 @@ impl BucketJob {
         is_whole.then_some(()).ok_or_else(lost)
     }
 
-    /// Runs a step of the writer. A following job repeats it through any outage.
+    /// Runs a step of the writer. A following job repeats it through any outage, and once it has
+    /// stored a file, through any refusal that can end without a restart.
     async fn persist<T: Send + 'static>(
         &self,
         step: impl Fn(&mut BackupWriter) -> Result<T, BackupFileError> + Send + Sync + 'static,
-    ) -> Result<T, BackupFileError> {
-        let (step, mut refusals) = (Arc::new(step), 0);
+    ) -> Result<T, CliError> {
+        let (step, mut key_refusals, mut pause) = (Arc::new(step), 0, UPLOAD_PAUSE_MIN);
         loop {
             let (step, writer) = (Arc::clone(&step), Arc::clone(&self.writer));
             let error = match on_thread(move || step(&mut writer.lock())).await {
                 Err(error) if self.run.job != BackupJob::Base => error,
-                done => return done,
+                done => return Ok(done?),
             };
-            if !matches!(error.fault, FileFault::Unreachable(_)) {
-                refusals += 1;
-                if refusals == REFUSALS_MAX || !self.has_stored.get() {
-                    return Err(error);
-                }
+            let is_outage = matches!(error.fault, FileFault::Unreachable(_));
+            let is_taken = matches!(error.fault, FileFault::OtherCluster { .. });
+            if is_taken || !(is_outage || self.has_stored.get()) {
+                return Err(error.into());
+            }
+            key_refusals += u32::from(matches!(error.fault, FileFault::Credentials(_)));
+            if key_refusals == KEY_REFUSALS_MAX {
+                return Err(CliError::Usage(format!("{error}. Then start the job again")));
             }
             self.run.note(&format!("{error}; still trying"));
-            sleep(UPLOAD_PAUSE).await;
+            sleep(pause).await;
+            pause = UPLOAD_PAUSE_MAX.min(pause * 2);
         }
     }
 

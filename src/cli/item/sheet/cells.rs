@@ -4,6 +4,8 @@ use clap::ValueEnum;
 
 use crate::api::UNITS_MAX;
 use crate::server::http::NameRule;
+pub(in crate::cli) use crate::server::ledger::paid::is_digits;
+use crate::server::ledger::paid::is_scientific;
 
 /// Spreadsheets evaluate a cell that begins with one of these.
 pub(super) const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
@@ -71,17 +73,6 @@ pub(super) fn trim(cell: &str) -> &str {
     let text = cell.trim_start_matches(is_padding).trim_end();
     let opening = if cell.starts_with(is_padding) { "\"" } else { "=\"" };
     text.strip_prefix(opening).and_then(|rest| rest.strip_suffix('"')).unwrap_or(text)
-}
-
-pub(in crate::cli) fn is_digits(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-/// Returns whether the text looks like `4.00638E+12`.
-fn is_scientific(text: &str) -> bool {
-    text.split_once("E+").or_else(|| text.split_once("e+")).is_some_and(|(mantissa, exponent)| {
-        mantissa.splitn(2, ['.', ',']).all(is_digits) && is_digits(exponent)
-    })
 }
 
 fn is_sum_label(text: &str) -> bool {

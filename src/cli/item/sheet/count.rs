@@ -8,7 +8,7 @@ use super::entries::{QuantityRow, StockEntry, read_entries};
 use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::table::{TableFormat, TableRow, read_table};
-use super::{Sheet, SheetError, SheetKind, read_sheet};
+use super::{Sheet, SheetError, SheetKind, read_sheet, rivals};
 use crate::api::UNITS_MAX;
 use crate::cli::CliError;
 use crate::cli::output::Console;
@@ -78,6 +78,7 @@ pub(in crate::cli) fn read_count(
     read_sheet(file, "nothing was counted", console, |text, notes| {
         let header = map.header(text, notes)?;
         check_basis(&header, basis_flag).map_err(|why| SheetError::new(None, why))?;
+        rivals::check(&header, options, SheetKind::Count, notes)?;
         read_entries(&header, options, SheetKind::Count, notes, |entry, row, errors| {
             let StockEntry { item, quantity } = entry;
             let allowance = row.cell("allowance").filter(|cell| !cell.is_empty());

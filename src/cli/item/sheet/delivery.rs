@@ -12,7 +12,7 @@ use super::decimals::DecimalMark;
 use super::entries::{QuantityRow, read_entries};
 use super::header::SheetHeader;
 use super::mapping::{ColumnFlag, MappingArgs, RepeatedNames};
-use super::{CsvRecord, Sheet, SheetError, SheetKind, is_named, read_sheet, shell_word};
+use super::{CsvRecord, Sheet, SheetError, SheetKind, is_named, read_sheet, rivals, shell_word};
 use crate::cli::CliError;
 use crate::cli::item::barcodes::is_like_barcode;
 use crate::cli::output::Console;
@@ -76,7 +76,8 @@ pub(in crate::cli) struct DeliveryColumns {
     /// Append TEXT to every name, such as /berlin for the location that has got the goods.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     item_suffix: Option<String>,
-    /// List and leave out the rows without a name or a usable quantity, such as remarks.
+    /// List and leave out the rows without a name or a usable quantity, such as remarks. To add
+    /// them later, correct the note and use --complete.
     #[arg(long)]
     skip_invalid: bool,
 }
@@ -123,7 +124,7 @@ impl DeliveryColumns {
         file: &Path,
         console: Console,
     ) -> Result<Sheet<DeliveryRow>, CliError> {
-        let mut options = MappingArgs {
+        let given = MappingArgs {
             columns: self.columns,
             prefer: self.prefer,
             subtract: self.subtract,
@@ -134,11 +135,12 @@ impl DeliveryColumns {
             ..MappingArgs::default()
         };
         read_sheet(file, "nothing was received", console, |text, notes| {
-            let recognised = recognise_columns(text, &options)?;
-            options.columns.extend(recognised);
+            let mut options = given.clone();
+            options.columns.extend(recognise_columns(text, &given)?);
             let map = options.check(SheetKind::Delivery);
             let header =
                 map.map_err(|e| SheetError::new(None, e.to_string()))?.header(text, notes)?;
+            rivals::check(&header, &given, SheetKind::Delivery, notes)?;
             let ignored = listed(header.unread().map(|(_, cell)| excerpt(cell)));
             if !ignored.is_empty() {
                 notes.push(format!("these columns are ignored: {ignored}"));
@@ -191,7 +193,7 @@ fn recognise_columns(text: &str, options: &MappingArgs) -> Result<Vec<ColumnFlag
     fields.into_iter().map(choose).collect()
 }
 
-fn is_usual_header(cell: &str, field: &str) -> bool {
+pub(super) fn is_usual_header(cell: &str, field: &str) -> bool {
     let cell = cell.to_lowercase().replace('.', " ");
     if field == "item" {
         return ITEM_HEADERS.iter().any(|name| is_named(&cell, name));

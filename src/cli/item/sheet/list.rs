@@ -10,7 +10,7 @@ use super::entries::{QuantityRow, StockEntry, read_entries};
 use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::table::TableRow;
-use super::{CsvRecord, Sheet, SheetError, SheetKind, letters, money, read_sheet};
+use super::{CsvRecord, Sheet, SheetError, SheetKind, letters, money, read_sheet, rivals};
 use crate::cli::CliError;
 use crate::cli::output::Console;
 
@@ -63,6 +63,7 @@ pub(in crate::cli) fn read_list(
         if !options.names("total") && !is_export {
             money::check(&header, |record| read_figures(&header, stock, record, &mut None), notes)?;
         }
+        rivals::check(&header, options, SheetKind::List, notes)?;
         let column_of = |field: &str| COLUMNS.iter().find(|column| column.name == field);
         let read: Vec<_> = header.columns.iter().filter_map(|(_, it)| column_of(it)).collect();
         let mut unread = None;

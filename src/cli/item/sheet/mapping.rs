@@ -19,7 +19,7 @@ const NAME_PARTS_MAX: usize = 8;
 /// The most columns of a header that a message lists.
 const LISTED_COLUMNS_MAX: usize = 100;
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "A shop's own file")]
 pub(in crate::cli) struct MappingArgs {
     /// Read FIELD from the column HEADER. Repeat it for each field: other columns are not read. Up

@@ -139,7 +139,7 @@ pub(super) fn typed_column(header: &CsvRecord<'_>, base: usize) -> Option<usize>
     typed.filter(|at| *at != base)
 }
 
-fn names_withheld_units(name: &str) -> bool {
+pub(super) fn names_withheld_units(name: &str) -> bool {
     let name = name.to_lowercase();
     name == THRESHOLD_NAME
         || name.split(|c: char| !c.is_alphabetic()).any(|word| WITHHELD_WORDS.contains(&word))

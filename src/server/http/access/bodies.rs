@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use crate::api::Timestamp;
 use crate::server::http::response::time;
+use crate::server::ledger::Homes;
 use crate::server::ledger::UnixMs;
 use crate::server::ledger::access::{
     AccessMark, ActionRecord, TenantLimits, TokenRecord, TokenState,
@@ -138,6 +139,21 @@ impl From<TenantLimits> for LimitsBody {
 pub(crate) struct TenantBody {
     pub tenant: String,
     pub limits: LimitsBody,
+    /// With `--shop`, the holds that one shard remembers: `limits.holds` times the shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    holds_max: Option<u64>,
+}
+
+impl TenantBody {
+    pub(super) fn of(tenant: String, limits: TenantLimits, homes: Homes) -> TenantBody {
+        let holds = limits.holds.filter(|_| !homes.rule.is_implied());
+        TenantBody {
+            tenant,
+            limits: limits.into(),
+            holds_max: holds.map(|it| homes.effective(it.get())),
+        }
+    }
 }
 
 /// The tenants that have limits or a token.

@@ -20,7 +20,7 @@ const RATE_MAX: u32 = 10_000_000;
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let known = state.gateway.tenant_limits().ok_or_else(|| state.not_serving())?.into_iter();
-    let tenants = known.map(|(tenant, limits)| TenantBody { tenant, limits: limits.into() });
+    let tenants = known.map(|(tenant, limits)| TenantBody::of(tenant, limits, state.node.homes()));
     response::ok(&TenantList { tenants: tenants.collect() })
 }
 
@@ -33,8 +33,8 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let tenant = call.id_in_path(3, "tenant")?;
     let mut known = state.gateway.tenant_limits().ok_or_else(|| state.not_serving())?;
-    let limits = known.remove(&tenant).unwrap_or_default().into();
-    response::ok(&TenantBody { tenant, limits })
+    let limits = known.remove(&tenant).unwrap_or_default();
+    response::ok(&TenantBody::of(tenant, limits, state.node.homes()))
 }
 
 pub(crate) fn read_doc() -> RouteDoc {

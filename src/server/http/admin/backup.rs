@@ -13,7 +13,8 @@ use utoipa::openapi::Required;
 
 use crate::api::{ProblemKind, Timestamp};
 use crate::server::backup::{
-    BackupError, BackupFrame, BackupRequest, BackupStream, READER_PAUSE_MAX,
+    BackupError, BackupFrame, BackupRequest, BackupStream, EVERY_MS_MAX, EVERY_MS_MIN,
+    READER_PAUSE_MAX,
 };
 use crate::server::http::openapi::parameter::{one_of, query, text};
 use crate::server::http::openapi::route_doc::RouteDoc;
@@ -53,6 +54,9 @@ pub(crate) struct StoredBackup {
     pub(crate) cluster_id: String,
     /// The backup has every change that was acknowledged before this time.
     pub(crate) from: Timestamp,
+    /// For a following job, the time until its next file, in ms.
+    #[schema(minimum = 1000, maximum = 3600000)]
+    pub(crate) every_ms: Option<u64>,
 }
 
 /// The last backup that the node knows of.
@@ -172,12 +176,13 @@ pub(crate) async fn note_stored(state: &HttpState, call: &HttpCall) -> HandlerRe
     let mut fields = call.fields()?;
     let cluster_id = fields.required().hex16("cluster_id");
     let from = fields.required().time("from");
+    let every_ms = fields.integer("every_ms", EVERY_MS_MIN, EVERY_MS_MAX);
     let (cluster_id, from) = fields.finish_with(cluster_id.zip(from))?;
     let source = state.node.backups().ok_or_else(|| state.not_serving())?;
     if cluster_id != source.cluster_id() {
         return Err(BackupError::OtherCluster.into());
     }
-    source.note_stored(from).await.map_err(|error| {
+    source.note_stored(from, every_ms).await.map_err(|error| {
         HttpError::new(
             ProblemKind::NotServing,
             format!("This node cannot write its disk: {error}."),

@@ -7,6 +7,7 @@ use crate::api;
 use crate::server::http::health::alerts::NodeAlert;
 use crate::server::http::health::restore::RestoreHealth;
 use crate::server::http::health::tenants::TenantHealth;
+use crate::server::ledger::HomeRule;
 use crate::server::ledger::access::AccessMark;
 
 /// The cluster as one node sees it (`GET /admin/v1/cluster`).
@@ -38,6 +39,9 @@ pub(crate) struct ClusterBody {
     pub nodes: Vec<api::Node>,
     /// The node's shards.
     pub shards: Vec<api::Shard>,
+    /// `tenant` if all items of a tenant share a shard, as with `--shop`; otherwise `item`.
+    #[schema(value_type = String, pattern = "^(item|tenant)$", required = false)]
+    pub homes: HomeRule,
     /// How many more nodes may fail before some shard has no quorum, as far as this node sees.
     pub failures_tolerated: u64,
     /// The version that the answering node runs.
@@ -66,6 +70,10 @@ pub(crate) struct ClusterBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub backup_age_ms: Option<u64>,
+    /// How late the next file of a following backup job is, in ms; absent after a week without one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub backup_overdue_ms: Option<u64>,
     /// The answering node's resident memory, in bytes; absent if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -104,6 +112,26 @@ pub(crate) struct ClusterViews {
     pub views: Vec<serde_json::Value>,
 }
 
+/// First step of `cluster init`: the identity that an empty node takes
+/// (`POST /admin/v1/adopt`).
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = Adopt)]
+pub(crate) struct AdoptBody {
+    /// The cluster id: 16 random bytes in hex.
+    #[schema(min_length = 32, max_length = 32)]
+    pub cluster_id: String,
+    /// The node's id from now on.
+    #[schema(minimum = 1)]
+    pub node: u64,
+    /// The cluster's fixed settings.
+    pub settings: api::ClusterSettings,
+    /// The cluster's `cluster.homes`. The default is `item`.
+    #[serde(skip_serializing_if = "HomeRule::is_implied")]
+    #[schema(value_type = String, pattern = "^(item|tenant)$", required = false)]
+    pub homes: HomeRule,
+}
+
 /// The response to a successful join.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Joined)]
@@ -116,6 +144,10 @@ pub(crate) struct JoinedBody {
     pub operation: u64,
     /// The cluster's fixed settings.
     pub settings: api::ClusterSettings,
+    /// The cluster's `cluster.homes`, unless that is `item`.
+    #[serde(skip_serializing_if = "HomeRule::is_implied")]
+    #[schema(value_type = String, pattern = "^(item|tenant)$", required = false)]
+    pub homes: HomeRule,
     /// The members, including the new node.
     pub members: Vec<api::Member>,
     /// The cluster's access revision and mode, if it has any.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
-use super::bodies::JoinedBody;
+use super::bodies::{AdoptBody, JoinedBody};
 use crate::api::{self, ProblemKind};
 use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
@@ -14,7 +14,7 @@ use crate::server::http::request::fields::Fields;
 use crate::server::http::request::json::Json;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion, Settings};
+use crate::server::ledger::{HomeRule, NodeId, SchemaRange, SchemaVersion, Settings};
 use crate::server::membership::JoinClaim;
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::service::Adopt;
@@ -28,21 +28,28 @@ const TEXT_BYTES_MAX: usize = 255;
 /// `POST /admin/v1/adopt`
 pub(crate) async fn adopt(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let offer = call.fields()?.parse(read_offer)?;
-    response::ok(&state.node.adopt(offer).await.map_err(refused)?)
+    let (offer, rule) = call.fields()?.parse(read_offer)?;
+    response::ok(&state.node.adopt_under(offer, rule).await.map_err(refused)?)
 }
 
 pub(crate) fn adopt_doc() -> RouteDoc {
-    init_step_doc::<api::Adopt, api::Adopted>(
+    init_step_doc::<AdoptBody, api::Adopted>(
         "Step 1 of cluster init: gives an empty node an identity",
     )
 }
 
-fn read_offer(fields: &mut Fields<'_>) -> Option<Adopt> {
+fn read_offer(fields: &mut Fields<'_>) -> Option<(Adopt, HomeRule)> {
     let cluster_id = fields.required().hex16("cluster_id");
     let node = fields.required().units("node");
     let settings = fields.required().object("settings", read_settings).flatten();
-    Some(Adopt { cluster_id: uuid_hex(&cluster_id?), node: NodeId(node?), settings: settings? })
+    let rule = fields.read("homes", |json| {
+        let word = json.into_text();
+        let mut rules = [HomeRule::Item, HomeRule::Tenant].into_iter();
+        rules.find(|it| word.as_deref() == Some(it.word())).ok_or("must be `item` or `tenant`")
+    });
+    let offer =
+        Adopt { cluster_id: uuid_hex(&cluster_id?), node: NodeId(node?), settings: settings? };
+    Some((offer, rule.unwrap_or_default()))
 }
 
 fn read_settings(fields: &mut Fields<'_>) -> Option<Settings> {
@@ -139,6 +146,7 @@ pub(crate) async fn join(state: &HttpState, call: &HttpCall) -> HandlerResult {
             receipt_retention_ms: settings.receipt_retention_ms,
             sold_retention_ms: settings.sold_retention_ms,
         },
+        homes: state.node.homes().rule,
         members: members.collect(),
         access: state.access.is_in_use().then(|| state.access.mark()),
     })

@@ -14,7 +14,7 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity};
-use crate::server::ledger::{Command, LimitChange, SchemaVersion, SetLimits, ShardId};
+use crate::server::ledger::{Command, Homes, LimitChange, SchemaVersion, SetLimits, ShardId};
 use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
 
 /// The limits of the cluster.
@@ -40,8 +40,11 @@ pub(crate) struct ShardUsage {
     shard: u16,
     /// Its items, with copies of spread items and deleted items that are not yet erased.
     items: u64,
-    /// It creates no item while it has so many.
+    /// Its limit as it was set.
     items_per_shard: u64,
+    /// It creates no item while it has so many. With `--shop`, this is the limit times the shards.
+    #[schema(required = false)]
+    items_max: u64,
     /// The sold holds that it remembers.
     sales: u64,
     /// How long it remembers a sale.
@@ -64,7 +67,12 @@ pub(crate) struct PutLimits {
 /// `GET /admin/v1/limits`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    response::ok(&ClusterLimits::of(&capacities(state)?, LimitChange::default(), &[]))
+    response::ok(&ClusterLimits::of(
+        state.homes()?,
+        &capacities(state)?,
+        LimitChange::default(),
+        &[],
+    ))
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
@@ -100,7 +108,10 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let sales_to_forget =
         sold_retention_ms.map(|ms| state.gateway.sales_older_than(ms, state.access.now()));
     let missing = if is_dry_run { Vec::new() } else { propose(state, call, change).await? };
-    let body = ClusterLimits { sales_to_forget, ..ClusterLimits::of(&shards, change, &missing) };
+    let body = ClusterLimits {
+        sales_to_forget,
+        ..ClusterLimits::of(state.node.homes(), &shards, change, &missing)
+    };
     let status = if missing.is_empty() { StatusCode::OK } else { StatusCode::ACCEPTED };
     let mut response = response::json(status, &body, &Origin::default());
     if !is_dry_run {
@@ -151,13 +162,19 @@ fn capacities(state: &HttpState) -> Result<Vec<(ShardId, ShardCapacity)>, HttpEr
 
 impl ClusterLimits {
     /// Describes the shards after a change that the `missing` ones may lack.
-    fn of(shards: &[(ShardId, ShardCapacity)], change: LimitChange, missing: &[ShardId]) -> Self {
+    fn of(
+        homes: Homes,
+        shards: &[(ShardId, ShardCapacity)],
+        change: LimitChange,
+        missing: &[ShardId],
+    ) -> Self {
         let describe = |(shard, now): &(ShardId, ShardCapacity)| {
             let new = if missing.contains(shard) { LimitChange::default() } else { change };
             ShardUsage {
                 shard: shard.0,
                 items: now.items,
                 items_per_shard: new.items_max.unwrap_or(now.items_max),
+                items_max: homes.effective(new.items_max.unwrap_or(now.items_max)),
                 sales: now.sales,
                 sold_retention_ms: new.sold_retention_ms.unwrap_or(now.sold_retention_ms),
             }

@@ -74,6 +74,7 @@ pub(super) fn failures_tolerated(status: &NodeStatus) -> u64 {
 
 fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
     let backup_age = state.node.backups().and_then(|backups| backups.age());
+    let backup_overdue = state.node.backups().and_then(|backups| backups.overdue());
     let memory = MemoryUse::read();
     ClusterBody {
         cluster_id: status.cluster_id.clone(),
@@ -84,6 +85,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         data_dir: status.data_dir.clone(),
         nodes: status.members.iter().map(|member| node(member, status)).collect(),
         shards: status.shards.iter().map(shard).collect(),
+        homes: state.node.homes().rule,
         failures_tolerated: failures_tolerated(status),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         schema: api::Schema { active: status.schema.active.0, reads: range(status.schema.reads) },
@@ -103,6 +105,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
         backup_age_ms: backup_age.map(|age| age.as_millis() as u64),
+        backup_overdue_ms: backup_overdue.map(|late| late.as_millis() as u64),
         memory_resident_bytes: memory.map(|memory| memory.resident_bytes),
         memory_limit_bytes: memory.map(|memory| memory.limit_bytes),
         retained_records: Some(state.gateway.retained_records()).filter(|count| *count > 0),

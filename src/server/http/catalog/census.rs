@@ -156,7 +156,7 @@ fn composite(
     shards: &[ShardId],
     now: UnixMs,
 ) -> Option<CatalogFigures> {
-    let (stock, _) = LocalParts::new(state, name.tenant, shards).stock_of(name.item)?;
+    let (stock, _) = LocalParts::new(state, name.tenant).stock_of(name.item)?;
     let is_sold_out = stock.state == SaleState::SoldOut;
     Some(CatalogFigures {
         is_paused: stock.state == SaleState::Paused,
@@ -199,7 +199,7 @@ impl Censuses {
     }
 }
 
-/// Returns a recent census.
+/// Returns a recent census. It begins another if the last one is older than `max_age`.
 ///
 /// # Errors
 ///
@@ -208,11 +208,13 @@ pub(super) async fn recent(
     state: &HttpState,
     scope: CensusScope,
     shards: &[ShardId],
+    max_age: Option<Duration>,
     deadline: Instant,
 ) -> Result<Arc<Census>, HttpError> {
     let (slot, now) = (state.censuses.slot(&scope), runtime::now());
     let previous = slot.borrow().latest.clone();
-    if let Some(census) = previous.as_ref().filter(|census| now < census.expires) {
+    let is_too_old = previous.as_ref().zip(max_age).is_some_and(|(it, age)| it.began + age < now);
+    if let Some(census) = previous.as_ref().filter(|census| now < census.expires && !is_too_old) {
         return Ok(Arc::clone(census));
     }
     if let Some(state) = state.this.upgrade()
@@ -225,7 +227,11 @@ pub(super) async fn recent(
             slot.send_replace(CensusSlot { latest, is_counting: false });
         });
     }
-    let until = if previous.is_some() { deadline.min(now + PATIENCE) } else { deadline };
+    let until = match previous {
+        None => deadline,
+        Some(_) if is_too_old => now + (deadline.max(now) - now) / 2,
+        Some(_) => deadline.min(now + PATIENCE),
+    };
     let mut changes = slot.subscribe();
     let counted = async { changes.wait_for(|slot| !slot.is_counting).await.is_ok() };
     runtime::timeout_at(until, counted).await.ok();

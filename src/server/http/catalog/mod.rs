@@ -6,6 +6,8 @@
 pub(super) mod census;
 pub(super) mod history;
 
+use std::time::Duration;
+
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -25,6 +27,8 @@ use crate::server::runtime;
 pub(super) const LISTED_MAX: usize = 1000;
 /// The default of `low`, in units.
 const LOW_DEFAULT: u64 = 5;
+/// The highest `max_age_ms`: a day.
+const MAX_AGE_MS_MAX: u64 = 86_400_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum CatalogFilter {
@@ -175,7 +179,8 @@ pub(crate) struct CatalogBody {
 
 /// `GET /v1/catalog`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parameters = call.query(&["filter", "order", "prefix", "low", "limit", "offset"])?;
+    let parameters =
+        call.query(&["filter", "order", "prefix", "low", "limit", "offset", "max_age_ms"])?;
     let filter = match parameters.text("filter") {
         None | Some("all") => CatalogFilter::All,
         Some("sold-out") => CatalogFilter::SoldOut,
@@ -195,16 +200,17 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     };
     let low = parameters.integer("low", 1, UNITS_MAX)?.unwrap_or(LOW_DEFAULT);
     let offset = parameters.integer("offset", 0, LISTED_MAX as u64 - 1)?.unwrap_or(0);
+    let max_age = parameters.integer("max_age_ms", 0, MAX_AGE_MS_MAX)?.map(Duration::from_millis);
     let (limit, prefix) = (parameters.limit()?, parameters.id("prefix")?);
     let (tenant, deadline, shards) = (call.tenant()?, call.deadline()?, state.all_shards()?);
     let scope = |prefix| CensusScope { tenant: tenant.to_owned(), prefix, low };
-    let whole = census::recent(state, scope(String::new()), &shards, deadline).await?;
+    let whole = census::recent(state, scope(String::new()), &shards, max_age, deadline).await?;
     let (totals, counted_twice, began) = (whole.totals, whole.overlap, whole.began);
     let chosen = match prefix {
-        Some(prefix) => census::recent(state, scope(prefix), &shards, deadline).await?,
+        Some(prefix) => census::recent(state, scope(prefix), &shards, max_age, deadline).await?,
         None => whole,
     };
-    let mut parts = LocalParts::new(state, tenant, &shards);
+    let mut parts = LocalParts::new(state, tenant);
     let page = chosen.list(filter, order).iter().skip(offset as usize).take(limit as usize);
     let items = page.filter_map(|listed| {
         Some(CatalogItem {
@@ -229,6 +235,8 @@ pub(crate) fn read_doc() -> RouteDoc {
                  last hour, then by held and by sold units.";
     let low = "The most available units of an item that is low; 5 by default.";
     let offset = "The items to skip. A list ends after 1,000 items: narrow it with `prefix`.";
+    let max_age = "Counts the items again if the last count is older, in ms. If that takes half \
+                   the deadline, the last count is returned: see `age_ms`.";
     RouteDoc::read("items", "Sums all items and lists some of them, from this node's replicas")
         .with(query("filter", filters, "The items to list; `all` by default."))
         .with(query("order", one_of(&["name", "rate"]), order))
@@ -236,5 +244,6 @@ pub(crate) fn read_doc() -> RouteDoc {
         .with(query("low", integer(1, UNITS_MAX), low))
         .with(limit())
         .with(query("offset", integer(0, LISTED_MAX as u64 - 1), offset))
+        .with(query("max_age_ms", integer(0, MAX_AGE_MS_MAX), max_age))
         .returns::<CatalogBody>(200, "The totals and a page.")
 }

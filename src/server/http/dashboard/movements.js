@@ -24,7 +24,7 @@ const CAUSE_LABELS = {
   sale: "Sale", shipment: "Shipment", return: "Return", "write-off": "Write-off",
   delta: "Adjustment", count: "Count", allowance: "Allowance", link: "Linked cluster",
   created: "Created", transfer: "Transfer", seats: "Seats added, blocked or unblocked",
-  forgotten: "Old sales counted as shipped", other: "Other change",
+  forgotten: "Old sales counted as shipped", move: "Move", other: "Other change",
 };
 
 export class MovementList {

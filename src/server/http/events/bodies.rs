@@ -146,7 +146,8 @@ impl From<StockFigures> for ShelfMembers {
 pub(super) struct CauseBody {
     /// `sale`, `shipment`, `return`, `write-off`, `delta`, `count`, `allowance`, `link` or `other`.
     cause: &'static str,
-    /// With `other`: `created`, `transfer` or `seats`. With `shipment`: `forgotten`.
+    /// With `other`: `created`, `transfer` or `seats`. With `shipment`: `forgotten`. With `delta`:
+    /// `move`, if other items got or gave these units in the same call.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     detail: Option<&'static str>,
@@ -169,6 +170,7 @@ impl CauseBody {
             MovementKind::Return | MovementKind::ReturnAfterShipment => ("return", None),
             MovementKind::WriteOff => ("write-off", None),
             MovementKind::Delta => ("delta", None),
+            MovementKind::Move => ("delta", Some("move")),
             MovementKind::Count => ("count", None),
             MovementKind::Allowance => ("allowance", None),
             MovementKind::Link => ("link", None),

@@ -81,7 +81,7 @@ pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Ve
         found.push(broken(
             format!("{} belongs to no cluster yet", health::node_label(status)),
             format!("the node has no data and cannot serve requests: {} is empty", status.data_dir),
-            "holdfast cluster init --nodes URL,URL,URL; or, if the node is a wiped member: \
+            "holdfast cluster init --shop --nodes URL,URL,URL; or, if the node is a wiped member: \
              holdfast node replace ID on another node",
         ));
     }

@@ -23,7 +23,7 @@ pub(crate) struct TenantHealth {
 
 /// Describes the first tenants that have items.
 pub(crate) fn survey(state: &HttpState) -> Vec<TenantHealth> {
-    let (access, now) = (&state.access, state.access.now());
+    let (access, now, homes) = (&state.access, state.access.now(), state.node.homes());
     let mut sellers = access.tokens();
     sellers.retain(|token| {
         token.scopes.contains(Scopes::SELL)
@@ -34,7 +34,10 @@ pub(crate) fn survey(state: &HttpState) -> Vec<TenantHealth> {
             sellers.iter().any(|it| it.tenant.as_ref().is_none_or(|own| *own == tenant));
         TenantHealth {
             lacks_seller: access.is_required() && !has_seller,
-            at_holds_limit: access.limits_of(&tenant).holds.is_some_and(|most| holds >= most.get()),
+            at_holds_limit: access
+                .limits_of(&tenant)
+                .holds
+                .is_some_and(|most| holds >= homes.effective(most.get())),
             tenant,
         }
     };

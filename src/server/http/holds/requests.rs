@@ -84,39 +84,6 @@ placement! {
     }
 }
 
-/// Reserves the units of several items as one thing (`POST /v1/orders`).
-#[derive(Serialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-#[schema(as = PlaceOrder)]
-pub(crate) struct OrderRequest {
-    /// The buyer, whose units count against each item's limit.
-    #[schema(min_length = 1, max_length = 128)]
-    buyer: String,
-    /// The holds, placed all or none. The parts of bundles count too. Over 32 need one shard.
-    #[schema(min_items = 1, max_items = 100)]
-    lines: Vec<OrderLineRequest>,
-    /// The shop's order number. It passes to each line, and to a successor, that has none.
-    #[schema(min_length = 1, max_length = 128)]
-    reference: Option<String>,
-    /// Lifetime in ms; the order book's default when absent. An edit keeps its deadline.
-    #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
-    ttl_ms: Option<u64>,
-    /// The id of the buyer's unsold order, which is released in the same step. Needs one shard.
-    replaces: Option<String>,
-    /// Sold units of any item, which are returned in the same step. Needs one shard.
-    returns: Option<ReturnedRequest>,
-    /// True sells an order with `returns` in the same step.
-    confirm: Option<bool>,
-    #[doc = "Begins the payment, which may take this many ms; 0 for the order's own deadline. \
-             The first call with it holds the units that long, as far as the rules allow, and \
-             renews an expired order. It may differ in a retry. Needs schema version 8."]
-    #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
-    pay_within_ms: Option<u64>,
-    #[doc = "True renews the key's order under a new id if it has expired and its units are \
-             free. It may differ in a retry. Needs schema version 8."]
-    reacquire: Option<bool>,
-}
-
 placement! {
     /// A hold that ends with its order. Needs `item` or `from`.
     #[schema(as = OrderLine)]
@@ -124,7 +91,7 @@ placement! {
         /// The item.
         #[schema(min_length = 1, max_length = 128)]
         item: Option<String>,
-        /// Counted items, of which the first that has the whole quantity is taken. Needs one shard.
+        /// Counted items, of which the first that has the whole quantity is taken. Needs `--shop`.
         #[schema(min_items = 1, max_items = 8)]
         from: Option<Vec<String>>,
     }
@@ -248,9 +215,18 @@ pub(crate) struct BatchRequest {
     operations: Vec<OperationRequest>,
 }
 
-/// Declares the operations of a batch, and gives `Sale` the members of `Place`.
+/// Declares the operations of a batch. `Sale` gets the members of `Place`, and [`OrderRequest`]
+/// those of `Order`.
 macro_rules! operations {
-    (Place { $($members:tt)* }, $($others:tt)*) => {
+    (Place { $($members:tt)* }, Order { $($order:tt)* }, $($others:tt)*) => {
+        /// Reserves the units of several items as one thing (`POST /v1/orders`).
+        #[derive(Serialize, ToSchema)]
+        #[serde(deny_unknown_fields)]
+        #[schema(as = PlaceOrder)]
+        pub(crate) struct OrderRequest {
+            $($order)*
+        }
+
         /// One operation of a batch. Each carries its idempotency key; the other fields are
         /// those of the single call of that name.
         #[derive(Serialize, ToSchema)]
@@ -268,6 +244,21 @@ macro_rules! operations {
                 $($members)*
             },
             $($others)*
+            /// Places an order.
+            Order {
+                /// The idempotency key.
+                key: String,
+                $($order)*
+            },
+            /// Records that sold units have left. Needs no key.
+            Ship {
+                /// The hold's id.
+                hold: String,
+                /// The hold's units that have shipped so far; by default all that are sold.
+                shipped: Option<u64>,
+                /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
+                lines: Option<bool>,
+            },
             /// Records a paid sale. Needs the scope `configure` too.
             Sale {
                 /// The item. Required without `order`.
@@ -320,6 +311,34 @@ operations! {
         returns: Option<ReturnedRequest>,
         /// True sells the successor of `returns` in the same step. Needs schema version 7.
         confirm: Option<bool>,
+    },
+    Order {
+        /// The buyer, whose units count against each item's limit.
+        #[schema(min_length = 1, max_length = 128)]
+        buyer: String,
+        /// The holds, placed all or none. The parts of bundles count too. Over 32 need `--shop`.
+        #[schema(min_items = 1, max_items = 100)]
+        lines: Vec<OrderLineRequest>,
+        /// The shop's order number. It passes to each line, and to a successor, that has none.
+        #[schema(min_length = 1, max_length = 128)]
+        reference: Option<String>,
+        /// Lifetime in ms; the order book's default when absent. An edit keeps its deadline.
+        #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
+        ttl_ms: Option<u64>,
+        /// The id of the buyer's unsold order, which is released in the same step. Needs `--shop`.
+        replaces: Option<String>,
+        /// Sold units of any item, which are returned in the same step. Needs `--shop`.
+        returns: Option<ReturnedRequest>,
+        /// True sells an order with `returns` in the same step.
+        confirm: Option<bool>,
+        #[doc = "Begins the payment, which may take this many ms; 0 for the order's own deadline. \
+                 The first call with it holds the units that long, as far as the rules allow, and \
+                 renews an expired order. It may differ in a retry. Needs schema version 8."]
+        #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
+        pay_within_ms: Option<u64>,
+        #[doc = "True renews the key's order under a new id if it has expired and its units are \
+                 free. It may differ in a retry. Needs schema version 8."]
+        reacquire: Option<bool>,
     },
     /// Moves a hold's deadline.
     Extend {
@@ -392,45 +411,5 @@ operations! {
         /// True remembers the end as long as a sale, as for an order. Needs schema version 8.
         #[serde(rename = "final")]
         is_final: Option<bool>,
-    },
-    /// Places an order.
-    Order {
-        /// The idempotency key.
-        key: String,
-        /// The buyer, whose units count against each item's limit.
-        #[schema(min_length = 1, max_length = 128)]
-        buyer: String,
-        /// The holds, placed all or none. The parts of bundles count too. Over 32 need one shard.
-        #[schema(min_items = 1, max_items = 100)]
-        lines: Vec<OrderLineRequest>,
-        /// The shop's order number. It passes to each line, and to a successor, that has none.
-        #[schema(min_length = 1, max_length = 128)]
-        reference: Option<String>,
-        /// Lifetime in ms; the order book's default when absent. An edit keeps its deadline.
-        #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
-        ttl_ms: Option<u64>,
-        /// The id of the buyer's unsold order, which is released in the same step. Needs one shard.
-        replaces: Option<String>,
-        /// Sold units of any item, which are returned in the same step. Needs one shard.
-        returns: Option<ReturnedRequest>,
-        /// True sells an order with `returns` in the same step.
-        confirm: Option<bool>,
-        #[doc = "Begins the payment, which may take this many ms; 0 for the order's own deadline. \
-                 The first call with it holds the units that long, as far as the rules allow, and \
-                 renews an expired order. It may differ in a retry. Needs schema version 8."]
-        #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
-        pay_within_ms: Option<u64>,
-        #[doc = "True renews the key's order under a new id if it has expired and its units are \
-                 free. It may differ in a retry. Needs schema version 8."]
-        reacquire: Option<bool>,
-    },
-    /// Records that sold units have left. Needs no key.
-    Ship {
-        /// The hold's id.
-        hold: String,
-        /// The hold's units that have shipped so far; by default all that are sold.
-        shipped: Option<u64>,
-        /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
-        lines: Option<bool>,
     },
 }

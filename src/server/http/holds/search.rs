@@ -79,10 +79,9 @@ pub(super) async fn list(
         parameters.text("cursor").map_or(Some(SearchCursor::default()), SearchCursor::parse);
     let SearchCursor { mut meaning, mut point } = cursor
         .ok_or_else(|| parameters.wrong("cursor", "the `next_cursor` of the previous page"))?;
-    let shards = state.all_shards()?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let item = existing_item(state, call, consistency).await?;
-    catch_up(state, call, &shards, consistency).await?;
+    let shards = catch_up_on_tenant(state, call, consistency).await?;
     let found = loop {
         let buyer = if meaning == PlusMeaning::Space { with_space } else { with_plus };
         let search =
@@ -120,8 +119,23 @@ async fn existing_item(
     result
 }
 
+/// As [`catch_up`], for the shards that have holds of the caller's tenant. Returns those shards.
+pub(super) async fn catch_up_on_tenant(
+    state: &HttpState,
+    call: &HttpCall,
+    consistency: Consistency,
+) -> Result<Vec<ShardId>, HttpError> {
+    let homes = state.homes_of(call.tenant()?)?;
+    catch_up(state, call, &homes, consistency).await?;
+    let others = state.gateway.shards_beside_homes(call.tenant()?);
+    if !others.is_empty() {
+        catch_up(state, call, &others, consistency).await?;
+    }
+    Ok([homes, others].concat())
+}
+
 /// Waits until this node's replicas are as fresh as `consistency` asks.
-pub(super) async fn catch_up(
+async fn catch_up(
     state: &HttpState,
     call: &HttpCall,
     shards: &[ShardId],

@@ -42,7 +42,8 @@ pub(crate) struct AuditBody {
     held: u64,
     /// Sold units in all buckets.
     sold: u64,
-    /// Written-off units in all buckets. A withdrawn allowance does not count.
+    /// Units that left all buckets without a sale: lost, or moved to another item or cluster. The
+    /// movements tell which. A withdrawn allowance does not count.
     written_off: u64,
     /// Units sent minus units accepted, over all pairs of buckets.
     in_transit: i64,

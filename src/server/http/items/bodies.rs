@@ -154,7 +154,7 @@ impl From<ItemView> for ItemBody {
             }
             (false, Mode::Closed) => (ItemState::Closed, None),
         };
-        let definition = view.definition;
+        let (home_shard, definition) = (view.home_shard().0, view.definition);
         let ItemSettings { draw, waiting, includes, sold_retention_ms, hold_for_payment_ms: _ } =
             definition.settings;
         let regions =
@@ -186,7 +186,7 @@ impl From<ItemView> for ItemBody {
             includes: includes.map(|parts| parts.into_iter().map(IncludedItem::from).collect()),
             sold_retention_ms,
             metadata: definition.metadata,
-            layout: Layout { home_shard: view.home.0, buckets: buckets.collect() },
+            layout: Layout { home_shard, buckets: buckets.collect() },
             created_at: time(view.created_at),
             shipped: view.shelf.map(|shelf| shelf.shipped),
             on_hand: view.shelf.map(|shelf| shelf.on_hand),

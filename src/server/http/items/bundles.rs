@@ -15,7 +15,7 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::request::fields::Fields;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
-use crate::server::ledger::{Found, ItemName, NameRef, Query, SchemaVersion, ShardId};
+use crate::server::ledger::{Found, ItemName, NameRef, Query, RegionInfo, SchemaVersion};
 use crate::server::shard::Consistency;
 
 // `#[schema]` takes only literals.
@@ -110,15 +110,26 @@ struct PartStock {
 }
 
 impl PartStock {
-    /// A part that is missing, is unfit or sells no more has no units.
-    fn of(stock: Option<StockBody>, is_bundle: bool) -> PartStock {
+    /// A part that is missing, is unfit or sells no more has no units. A bundle buys in the
+    /// default region, so the floors of the others do not count. `stock` needs its `regions`.
+    fn of(stock: Option<StockBody>, is_bundle: bool, regions: &[RegionInfo]) -> PartStock {
         let is_fit = |it: &StockBody| {
             !is_bundle
+                && !regions.iter().any(|region| region.default && region.closed)
                 && !it.named_units
                 && !matches!(it.state, SaleState::Closed | SaleState::Over)
         };
         let Some(stock) = stock.filter(is_fit) else { return PartStock::default() };
-        let StockBody { state, paused_reason, available, in_transit, held, .. } = stock;
+        let StockBody { state, paused_reason, mut available, in_transit, mut held, .. } = stock;
+        for region in regions.iter().filter(|region| !region.default) {
+            let Some(own) = stock.regions.as_ref().and_then(|all| all.get(&region.name)) else {
+                continue;
+            };
+            let unsold_floor = region.floor.saturating_sub(own.sold);
+            let free_floor = unsold_floor.saturating_sub(own.held);
+            held = held.saturating_sub(own.held.min(unsold_floor));
+            available = available.saturating_sub(own.available.min(free_floor));
+        }
         let is_delayed = matches!(state, SaleState::Paused | SaleState::Scheduled);
         PartStock {
             available,
@@ -163,11 +174,14 @@ pub(super) async fn limit_stock(
     let mut reads = Vec::new();
     for part in parts {
         let name = ItemName { tenant: tenant.to_owned(), item: part.item.clone() };
-        reads.push(stock::read_own(state, call, name, consistency, false));
+        reads.push(stock::read_own(state, call, name, consistency, true));
     }
     for (part, read) in parts.iter().zip(join_all(reads).await) {
         let stock = match read {
-            Ok((stock, includes, _)) => PartStock::of(Some(stock), !includes.is_empty()),
+            Ok((stock, item, _)) => {
+                let is_bundle = !item.definition.settings.parts().is_empty();
+                PartStock::of(Some(stock), is_bundle, &item.region_list)
+            }
             Err(failure) if failure.problem.status == ProblemKind::NotFound.status() => {
                 PartStock::default()
             }
@@ -182,30 +196,30 @@ pub(super) async fn limit_stock(
 pub(crate) struct LocalParts<'a> {
     state: &'a HttpState,
     tenant: &'a str,
-    shards: &'a [ShardId],
     known: BTreeMap<String, PartStock>,
 }
 
 impl<'a> LocalParts<'a> {
-    pub(crate) fn new(state: &'a HttpState, tenant: &'a str, shards: &'a [ShardId]) -> Self {
-        LocalParts { state, tenant, shards, known: BTreeMap::new() }
+    pub(crate) fn new(state: &'a HttpState, tenant: &'a str) -> Self {
+        LocalParts { state, tenant, known: BTreeMap::new() }
     }
 
     /// Returns an item's stock, within what its parts allow, and whether a hold's end may bring it
     /// back on sale.
     pub(crate) fn stock_of(&mut self, item: &str) -> Option<(StockBody, bool)> {
-        let LocalParts { state, tenant, shards, .. } = *self;
-        let read = |item: &str| overview::own_stock(state, NameRef { tenant, item }, shards);
-        let (mut stock, includes) = read(item)?;
+        let LocalParts { state, tenant, .. } = *self;
+        let (mut stock, includes) = overview::own_stock(state, NameRef { tenant, item }, false)?;
         let mut may_return = stock.available > 0 || stock.in_transit > 0 || stock.held > 0;
         for part in &includes {
+            let name = NameRef { tenant, item: &part.item };
             let known = self.known.entry(part.item.clone()).or_insert_with(|| {
-                let (stock, includes) = read(&part.item).unzip();
-                PartStock::of(stock, includes.is_some_and(|parts| !parts.is_empty()))
+                let (stock, includes) = overview::own_stock(state, name, true).unzip();
+                let is_bundle = includes.is_some_and(|parts| !parts.is_empty());
+                PartStock::of(stock, is_bundle, &state.gateway.regions_of(name))
             });
             stock.limit_by(part, known);
             may_return &= known.within_reach().saturating_add(known.held) >= part.quantity
-                || state.gateway.is_linked(NameRef { tenant, item: &part.item });
+                || state.gateway.is_linked(name);
         }
         Some((stock, may_return))
     }

@@ -19,7 +19,7 @@ use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
 use crate::server::ledger::{
     Answer, Command, DrawReply, DrawValue, ItemName, ItemView, SchemaVersion,
 };
-use crate::server::service::{DrawView, home_among};
+use crate::server::service::DrawView;
 use crate::server::shard::Consistency;
 
 /// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
@@ -208,7 +208,7 @@ async fn show(
     detail: DrawDetail<'_>,
 ) -> HandlerResult {
     state.reach(&origin, call.deadline()?).await?;
-    let home = home_among(name.borrowed(), &state.all_shards()?);
+    let home = state.homes()?.of(name.borrowed());
     let draw = state.gateway.draw(home, name.borrowed(), detail.buyer).ok_or_else(no_draw)?;
     let body = Draw::of(draw, detail);
     let mut response = response::json(StatusCode::OK, &body, &origin);

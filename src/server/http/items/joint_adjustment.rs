@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use super::adjustments::{ONLY_FREE_RULE, REASON_BYTES_MAX};
+use super::bundles::LocalParts;
 use crate::api::ProblemKind;
 use crate::server::http::access::audit::AuditDetail;
 use crate::server::http::openapi::parameter::unicode_name;
@@ -17,7 +18,8 @@ use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::seats::problems::UNITS_ARE_NAMED;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, JOINT_ITEMS_MAX, Refusal,
+    AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, JOINT_ITEMS_MAX, NameRef,
+    Refusal,
 };
 use crate::server::shard::Outcome;
 
@@ -68,26 +70,32 @@ struct AdjustedItemBody {
     item: String,
     /// The total stock.
     total: u64,
-    /// The units that can be held now.
+    /// The units that can be held now. For a bundle, no more than its parts allow.
     available: u64,
     /// The item's revision.
     revision: u64,
+    /// The parts, if the item is a bundle. They do not follow its change: if goods have come or
+    /// gone, each needs a change of its own.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    parts_unchanged: Vec<String>,
 }
 
 /// `POST /v1/adjustments`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, key) = (call.tenant()?.to_owned(), call.key()?.into_owned());
+    let (tenant, key) = (call.tenant()?, call.key()?.into_owned());
     let (is_final, many) =
-        call.fields()?.parse(|it| Some((it.flag("final"), read(it, tenant, key)?)))?;
+        call.fields()?.parse(|it| Some((it.flag("final"), read(it, tenant.to_owned(), key)?)))?;
     let instead = "Here, adjust each item by itself: first remove units with `only_free`, then add \
                    them. `/v1/adjustments:batch` takes many independent changes.";
-    state.require_one_shard("Adjusting several items together", instead)?;
+    state.require_one_home("Adjusting several items together", instead)?;
     let names: Vec<_> = many.changes.iter().map(|change| change.item.clone()).collect();
     let command = match is_final {
         true => Command::FinalAdjust(Box::new(FinalAdjust::Many(many))),
         false => Command::AdjustMany(many),
     };
+    let deadline = call.deadline()?;
     let reply = state.submit(call, command).await?;
     if let Outcome::Answered(Answer::Refused(Refusal::Line { line, item, why })) = &reply.outcome {
         let failure = HttpError::from(Refusal::clone(why)).with_origin(Origin::of(&reply));
@@ -98,11 +106,18 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
         return Err(HttpError::unexpected(&answer));
     };
     let detail = AuditDetail(names.join(", "));
-    let body = |(item, AdjustedFigures { total, available, revision })| AdjustedItemBody {
-        item,
-        total,
-        available,
-        revision,
+    state.gateway.still_lags(&origin, deadline).await;
+    let mut local = LocalParts::new(state, tenant);
+    let body = |(item, figures): (String, AdjustedFigures)| {
+        let AdjustedFigures { total, mut available, revision } = figures;
+        let parts = state.gateway.local_includes(NameRef { tenant, item: &item });
+        if !parts.is_empty()
+            && let Some((stock, _)) = local.stock_of(&item)
+        {
+            available = available.min(stock.available);
+        }
+        let parts_unchanged = parts.into_iter().map(|part| part.item).collect();
+        AdjustedItemBody { item, total, available, revision, parts_unchanged }
     };
     let items = names.into_iter().zip(items).map(body).collect();
     let mut response = response::json(StatusCode::OK, &JointAdjustmentBody { items }, &origin);
@@ -112,7 +127,7 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
-    RouteDoc::change("items", "Changes the stock of up to 250 items, all or none; needs one shard")
+    RouteDoc::change("items", "Changes the stock of up to 250 items, all or none; needs `--shop`")
         .keyed()
         .body::<JointAdjustmentRequest>(Required::True)
         .returns::<JointAdjustmentBody>(200, "Changed.")

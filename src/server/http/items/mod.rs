@@ -228,7 +228,7 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let limit = parameters.limit()?;
     let consistency = parameters.consistency(Consistency::Leader)?;
     let after = cursor(state, call, &parameters, consistency).await?;
-    let shards = state.all_shards()?;
+    let shards = state.homes_of(call.tenant()?)?;
     let mut items: Vec<ItemView> = Vec::new();
     let (mut after, mut is_last) = (after, false);
     // One extra entry shows whether there is a next page.

@@ -45,7 +45,7 @@ pub(crate) fn read_doc() -> RouteDoc {
 }
 
 fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {
-    let home = api::ItemStep { shard: item.home.0, version: item.config, done: true };
+    let home = api::ItemStep { shard: item.home_shard().0, version: item.config, done: true };
     let step = |copy: &crate::server::ledger::CopyView| api::ItemStep {
         shard: copy.shard.0,
         version: copy.revision,

@@ -17,8 +17,8 @@ use crate::server::http::request::readings::NameReadings;
 use crate::server::http::request::{HttpCall, Parameters};
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
+use crate::server::ledger::NameRef;
 use crate::server::ledger::cart::BundlePart;
-use crate::server::ledger::{NameRef, ShardId};
 use crate::server::service::LocalStock;
 
 /// The most `item` parameters of a request.
@@ -46,10 +46,10 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let part = parameters.id("includes")?;
     // The route never waits, but refuses a malformed deadline like the others.
     call.deadline()?;
-    let shards = state.all_shards()?;
+    state.all_shards()?;
     if !named.is_empty() {
         check_named(&parameters, named.len())?;
-        let items = stock_of_named(state, tenant, &named, &shards);
+        let items = stock_of_named(state, tenant, &named);
         return response::ok(&StockList { items, next_cursor: None });
     }
     let mut names = match parameters.text("order") {
@@ -76,7 +76,7 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Some(_) => return Err(parameters.wrong("order", "`name` or `busy`")),
     };
     let next_cursor = response::truncate_page(&mut names, limit).cloned();
-    let mut parts = LocalParts::new(state, tenant, &shards);
+    let mut parts = LocalParts::new(state, tenant);
     let items = names.iter().filter_map(|item| Some(parts.stock_of(item)?.0));
     response::ok(&StockList { items: items.collect(), next_cursor })
 }
@@ -116,14 +116,9 @@ fn check_named(parameters: &Parameters, count: usize) -> Result<(), HttpError> {
 }
 
 /// Returns the stock of the items that exist, each once, in the order of their first mention.
-fn stock_of_named(
-    state: &HttpState,
-    tenant: &str,
-    named: &[NameReadings],
-    shards: &[ShardId],
-) -> Vec<StockBody> {
+fn stock_of_named(state: &HttpState, tenant: &str, named: &[NameReadings]) -> Vec<StockBody> {
     let mut items: Vec<StockBody> = Vec::new();
-    let mut parts = LocalParts::new(state, tenant, shards);
+    let mut parts = LocalParts::new(state, tenant);
     for readings in named {
         let found = readings.iter().find_map(|item| Some(parts.stock_of(item)?.0));
         items.extend(found.filter(|it| items.iter().all(|earlier| earlier.item != it.item)));
@@ -135,11 +130,11 @@ fn stock_of_named(
 pub(super) fn own_stock(
     state: &HttpState,
     name: NameRef<'_>,
-    shards: &[ShardId],
+    detail: bool,
 ) -> Option<(StockBody, Vec<BundlePart>)> {
     let LocalStock { at_home, parts, waiting, mark, has_named_units, includes } =
-        state.gateway.local_stock(name, shards)?;
-    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, false);
+        state.gateway.local_stock(name)?;
+    let mut stock = sum_stock(name.item.to_owned(), at_home, &parts, detail);
     // A lagging donor still counts units that their receiver already has.
     let taken = stock.held.saturating_add(stock.sold).saturating_add(stock.earmarked);
     stock.available = stock.available.min(stock.total.saturating_sub(taken));

@@ -6,7 +6,6 @@ use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{Command, Define, ItemName, ItemView, ShardId};
-use crate::server::service::home_among;
 use crate::server::shard::{Consistency, Statement};
 
 /// Builds the command that creates or configures an item. A single bucket needs no layout.
@@ -15,7 +14,7 @@ pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpE
     if buckets <= 1 {
         return Ok(Command::Define(define));
     }
-    let home = home_among(define.name.borrowed(), &state.all_shards()?);
+    let home = state.homes()?.of(define.name.borrowed());
     Ok(Command::DefineSpread(state.gateway.spread_definition(define, home)))
 }
 
@@ -57,7 +56,7 @@ pub(crate) async fn find_shards(
     consistency: Consistency,
 ) -> Result<Vec<ShardId>, HttpError> {
     let (item, _) = state.find_item(call, name, consistency).await?;
-    let mut shards = vec![item.home];
+    let mut shards = vec![item.home_shard()];
     for place in &item.buckets {
         if !shards.contains(&place.shard) {
             shards.push(place.shard);

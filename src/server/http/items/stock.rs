@@ -14,9 +14,8 @@ use crate::server::http::problem::{HttpError, Origin};
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{
-    Availability, Found, ItemName, Mode, Query, SchemaVersion, ShardId, StockFacts,
+    Availability, Found, ItemName, ItemView, Mode, Query, SchemaVersion, ShardId, StockFacts,
 };
 use crate::server::service::shards_of;
 use crate::server::shard::Consistency;
@@ -30,10 +29,11 @@ pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerR
         Some("buckets") => true,
         Some(_) => return Err(parameters.wrong("detail", "`buckets`")),
     };
-    let (mut stock, includes, mut origin) =
+    let (mut stock, item, mut origin) =
         read_own(state, call, call.item()?, consistency, detail).await?;
+    let includes = item.definition.settings.parts();
     if !includes.is_empty() {
-        Box::pin(bundles::limit_stock(state, call, (&mut stock, &includes), consistency)).await?;
+        Box::pin(bundles::limit_stock(state, call, (&mut stock, includes), consistency)).await?;
         origin.commit = None;
     }
     Ok(response::json(StatusCode::OK, &stock, &origin))
@@ -47,14 +47,14 @@ pub(crate) fn availability_doc() -> RouteDoc {
     .with(query("detail", one_of(&["buckets"]), "Adds the stock of each region and bucket."))
 }
 
-/// Reads an item's own stock, and its parts if it is a bundle.
+/// Reads an item, and its stock without regard to any parts.
 pub(super) async fn read_own(
     state: &HttpState,
     call: &HttpCall,
     name: ItemName,
     consistency: Consistency,
     detail: bool,
-) -> Result<(StockBody, Vec<BundlePart>, Origin), HttpError> {
+) -> Result<(StockBody, Box<ItemView>, Origin), HttpError> {
     let (item, _) = state.find_item(call, &name, consistency).await?;
     let shards = shards_of(&item);
     let found = find_stock(state, call, &name, &shards, consistency).await?;
@@ -85,7 +85,7 @@ pub(super) async fn read_own(
     let mut answer = sum_stock(name.item, at_home.clone(), &read, detail).with_list(list);
     answer.named_units = state.gateway.is_distinct(&item);
     answer.revision.get_or_insert(item.revision);
-    Ok((answer, item.definition.settings.includes.unwrap_or_default(), home_origin))
+    Ok((answer, item, home_origin))
 }
 
 /// Reads an item's stock on each shard, with its shipments if every node can tell them.
@@ -208,8 +208,7 @@ pub(crate) async fn sold_out(state: &HttpState, call: &HttpCall) -> HandlerResul
         }));
     }
     // The bundles come first, so their entries replace those for their own stock.
-    let bundles =
-        LocalParts::new(state, tenant, &shards).sold_out(after.as_deref(), wanted as usize);
+    let bundles = LocalParts::new(state, tenant).sold_out(after.as_deref(), wanted as usize);
     items.splice(0..0, bundles);
     items.sort_by(|a, b| a.item.cmp(&b.item));
     items.dedup_by(|later, first| later.item == first.item);

@@ -78,7 +78,7 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
         let (name, key) = (name.clone(), key.clone());
         Command::Adjust(Adjust { name, key, change, reason: String::new(), only_free: false })
     };
-    if donor.shard != current.item.home {
+    if donor.shard != current.item.home_shard() {
         // Claiming the key on the home shard records the request and moves no stock.
         let (answer, _) = state.change(call, keyed(Change::Claim(send))).await?;
         if answer != Answer::Noted {

@@ -52,6 +52,11 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         let help = "Time since the moment that the last stored backup covers";
         m.float("backup_age_seconds", help, age.as_secs_f64());
     });
+    let backup_overdue = state.node.backups().and_then(|backups| backups.overdue());
+    scrape.each(backup_overdue.as_slice(), |m, late| {
+        let help = "Time since the next file of a following backup job was due";
+        m.float("backup_overdue_seconds", help, late.as_secs_f64());
+    });
     transfer_metrics(&mut scrape, &status.stock);
     scrape.counter("stock_visits", "Buckets that the balancer visited", state.node.stock_visits());
     webhook_metrics(&mut scrape, state);

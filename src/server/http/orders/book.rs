@@ -30,7 +30,7 @@ pub(crate) struct OrderBookRequest {
     #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
     sold_retention_ms: Option<u64>,
     #[doc = "The longest time for which `pay_within_ms` holds an order's units, in ms, whatever \
-             `max_lifetime_ms` says; 0 removes the rule. Needs one shard and schema version 8."]
+             `max_lifetime_ms` says; 0 removes the rule. Needs `--shop` and schema version 8."]
     #[schema(minimum = 0, maximum = 5_184_000_000_i64)]
     hold_for_payment_ms: Option<u64>,
 }
@@ -91,7 +91,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     })?;
     if set.hold_for_payment_ms > Some(0) {
         let instead = "Here, raise `max_lifetime_ms` for the orders and for each of their items.";
-        state.require_one_shard("`hold_for_payment_ms`", instead)?;
+        state.require_one_home("`hold_for_payment_ms`", instead)?;
     }
     let (answer, origin) = state.change(call, Command::SetOrderBook(set)).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };

@@ -122,7 +122,7 @@ pub(super) async fn prepare(
         } else {
             "Here, place several orders with the same `reference`."
         };
-        state.require_one_shard(&format!("An order with {ability}"), instead)?;
+        state.require_one_home(&format!("An order with {ability}"), instead)?;
     }
     if order.cart.options.since() >= SchemaVersion::EIGHTH {
         let feature = "an order with `pay_within_ms` or `reacquire`";

@@ -15,6 +15,7 @@ use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::problem::{HttpError, Origin, REPLAYED};
 use super::request::HttpCall;
@@ -139,4 +140,12 @@ pub(crate) fn etag(revision: u64) -> HeaderValue {
 /// Converts ledger time to its API type.
 pub(crate) fn time(at: UnixMs) -> Timestamp {
     Timestamp(at.0)
+}
+
+/// Removes an object's `null` members.
+pub(crate) fn without_nulls(mut object: Value) -> Value {
+    if let Some(members) = object.as_object_mut() {
+        members.retain(|_, value| !value.is_null());
+    }
+    object
 }

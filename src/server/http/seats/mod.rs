@@ -12,7 +12,6 @@ use super::problem::{HttpError, Origin};
 use super::request::{HttpCall, Parameters};
 use super::state::HttpState;
 use crate::server::ledger::{HoldView, ItemName, ItemView, Refusal, ShardId};
-use crate::server::service::home_among;
 use crate::server::shard::Consistency;
 
 /// Calls `read` with an item's home shard, once this node's replica of it is as fresh as
@@ -29,7 +28,7 @@ async fn read_at_home<T>(
         let (_, origin) = state.find_item(call, name, consistency).await?;
         state.reach(&origin, deadline).await?;
     }
-    let home = home_among(name.borrowed(), &state.all_shards()?);
+    let home = state.homes()?.of(name.borrowed());
     Ok(read(home).ok_or_else(HttpError::late_read)??)
 }
 

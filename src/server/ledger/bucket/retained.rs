@@ -73,9 +73,6 @@ impl Bucket {
         let parts = record.parts.with(&Retained);
         self.update_with(slot, sequence, None, Some(&parts), context, |it| it.compact(true));
         self.leave_generation(compacted, hour);
-        if let Some(records) = self.holds.slots.get_mut(slot) {
-            records.shrink_chunk(sequence);
-        }
     }
 
     /// Forgets up to `budget` records of a deleted item that has only retained ones left. Returns

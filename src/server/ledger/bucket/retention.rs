@@ -360,6 +360,9 @@ impl Bucket {
                     continue;
                 };
                 self.forget_or_compact(slot, sequence, (retention, rule), context);
+                if let Some(records) = self.holds.slots.get_mut(slot) {
+                    records.shrink_behind(sequence);
+                }
                 done = done.saturating_add(1);
             }
         }

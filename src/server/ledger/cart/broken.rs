@@ -61,7 +61,8 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
                 if cart.sells_lines() != Some(true) {
                     broken.extend(inspect(ledgers, &cart).map(|found| (cart.id, found)));
                 }
-            } else if let Some(lost) = lost_hold(ledgers, None, bucket_of(&part.cart), part.latest)
+            } else if let Some(lost) =
+                lost_hold(ledgers, None, (tenant, bucket_of(&part.cart)), part.latest)
             {
                 let number = record.key.split_once(KEY_SEPARATOR).and_then(|it| it.1.parse().ok());
                 let orphans =
@@ -77,12 +78,17 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
 /// Returns whether a cart's absent line is lost, rather than deleted or forgotten.
 pub(crate) fn is_lost_line(ledgers: Shards<'_>, cart: &HoldView, line: &LineRef) -> bool {
     let life_ms = cart.cart().map_or(0, |cart| cart.terms.life_ms);
-    is_lost(ledgers, line.site.bucket, UnixMs(cart.placed_at.0.saturating_add(life_ms)))
+    is_lost(
+        ledgers,
+        (&cart.name.tenant, line.site.bucket),
+        UnixMs(cart.placed_at.0.saturating_add(life_ms)),
+    )
 }
 
-fn is_lost(ledgers: Shards<'_>, bucket: BucketRef, latest: UnixMs) -> bool {
+fn is_lost(ledgers: Shards<'_>, (tenant, bucket): (&str, BucketRef), latest: UnixMs) -> bool {
     !ledgers.any(|it| {
-        let is_erased = it.context.shard == bucket.home && bucket.item.0 < it.next_item;
+        let is_erased = it.context.shard == it.homes().of_item(tenant, bucket.home)
+            && bucket.item.0 < it.next_item;
         let is_deleted =
             it.items.get(&(bucket.home, bucket.item)).map_or(is_erased, |item| item.record.retired);
         let kept_until = latest.0.saturating_add(it.context.settings.receipt_retention_ms);
@@ -99,9 +105,12 @@ fn inspect(ledgers: &[Ledger], cart: &HoldView) -> Option<BrokenCart> {
     for (number, line) in cart.lines().iter().enumerate() {
         match ledgers.get(usize::from(line.site.shard.0)).and_then(|it| it.line_view(line)) {
             Some(hold) => found.add(Some(number), &hold),
-            None => {
-                found.missing.extend(lost_hold(ledgers, Some(number), line.site.bucket, latest))
-            }
+            None => found.missing.extend(lost_hold(
+                ledgers,
+                Some(number),
+                (&cart.name.tenant, line.site.bucket),
+                latest,
+            )),
         }
     }
     (!found.missing.is_empty()).then_some(found)
@@ -112,10 +121,10 @@ fn inspect(ledgers: &[Ledger], cart: &HoldView) -> Option<BrokenCart> {
 fn lost_hold(
     ledgers: &[Ledger],
     line: Option<usize>,
-    bucket: BucketRef,
+    (tenant, bucket): (&str, BucketRef),
     latest: UnixMs,
 ) -> Option<CartHold> {
-    is_lost(Shards::Offline(ledgers), bucket, latest).then(|| {
+    is_lost(Shards::Offline(ledgers), (tenant, bucket), latest).then(|| {
         let item = ledgers.iter().find_map(|ledger| ledger.items.get(&(bucket.home, bucket.item)));
         let item = item.map(|item| shown(&item.record.name.item));
         CartHold { line, item, state: "lost", id: None, quantity: None }

@@ -137,7 +137,7 @@ impl CartOrder {
         }
         let rule = if self.is_order() {
             "cannot be in this order: with the parts of its bundles, it has over 32 lines. Split \
-             it; only a cluster founded with `--shards 1` takes 100"
+             it; only a cluster founded with `--shop` takes 100"
         } else {
             "cannot be in this cart: with the parts of its bundles, it has over 32 lines"
         };

@@ -106,7 +106,7 @@ impl Ledger {
         require(
             ability.is_none() || self.keeps_tenants_whole(),
             "lines",
-            "need a cluster of one shard",
+            "need a cluster founded with --shop",
         )?;
         let (mut items, mut sites) = (LocalItems::of(self), Vec::with_capacity(lines.len()));
         if items.add(cart.name, cart.options.choice.as_ref(), false).is_err()

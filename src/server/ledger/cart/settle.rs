@@ -70,7 +70,7 @@ impl Ledger {
         self.context.carts.owing.contains_key(&at) && record().is_some_and(|it| it.owes_returns())
     }
 
-    pub(super) fn has_all_lines(&self, cart: &CartPart) -> bool {
+    pub(in crate::server::ledger) fn has_all_lines(&self, cart: &CartPart) -> bool {
         cart.terms.sites.iter().all(|site| site.shard == self.context.shard)
     }
 

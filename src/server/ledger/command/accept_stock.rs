@@ -22,7 +22,7 @@ impl Handler for AcceptStock {
     type Plan = (u64, u64, RegionOrdinal);
 
     fn destination(accept: &Self) -> Destination<'_> {
-        Destination::Bucket(accept.to)
+        Destination::Bucket(accept.to, None)
     }
 
     fn check(accept: &Self, ledger: &Ledger) -> Checked<Self::Plan> {

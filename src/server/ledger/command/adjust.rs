@@ -110,7 +110,7 @@ impl Handler for Adjust {
 
     fn destination(adjust: &Self) -> Destination<'_> {
         if let Change::Move(send) = adjust.change {
-            return Destination::Bucket(send.from);
+            return Destination::Bucket(send.from, Some(&adjust.name.tenant));
         }
         Destination::Home(adjust.name.borrowed())
     }
@@ -141,11 +141,12 @@ impl Handler for Adjust {
 
     fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         match plan {
-            AdjustPlan::Total(..) | AdjustPlan::Shelf(_) => match ledger.change_stock(adjust, plan)
-            {
-                Some((key, effect)) => ledger.conclude_adjustment(key, adjust, effect),
-                None => Answer::Noted,
-            },
+            AdjustPlan::Total(..) | AdjustPlan::Shelf(_) => {
+                match ledger.change_stock(adjust, plan, MovementKind::Delta) {
+                    Some((key, effect)) => ledger.conclude_adjustment(key, adjust, effect),
+                    None => Answer::Noted,
+                }
+            }
             AdjustPlan::Move(send, plan) => ledger.apply_manual_move(adjust, send, plan),
             AdjustPlan::Claim => {
                 ledger.remember_move(adjust, adjust.change);
@@ -229,6 +230,7 @@ impl Ledger {
         &mut self,
         adjust: &Adjust,
         plan: AdjustPlan,
+        cause: MovementKind,
     ) -> Option<(ItemKey, StockEffect)> {
         match plan {
             AdjustPlan::Total(key, delta, _) => {
@@ -237,20 +239,27 @@ impl Ledger {
                 {
                     item.revise();
                 }
-                Some((key, self.adjust_total(key, adjust, delta)))
+                Some((key, self.adjust_total(key, adjust, delta, cause)))
             }
-            AdjustPlan::Shelf(change) => Some((change.item, self.adjust_shelf(adjust, change))),
+            AdjustPlan::Shelf(change) => {
+                Some((change.item, self.adjust_shelf(adjust, change, cause)))
+            }
             AdjustPlan::Claim | AdjustPlan::Move(..) => None,
         }
     }
 
-    fn adjust_shelf(&mut self, adjust: &Adjust, change: ShelfChange) -> StockEffect {
+    fn adjust_shelf(
+        &mut self,
+        adjust: &Adjust,
+        change: ShelfChange,
+        cause: MovementKind,
+    ) -> StockEffect {
         let before = self.tracked(change.item).map_or(0, Bucket::wanted);
         let is_no_op = before == change.wanted;
         if !is_no_op {
             self.set_shelf(change);
             let units = change.wanted.saturating_sub(before);
-            self.note_adjustment(change.item, MovementKind::Delta, units, &adjust.reason);
+            self.note_adjustment(change.item, cause, units, &adjust.reason);
         }
         StockEffect { total_before: u64::try_from(before).ok(), is_no_op }
     }
@@ -262,13 +271,19 @@ impl Ledger {
         adjust: &Adjust,
         delta: TotalDelta,
     ) -> Answer {
-        let effect = self.adjust_total(key, adjust, delta);
+        let effect = self.adjust_total(key, adjust, delta, MovementKind::Delta);
         self.conclude_adjustment(key, adjust, effect)
     }
 
-    fn adjust_total(&mut self, key: ItemKey, adjust: &Adjust, delta: TotalDelta) -> StockEffect {
+    fn adjust_total(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        delta: TotalDelta,
+        cause: MovementKind,
+    ) -> StockEffect {
         let is_no_op = delta.raise == 0 && delta.lower == 0;
-        self.note_adjustment(key, MovementKind::Delta, delta.units(), &adjust.reason);
+        self.note_adjustment(key, cause, delta.units(), &adjust.reason);
         let rest = self.pay_deficit(key, delta);
         StockEffect { total_before: self.shift_total(key, rest), is_no_op }
     }

@@ -6,6 +6,7 @@
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::prelude::*;
+use crate::server::ledger::events::MovementKind;
 use crate::server::ledger::item::adjustments::RecordedChange;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::page::value;
@@ -45,8 +46,8 @@ pub struct AdjustedFigures {
 impl Handler for AdjustMany {
     type Plan = Vec<(Adjust, AdjustPlan)>;
 
-    fn destination(_: &Self) -> Destination<'_> {
-        Destination::Shard(ShardId(0))
+    fn destination(many: &Self) -> Destination<'_> {
+        Destination::Home(OrderBook::of(&many.tenant))
     }
 
     fn scope(many: &Self) -> Scope<'_> {
@@ -55,7 +56,7 @@ impl Handler for AdjustMany {
     }
 
     fn check(many: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        require(ledger.keeps_tenants_whole(), "changes", "needs a cluster of one shard")?;
+        require(ledger.keeps_tenants_whole(), "changes", "needs a cluster founded with --shop")?;
         let fits = (1..=JOINT_ITEMS_MAX).contains(&many.changes.len());
         require(fits, "changes", "must have 1 to 250 elements")?;
         many.check_key(ledger)?;
@@ -74,8 +75,11 @@ impl Handler for AdjustMany {
             };
         }
         let request = many.hash();
+        let sum = many.changes.iter().map(|change| change.delta).fold(0, i64::saturating_add);
+        let is_move = sum == 0 && ledger.has_v8_rules();
+        let cause = if is_move { MovementKind::Move } else { MovementKind::Delta };
         for (adjust, plan) in plans {
-            if let Some((key, _)) = ledger.change_stock(&adjust, plan) {
+            if let Some((key, _)) = ledger.change_stock(&adjust, plan, cause) {
                 let change = RecordedChange::Joint(adjust.change, request);
                 ledger.remember_change(key, (&many.key, &many.reason), change, None);
             }

@@ -45,8 +45,8 @@ impl Handler for Configure {
         validate::definition(&configure.definition)?;
         validate_layout(configure, ledger.context.settings.shards)?;
         let ItemRef { home, item } = configure.item;
-        if home == ledger.context.shard
-            || home_shard(configure.name.borrowed(), ledger.context.settings.shards) != home
+        let name = configure.name.borrowed();
+        if ledger.homes().of(name) == ledger.context.shard || !ledger.may_have_numbered(name, home)
         {
             return refuse(Refusal::NotOwner);
         }

@@ -42,7 +42,7 @@ impl Handler for Confirm {
     }
 
     fn destination(confirm: &Self) -> Destination<'_> {
-        Destination::of_hold(&confirm.hold)
+        Destination::of_hold(&confirm.hold, &confirm.tenant)
     }
 
     fn scope(confirm: &Self) -> Scope<'_> {

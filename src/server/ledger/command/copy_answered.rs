@@ -37,12 +37,14 @@ impl Handler for CopyAnswered {
     type Plan = (ItemKey, usize);
 
     fn destination(answered: &Self) -> Destination<'_> {
-        Destination::Shard(answered.item.home)
+        Destination::Item(answered.item)
     }
 
     fn check(answered: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let key: ItemKey = (answered.item.home, answered.item.item);
-        ledger.check_shard(key.0)?;
+        if ledger.homes().rule.is_implied() {
+            ledger.check_shard(key.0)?;
+        }
         let noted = || answer_now(Answer::Noted);
         let Some(item) = ledger.items.get(&key) else { return noted() };
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };

@@ -19,7 +19,8 @@ impl Handler for EraseCopy {
 
     fn check(erase: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let key: ItemKey = (erase.item.home, erase.item.item);
-        if key.0 == ledger.context.shard {
+        let is_own_number = ledger.homes().rule.is_implied() && key.0 == ledger.context.shard;
+        if ledger.items.get(&key).map_or(is_own_number, |item| item.record.home.is_some()) {
             return refuse(Refusal::NotOwner);
         }
         match ledger.live_item(key) {

@@ -22,7 +22,7 @@ impl Handler for Extend {
     type Plan = Transition;
 
     fn destination(extend: &Self) -> Destination<'_> {
-        Destination::of_hold(&extend.hold)
+        Destination::of_hold(&extend.hold, &extend.tenant)
     }
 
     fn scope(extend: &Self) -> Scope<'_> {

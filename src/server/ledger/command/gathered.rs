@@ -19,7 +19,7 @@ impl Handler for Gathered {
     type Plan = (RecordAddress, Option<(OwnedParts, u64)>);
 
     fn destination(gathered: &Self) -> Destination<'_> {
-        Destination::of_hold(&gathered.cart)
+        Destination::of_hold(&gathered.cart, &gathered.tenant)
     }
 
     fn check(gathered: &Self, ledger: &Ledger) -> Checked<Self::Plan> {

@@ -29,7 +29,7 @@ impl Handler for LinesReturned {
     }
 
     fn destination(returned: &Self) -> Destination<'_> {
-        Destination::of_hold(&returned.hold)
+        Destination::of_hold(&returned.hold, &returned.tenant)
     }
 
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {

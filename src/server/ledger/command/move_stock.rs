@@ -9,7 +9,7 @@ impl Handler<SendStock> for MoveStock {
     type Plan = SendPlan;
 
     fn destination(send: &SendStock) -> Destination<'_> {
-        Destination::Bucket(send.from)
+        Destination::Bucket(send.from, None)
     }
 
     fn check(send: &SendStock, ledger: &Ledger) -> Checked<Self::Plan> {

@@ -32,7 +32,7 @@ impl Handler for OpenBucket {
     type Plan = ();
 
     fn destination(open: &Self) -> Destination<'_> {
-        Destination::Bucket(open.bucket)
+        Destination::Bucket(open.bucket, Some(&open.name.tenant))
     }
 
     fn check(open: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
@@ -43,10 +43,11 @@ impl Handler for OpenBucket {
         let ((place, places), shards) = (open.place, ledger.context.settings.shards);
         let fits = place < places && places <= shards.max(1);
         require(fits, "place", "must satisfy position < buckets <= shards")?;
-        if home_shard(open.name.borrowed(), shards) != open.bucket.home {
+        if !ledger.may_have_numbered(open.name.borrowed(), open.bucket.home) {
             return refuse(Refusal::NotOwner);
         }
         let item: ItemKey = (open.bucket.home, open.bucket.item);
+        let is_home = ledger.homes().of(open.name.borrowed()) == ledger.context.shard;
         let is_superseded = ledger.names.get(&open.name).is_some_and(|bound| bound.1 > item.1);
         match ledger.items.get(&item).map(|known| &known.record) {
             Some(known) if !known.retired => {
@@ -57,7 +58,7 @@ impl Handler for OpenBucket {
                 let differs = region.is_some_and(|it| has_number(it) != has_name(it));
                 refuse_transfer_if(differs, "that region has another name or number")?;
             }
-            None if item.0 != ledger.context.shard && !is_superseded => {}
+            None if !is_home && !is_superseded => {}
             Some(_) | None => return refuse(Refusal::ItemNotFound),
         }
         if ledger.buckets.contains_key(&open.bucket) {

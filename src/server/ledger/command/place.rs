@@ -262,7 +262,7 @@ impl Ledger {
         }
         // A recorded sale has lost the fields of its placement, so none can be compared.
         if let Some(sale) =
-            self.sale_instead_of(hold).or(record.is_recorded_sale().then_some(*hold))
+            self.sale_instead_of(hold)?.or(record.is_recorded_sale().then_some(*hold))
         {
             self.check_return_recorded(place, &[*hold, sale])?;
             return self.ended(&sale);

@@ -31,7 +31,7 @@ impl Handler for RecordRefund {
         use RecordStatus::{Expired, Held, Released, Waiting};
         validate::scope(scope)?;
         let void = Void { scope: scope.clone() };
-        if let Some(hold) = void.record(ledger).filter(|it| ledger.sale_instead_of(it).is_none()) {
+        if let Some(hold) = void.record(ledger).filter(|it| !ledger.is_sold_by_substitute(it)) {
             // A release by a recovery is no verdict.
             let has_lapsed = hold.record.status == Released && hold.record.has_recovery_note();
             if has_lapsed || matches!(hold.record.status, Held | Waiting | Expired) {
@@ -45,6 +45,10 @@ impl Handler for RecordRefund {
 
     fn apply(refund: &Self, hold: Self::Plan, ledger: &mut Ledger) -> Answer {
         let void = Void { scope: refund.scope.clone() };
+        // A restore cannot wait for the confirm of a substitute, so the refund ends that too.
+        if let Some(substitute) = hold.and_then(|at| ledger.held_substitute(at)) {
+            ledger.release_refunded(substitute);
+        }
         let answer = match hold {
             Some(at) => ledger.release_refunded(at),
             None => Void::execute(&void, ledger),

@@ -1,6 +1,7 @@
 //! Releases a hold. Releasing an expired hold credits nothing and is final.
 
 use super::prelude::*;
+use crate::server::ledger::cart::RECOVERY_NOTE;
 use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
 use crate::server::ledger::key::hashes::optional_text;
 use crate::server::ledger::record::{HoldOperation, RecordStatus};
@@ -23,7 +24,7 @@ impl Handler for Release {
     type Plan = Transition;
 
     fn destination(release: &Self) -> Destination<'_> {
-        Destination::of_hold(&release.hold)
+        Destination::of_hold(&release.hold, &release.tenant)
     }
 
     fn scope(release: &Self) -> Scope<'_> {
@@ -50,6 +51,9 @@ impl Handler for Release {
 
     fn apply(release: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         let (at, is_new) = (plan.at, !plan.replayed);
+        if release.reason.as_deref() != Some(RECOVERY_NOTE) {
+            ledger.forbid_substitute(at);
+        }
         let answer = ledger.transition(plan, release.reason.as_deref());
         if is_new && ledger.buckets.get(&at.0).is_some_and(|bucket| bucket.is_book) {
             ledger.keep_verdict(at);

@@ -58,7 +58,7 @@ impl Handler for Return {
     }
 
     fn destination(returned: &Self) -> Destination<'_> {
-        Destination::of_hold(&returned.hold)
+        Destination::of_hold(&returned.hold, &returned.tenant)
     }
 
     fn scope(returned: &Self) -> Scope<'_> {

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::{BucketRef, HoldId, ItemName, NameRef, ShardId};
+use crate::server::ledger::{BucketRef, HoldId, ItemName, ItemRef, NameRef, ShardId};
 
 /// A [`KeyScope`] that borrows its strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,15 +103,21 @@ pub(crate) enum Destination<'a> {
     Home(NameRef<'a>),
     /// The shard of the bucket that owns the buyer, or the key if there is no buyer.
     Owner(ScopeRef<'a>),
-    /// The shard of this bucket.
-    Bucket(BucketRef),
+    /// The shard of this bucket, with its tenant if the command names one. The sender of any other
+    /// command should name the shard, because only a cached layout leads to a moved item.
+    Bucket(BucketRef, Option<&'a str>),
+    /// The home shard of an item, with the same caveat.
+    Item(ItemRef),
     /// The sender must choose the shard.
     Unspecified,
 }
 
-impl Destination<'_> {
+impl<'a> Destination<'a> {
     /// Returns the destination of requests about a hold.
-    pub(crate) fn of_hold(hold: &HoldId) -> Self {
-        Destination::Bucket(BucketRef { home: hold.home, item: hold.item, bucket: hold.bucket })
+    pub(crate) fn of_hold(hold: &HoldId, tenant: &'a str) -> Self {
+        Destination::Bucket(
+            BucketRef { home: hold.home, item: hold.item, bucket: hold.bucket },
+            Some(tenant),
+        )
     }
 }

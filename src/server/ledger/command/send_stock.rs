@@ -36,7 +36,7 @@ impl Handler for SendStock {
     type Plan = SendPlan;
 
     fn destination(send: &Self) -> Destination<'_> {
-        Destination::Bucket(send.from)
+        Destination::Bucket(send.from, None)
     }
 
     fn check(send: &Self, ledger: &Ledger) -> Checked<Self::Plan> {

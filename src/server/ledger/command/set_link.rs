@@ -33,7 +33,7 @@ impl Handler for SetLink {
             return refuse(Refusal::OtherStock);
         }
         require(set.peer != set.stock_id, "peer", "must be the item of another cluster")?;
-        let known = ledger.links.with_peer(key.1, set.peer);
+        let known = ledger.peer_links(key).iter().find(|link| link.peer == set.peer).copied();
         if known.is_none() {
             ledger.check_linkable(key, item, home)?;
         }
@@ -61,7 +61,7 @@ impl Handler for SetLink {
     }
 
     fn apply(set: &Self, (key, change): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.raise_link(key.1, set.peer, set.counter);
+        ledger.raise_link(key, set.peer, set.counter);
         if let Some((delta, _)) = change {
             if let Some(item) = ledger.touch_item(key) {
                 item.revise();
@@ -90,7 +90,7 @@ impl Ledger {
         let is_tracked = bucket.is_tracked();
         require(!is_tracked, "item", "cannot have both links and `on_hand` or `allowance`")?;
         self.check_idle(home)?;
-        if self.links.of_item(key.1).len() >= LINKS_MAX {
+        if self.peer_links(key).len() >= LINKS_MAX {
             return invalid(
                 "peer",
                 &format!("is one too many: an item has {LINKS_MAX} links at most"),

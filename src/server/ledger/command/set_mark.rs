@@ -18,7 +18,7 @@ impl Handler for SetMark {
     type Plan = DrawMark;
 
     fn destination(set: &Self) -> Destination<'_> {
-        Destination::Shard(set.item.home)
+        Destination::Item(set.item)
     }
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<DrawMark> {
@@ -33,7 +33,7 @@ impl Handler for SetMark {
     }
 
     fn apply(set: &Self, mark: DrawMark, ledger: &mut Ledger) -> Answer {
-        ledger.store_mark(set.item.item, mark);
+        ledger.store_mark(set.item, mark);
         Answer::Noted
     }
 }

@@ -19,7 +19,7 @@ impl Handler for SettleStock {
     type Plan = ();
 
     fn destination(settle: &Self) -> Destination<'_> {
-        Destination::Bucket(settle.from)
+        Destination::Bucket(settle.from, None)
     }
 
     fn check(settle: &Self, ledger: &Ledger) -> Checked<Self::Plan> {

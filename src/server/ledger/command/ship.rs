@@ -27,7 +27,7 @@ impl Handler for Ship {
     type Plan = ShipPlan;
 
     fn destination(ship: &Self) -> Destination<'_> {
-        Destination::of_hold(&ship.hold)
+        Destination::of_hold(&ship.hold, &ship.tenant)
     }
 
     fn check(ship: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
@@ -36,7 +36,7 @@ impl Handler for Ship {
         let record = hold.record;
         // The report of a parcel may be repeated after that parcel has come back.
         if record.status != RecordStatus::Sold && record.came_back() == 0 {
-            return ledger.ended(&ledger.sale_instead_of(&hold).unwrap_or(hold));
+            return ledger.ended(&ledger.sale_instead_of(&hold)?.unwrap_or(hold));
         }
         let rule =
             "must be left out for an order: to ship a part, send it for the lines, in a batch";

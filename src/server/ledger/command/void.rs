@@ -35,7 +35,14 @@ impl Handler for Void {
             return Ok(location);
         }
         let hold = HoldRef { location, sequence, item, bucket, record };
-        ledger.already_done(&ledger.sale_instead_of(&hold).unwrap_or(hold))
+        let sale = ledger.sale_instead_of(&hold)?;
+        if sale.is_none()
+            && record.status == RecordStatus::Released
+            && ledger.outlasts_its_end(&record)
+        {
+            return Ok(location);
+        }
+        ledger.already_done(&sale.unwrap_or(hold))
     }
 
     fn apply(void: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
@@ -43,7 +50,11 @@ impl Handler for Void {
             return Answer::Voided { replayed: false };
         }
         match location.sequence {
-            Some(cart) => ledger.release_at((location.bucket, location.slot, cart)),
+            Some(cart) => {
+                let at = (location.bucket, location.slot, cart);
+                ledger.forbid_substitute(at);
+                ledger.release_at(at)
+            }
             None => ledger.void_key(location, void.scope.buyer.as_deref(), &void.scope.key),
         }
     }

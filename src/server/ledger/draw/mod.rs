@@ -18,7 +18,7 @@ use super::item::{ItemKey, StoredItem};
 use super::record::RecordStatus;
 use super::slot::HoldSlot;
 use super::validate::{Checked, infeasible, require};
-use super::{Definition, ItemNumber, ItemRef, Ledger, Mode, NameRef, Obstacle, ShardId, UnixMs};
+use super::{Definition, ItemRef, Ledger, Mode, NameRef, Obstacle, ShardId, UnixMs};
 
 /// The longest source and the longest value, in bytes.
 pub(crate) const DRAW_TEXT_BYTES_MAX: usize = 256;
@@ -192,15 +192,9 @@ impl Ledger {
         self.draw_in(item, self.items.get(&(item.home, item.item))?)
     }
 
-    /// Lists the draws that have their value, by item number.
-    pub(crate) fn draws_after(&self, after: ItemNumber) -> impl Iterator<Item = DrawRef<'_>> {
-        let home = self.context.shard;
-        self.draws.items_after(after).filter_map(move |item| self.draw_of(ItemRef { home, item }))
-    }
-
     fn draw_in<'a>(&'a self, item: ItemRef, stored: &'a StoredItem) -> Option<DrawRef<'a>> {
         let source = &stored.draw_rules()?.source;
-        let drawn = self.draws.get(item.item).filter(|_| item.home == self.context.shard);
+        let drawn = self.stored_draw(item);
         Some(DrawRef { item, source, ledger: self, stored, drawn })
     }
 

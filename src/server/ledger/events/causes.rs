@@ -34,6 +34,8 @@ pub(crate) enum MovementKind {
     Transfer,
     Seats,
     Unknown,
+    /// One change of a joint adjustment whose changes add up to zero. From schema version 8 on.
+    Move,
 }
 
 impl MovementKind {

@@ -125,9 +125,11 @@ pub(super) fn scope(carrier: &OpenBucket) -> Option<Scope<'_>> {
 fn envelope(kind: u16, destination: Destination<'_>, payload: Option<String>) -> OpenBucket {
     let (no_bucket, no_name) = (BucketRef::default(), ItemName::default());
     let (destination, bucket, name) = match destination {
-        Destination::Shard(home) => (SHARD, BucketRef { home, ..no_bucket }, no_name),
+        Destination::Shard(home) | Destination::Item(engine::ItemRef { home, .. }) => {
+            (SHARD, BucketRef { home, ..no_bucket }, no_name)
+        }
         Destination::Home(name) => (HOME, no_bucket, name.owned()),
-        Destination::Bucket(bucket) => (BUCKET, bucket, no_name),
+        Destination::Bucket(bucket, _) => (BUCKET, bucket, no_name),
         _ => (UNSPECIFIED, no_bucket, no_name),
     };
     OpenBucket {

@@ -20,7 +20,7 @@ use crate::server::ledger::{BucketId, ItemNumber, RegionOrdinal, ShardId, UnixMs
 )]
 // Released: its public shape is fixed.
 pub struct HoldId {
-    /// The item's home shard.
+    /// The shard that has numbered the item: its home, unless `holdfast regroup` has moved it.
     pub home: ShardId,
     /// The item.
     pub item: ItemNumber,

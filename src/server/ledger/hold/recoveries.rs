@@ -90,9 +90,12 @@ impl Ledger {
             let (_, end) = starts.zip(ends).find(|(start, _)| id.tag_of(key, *start) == id.tag)?;
             if (BucketRef { home: id.home, item: id.item, bucket: id.bucket }) != bucket {
                 // The item was lost too, and has been created again.
-                let is_new = self.live_item((bucket.home, bucket.item))?.record.created_at > *end;
+                let new = &self.live_item((bucket.home, bucket.item))?.record;
+                let is_new = new.created_at > *end;
                 let is_gone = self.items.get(&(id.home, id.item)).is_none();
-                return Some(is_new && is_gone && id.home == bucket.home);
+                return Some(
+                    is_new && is_gone && self.may_have_numbered(new.name.borrowed(), id.home),
+                );
             }
             let slots = &self.buckets.get(&bucket)?.holds.slots;
             if id.sequence >= slots.next_sequence(id.slot) {

@@ -19,8 +19,8 @@ use crate::server::ledger::cart::{CartPart, LinePart, RECOVERY_NOTE};
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::{
-    Answer, Command, HoldId, Ledger, Mode, OrderBook, PauseReason, PlaceRef, Refusal, ScopeRef,
-    ShardId, UnixMs, home_shard,
+    Answer, Command, HoldId, Ledger, Mode, NameRef, OrderBook, PauseReason, PlaceRef, Refusal,
+    ScopeRef, ShardId, UnixMs,
 };
 
 const WITHHELD: Answer = Answer::Refused(Refusal::ItemPaused { reason: PauseReason::Operator });
@@ -66,8 +66,7 @@ impl<'a> RestoredShard<'a> {
 
     /// As [`RestoredShard::withhold`], for a placement.
     pub(crate) fn withhold_placement(&self, place: PlaceRef<'_>) -> Option<Answer> {
-        let is_on_sale = || self.ledger.named(place.name).is_some_and(|(_, item)| is_open(item));
-        if place.options.paid || (place.options.cart.is_none() && is_on_sale()) {
+        if place.options.paid || (place.options.cart.is_none() && self.is_on_sale(place.name)) {
             return None;
         }
         let ends_waiting_order = |old: HoldId| {
@@ -88,13 +87,16 @@ impl<'a> RestoredShard<'a> {
         })
     }
 
+    fn is_on_sale(&self, name: NameRef<'_>) -> bool {
+        self.ledger.named(name).is_some_and(|(_, item)| is_open(item))
+    }
+
     fn key_waits(&self, scope: ScopeRef<'_>) -> bool {
         match self.ledger.hold_of_key(scope) {
             Ok(Some(hold)) => self.hold_waits(&hold, false),
             Err(answer) if *answer != Answer::Refused(Refusal::ItemNotFound) => false,
             Ok(None) | Err(_) => {
-                !self.ledger.named(scope.name).is_some_and(|(_, item)| is_open(item))
-                    && self.has_paused_book(scope.name.tenant)
+                !self.is_on_sale(scope.name) && self.has_paused_book(scope.name.tenant)
             }
         }
     }
@@ -122,7 +124,7 @@ impl<'a> RestoredShard<'a> {
             && !record.parts.has::<LinePart>()
             && ((is_old && self.has_paused_item(hold))
                 || (!is_open(item) && self.has_paused_book(&item.record.name.tenant)))
-            && self.ledger.sale_instead_of(hold).is_none()
+            && !self.ledger.is_sold_by_substitute(hold)
     }
 
     /// Returns whether the recovery's pause lasts on the item of a hold or of one of its lines.
@@ -130,12 +132,13 @@ impl<'a> RestoredShard<'a> {
         let lasts = |item: &StoredItem| is_paused(item) && !item.record.is_reopened;
         let sites = hold.record.parts.get::<CartPart>().into_iter().flat_map(|it| it.terms.sites);
         sites.map(|site| site.bucket).chain([hold.bucket.key]).any(|at| {
-            self.may_show(at.home, &|it| it.live_item((at.home, at.item)).is_some_and(lasts))
+            let home = self.ledger.homes().of_item(&hold.item.record.name.tenant, at.home);
+            self.may_show(home, &|it| it.live_item((at.home, at.item)).is_some_and(lasts))
         })
     }
 
     fn has_paused_book(&self, tenant: &str) -> bool {
-        let home = home_shard(OrderBook::of(tenant), self.ledger.context.settings.shards);
+        let home = self.ledger.homes().of(OrderBook::of(tenant));
         self.may_show(home, &|it| it.is_book_paused(tenant))
     }
 

@@ -3,16 +3,19 @@
 //! The end of a cart is final, because its lines follow it on other shards. A release is final too.
 //! The sale therefore gets a key that is derived from its own, and calls for the *lapsed* hold are
 //! answered with it. That needs no stored link, so it works in every schema version.
+//!
+//! One entry places the substitute of a cart, and a later one confirms it. In between, no call may
+//! end or sell the lapsed hold, or show its end, because the key would get a second verdict.
 
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::paid::PAID_NOTE;
 use super::replace::Successor;
 use super::transitions::HoldRef;
-use crate::server::ledger::cart::{CartPart, LinePart, RECOVERY_NOTE};
+use crate::server::ledger::cart::{CartPart, LinePart, RECOVERY_NOTE, RecordAddress};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
-use crate::server::ledger::validate::Checked;
-use crate::server::ledger::{HoldId, HoldView, Ledger, ScopeRef, unquoted};
+use crate::server::ledger::validate::{Checked, refuse};
+use crate::server::ledger::{HoldId, HoldView, Ledger, Refusal, ScopeRef, unquoted};
 
 /// The most substitutes of one key. An interrupted cart lapses, and uses up one of them.
 const SUBSTITUTES_MAX: usize = 8;
@@ -94,11 +97,59 @@ impl Ledger {
             .find(|key| matches!(self.hold_of_key(ScopeRef { key, ..scope }), Ok(None)))
     }
 
-    /// Returns the sale that stands in for a lapsed hold.
+    /// Returns the sale that stands in for a lapsed hold. From schema version 8 on, it asks for a
+    /// retry while that sale awaits its confirm.
     pub(in crate::server::ledger) fn sale_instead_of(
         &self,
         hold: &HoldRef<'_>,
-    ) -> Option<HoldRef<'_>> {
+    ) -> Checked<Option<HoldRef<'_>>> {
+        let substitute = self.substitute_of(hold);
+        if substitute.is_some_and(|it| self.awaits_confirm(&it)) {
+            return refuse(Refusal::LinesEnding);
+        }
+        Ok(substitute.filter(|sale| sale.record.confirmed > 0))
+    }
+
+    /// Returns whether a lapsed hold has been sold under another id.
+    pub(in crate::server::ledger) fn is_sold_by_substitute(&self, hold: &HoldRef<'_>) -> bool {
+        matches!(self.sale_instead_of(hold), Ok(Some(_)))
+    }
+
+    /// Returns the substitute for which the calls of a lapsed hold wait.
+    pub(in crate::server::ledger) fn held_substitute(
+        &self,
+        lapsed: RecordAddress,
+    ) -> Option<RecordAddress> {
+        let substitute = self.substitute_of(&self.hold_at(lapsed)?)?;
+        self.awaits_confirm(&substitute).then(|| substitute.address())
+    }
+
+    /// Returns whether a cart's note would let a sale be recorded after its shop has ended it. A
+    /// cart has that note from its paid placement on, and keeps it if a line is refused.
+    pub(in crate::server::ledger) fn outlasts_its_end(&self, record: &HoldRecord<'_>) -> bool {
+        self.has_v8_rules()
+            && record.note == Some(PAID_NOTE)
+            && record.confirmed == 0
+            && record.parts.get::<CartPart>().is_some_and(|cart| {
+                // A restore releases complete carts with the same note, which is no verdict.
+                !cart.is_gathered || record.status != RecordStatus::Released
+            })
+    }
+
+    /// Removes that note, before the shop's release, edit or void.
+    pub(in crate::server::ledger) fn forbid_substitute(&mut self, at: RecordAddress) {
+        if self.hold_at(at).is_some_and(|hold| self.outlasts_its_end(&hold.record))
+            && let Some(bucket) = self.buckets.get_mut(&at.0)
+        {
+            bucket.update(at.1, at.2, None, &mut self.context, |record| record.note = None);
+        }
+    }
+
+    fn awaits_confirm(&self, substitute: &HoldRef<'_>) -> bool {
+        self.has_v8_rules() && substitute.record.status_at(self.now().0) == RecordStatus::Held
+    }
+
+    fn substitute_of(&self, hold: &HoldRef<'_>) -> Option<HoldRef<'_>> {
         if !hold.needs_substitute(self.now().0) {
             return None;
         }
@@ -106,7 +157,7 @@ impl Ledger {
         let region = item.region_of(location.region).map(|region| &*region.name);
         let name = item.record.name.borrowed();
         let scope = ScopeRef { name, region, buyer: record.buyer, key: record.key };
-        self.substitute_for(scope, record.quantity).filter(|sale| sale.record.confirmed > 0)
+        self.substitute_for(scope, record.quantity)
     }
 
     /// Answers a call for a lapsed hold with its sale, so that the shop does not refund.
@@ -116,7 +167,7 @@ impl Ledger {
         hold: &HoldRef<'_>,
         call: HoldOperation,
     ) -> Checked<()> {
-        let Some(sale) = self.sale_instead_of(hold) else { return Ok(()) };
+        let Some(sale) = self.sale_instead_of(hold)? else { return Ok(()) };
         match call {
             HoldOperation::Confirm { .. } if sale.record.sold > 0 => self.already_done(&sale),
             HoldOperation::Confirm { .. }

@@ -84,7 +84,7 @@ impl Ledger {
         let item_key: ItemKey = (id.home, id.item);
         let bucket_key = BucketRef { home: id.home, item: id.item, bucket: id.bucket };
         let Some(item) = self.live_item(item_key) else {
-            self.check_shard(id.home)?;
+            self.check_shard(self.homes().of_item(tenant, id.home))?;
             return refuse(Refusal::HoldNotFound);
         };
         if item.record.name.tenant != tenant {

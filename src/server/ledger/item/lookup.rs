@@ -5,7 +5,7 @@ use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::validate::{Checked, refuse};
 use crate::server::ledger::{
     Answer, BucketId, BucketRef, ItemName, ItemNumber, ItemView, Ledger, NameRef, Refusal, ShardId,
-    home_shard, validate,
+    validate,
 };
 
 impl Ledger {
@@ -42,7 +42,7 @@ impl Ledger {
         if let Some(found) = self.named(name) {
             return Ok(found);
         }
-        if home_shard(name, self.context.settings.shards) == self.context.shard {
+        if self.homes().of(name) == self.context.shard {
             refuse(Refusal::ItemNotFound)
         } else {
             refuse(Refusal::NotOwner)
@@ -56,7 +56,7 @@ impl Ledger {
     ) -> Checked<(ItemKey, &StoredItem)> {
         let name = name.borrowed();
         validate::item_name(name)?;
-        self.check_shard(home_shard(name, self.context.settings.shards))?;
+        self.check_shard(self.homes().of(name))?;
         self.item_named(name)
     }
 

@@ -33,7 +33,22 @@ impl DeletedRevisions {
 
     fn insert(&mut self, name: &ItemName, revision: u64) {
         self.by_name.insert(name_hash(name), revision.max(self.last(name)));
-        if self.by_name.len() > NAMES_MAX {
+        self.trim();
+    }
+
+    /// Adds the deleted items of another shard.
+    pub(in crate::server::ledger) fn merge(&mut self, other: &DeletedRevisions) {
+        self.floor = self.floor.max(other.floor);
+        for (name, revision) in &other.by_name {
+            let last = self.by_name.entry(*name).or_default();
+            *last = (*last).max(*revision);
+        }
+        self.by_name.retain(|_, last| *last > self.floor);
+        self.trim();
+    }
+
+    fn trim(&mut self) {
+        while self.by_name.len() > NAMES_MAX {
             self.floor = self.by_name.values().copied().min().unwrap_or(self.floor);
             self.by_name.retain(|_, last| *last > self.floor);
         }
@@ -71,8 +86,11 @@ impl Ledger {
 
     /// Records the revision of an item that is being deleted on its home shard.
     pub(in crate::server::ledger) fn record_last_revision(&mut self, key: ItemKey) {
-        let is_tracked = self.has_v4_rules() && key.0 == self.context.shard;
-        let Some(item) = self.items.get(&key).filter(|_| is_tracked) else { return };
+        let is_tracked = self.has_v4_rules();
+        let Some(item) = self.items.get(&key).filter(|it| is_tracked && it.record.home.is_some())
+        else {
+            return;
+        };
         let ItemRecord { name, revision, .. } = &item.record;
         self.revisions.update(&mut self.context, |revisions| revisions.insert(name, *revision));
     }

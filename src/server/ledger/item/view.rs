@@ -15,7 +15,7 @@ use crate::server::ledger::{
 pub struct ItemView {
     pub name: ItemName,
     pub number: ItemNumber,
-    /// The home shard.
+    /// The shard that has numbered the item. It lives on [`ItemView::home_shard`].
     pub home: ShardId,
     /// The total number of units.
     pub total: u64,
@@ -53,6 +53,11 @@ pub struct ItemView {
 }
 
 impl ItemView {
+    /// Returns the shard that has the item's total and its bucket 0.
+    pub fn home_shard(&self) -> ShardId {
+        self.buckets.iter().find(|it| it.bucket == BucketId(0)).map_or(self.home, |it| it.shard)
+    }
+
     /// Returns the bucket that owns the buyer, or the key if there is no buyer. Uses the default
     /// region if `region` is `None`. Returns `None` for an unknown region.
     pub fn owner(

@@ -165,8 +165,8 @@ impl Ledger {
 
     /// Returns whether another cluster can add units to an item.
     #[inline]
-    pub(super) fn is_linked(&self, (home, item): ItemKey) -> bool {
-        !self.links.of_item(item).is_empty() && home == self.context.shard
+    pub(super) fn is_linked(&self, item: ItemKey) -> bool {
+        !self.peer_links(item).is_empty()
     }
 
     /// Refuses a change that a linked item cannot have.
@@ -189,7 +189,7 @@ impl Ledger {
             }
             Mode::Open => LinkState::Open,
         };
-        let (home, links) = (record.home.as_ref()?, self.links.of_item(key.1).to_vec());
+        let (home, links) = (record.home.as_ref()?, self.peer_links(key).to_vec());
         let first_link =
             if links.is_empty() { self.check_linkable(key, item, home) } else { Ok(()) };
         let refusal =
@@ -213,8 +213,7 @@ impl Ledger {
 
     /// Returns the names of this shard's linked items.
     pub(crate) fn linked_items(&self) -> Vec<ItemName> {
-        let items =
-            self.links.items().filter_map(|item| self.live_item((self.context.shard, item)));
+        let items = self.keys_with_links().filter_map(|item| self.live_item(item));
         items.map(|item| item.record.name.clone()).collect()
     }
 }

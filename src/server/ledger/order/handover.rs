@@ -25,6 +25,11 @@ use crate::server::ledger::{
     Answer, BucketRef, Demand, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, Refusal, ReturnedUnits,
 };
 
+const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart or a single hold. \
+                           An exchange needs `returns`";
+const OF_ONE_BUCKET: &str =
+    "must be on an item of one bucket: return it, and place the order without it";
+
 /// The share of one bucket in what a predecessor gives back.
 #[derive(Debug, Default)]
 pub(in crate::server::ledger) struct BucketCredit {
@@ -109,8 +114,14 @@ impl Ledger {
             plan.parts.set(&Predecessor::new(id, now, options));
             return Ok(());
         }
-        // `NotOwner` would route the placement again.
-        let old = self.hold(&id, order.name.tenant).or_else(|_| refuse(Refusal::HoldNotFound))?;
+        let old = self.hold(&id, order.name.tenant).or_else(|answer| {
+            // `NotOwner` would route the placement again.
+            let is_elsewhere = *answer == Answer::Refused(Refusal::NotOwner)
+                && self.live_item((id.home, id.item)).is_some();
+            require(!is_elsewhere || options.returns.is_none(), "returns.hold", OF_ONE_BUCKET)?;
+            require(!is_elsewhere, "replaces", OF_AN_ORDER)?;
+            refuse(Refusal::HoldNotFound)
+        })?;
         let mut handover = OrderHandover::of_reference(&old.record);
         let succession = match options.returns.as_deref() {
             Some(returned) => self.plan_exchange(order, &old, returned, &mut handover)?,
@@ -129,13 +140,11 @@ impl Ledger {
         handover: &mut OrderHandover,
     ) -> Checked<Succession> {
         let (record, now) = (&old.record, self.now().0);
-        let rule = "must be the `id` of an order, not of a line, a cart or a single hold. An \
-                    exchange needs `returns`";
-        require(old.bucket.is_book, "replaces", rule)?;
+        require(old.bucket.is_book, "replaces", OF_AN_ORDER)?;
         require(order.buyer == record.buyer, "buyer", "must be that of the order in `replaces`")?;
         if record.is_gathering(now) {
             return refuse(Refusal::Gathering);
-        } else if let Some(sale) = self.sale_instead_of(old) {
+        } else if let Some(sale) = self.sale_instead_of(old)? {
             // A restore has sold the order under another id.
             return self.plan_release_half(&sale, id);
         }
@@ -185,8 +194,7 @@ impl Ledger {
     ) -> Checked<Succession> {
         let rule = "must be the `id` of one of the order's `lines`, not of the order";
         require(!old.bucket.is_book, "returns.hold", rule)?;
-        let rule = "must be on an item of one bucket: return it, and place the order without it";
-        require(old.item.record.layout.len() == 1, "returns.hold", rule)?;
+        require(old.item.record.layout.len() == 1, "returns.hold", OF_ONE_BUCKET)?;
         let parts = old.record.parts;
         if let (Some(BundleLine::Part(_)), Some(LinePart { cart, .. })) = (parts.get(), parts.get())
         {
@@ -270,6 +278,7 @@ impl Ledger {
         let sequence = book.holds.slots.next_sequence(slot);
         let (at, id) = ((bucket, slot, sequence), self.id_of(book, slot, sequence, self.now().0));
         let returned = order.options.returns.as_ref().map(|it| it.options()).unwrap_or_default();
+        self.forbid_substitute(succession.at);
         self.take_back(succession.at, returned, |ledger| {
             ledger.end_predecessor(succession, id);
             // A write-off credits no stock, and may remove free units that the order counts on.

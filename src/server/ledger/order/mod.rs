@@ -4,7 +4,7 @@
 //! It has the largest total, and each order takes one unit, so an order's record, id, receipts and
 //! events are those of a cart.
 //!
-//! | file | job | needs one shard |
+//! | file | job | needs the tenant's items on one shard |
 //! |---|---|---|
 //! | `references.rs` | the search by `reference` | no |
 //! | `payment.rs` | the deadline of a payment | no |
@@ -24,6 +24,8 @@ mod rows;
 
 use super::cart::{CartRole, LINES_MAX};
 use super::hold::transitions::HoldRef;
+use super::item::StoredItem;
+use super::record::HoldRecord;
 use super::validate::{Checked, require};
 use super::{HoldView, Ledger, NameRef, PlaceRef};
 
@@ -119,16 +121,22 @@ impl OrderHash {
 }
 
 impl Ledger {
-    /// Returns whether this shard has every item. Items that share one of several shards do so by
-    /// chance, and a shop must not come to rely on that.
-    pub(crate) fn keeps_tenants_whole(&self) -> bool {
-        self.context.settings.shards == 1
+    /// Returns whether this shard has all lines of an order, and would have them for any buyer.
+    fn keeps_order_whole(&self, order: &HoldRecord<'_>) -> bool {
+        let is_here =
+            |it: &StoredItem| it.record.layout.iter().all(|it| it.shard == self.context.shard);
+        self.keeps_tenants_whole()
+            && order.parts.get().is_none_or(|cart| self.has_all_lines(&cart))
+            && self.items_of_local_lines(order).all(is_here)
     }
 
     /// Returns whether a sold order has shipped: as a whole or, on one shard, line by line.
     pub(super) fn has_order_shipped(&self, order: &HoldRef<'_>) -> bool {
-        let lines =
-            if self.keeps_tenants_whole() { self.full_view(order).lines() } else { Vec::new() };
+        let lines = if self.keeps_order_whole(&order.record) {
+            self.full_view(order).lines()
+        } else {
+            Vec::new()
+        };
         let lines = || lines.iter().filter_map(|line| self.line_hold(line)).map(|it| it.record);
         order.record.shipped() > 0
             || (lines().all(|it| it.unshipped() == 0 && it.open() == 0)

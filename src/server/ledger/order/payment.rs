@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
+use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::server::ledger::validate::{Checked, require};
@@ -61,11 +62,13 @@ impl Ledger {
         let Some(PayBy(pay_by)) = parts.borrowed().get() else {
             return self.change_at(at, Some(parts), change);
         };
-        let book = self.items.get(&(at.0.home, at.0.item)).filter(|_| self.keeps_tenants_whole());
-        let allowed_ms = book.and_then(|it| it.settings().hold_for_payment_ms).unwrap_or(0);
+        let allowed_ms = self.hold_at(at).and_then(|HoldRef { item, record, .. }| {
+            let order = HoldRecord { parts: parts.borrowed(), ..record };
+            item.settings().hold_for_payment_ms.filter(|_| self.keeps_order_whole(&order))
+        });
         let answer = self.change_at(at, Some(parts), |record| {
             change(record);
-            let longest_ms = record.rules.hold.lifetime_ms_max.max(allowed_ms);
+            let longest_ms = record.rules.hold.lifetime_ms_max.max(allowed_ms.unwrap_or(0));
             let latest = record.held_since().saturating_add(longest_ms);
             record.expires_at = record.expires_at.max(pay_by.min(latest));
         });

@@ -2,12 +2,13 @@
 //!
 //! The index is derived from the book's records, is never stored, and decides no entry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::OrderBook;
 use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::compact::BlockSet;
 use crate::server::ledger::item::lookup::first_bucket;
-use crate::server::ledger::key::hashes::SlotHasher;
+use crate::server::ledger::key::hashes::{SlotHasher, full_sequence};
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{BucketRef, HoldView, Ledger};
 
@@ -22,12 +23,27 @@ pub(crate) struct OrderPosition {
     pub(crate) sequence: u64,
 }
 
-/// The keyed hash of a reference and an [`OrderPosition`], flat so that they take 24 bytes.
-type ReferenceKey = (u32, u64, u16, u64);
+/// The keyed hash of a reference and an [`OrderPosition`], in 16 bytes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct ReferenceKey {
+    hash: u32,
+    /// The high and the low bits of the time. They last beyond the year 10,000.
+    placed_high: u16,
+    placed_low: u32,
+    slot: u16,
+    /// The low bits of the sequence, as in the index of keys.
+    sequence_low: u32,
+}
 
 impl OrderPosition {
     fn under(self, hash: u32) -> ReferenceKey {
-        (hash, self.placed_at, self.slot, self.sequence)
+        ReferenceKey {
+            hash,
+            placed_high: (self.placed_at >> 32) as u16,
+            placed_low: self.placed_at as u32,
+            slot: self.slot,
+            sequence_low: self.sequence as u32,
+        }
     }
 }
 
@@ -55,8 +71,8 @@ impl ReferenceShare {
 }
 
 /// The orders of each book on this shard, by reference and age.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::server::ledger) struct ReferenceIndex(BTreeMap<BucketRef, BTreeSet<ReferenceKey>>);
+#[derive(Debug, Default, PartialEq)]
+pub(in crate::server::ledger) struct ReferenceIndex(BTreeMap<BucketRef, BlockSet<ReferenceKey>>);
 
 impl ReferenceIndex {
     /// Follows a change of one record.
@@ -70,10 +86,8 @@ impl ReferenceIndex {
             return;
         }
         let keys = self.0.entry(book).or_default();
-        for key in old.0.iter().flatten() {
-            keys.remove(key);
-        }
-        keys.extend(new.0.into_iter().flatten());
+        old.0.into_iter().flatten().for_each(|key| keys.remove(key));
+        new.0.into_iter().flatten().for_each(|key| keys.insert(key));
         if keys.is_empty() {
             self.0.remove(&book);
         }
@@ -89,7 +103,7 @@ impl Ledger {
             book.is_book = true;
             let shares =
                 book.records().map(|(at, it)| ReferenceShare::of(at, &it, &context.hasher));
-            let keys = BTreeSet::from_iter(shares.flat_map(|share| share.0).flatten());
+            let keys = BlockSet::from_iter(shares.flat_map(|share| share.0).flatten());
             context.references.0.extend((!keys.is_empty()).then_some((book.key, keys)));
         }
     }
@@ -109,13 +123,11 @@ impl Ledger {
         let (hash, oldest) = (hash_of(reference, &self.context.hasher), OrderPosition::default());
         let before = before.unwrap_or(OrderPosition { placed_at: u64::MAX, ..oldest });
         let (mut lines, mut last) = (0_usize, None);
-        for &(_, placed_at, slot, sequence) in
-            keys.range(oldest.under(hash)..before.under(hash)).rev()
-        {
-            if book
-                .record(slot, sequence)
-                .is_none_or(|it| !references(&it).contains(&Some(reference)))
-            {
+        let keys = keys.descending_from(before.under(hash)).take_while(|key| key.hash == hash);
+        for ReferenceKey { slot, sequence_low, .. } in keys {
+            let sequence = full_sequence(sequence_low, book.holds.slots.next_sequence(slot));
+            let Some(record) = book.record(slot, sequence) else { continue };
+            if !references(&record).contains(&Some(reference)) {
                 continue;
             } else if found.orders.len() == limit || lines >= PAGE_LINES_MAX {
                 return FoundOrders { next: last, ..found };
@@ -123,7 +135,7 @@ impl Ledger {
             let Some(mut order) = self.view_at((book.key, slot, sequence)) else { continue };
             self.attach_lines(&mut order);
             lines = lines.saturating_add(order.cart().map_or(0, |cart| cart.terms.sites.len()));
-            last = Some(OrderPosition { placed_at, slot, sequence });
+            last = Some(OrderPosition { placed_at: record.placed_at, slot, sequence });
             found.orders.push(*order);
         }
         found

@@ -4,8 +4,8 @@
 //!
 //! | row | also waits for |
 //! |---|---|
-//! | a paid order on the only shard, with its lines | |
-//! | a paid order on one of several shards | its lines, which their items forget |
+//! | a paid order on its tenant's home, with the lines there | its lines elsewhere |
+//! | any other paid order | its lines, which their items forget |
 //! | an unsold order, or a void | its successor |
 //! | an exchange | the sale that it has returned |
 //! | any other retained record, such as a line whose order is gone | |

@@ -73,6 +73,7 @@ impl Ledger {
             PageKind::RulesVersion => self.rules_version.encode(),
             PageKind::LastChange => self.last_change.encode(),
             PageKind::Limits => self.limits.encode(),
+            PageKind::Homes => self.home_rule.encode(),
             PageKind::Links => self.links.encode(page),
             PageKind::Access => self.access.header.encode(),
             PageKind::Tokens => self.access.tokens.encode(page),
@@ -95,6 +96,7 @@ impl Ledger {
             self.rules_version.page(),
             self.last_change.page(),
             self.limits.page(),
+            self.home_rule.page(),
             self.links.page_after(page),
             access.header.page(),
             access.tokens.page_after(page),
@@ -102,9 +104,11 @@ impl Ledger {
             access.actions.page_after(page),
             self.webhooks.page_after(page),
         ];
-        if let Some(next) = singletons.into_iter().flatten().filter(|next| page < *next).min() {
-            return Some(next);
-        }
+        let all = singletons.into_iter().chain([self.page_of_item_after(page)]);
+        all.flatten().filter(|next| page < *next).min()
+    }
+
+    fn page_of_item_after(&self, page: PageId) -> Option<PageId> {
         let key = (page.home, page.item);
         self.page_in_item(key, page).or_else(|| self.section_page_after(key, page)).or_else(|| {
             let next = self.items.iter_from(key).find(|next| next.0 > key)?;

@@ -92,6 +92,7 @@ impl PageLoader {
             rules_version,
             last_change,
             limits,
+            home_rule,
             access,
             context,
             ..
@@ -124,6 +125,7 @@ impl PageLoader {
             }
             PageKind::LastChange => last_change.load(page, body, context, |_| true),
             PageKind::Limits => limits.load(page, body, context, |_| true),
+            PageKind::Homes => home_rule.load(page, body, context, |rule| !rule.is_implied()),
             PageKind::Links => self.ledger.load_links(page, body),
             PageKind::Access => access.header.load(page, body, context, |_| true),
             PageKind::Tokens => access.tokens.load(page, body, context),
@@ -141,14 +143,10 @@ impl PageLoader {
         }
         let record = ItemRecord::decode(body)?;
         // A recreated item may have taken over the name.
-        if !record.retired && self.ledger.names.get(&record.name).is_none_or(|bound| *bound < key) {
+        if !record.retired
+            && self.ledger.names.get(&record.name).is_none_or(|bound| bound.1 < key.1)
+        {
             self.ledger.names.insert(&record.name, key);
-        }
-        // It took the name for good, even if it was deleted before the older copy was erased.
-        let older = self.ledger.named(record.name.borrowed()).map(|(_, it)| it.record.created_at);
-        let took_name = record.retired && older.is_some_and(|at| at <= record.created_at);
-        if took_name && !planted(Fault::OldCopyRegainsName) {
-            self.ledger.names.remove(&record.name);
         }
         let mut item = StoredItem::new(record);
         let context = &mut self.ledger.context;
@@ -315,11 +313,13 @@ impl PageLoader {
         let hash = ledger.context.hash(PageId::META, |out| value::encode(&meta, out));
         ledger.context.digest.replace_other(0, hash);
         ledger.meta_digest_share = hash;
+        free_names(ledger);
         for (key, item) in ledger.items.iter() {
-            if key.0 == ledger.context.shard && key.1.0 >= meta.next_item {
+            let home = ledger.homes().of_item(&item.record.name.tenant, key.0);
+            if home == ledger.context.shard && key.1.0 >= meta.next_item {
                 return error(format!("item {} has a number that was never assigned", key.1));
             }
-            if item.record.home.is_some() != (key.0 == ledger.context.shard) {
+            if item.record.home.is_some() != (home == ledger.context.shard) {
                 return error(format!("the record of item {} contradicts its home shard", key.1));
             }
         }
@@ -344,6 +344,19 @@ impl PageLoader {
         ledger.load_totals();
         ledger.expect_next_entry();
         Ok(self.ledger)
+    }
+}
+
+/// A recreated item took its name for good, even if it was deleted before the older copy was
+/// erased.
+fn free_names(ledger: &mut Ledger) {
+    let Ledger { items, names, .. } = ledger;
+    for (key, StoredItem { record, .. }) in items.iter().filter(|(_, it)| it.record.retired) {
+        let older = names.get(&record.name).filter(|it| it.1 < key.1).and_then(|it| items.get(it));
+        let took_name = older.is_some_and(|it| it.record.created_at <= record.created_at);
+        if took_name && !planted(Fault::OldCopyRegainsName) {
+            names.remove(&record.name);
+        }
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) enum PageKind {
     Actions = 14,
     /// A section of a distinct item.
     Section = 15,
-    /// The value and the mark of a draw. The page's number is the item's.
+    /// The value and the mark of a draw. See [`PageId::at_home`].
     Draw = 16,
     /// A webhook, on shard 0.
     Webhooks = 17,
@@ -65,8 +65,10 @@ pub(super) enum PageKind {
     LastChange = 19,
     /// The limits that an operator has set.
     Limits = 20,
-    /// An item's links to other clusters. The page's number is the item's.
+    /// An item's links to other clusters. See [`PageId::at_home`].
     Links = 21,
+    /// The rule for the items' homes.
+    Homes = 22,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -98,6 +100,20 @@ impl PageId {
     /// Names a page or record of an item.
     pub(super) fn of_item(kind: PageKind, item: (ShardId, ItemNumber), number: u64) -> PageId {
         PageId { kind, home: item.0, item: item.1, bucket: BucketId(0), slot: 0, number }
+    }
+
+    /// Names a page that only an item's `home` has. The number alone names an item that this shard
+    /// has numbered. A moved item needs its whole key, because numbers repeat among the shards.
+    pub(super) fn at_home(kind: PageKind, item: (ShardId, ItemNumber), home: ShardId) -> PageId {
+        match item.0 == home {
+            true => PageId { kind, number: item.1.0, ..PageId::META },
+            false => PageId::of_item(kind, item, 0),
+        }
+    }
+
+    /// Returns the item of such a page.
+    pub(super) fn item_at_home(&self, home: ShardId) -> (ShardId, ItemNumber) {
+        if self.number == 0 { (self.home, self.item) } else { (home, ItemNumber(self.number)) }
     }
 
     /// Names a page or record of a bucket.
@@ -152,6 +168,7 @@ impl PageId {
             PageKind::LastChange,
             PageKind::Limits,
             PageKind::Links,
+            PageKind::Homes,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

@@ -85,9 +85,9 @@ pub(super) fn needs_new_order(
         let old = predecessor.as_ref().and_then(|it| it.find(ledgers, &scope.name.tenant));
         old.is_some_and(|old| old.is_order())
     };
-    // The backup may be older than the upgrade that allowed orders.
+    // The backup may be older than the upgrade that allowed orders. An idle shard has old rules.
     rows.iter().any(|sale| sale.as_order || replaces_order(sale))
-        && !ledgers.any(|ledger| ledger.rules_version() < SchemaVersion::SEVENTH)
+        && ledgers.any(|it| it.schema().max(it.rules_version()) >= SchemaVersion::SEVENTH)
 }
 
 /// Returns the paid order of some rows, without the parts of its bundles.

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::book::{order_from, reference_of};
-use super::orders::{members_of, with_parts, without};
+use super::orders::{members_of, without};
+use super::row::RowShipment;
 use super::screening::{PaidHold, is_undecided};
-use super::shards::{Shards, hold_by_id, hold_of, is_sold, seats_of};
+use super::shards::{Shards, hold_of, is_sold, seats_of};
 use super::{LostSale, PaidSale, RowResult, SalesMatch};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::CartOrder;
@@ -39,6 +40,8 @@ pub(crate) struct CheckedRow {
     /// The last of the holds that the row stands for, or the cart of a forgotten line.
     pub(crate) hold: Option<HoldId>,
     pub(crate) warnings: Vec<RowWarning>,
+    /// Whether the row's key or buyer seems changed.
+    pub(crate) is_misspelt: bool,
 }
 
 /// A change that the ledgers lack.
@@ -106,7 +109,7 @@ impl SalesMatch<'_> {
             .and_then(|holds| holds.last())
             .or(self.outlived.get(&sale.row))
             .copied();
-        CheckedRow { verdict, why, hold, warnings }
+        CheckedRow { verdict, why, hold, warnings, is_misspelt: self.misspelt.contains(&sale.row) }
     }
 
     /// Returns the warnings for a sale that is about to be placed. `unshipped` gives the units of a
@@ -190,16 +193,8 @@ impl SalesCheck {
     }
 
     fn add_shipments(&mut self, ledgers: Shards<'_>, sale: &PaidSale, holds: &[HoldId]) {
-        let find = |id| hold_by_id(ledgers, id, &sale.scope.name.tenant).map(|(_, hold)| hold);
-        let mut left = sale.shipped;
-        for hold in holds.iter().filter(|_| sale.shipped > 0).filter_map(|id| find(*id)) {
-            let units = left.min(hold.shippable());
-            left = left.saturating_sub(units);
-            let lags = |(id, each): (HoldId, u64)| {
-                find(id)
-                    .is_some_and(|it| it.shipped() < units.saturating_mul(each).min(it.shippable()))
-            };
-            if hold.state == HoldState::Sold && with_parts(ledgers, &hold).into_iter().any(lags) {
+        for RowShipment { hold, units, .. } in sale.lost_shipments(ledgers, holds) {
+            if hold.state == HoldState::Sold {
                 self.calls.push((BTreeSet::from([sale.row]), SaleCall::Shipment(hold.id, units)));
             }
         }

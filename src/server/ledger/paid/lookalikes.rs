@@ -7,11 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::orders::members_of;
 use super::shards::{Shards, includes_of, is_cancelled, region_of, seats_of};
-use super::spelling::{KeyForm, damaged_forms, loose};
+use super::spelling::{KeyForm, corrects, damaged_forms, loose};
 use super::{PaidSale, SalesMatch};
 use crate::server::ledger::cart::LinePart;
 use crate::server::ledger::record::HoldRecord;
-use crate::server::ledger::{HoldId, HoldView, ItemName, Ledger, SearchPoint, ShardId};
+use crate::server::ledger::{
+    HoldId, HoldState, HoldView, ItemName, Ledger, SearchPoint, ShardId, unquoted,
+};
 
 /// The age at which a line's order is forgotten rather than lost: 30 days.
 const OLD_LINE_MS: u64 = 30 * 86_400_000;
@@ -104,8 +106,10 @@ impl SalesMatch<'_> {
         tenant: &str,
         (shard, from): LookalikeCursor,
     ) -> Option<LookalikeCursor> {
+        let padded = &*self.padded.entry(tenant.to_owned()).or_default();
         let (found, next) = ledgers.at(shard, |ledger| {
             Some(ledger.search_keys(tenant, &from, |item, record| {
+                padded.note(record);
                 self.sought.may_mean(ledger, (tenant, item), record)
             }))
         })?;
@@ -133,13 +137,19 @@ impl SalesMatch<'_> {
             let mut rows = Vec::new();
             for name in &names {
                 // A row of an unknown item may lack its tenant, too.
-                let has_item =
-                    |it: &PaidSale| it.scope.name == *name || !ledgers.has_item(&it.scope.name);
-                rows.extend(take_rows(items.get_mut(&loose(&name.item)), hold, has_item));
+                let may_mean = |it: &PaidSale| {
+                    (it.scope.name == *name || !ledgers.has_item(&it.scope.name))
+                        && !is_correction(ledgers, it, key, hold)
+                };
+                rows.extend(take_rows(items.get_mut(&loose(&name.item)), hold, may_mean));
             }
             for sale in rows {
                 self.doubt(sale, looks_like(key, hold));
                 self.lookalikes.insert(sale.row, hold.clone());
+                if sale.scope.key != unquoted(key).unwrap_or(key) || sale.scope.buyer != hold.buyer
+                {
+                    self.misspelt.insert(sale.row);
+                }
             }
         }
     }
@@ -158,6 +168,16 @@ impl SalesMatch<'_> {
             self.doubt(sale, why);
         }
     }
+}
+
+/// Returns whether a row has the right spelling of a misspelt sale that was returned as a whole.
+fn is_correction(ledgers: Shards<'_>, sale: &PaidSale, key: &str, hold: &HoldView) -> bool {
+    let buyers = [&sale.scope.buyer, &hold.buyer].map(|it| it.as_deref().unwrap_or_default());
+    let texts = [[sale.scope.key.as_str(), unquoted(key).unwrap_or(key)], buyers];
+    let is_returned = |it: HoldView| it.state == HoldState::Returned;
+    texts.iter().any(|[row, stored]| row != stored)
+        && texts.iter().all(|[row, stored]| row == stored || corrects(row, stored))
+        && members_of(ledgers, hold).into_iter().all(|it| it.hold.is_some_and(is_returned))
 }
 
 /// Returns whether a row of the line's buyer and item may stand for the line. A line can have a

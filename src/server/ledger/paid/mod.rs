@@ -19,6 +19,7 @@ mod book;
 mod calls;
 mod comparison;
 mod lookalikes;
+mod misspelt;
 mod orders;
 mod renewal;
 mod row;
@@ -37,13 +38,14 @@ use self::comparison::LineAddress;
 pub(crate) use self::comparison::lacks_line;
 pub(crate) use self::lookalikes::LookalikeCursor;
 use self::lookalikes::{SoughtRows, repetitions};
+use self::misspelt::PaddedWidths;
 pub(crate) use self::orders::{members_of, with_parts};
 pub use self::row::PaidSale;
 use self::screening::PaidHold;
 pub(crate) use self::shards::{
     Shards, hold_by_id, hold_of, includes_of, order_of, receipt, seats_of, unit_ids,
 };
-pub(crate) use self::spelling::{key_family, loose};
+pub(crate) use self::spelling::{is_digits, is_scientific, key_family, loose};
 pub use self::successors::{PredecessorName, SalePredecessor};
 use super::{HoldId, HoldView, ItemName, KeyScope, Place};
 use crate::server::collect::CollectTree;
@@ -116,6 +118,8 @@ pub(crate) struct SalesMatch<'a> {
     pub(crate) lookalikes: BTreeMap<usize, HoldView>,
     /// The unknown rows without a time whose items have forgotten sales.
     pub(crate) undated: BTreeSet<usize>,
+    /// The unknown rows whose key or buyer seems changed, listed or not.
+    pub(crate) misspelt: BTreeSet<usize>,
     /// The holds to confirm.
     pub(crate) held: Vec<PaidHold>,
     /// The holds of each row, which share its shipped units in this order.
@@ -139,6 +143,8 @@ pub(crate) struct SalesMatch<'a> {
     /// The sold cart of each row whose line is forgotten.
     outlived: BTreeMap<usize, HoldId>,
     sought: SoughtRows<'a>,
+    /// By tenant.
+    padded: BTreeMap<String, PaddedWidths>,
 }
 
 /// Groups rows by tenant, buyer and key.
@@ -178,6 +184,7 @@ impl<'a> SalesMatch<'a> {
         let rows = || lost.iter().filter(|lost| lost.key.is_none());
         self.doubt_duplicates(ledgers, rows().map(|lost| &lost.sale).collect());
         rows().for_each(|lost| self.doubt_absence(ledgers, lost));
+        self.note_misspelt(rows().filter(|lost| lost.is_unknown).map(|lost| &lost.sale));
         let listed = self.doubts.keys().map(|row| (self.by_row[row].purchase(), *row));
         let listed: BTreeMap<_, _> = listed.collect_tree();
         let (mut singles, mut orders) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());

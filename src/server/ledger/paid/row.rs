@@ -1,9 +1,12 @@
 //! One row of a file of paid sales.
 
 use super::SalePredecessor;
-use super::shards::{Shards, hold_of, is_sold};
+use super::orders::with_parts;
+use super::shards::{Shards, hold_by_id, hold_of, is_sold};
 use crate::server::ledger::seats::HOLD_UNITS_MAX;
-use crate::server::ledger::{HoldView, KeyScope, Ledger, UnixMs, paid_key};
+use crate::server::ledger::{
+    HoldId, HoldState, HoldView, KeyScope, Ledger, ShardId, Ship, UnixMs, paid_key,
+};
 
 /// A sale in the shop's own records. No two have the same item, region, buyer and key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +31,14 @@ pub struct PaidSale {
     pub paid_at: Option<UnixMs>,
     /// Whether the checkout has refunded the payment instead of selling.
     pub is_refunded: bool,
+}
+
+/// One hold's share of a row's shipped units.
+pub(crate) struct RowShipment {
+    pub(super) hold: Box<HoldView>,
+    pub(super) units: u64,
+    /// The running totals that the hold or its parts have not reached. Never empty.
+    pub(crate) lacking: Vec<(ShardId, Ship)>,
 }
 
 impl PaidSale {
@@ -64,6 +75,25 @@ impl PaidSale {
         let find = |it: &Ledger| it.substitute_view(self.scope.borrowed(), self.quantity);
         let found = hold_of(ledgers, &scope).map(|(_, hold)| hold).or_else(|| ledgers.find(find));
         found.filter(|it| is_sold(it) && it.quantity == self.quantity && it.requested_lines() == 0)
+    }
+
+    /// Divides the shipped units among `holds`, and returns the shares that the ledgers lack.
+    pub(crate) fn lost_shipments(&self, ledgers: Shards<'_>, holds: &[HoldId]) -> Vec<RowShipment> {
+        let (tenant, mut left) = (&self.scope.name.tenant, self.shipped);
+        let share = |id: &HoldId| {
+            let (_, hold) = hold_by_id(ledgers, *id, tenant)?;
+            let units = left.min(hold.shippable());
+            left = left.saturating_sub(units);
+            let lack = |(hold, each): (HoldId, u64)| {
+                let (shard, view) = hold_by_id(ledgers, hold, tenant)?;
+                let total = units.saturating_mul(each).min(view.shippable());
+                (view.state == HoldState::Sold && view.shipped() < total)
+                    .then(|| (shard, Ship { hold, tenant: tenant.clone(), shipped: Some(total) }))
+            };
+            let lacking = Vec::from_iter(with_parts(ledgers, &hold).into_iter().filter_map(lack));
+            (!lacking.is_empty()).then_some(RowShipment { hold, units, lacking })
+        };
+        holds.iter().filter(|_| self.shipped > 0).filter_map(share).collect()
     }
 
     /// Returns the row as lines of an order. It takes several only if it has many seats.

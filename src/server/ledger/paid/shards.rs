@@ -4,7 +4,7 @@ use crate::server::ledger::cart::{BundlePart, RECOVERY_NOTE};
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::{
     Found, HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Query, Receipt,
-    ShardId, home_shard,
+    ShardId,
 };
 
 /// Passes one shard's ledger to a function.
@@ -54,7 +54,7 @@ impl Shards<'_> {
         name: &ItemName,
         read: impl Fn(&Ledger) -> Option<T>,
     ) -> Option<T> {
-        self.at(home_shard(name.borrowed(), self.count()), read)
+        self.at(self.find(|it| Some(it.homes()))?.of(name.borrowed()), read)
     }
 
     pub(super) fn has_item(self, name: &ItemName) -> bool {

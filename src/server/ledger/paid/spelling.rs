@@ -99,11 +99,52 @@ fn decoded_again(text: &str) -> Option<String> {
     String::from_utf8(text.chars().map(byte).collect::<Option<_>>()?).ok()
 }
 
-fn is_digits(text: &str) -> bool {
+/// Returns whether a text is one or more ASCII digits.
+pub(crate) fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|it| it.is_ascii_digit())
 }
 
-fn rounded(number: &str) -> Option<String> {
+/// Returns whether the text looks like `4.00638E+12`.
+pub(crate) fn is_scientific(text: &str) -> bool {
+    text.split_once("E+").or_else(|| text.split_once("e+")).is_some_and(|(mantissa, exponent)| {
+        mantissa.splitn(2, ['.', ',']).all(is_digits) && is_digits(exponent)
+    })
+}
+
+/// Returns whether a text has marks that spreadsheets and wrong encodings leave, and that programs
+/// rarely put into a key or a buyer. Phones type typographic quotes, so those are no such mark.
+pub(super) fn is_damaged(text: &str) -> bool {
+    let whole = [".0", ".00", ",0", ",00"].iter().find_map(|zeros| text.strip_suffix(zeros));
+    let groups = || whole.unwrap_or(text).split([',', '.', '\'', ' ']);
+    let is_grouped = groups().all(|it| it.len() <= 3 && is_digits(it))
+        && groups().skip(1).map(str::len).min() == Some(3);
+    is_grouped
+        || whole.is_some_and(is_digits)
+        || is_scientific(text)
+        || text.starts_with(['\'', '='])
+        || text.contains(['?', '\u{fffd}', '\u{a0}', '\u{202f}', '\u{ad}', '\u{200b}', '\u{feff}'])
+        || (!text.is_ascii() && decoded_again(text).is_some())
+}
+
+/// Returns whether a key is a date with a month's name or a year, unlike `1.2.3` or `may`.
+pub(super) fn is_whole_date(key: &str) -> bool {
+    let has_year = key.rsplit(['/', '.']).next().is_some_and(|it| it.len() == 4);
+    is_shown_date(key)
+        && key.contains(|it: char| it.is_ascii_digit())
+        && (has_year || key.contains(char::is_alphabetic))
+}
+
+/// Returns whether of two similar texts only `stored` can be the one that a spreadsheet has
+/// changed.
+pub(super) fn corrects(text: &str, stored: &str) -> bool {
+    text != stored
+        && ((is_damaged(stored) && !is_damaged(text))
+            || text.trim_start_matches('0') == stored
+            || rounded(text).is_some_and(|it| it == stored))
+}
+
+/// Returns a long number as a spreadsheet keeps it.
+pub(super) fn rounded(number: &str) -> Option<String> {
     let width = number.len();
     (width > DIGITS_KEPT && is_digits(number))
         .then(|| format!("{:0<width$}", &number[..DIGITS_KEPT]))
@@ -144,6 +185,15 @@ mod tests {
         ] {
             rows.split('|').for_each(|row| assert!(is_found(stored, row), "{stored} as {row}"));
         }
+    }
+
+    #[test]
+    fn damage_shows_in_changed_texts_and_not_in_usual_ones() {
+        let shows = |text: &str| is_damaged(text) || is_whole_date(text);
+        let changed = "Ann\u{a0}Lee|ZoÃ«|Zo?|'0042|1,042|1.042,00|1042.0|1.2E+15|Feb-31|2/1/2031";
+        changed.split('|').for_each(|text| assert!(shows(text), "{text}"));
+        let usual = "|Zoë|O’Neil|李|42|0042|#1042|+4917012|1042.1|1042.100|1.2.3|2031-2|may|12e45";
+        usual.split('|').for_each(|text| assert!(!shows(text), "{text}"));
     }
 
     #[test]

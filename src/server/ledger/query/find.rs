@@ -103,7 +103,9 @@ impl Ledger {
         self.names
             .of_tenant(tenant, Bound::Included(first))
             .take_while(|(name, _)| name.starts_with(prefix))
-            .filter(|(name, key)| key.0 == self.context.shard && after != Some(*name))
+            .filter(|(name, key)| {
+                self.homes().of_item(tenant, key.0) == self.context.shard && after != Some(*name)
+            })
             .map(|(name, _)| name.to_owned())
             .take(limit)
             .collect()

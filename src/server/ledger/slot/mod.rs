@@ -198,10 +198,13 @@ impl HoldSlot {
         }
     }
 
-    /// Frees the spare room of a chunk whose records will hardly change again.
-    pub(super) fn shrink_chunk(&mut self, sequence: u64) {
-        // An allocator may keep the whole block for a `shrink_to_fit`.
-        if let Some(chunk) = self.chunk_mut(sequence).filter(|it| it.capacity() > it.len()) {
+    /// Frees a chunk's spare room if the clean-up has passed its last record with `sequence`. The
+    /// remaining records will hardly change again.
+    pub(super) fn shrink_behind(&mut self, sequence: u64) {
+        if let Some(chunk) = self.chunk_mut(sequence).filter(|it| it.capacity() > it.len())
+            && chunk::entries(chunk).all(|(position, _)| position <= position_in_chunk(sequence))
+        {
+            // An allocator may keep the whole block for a `shrink_to_fit`.
             *chunk = chunk.as_slice().to_vec();
         }
     }

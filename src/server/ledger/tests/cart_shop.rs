@@ -123,7 +123,8 @@ pub(super) fn shard_of(command: &Command) -> usize {
     let shard = match command.destination() {
         Destination::Shard(shard) => shard,
         Destination::Home(name) | Destination::Owner(ScopeRef { name, .. }) => home_shard(name, 2),
-        Destination::Bucket(bucket) => bucket.home,
+        Destination::Bucket(bucket, _) => bucket.home,
+        Destination::Item(item) => item.home,
         Destination::Unspecified => panic!("{command:?} has no shard"),
     };
     usize::from(shard.0)

@@ -1,6 +1,30 @@
-//! Scanning a leader's duties.
+//! Scanning a leader's duties, and carrying them out without a network.
 
 use super::*;
+
+/// Sends a duty's command to the other shard, and returns the command that tells `own` the answer.
+/// Returns `None` after a refusal, and for a duty that needs no other shard.
+pub(crate) fn carry_duty(
+    own: ShardId,
+    duty: Duty,
+    send: impl FnOnce(ShardId, Command) -> Answer,
+) -> Option<Command> {
+    let (item, shard, command) = match duty {
+        Duty::Deliver { accept, shard } => {
+            let answer = send(shard.unwrap_or(own), Command::AcceptStock(accept));
+            let Answer::Accepted { accepted } = answer else { return None };
+            let (from, to) = (BucketRef { bucket: accept.from, ..accept.to }, accept.to.bucket);
+            return Some(Command::SettleStock(SettleStock { from, to, accepted }));
+        }
+        Duty::Configure { shard, configure } => {
+            (configure.item, shard, Command::Configure(configure))
+        }
+        Duty::Erase { shard, erase } => (erase.item, shard, Command::EraseCopy(erase)),
+        Duty::Lower { .. } | Duty::Delete { .. } => return None,
+    };
+    let Answer::Copy(state) = send(shard, command) else { return None };
+    Some(Command::CopyAnswered(CopyAnswered { item, shard, state }))
+}
 
 /// Duties towards an unreachable shard must not starve the duties listed after them.
 #[test]

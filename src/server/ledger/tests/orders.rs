@@ -9,6 +9,8 @@ mod rows;
 #[cfg(test)]
 mod shop;
 #[cfg(test)]
+mod substitutes;
+#[cfg(test)]
 mod verdicts;
 
 use self::shop::*;

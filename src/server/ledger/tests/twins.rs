@@ -12,6 +12,7 @@
 //! | `twins/leaders.rs` | the leaders' duties, done late and in any order |
 //! | `twins/movements.rs` | the sums of each entry's movements |
 //! | `twins/old_sales.rs` | a history of its own, around the end of the retention of sales |
+//! | `twins/regrouped.rs` | the same history through two regroups |
 //! | `twins/reads.rs` | every read of a ledger; `tests/tidy/reads.rs` keeps the list complete |
 //! | `twins/fields.rs` | every field of a ledger, and the states that a load must have met |
 
@@ -31,6 +32,8 @@ mod movements;
 mod old_sales;
 #[cfg(test)]
 mod reads;
+#[cfg(test)]
+mod regrouped;
 #[cfg(test)]
 mod warehouse;
 
@@ -177,10 +180,14 @@ fn write_changes(ledger: &mut Ledger, database: &mut Database) {
 }
 
 /// Runs one history, and counts the loads that met each state.
-fn compare_twins(seed: u64, met: &mut BTreeMap<&'static str, usize>) {
+fn compare_twins(seed: u64, regroups: &[usize], met: &mut BTreeMap<&'static str, usize>) {
     println!("seed {seed}");
     let mut market = Market::new(seed);
+    market.mixes_tenants = regroups.is_empty();
     for step in 0..STEPS {
+        if regroups.contains(&step) {
+            market.regroup();
+        }
         market.step(step);
         if step > STEPS / 3 && step % 16 == 0 {
             market.trade_bundle();
@@ -207,7 +214,7 @@ fn compare_twins(seed: u64, met: &mut BTreeMap<&'static str, usize>) {
 fn loaded_ledger_answers_like_a_running_one_with_every_feature_on_every_shard() {
     let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |text| text.parse().expect("a number"));
     let mut met = BTreeMap::new();
-    (1..=seeds).for_each(|seed| compare_twins(seed, &mut met));
+    (1..=seeds).for_each(|seed| compare_twins(seed, &[], &mut met));
     println!("{met:?}");
     met.retain(|_, loads| *loads == 0);
     assert!(met.is_empty(), "no load met {:?}", met.keys());

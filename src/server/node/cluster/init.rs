@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::join;
+use crate::server::ledger::HomeRule;
 use crate::server::node::controller::{NodeController, NodePhase};
 use crate::server::node::files::adoption;
 use crate::server::node::limits;
@@ -12,7 +13,7 @@ use crate::server::storage::{Identity, NodeLog};
 
 impl NodeController {
     /// Accepts an identity. Repeating the same offer is not an error.
-    pub(crate) async fn adopt(&self, offer: Adopt) -> Result<Adopted, String> {
+    pub(crate) async fn adopt(&self, offer: Adopt, rule: HomeRule) -> Result<Adopted, String> {
         let _one = self.changing.lock().await;
         let cluster_id = uuid_bytes(&offer.cluster_id)
             .ok_or("cluster_id must be 32 lower-case hexadecimal digits")?;
@@ -22,7 +23,8 @@ impl NodeController {
         if let Some(identity) = self.identity()? {
             let same = identity.cluster_id == cluster_id
                 && identity.node == offer.node
-                && identity.settings == offer.settings;
+                && identity.settings == offer.settings
+                && identity.rule == rule;
             if same {
                 return Ok(self.adopted(&identity));
             }
@@ -35,15 +37,18 @@ impl NodeController {
                            empty its data directory, and start it without --join";
             return Err(message.to_owned());
         }
-        self.create_identity(cluster_id, offer, (self.parts.random)())
+        self.create_identity(cluster_id, (offer, rule), (self.parts.random)())
     }
 
     pub(crate) fn create_identity(
         &self,
         cluster_id: [u8; 16],
-        offer: Adopt,
+        (offer, rule): (Adopt, HomeRule),
         log_uuid: [u8; 16],
     ) -> Result<Adopted, String> {
+        if !limits::supported_schemas(&self.config).has(rule.since()) {
+            return Err("`node.schema_max` is too low for --shop: remove that key".to_owned());
+        }
         let (disk, dir) = (Arc::clone(&self.parts.disk), self.dir());
         let identity = Identity {
             cluster_id,
@@ -52,6 +57,7 @@ impl NodeController {
             settings: offer.settings,
             region: self.config.node.region.clone(),
             created_at: self.parts.clock.now(),
+            rule,
         };
         let kept = |error: std::io::Error| format!("the identity cannot be stored: {error}");
         adoption::begin(disk.as_ref(), dir).map_err(kept)?;
@@ -62,6 +68,7 @@ impl NodeController {
         identity.create(disk.as_ref(), dir).map_err(|error| error.to_string())?;
         adoption::end(disk.as_ref(), dir).map_err(kept)?;
         let adopted = self.adopted(&identity);
+        self.homes.get_or_init(|| identity.homes());
         *self.phase.lock() = NodePhase::Adopted { identity, log: Some(log), is_new: true };
         Ok(adopted)
     }

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::client::{CallError, Client, ClientConfig, Credentials};
 use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::{NodeId, Settings};
+use crate::server::ledger::{HomeRule, NodeId, Settings};
 use crate::server::node::controller::{NodeController, NodePhase};
 use crate::server::node::running::run_on;
 use crate::server::node::{files, limits};
@@ -52,6 +52,8 @@ struct JoinResponse {
     cluster_id: String,
     node: u64,
     settings: crate::api::ClusterSettings,
+    #[serde(default)]
+    homes: HomeRule,
     members: Vec<crate::api::Member>,
     /// Absent if the cluster has never used access control.
     #[serde(default)]
@@ -173,7 +175,7 @@ impl NodeController {
             NodePhase::Empty | NodePhase::Running(_) | NodePhase::Stopped(_) => None,
         };
         match adopted {
-            None => drop(self.create_identity(cluster_id, offer, log_uuid)?),
+            None => drop(self.create_identity(cluster_id, (offer, admitted.homes), log_uuid)?),
             Some(own) => check_admission(own, (offer.node, cluster_id))?,
         }
         self.reset_access(admitted.access)

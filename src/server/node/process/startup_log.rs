@@ -19,8 +19,8 @@ pub(crate) async fn log_startup(controller: Weak<NodeController>) {
         let line = match (&status.cluster_id, &status.stopped) {
             (Some(cluster), None) => Some(format!("node {} of cluster {cluster}", status.node)),
             (None, None) => {
-                let message = "empty: waiting for `--join`, or for `holdfast cluster init --nodes \
-                               URL,URL,URL`";
+                let message = "empty: waiting for `--join`, or for `holdfast cluster init --shop \
+                               --nodes URL,URL,URL`";
                 Some(message.to_owned())
             }
             // The node is starting, or the reason it stopped has already been logged.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::file::{FileReader, FileSummary, OpenedFile};
-use super::{BackupFileError, BackupStore, FileFault, WantedLogs, listing};
+use super::{BackupFileError, BackupStore, FileFault, WantedLogs, checksum, listing};
 use crate::api::Timestamp;
 use crate::server::backup::BackupMark;
 use crate::server::ledger::access::AccessMark;
@@ -167,10 +167,11 @@ impl BackupDirectory {
     /// all faults. `progress` gets the number of bytes of each step.
     pub fn check(&self, progress: &dyn Fn(u64)) -> Vec<BackupFileError> {
         let mut faults = Vec::new();
-        let files = Vec::from_iter(self.files());
+        let (done, files): (Vec<_>, Vec<_>) = self.files().partition(|file| file.is_checked);
+        progress(done.iter().map(|file| file.bytes).sum());
         for (file, opened) in self.store.each(&files, |file| self.open(file)) {
-            match check_file(file, opened, progress) {
-                Ok(()) | Err(FileFault::Absent) => {}
+            match self.check_file(file, opened, progress) {
+                Ok(_) | Err(FileFault::Absent) => {}
                 Err(fault @ FileFault::Unreachable(_)) => return vec![fault.at(&file.path)],
                 Err(fault) => faults.push(fault.at(&file.path)),
             }
@@ -221,8 +222,44 @@ impl BackupDirectory {
         faults.filter(|error| error.fault.is_damage()).collect()
     }
 
-    fn check_base(&self, base: &FileSummary) -> Result<(), BackupFileError> {
-        check_file(base, self.open(base), &|_| ()).map_err(|fault| fault.at(&base.path))
+    /// Iterates over the encrypted bases that only a private key can check.
+    pub fn bases_without_checksum(&self) -> impl Iterator<Item = &Path> {
+        self.bases.iter().map(|base| base.path.as_path()).filter(|path| {
+            checksum::path_of(path).is_some()
+                && matches!(checksum::read(&self.store, path), Ok(None))
+        })
+    }
+
+    /// Returns whether every byte could be checked. Without any private key, an encrypted file
+    /// needs a checksum for that.
+    fn check_file(
+        &self,
+        file: &FileSummary,
+        opened: OpenedFile,
+        progress: &dyn Fn(u64),
+    ) -> Result<bool, FileFault> {
+        file.end.as_ref().map_err(FileFault::clone)?;
+        match opened {
+            Err(FileFault::NoKey(_)) => {
+                checksum::check(&self.store, &file.path).inspect(|_| progress(file.bytes))
+            }
+            opened => opened?.0.read_to_end(progress).map(|_| true),
+        }
+    }
+
+    fn check_base(&self, base: &FileSummary) -> Result<bool, BackupFileError> {
+        self.check_file(base, self.open(base), &|_| ()).map_err(|fault| fault.at(&base.path))
+    }
+
+    /// Checks every byte of a base or, if it has no checksum, of the newest later one that has.
+    fn require_whole_from(&self, base: &FileSummary) -> Result<(), BackupFileError> {
+        let later = self.bases.iter().rev().take_while(|it| it.path != base.path);
+        for candidate in [base].into_iter().chain(later) {
+            if self.check_base(candidate)? {
+                return Ok(());
+            }
+        }
+        Err(FileFault::NoChecksum.at(&base.path))
     }
 
     /// Returns the bases that end by `time` and had every leader, the newest first.
@@ -234,7 +271,7 @@ impl BackupDirectory {
         ends.filter(move |(_, end)| end.to <= time && end.unconfirmed.is_empty())
     }
 
-    /// Deletes the files that `base` replaces, after it has checked every byte of that base.
+    /// Deletes the files that `base` replaces, once a base that stays has proved whole.
     fn delete_before(
         &self,
         base: &FileSummary,
@@ -253,9 +290,12 @@ impl BackupDirectory {
             return Ok(0);
         }
         // The older files are the only way around damage inside that base.
-        self.check_base(base)?;
+        self.require_whole_from(base)?;
         let kinds = old.chunk_by(|a, b| a.is_base == b.is_base);
-        let delete = |file: &&FileSummary| self.store.delete(&file.path);
+        let delete = |file: &&FileSummary| {
+            self.store.delete(&file.path)?;
+            checksum::path_of(&file.path).map_or(Ok(()), |path| self.store.delete(&path))
+        };
         for (file, deleted) in kinds.flat_map(|files| self.store.each(files, delete)) {
             match deleted {
                 Ok(()) | Err(FileFault::Absent) => {}
@@ -263,19 +303,6 @@ impl BackupDirectory {
             }
         }
         Ok(old.len())
-    }
-}
-
-fn check_file(
-    file: &FileSummary,
-    opened: OpenedFile,
-    progress: &dyn Fn(u64),
-) -> Result<(), FileFault> {
-    file.end.as_ref().map_err(FileFault::clone)?;
-    match opened {
-        // Without any private key, the label and the size are all that can be checked.
-        Err(FileFault::NoKey(_)) => Ok(()),
-        opened => opened?.0.read_to_end(progress).map(drop),
     }
 }
 

@@ -36,6 +36,9 @@ pub enum FileFault {
     /// The file system failed, or the bucket refused.
     #[error("{0}")]
     Io(String),
+    /// The bucket refuses an access key that only a restart can replace.
+    #[error("{0}")]
+    Credentials(String),
     /// The bucket does not answer, or is overloaded.
     #[error("{0}")]
     Unreachable(String),
@@ -48,6 +51,13 @@ pub enum FileFault {
          public key of a private one"
     )]
     WrongKey(String),
+    /// No base that would stay after a deletion can be checked.
+    #[error(
+        "this encrypted base has no file *.sha256, so it cannot be checked and replaces no older \
+         file. Take a new base. If the disk is full, run `holdfast backup verify --identity FILE`, \
+         and delete the oldest base yourself"
+    )]
+    NoChecksum,
     /// The disk has no room for the file.
     #[error("the disk is full")]
     Full,
@@ -186,9 +196,9 @@ impl FileReader {
 
     /// Reads more bytes. Returns whether there were any.
     fn fill(&mut self) -> Result<bool, FileFault> {
-        if self.read_bytes >= FIRST_READ_BYTES as u64 {
-            self.buffer.resize(READ_BYTES, 0);
-        }
+        // The buffer grows with the file, because most logs are small.
+        let size = self.read_bytes.clamp(FIRST_READ_BYTES as u64, READ_BYTES as u64);
+        self.buffer.resize(size as usize, 0);
         let count = self.file.read(&mut self.buffer).map_err(|error| {
             if !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) {
                 return error.into();
@@ -259,25 +269,43 @@ pub(super) struct FileSummary {
     pub(super) recipients: Vec<String>,
     /// The last mark, or the fault that keeps it or the head from being read.
     pub(super) end: Result<BackupMark, FileFault>,
+    /// Whether the listing has checked all that the keys allow, and found no fault.
+    pub(super) is_checked: bool,
 }
 
 impl FileSummary {
     /// Describes a file by its name alone, as one that cannot be used.
     pub(super) fn named(path: PathBuf, is_base: bool, named_at: Option<UnixMs>) -> FileSummary {
         let (recipients, end) = (Vec::new(), Err(FileFault::Renamed));
-        FileSummary { path, is_base, bytes: 0, named_at, head: None, recipients, end }
+        FileSummary {
+            path,
+            is_base,
+            bytes: 0,
+            named_at,
+            head: None,
+            recipients,
+            end,
+            is_checked: false,
+        }
     }
 
     /// Reads a file's head and last mark. Only a damaged file is read to its end, or an encrypted
-    /// one without a label.
-    pub(super) fn read(mut self, store: &BackupStore) -> FileSummary {
-        self.end = self.read_end(store);
+    /// one without a label. With `checks`, a small file is also checked, by the same request.
+    pub(super) fn read(mut self, store: &BackupStore, checks: bool) -> FileSummary {
+        let ahead = if checks { READ_BYTES as u64 } else { LABEL_BYTES_MAX };
+        let raw = store.open(&self.path, ahead);
+        self.end = raw.clone().and_then(|raw| self.read_end(store, raw));
         self.is_base = self.head.as_ref().map_or(self.is_base, |head| head.after.is_none());
+        if checks && self.end.is_ok() {
+            self.is_checked = match raw.and_then(|raw| FileReader::begin(store, raw)) {
+                Ok((mut reader, _)) => self.bytes <= ahead && reader.read_to_end(&|_| ()).is_ok(),
+                Err(fault) => matches!(fault, FileFault::NoKey(_)) && !self.is_base,
+            };
+        }
         self
     }
 
-    fn read_end(&mut self, store: &BackupStore) -> Result<BackupMark, FileFault> {
-        let raw = store.open(&self.path, LABEL_BYTES_MAX)?;
+    fn read_end(&mut self, store: &BackupStore, raw: RawFile) -> Result<BackupMark, FileFault> {
         self.bytes = raw.bytes;
         let is_encrypted = raw.is_encrypted()?;
         if is_encrypted

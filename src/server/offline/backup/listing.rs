@@ -11,9 +11,11 @@ const LISTINGS_MAX: u32 = 3;
 
 /// The logs that a listing of a bucket reads. Each costs a request, and a week has 60,000. In a
 /// local directory, all are read.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WantedLogs {
     All,
+    /// All, for [`BackupDirectory::check`], which then need not read the small files again.
+    AllChecked,
     /// The logs that the newest state needs.
     Newest,
     /// The logs that no restore to this time or a later one needs.
@@ -52,9 +54,10 @@ fn renamed(store: &BackupStore, name: &str) -> Option<FileSummary> {
 pub(super) fn list(store: &BackupStore, wanted: WantedLogs) -> Result<BackupDirectory, FileFault> {
     if store.is_one_file()? {
         let base = FileSummary::named(store.path.clone(), true, None);
-        return Ok(BackupDirectory::of(store, vec![base.read(store)], None));
+        return Ok(BackupDirectory::of(store, vec![base.read(store, false)], None));
     }
-    let wanted = if store.bucket.is_some() { wanted } else { WantedLogs::All };
+    let checks = wanted == WantedLogs::AllChecked;
+    let wanted = if store.bucket.is_some() || checks { wanted } else { WantedLogs::All };
     let mut attempts = LISTINGS_MAX;
     loop {
         let mut names = store.names()?;
@@ -71,7 +74,7 @@ pub(super) fn list(store: &BackupStore, wanted: WantedLogs) -> Result<BackupDire
             names.iter().filter_map(|name| usable(store, name)).partition(|file| file.is_base);
         logs.retain(|log| log.named_at <= newest_log);
         let newest = bases.iter().chain(&logs).filter_map(|file| file.named_at).max();
-        let mut files = read_all(store, &bases)?;
+        let mut files = read_all(store, &bases, checks)?;
         files.extend(read_logs(&BackupDirectory::of(store, files.clone(), None), &logs, wanted)?);
         let listed = files.len();
         files.retain(|file| file.end != Err(FileFault::Absent));
@@ -93,16 +96,17 @@ fn read_logs(
 ) -> Result<Vec<FileSummary>, FileFault> {
     let store = &bases.store;
     match (wanted, bases.bases.last().and_then(|base| base.end.as_ref().ok())) {
-        (WantedLogs::All, _) | (WantedLogs::Newest, None) => read_all(store, logs),
+        (WantedLogs::All, _) | (WantedLogs::Newest, None) => read_all(store, logs, false),
+        (WantedLogs::AllChecked, _) => read_all(store, logs, true),
         (WantedLogs::ExpiredAt(since), _) => {
             let kept = bases.bases_until(since).next().map(|(_, end)| end.to);
-            read_all(store, &logs[..logs.partition_point(|log| log.named_at <= kept)])
+            read_all(store, &logs[..logs.partition_point(|log| log.named_at <= kept)], false)
         }
         (WantedLogs::Newest, Some(base)) => {
             let mut read = Vec::new();
             // The logs of two jobs interleave, so one old log does not end the search.
             for chunk in logs.rchunks(REQUESTS_AT_ONCE) {
-                let chunk = read_all(store, chunk)?;
+                let chunk = read_all(store, chunk, false)?;
                 let is_old = chunk.iter().all(|log| !log.adds_to(base));
                 read.extend(chunk);
                 if is_old {
@@ -114,12 +118,16 @@ fn read_logs(
     }
 }
 
-fn read_all(store: &BackupStore, files: &[FileSummary]) -> Result<Vec<FileSummary>, FileFault> {
-    let reached = |(_, file): (_, FileSummary)| match file.end {
+fn read_all(
+    store: &BackupStore,
+    files: &[FileSummary],
+    checks: bool,
+) -> Result<Vec<FileSummary>, FileFault> {
+    let reached = |file: FileSummary| match file.end {
         Err(fault @ FileFault::Unreachable(_)) => Err(fault),
         Ok(_) | Err(_) => Ok(file),
     };
-    store.each(files, |file| file.clone().read(store)).map(reached).collect()
+    store.map_all(files, |file| reached(file.clone().read(store, checks)))
 }
 
 /// Suggests where a base may be, in case none is found.

@@ -6,6 +6,7 @@
 //! it gets its name, and never changes afterwards.
 
 mod chain;
+mod checksum;
 mod cutter;
 mod directory;
 mod encryption;

@@ -216,7 +216,7 @@ fn load_base(
 ) -> Result<BackupState, FileFault> {
     require_schema(base.end.as_ref().map_err(Clone::clone)?)?;
     let (mut reader, head) = directory.open(base)?;
-    let empty = |shard| Ledger::new(ShardId(shard), head.settings.clone());
+    let empty = |shard| Ledger::founded(ShardId(shard), head.settings.clone(), head.rule);
     let mut ledgers: Vec<Ledger> = (0..head.settings.shards).map(empty).collect();
     let mut reached = vec![LogIndex(0); ledgers.len()];
     let mark = loop {

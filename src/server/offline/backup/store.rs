@@ -16,6 +16,8 @@ use super::{BackupKeys, FileFault};
 const FILES_MAX: usize = 1_000_000;
 /// The requests to a bucket that run at the same time.
 pub(super) const REQUESTS_AT_ONCE: usize = 16;
+/// The local files that are worth a thread of their own.
+const FILES_PER_THREAD_MIN: usize = 64;
 /// The bytes that one request reads from a large object.
 const RANGE_BYTES: u64 = 16 << 20;
 
@@ -94,7 +96,7 @@ impl BackupStore {
             }
             None => {
                 let file = File::open(path)?;
-                (file.metadata()?.len(), RawSource::Local(file))
+                (file.metadata()?.len(), RawSource::Local(Arc::new(file)))
             }
         };
         Ok(RawFile { source, bytes, position: 0 })
@@ -114,6 +116,22 @@ impl BackupStore {
         }
     }
 
+    /// Returns all results, in order. Unlike in [`BackupStore::each`], no thread waits for another.
+    pub(super) fn map_all<T: Sync, R: Send>(
+        &self,
+        inputs: &[T],
+        work: impl Fn(&T) -> Result<R, FileFault> + Sync,
+    ) -> Result<Vec<R>, FileFault> {
+        let least = if self.bucket.is_some() { 1 } else { FILES_PER_THREAD_MIN };
+        let shares = inputs.chunks(inputs.len().div_ceil(REQUESTS_AT_ONCE).max(least));
+        let run = |share: &&[T]| share.iter().map(&work).collect::<Result<Vec<R>, FileFault>>();
+        let mut results = Vec::with_capacity(inputs.len());
+        for share in in_parallel(&Vec::from_iter(shares), &run) {
+            results.extend(share?);
+        }
+        Ok(results)
+    }
+
     /// Yields each input with its result, in order. For a bucket, several are worked ahead.
     pub(super) fn each<'a, T: Sync, R: Send>(
         &self,
@@ -121,25 +139,32 @@ impl BackupStore {
         work: impl Fn(&T) -> R + Sync,
     ) -> impl Iterator<Item = (&'a T, R)> {
         let width = if self.bucket.is_some() { REQUESTS_AT_ONCE } else { 1 };
-        inputs.iter().zip(inputs.chunks(width).flat_map(move |chunk| match chunk {
-            [one] => vec![work(one)],
-            _ => std::thread::scope(|scope| {
-                let threads = Vec::from_iter(chunk.iter().map(|it| scope.spawn(|| work(it))));
-                threads.into_iter().map(|it| it.join().expect("a request never panics")).collect()
-            }),
-        }))
+        inputs.iter().zip(inputs.chunks(width).flat_map(move |chunk| in_parallel(chunk, &work)))
     }
 }
 
+/// Works on each input in a thread of its own.
+fn in_parallel<T: Sync, R: Send>(inputs: &[T], work: &(impl Fn(&T) -> R + Sync)) -> Vec<R> {
+    if let [one] = inputs {
+        return vec![work(one)];
+    }
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(inputs.iter().map(|it| scope.spawn(move || work(it))));
+        threads.into_iter().map(|it| it.join().expect("a request never panics")).collect()
+    })
+}
+
 /// A file as it is stored, which may be encrypted.
+#[derive(Clone)]
 pub(super) struct RawFile {
     source: RawSource,
     pub(super) bytes: u64,
     position: u64,
 }
 
+#[derive(Clone)]
 enum RawSource {
-    Local(File),
+    Local(Arc<File>),
     /// `fetched` has the object's bytes from offset `at`.
     Object {
         bucket: Arc<dyn RemoteFiles>,
@@ -175,7 +200,7 @@ impl Read for RawFile {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let position = self.position;
         let count = match &mut self.source {
-            RawSource::Local(file) => file.read(buffer)?,
+            RawSource::Local(file) => file.read_at(buffer, position)?,
             RawSource::Object { bucket, path, at, fetched } => {
                 if position == *at + fetched.len() as u64 && position < self.bytes {
                     let next = bucket.read(path, position..position + RANGE_BYTES);

@@ -54,7 +54,15 @@ fn mark(second: u64, at: Indexes) -> BackupMark {
 fn head(after: Option<Indexes>) -> BackupHead {
     let after = after.map(|after| after.map(LogIndex).to_vec());
     let (node, members) = (NodeId(1), Vec::new());
-    BackupHead { cluster_id: CLUSTER, settings: settings(), node, members, after, page_bytes: 0 }
+    BackupHead {
+        cluster_id: CLUSTER,
+        settings: settings(),
+        node,
+        members,
+        after,
+        page_bytes: 0,
+        rule: Default::default(),
+    }
 }
 
 fn entries(after: Indexes, upto: Indexes) -> impl Iterator<Item = BackupFrame> {
@@ -137,7 +145,8 @@ fn second_of(state: Result<BackupState, BackupFileError>) -> u64 {
 }
 
 fn faults(dir: &Path) -> Vec<BackupFileError> {
-    listed(dir).check(&|_| ())
+    let files = BackupDirectory::list(&BackupStore::local(dir), WantedLogs::AllChecked);
+    files.expect("one cluster's files").check(&|_| ())
 }
 
 #[test]

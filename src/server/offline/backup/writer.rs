@@ -6,8 +6,9 @@
 //! A bucket has no locks, and needs none: an object appears whole and never replaces another, and
 //! the logs of two jobs only overlap.
 
+use std::cell::Cell;
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -17,7 +18,9 @@ use super::cutter::{CutFile, FileCutter, spool_error, spool_file};
 use super::directory::covers;
 use super::file::FileSummary;
 use super::listing::file_name;
-use super::{BackupDirectory, BackupFileError, BackupStore, FileFault, WantedLogs};
+use super::{
+    BackupDirectory, BackupFileError, BackupStore, FileFault, ObjectContent, WantedLogs, checksum,
+};
 use crate::server::backup::{BackupFrame, BackupMark};
 use crate::server::ledger::{LogIndex, UnixMs};
 use crate::server::storage::identity::IDENTITY_FILE;
@@ -67,6 +70,9 @@ pub struct BackupWriter {
     chain: FileChain,
     /// The time in the newest log's name. Names keep their order if a clock goes back.
     last_named: Option<UnixMs>,
+    /// A stored file whose last steps have failed, with its checksum. Repeating
+    /// [`BackupWriter::add`] does not store it again.
+    unfinished: Option<(StoredFile, String)>,
     /// The file system that had the directory at the start.
     device: u64,
     lock: Option<JobLock>,
@@ -109,6 +115,7 @@ impl BackupWriter {
             resume: None,
             chain: FileChain::default(),
             last_named: directory.logs.last().and_then(|log| log.named_at),
+            unfinished: None,
             directory,
             device,
             lock,
@@ -229,45 +236,85 @@ impl BackupWriter {
         stored.inspect_err(|_| self.discard())
     }
 
-    /// Stores a file under the first free name from its time on.
+    /// Stores a file, and the checksum of an encrypted base.
     pub(crate) fn add(&mut self, cut: &CutFile) -> Result<StoredFile, BackupFileError> {
+        let (file, sum) = match self.unfinished.take().filter(|(file, _)| file.end == cut.end) {
+            Some(unfinished) => unfinished,
+            None => self.create(cut).map_err(|fault| fault.at(&self.directory.store.path))?,
+        };
+        if file.is_base
+            && let Err(error) = self.finish_base(&file.path, &sum)
+        {
+            self.unfinished = Some((file, sum));
+            return Err(error);
+        }
+        (self.cluster_id, self.resume) = (Some(cut.start.cluster_id), Some(cut.end.indexes()));
+        self.chain.push(&file.path, file.is_base, file.bytes);
+        Ok(file)
+    }
+
+    /// Stores a file under the first free name from its time on. Also returns its checksum, which
+    /// is empty unless the file needs one.
+    fn create(&mut self, cut: &CutFile) -> Result<(StoredFile, String), FileFault> {
         let (store, is_base, end) = (&self.directory.store, cut.is_base(), cut.end.clone());
         let floor = self.last_named.filter(|_| !is_base).map_or(0, |last| last.0 + 1);
-        let mut named = UnixMs(end.to.0.max(floor));
+        let (mut named, sum) = (UnixMs(end.to.0.max(floor)), Cell::default());
+        let copy = |out: &mut dyn Write| cut.copy_to(&store.keys, out);
+        // Each attempt encrypts with a new key, and the last one is stored.
+        let content = |out: &mut dyn Write| match is_base && store.keys.encrypts() {
+            true => checksum::write_through(out, copy).map(|last| sum.set(last)),
+            false => copy(out),
+        };
         let (path, bytes) = loop {
             let path = store.path.join(file_name(named, is_base, store.keys.encrypts()));
-            let created = match &store.bucket {
-                Some(bucket) => {
-                    bucket.create(&path, cut.bytes, &|out| cut.copy_to(&store.keys, out))
-                }
-                None if path.exists() => Ok(None),
-                None => self.publish(cut, &path).map(Some).map_err(write_fault),
+            // A plain local file is the hidden file already.
+            let created = match store.bucket.is_some() || store.keys.encrypts() {
+                true => self.write(&path, cut.bytes, &content)?,
+                false => self.publish(&cut.file, &path).map_err(write_fault)?,
             };
-            match created.map_err(|fault| fault.at(&store.path))? {
+            match created {
                 Some(bytes) => break (path, bytes),
                 None => named.0 += 1,
             }
         };
-        if is_base && store.bucket.is_some() {
-            yield_to_other_cluster(store, &path)?;
-        }
         self.last_named = if is_base { self.last_named } else { Some(named) };
-        (self.cluster_id, self.resume) = (Some(cut.start.cluster_id), Some(end.indexes()));
-        self.chain.push(&path, is_base, bytes);
-        Ok(StoredFile { path, is_base, bytes, end })
+        Ok((StoredFile { path, is_base, bytes, end }, sum.into_inner()))
     }
 
-    /// Gives a local file its name, and returns its size. A plain one is the hidden file already.
-    fn publish(&self, cut: &CutFile, path: &Path) -> io::Result<u64> {
-        let (store, mut file) = (&self.directory.store, cut.file.try_clone()?);
-        if store.keys.encrypts() {
-            file = private_file(&self.partial_path, self.device)?;
-            cut.copy_to(&store.keys, &mut file)?;
+    fn finish_base(&self, base: &Path, sum: &str) -> Result<(), BackupFileError> {
+        let store = &self.directory.store;
+        if store.bucket.is_some() {
+            yield_to_other_cluster(store, base)?;
         }
-        file.sync_all()?;
+        let Some(path) = checksum::path_of(base) else { return Ok(()) };
+        let line = format!("{sum}  {}\n", base.file_name().unwrap_or_default().to_string_lossy());
+        let written = self.write(&path, line.len() as u64, &|out| out.write_all(line.as_bytes()));
+        written.map(drop).map_err(|fault| fault.at(&store.path))
+    }
+
+    /// Writes a file of about `bytes`. Returns its size, or `None` if its name is taken.
+    fn write(
+        &self,
+        path: &Path,
+        bytes: u64,
+        content: ObjectContent<'_>,
+    ) -> Result<Option<u64>, FileFault> {
+        if let Some(bucket) = &self.directory.store.bucket {
+            return bucket.create(path, bytes, content);
+        }
+        let mut file = private_file(&self.partial_path, self.device).map_err(write_fault)?;
+        content(&mut file).and_then(|()| self.publish(&file, path)).map_err(write_fault)
+    }
+
+    /// Gives the hidden file its name. Returns its size, or `None` if that name is taken.
+    fn publish(&self, hidden: &File, path: &Path) -> io::Result<Option<u64>> {
+        if path.exists() {
+            return Ok(None);
+        }
+        hidden.sync_all()?;
         std::fs::rename(&self.partial_path, path)?;
-        RealDisk.sync_dir(&store.path)?;
-        Ok(file.metadata()?.len())
+        RealDisk.sync_dir(&self.directory.store.path)?;
+        Ok(Some(hidden.metadata()?.len()))
     }
 
     fn discard(&mut self) {

@@ -16,7 +16,7 @@ use crate::server::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
 use crate::server::node::files;
 use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::storage::identity::{FORMAT, IDENTITY_FILE, UNFINISHED_FILE};
+use crate::server::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
 use crate::server::storage::{
     DataDirError, Disk, Identity, IdentityError, LogError, ReadOnlyDir, ReadOnlyLog, ShardLogState,
 };
@@ -196,7 +196,8 @@ pub struct DiskFacts {
 }
 
 /// The files that a node creates in its directory.
-const KNOWN_FILES: [&str; 18] = [
+const KNOWN_FILES: [&str; 19] = [
+    crate::server::backup::DUE_FILE,
     crate::server::backup::STORED_FILE,
     crate::server::storage::events::EVENTS_DIR,
     "schema",
@@ -293,8 +294,8 @@ impl DirectoryScan<'_> {
                 node: identity.node,
                 log_uuid: uuid_hex(&identity.log_uuid),
                 shards: identity.settings.shards,
+                format: identity.format(),
                 region: identity.region,
-                format: FORMAT,
             }),
             findings,
             schema_version: self.schema.unwrap_or_default().0,

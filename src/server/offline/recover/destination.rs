@@ -6,8 +6,8 @@
 //! | step | after an interruption |
 //! |---|---|
 //! | create `identity.unfinished` | no node starts here, and the next attempt may clear the data |
-//! | write the data and the operator's files, hand them over and sync them | the same |
-//! | fill that file, and rename it to `identity` | the whole result |
+//! | write the data, the operator's files and that file, hand them over and sync them | the same |
+//! | rename that file to `identity` | the whole result |
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
@@ -16,7 +16,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use super::ownership::Ownership;
-use super::{RecoverError, refusal};
+use super::{RecoverError, refusal, unwritten};
 use crate::server::ledger::Ledger;
 use crate::server::storage::data_dir::{LOCK_FILE, create_private_dir};
 use crate::server::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
@@ -80,7 +80,7 @@ pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
 impl NewDirectory {
     /// Creates or takes the directory at the absolute path `to`, and clears an interrupted attempt.
     pub(super) fn claim(to: &Path) -> Result<NewDirectory, RecoverError> {
-        let failed = |error: io::Error| refusal(format!("{}: {error}", to.display()));
+        let failed = |error: io::Error| unwritten(to, &error);
         require_empty(to)?;
         let is_new = !to.exists();
         if is_new {
@@ -156,8 +156,10 @@ impl NewDirectory {
         write().inspect_err(|_| drop(fs::remove_file(&temporary)))
     }
 
-    /// Gives all data to the directory's owner, and makes it durable.
-    pub(super) fn settle(&self) -> io::Result<()> {
+    /// Gives all data to the directory's owner, and makes it durable. The commit then needs no
+    /// space.
+    pub(super) fn settle(&self, identity: &Identity) -> io::Result<()> {
+        identity.prepare(&RealDisk, &self.dir).map_err(io::Error::other)?;
         for name in names_in(&self.dir)?.iter().filter(|name| is_written(name)) {
             self.ownership.hand_over(&self.dir.join(name))?;
         }
@@ -165,8 +167,9 @@ impl NewDirectory {
     }
 
     /// Makes the directory that of a node. The data must be settled.
-    pub(super) fn commit(self, identity: &Identity) -> io::Result<()> {
-        identity.finish(&RealDisk, &self.dir).map_err(io::Error::other)
+    pub(super) fn commit(self) -> io::Result<()> {
+        RealDisk.rename(&self.dir.join(UNFINISHED_FILE), &self.dir.join(IDENTITY_FILE))?;
+        RealDisk.sync_dir(&self.dir)
     }
 
     /// Frees the space of a failed attempt. The next attempt removes whatever remains.

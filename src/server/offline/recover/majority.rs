@@ -22,13 +22,13 @@ pub struct Voters {
 }
 
 impl Voters {
-    /// Counts the voters among `sources`. `members` are the nodes on record outside the roster.
-    pub(super) fn count(
-        sources: &[SourceDirectory],
+    /// Counts the voters among the `sound` sources. `members` are the nodes on record outside the
+    /// roster.
+    pub(super) fn count<'a>(
+        sound: impl Iterator<Item = &'a SourceDirectory>,
         members: BTreeSet<NodeId>,
         roster: &Roster,
     ) -> Voters {
-        let sound = sources.iter().filter(|source| source.can_start);
         let sound = sound.map(|source| source.identity.node).collect_tree();
         // If the membership never changed, all founding members vote.
         if roster.revision == 0 {

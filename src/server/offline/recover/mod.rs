@@ -23,6 +23,7 @@ mod ownership;
 mod pause;
 mod plan;
 mod reconciliation;
+mod regroup;
 mod retirement;
 mod roster;
 mod sales;
@@ -47,7 +48,9 @@ pub use self::plan::{
 };
 pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
+pub(crate) use self::regroup::{ClusterRegroup, RegroupPlan};
 pub use self::retirement::RetiredDirectory;
+pub(crate) use self::retirement::refuse_second_recovery;
 pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
 use self::source::{SourceDirectory, recover_shard};
 pub(crate) use self::window::SalesWindow;
@@ -78,6 +81,15 @@ fn refusal(what: impl Into<String>) -> RecoverError {
     RecoverError::Words(what.into())
 }
 
+/// Explains a failure to write the new directory, before any old one is retired.
+fn unwritten(to: &Path, error: &io::Error) -> RecoverError {
+    refusal(format!(
+        "{}: {error}. No new cluster was made, and the old data is as it was. Make room or name \
+         another directory, and repeat the command",
+        to.display()
+    ))
+}
+
 /// The state of every shard, with every item paused, ready to be written.
 // Released: its public shape is fixed.
 pub struct ClusterRecovery {
@@ -104,6 +116,44 @@ struct OldCluster {
     complete_until: Option<UnixMs>,
     /// Empty for a backup.
     sources: Vec<SourceDirectory>,
+}
+
+impl OldCluster {
+    /// Opens the directories, and reconstructs each shard from the most advanced one.
+    fn read(
+        dirs: &[PathBuf],
+        scratch: &Path,
+        damaged_logs: bool,
+    ) -> Result<(OldCluster, Vec<RecoveredShard>, Vec<Ledger>), RecoverError> {
+        let sources = dirs.iter().map(|dir| SourceDirectory::open(dir, damaged_logs));
+        let sources = sources.collect::<Result<Vec<_>, _>>()?;
+        let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
+        let (cluster, settings) = (first.identity.cluster_id, &first.identity.settings);
+        for other in &sources[1..] {
+            if other.identity.cluster_id != cluster || other.identity.settings != *settings {
+                let dir = other.visit.path().display();
+                return Err(refusal(format!(
+                    "{dir} belongs to a different cluster than the first directory"
+                )));
+            }
+            if sources.iter().filter(|one| one.identity.node == other.identity.node).count() > 1 {
+                return Err(refusal("two of the directories belong to the same node"));
+            }
+        }
+        let shards = (0..settings.shards).map(|at| recover_shard(&sources, ShardId(at), scratch));
+        let (shards, ledgers) = shards.collect::<Result<_, _>>()?;
+        let votes = sources.iter().flat_map(|source| source.log.shards().into_values());
+        let votes = votes.filter_map(|log| StoredVote::read(&log.vote?).ok());
+        let old = OldCluster {
+            identity: first.identity.clone(),
+            members: sources.iter().flat_map(|source| source.members.clone()).collect(),
+            access: access::newest_mark(sources.iter().map(|source| source.visit.path())),
+            term: votes.map(|vote| vote.leader.term).max().unwrap_or(0),
+            complete_until: None,
+            sources,
+        };
+        Ok((old, shards, ledgers))
+    }
 }
 
 impl std::fmt::Debug for ClusterRecovery {
@@ -134,33 +184,7 @@ impl ClusterRecovery {
         damaged_logs: bool,
         options: &RecoveryOptions,
     ) -> Result<ClusterRecovery, RecoverError> {
-        let sources = dirs.iter().map(|dir| SourceDirectory::open(dir, damaged_logs));
-        let sources = sources.collect::<Result<Vec<_>, _>>()?;
-        let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
-        let (cluster, settings) = (first.identity.cluster_id, &first.identity.settings);
-        for other in &sources[1..] {
-            if other.identity.cluster_id != cluster || other.identity.settings != *settings {
-                let dir = other.visit.path().display();
-                return Err(refusal(format!(
-                    "{dir} belongs to a different cluster than the first directory"
-                )));
-            }
-            if sources.iter().filter(|one| one.identity.node == other.identity.node).count() > 1 {
-                return Err(refusal("two of the directories belong to the same node"));
-            }
-        }
-        let shards = (0..settings.shards).map(|at| recover_shard(&sources, ShardId(at), scratch));
-        let (shards, ledgers) = shards.collect::<Result<_, _>>()?;
-        let votes = sources.iter().flat_map(|source| source.log.shards().into_values());
-        let votes = votes.filter_map(|log| StoredVote::read(&log.vote?).ok());
-        let old = OldCluster {
-            identity: first.identity.clone(),
-            members: sources.iter().flat_map(|source| source.members.clone()).collect(),
-            access: access::newest_mark(sources.iter().map(|source| source.visit.path())),
-            term: votes.map(|vote| vote.leader.term).max().unwrap_or(0),
-            complete_until: None,
-            sources,
-        };
+        let (old, shards, ledgers) = OldCluster::read(dirs, scratch, damaged_logs)?;
         ClusterRecovery::reconcile(old, shards, ledgers, options)
     }
 
@@ -187,6 +211,7 @@ impl ClusterRecovery {
             settings: head.settings,
             region: sender.map(|member| member.region.clone()).unwrap_or_default(),
             created_at: mark.to,
+            rule: head.rule,
         };
         let old = OldCluster {
             identity,
@@ -223,7 +248,7 @@ impl ClusterRecovery {
             paused: found.paused.len(),
             doubts: found.doubts.clone(),
             given_up: dirs.filter_map(RetiredDirectory::read).collect(),
-            voters: Voters::count(&old.sources, members, &roster),
+            voters: Voters::count(old.sources.iter().filter(|it| it.can_start()), members, &roster),
         };
         let tracked_items = ledgers.iter().map(Ledger::tracked_items).sum();
         Ok(ClusterRecovery { left, found, old, node, window, tracked_items, ledgers })
@@ -299,7 +324,7 @@ impl ClusterRecovery {
         // A bare file name has no parent to sync.
         let to = &absolute(to).map_err(|error| refusal(format!("{}: {error}", to.display())))?;
         if !overrides.again {
-            retirement::refuse_second_recovery(&self.left.given_up, to)?;
+            refuse_second_recovery(&self.left.given_up, to)?;
         }
         if self.left.voters.is_majority && !overrides.despite_majority {
             return Err(refusal(
@@ -336,18 +361,18 @@ impl ClusterRecovery {
             if mark != Default::default() {
                 files::ACCESS.write(&RealDisk, destination.path(), &mark)?;
             }
-            destination.settle().map(|()| paths)
+            destination.settle(&identity).map(|()| paths)
         };
         let cluster_id = uuid_hex(&identity.cluster_id);
         let retire = |paths| retirement::retire(&old.sources, &cluster_id, to).map(|()| paths);
-        let paths = match written.await.map_err(failed).and_then(retire) {
+        let paths = match written.await.map_err(|it| unwritten(to, &it)).and_then(retire) {
             Ok(paths) => paths,
             Err(error) => {
                 destination.abandon();
                 return Err(error);
             }
         };
-        destination.commit(&identity).map_err(failed)?;
+        destination.commit().map_err(failed)?;
         retirement::mark_complete(&old.sources, &cluster_id, to);
         let dir = to.display().to_string();
         Ok((RecoveredCluster { cluster_id, node: self.node, dir }, paths))

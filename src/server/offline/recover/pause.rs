@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ItemWarning;
 use crate::server::ledger::{
-    Answer, Batch, Command, CopyAnswered, Delete, Duty, Found, ItemCursor, ItemName, ItemRef,
-    ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal, SetMode,
-    SetOrderBook, ShardId, home_shard,
+    Answer, Batch, Command, CopyAnswered, Delete, Duty, Found, Homes, ItemCursor, ItemName,
+    ItemRef, ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal, SetMode,
+    SetOrderBook, ShardId,
 };
 
 /// The most duties fetched by one query.
@@ -59,15 +59,21 @@ pub(super) fn pause_all(
 /// Pauses the books of `tenants`. Creates a missing one, because the lost log may have had orders.
 /// Call this after the lost numbers are set aside, so that a new book takes none of them.
 pub(super) fn pause_books(ledgers: &mut [Ledger], tenants: &BTreeSet<String>) {
-    let shards = u16::try_from(ledgers.len()).unwrap_or(u16::MAX);
     for tenant in tenants {
-        let name = OrderBook::of(tenant).owned();
-        let home = home_shard(name.borrowed(), shards);
-        if ledgers[usize::from(home.0)].has_v7_rules() {
-            apply_command(ledgers, home, Command::SetOrderBook(SetOrderBook::open(tenant)));
+        if let Some(home) = open_book(ledgers, tenant) {
+            let name = OrderBook::of(tenant).owned();
             apply_command(ledgers, home, Command::SetMode(SetMode { name, mode: Mode::Paused }));
         }
     }
+}
+
+/// Creates a tenant's book if it is missing, and returns its shard. Returns `None` if the rules of
+/// that shard are older than orders.
+pub(super) fn open_book(ledgers: &mut [Ledger], tenant: &str) -> Option<ShardId> {
+    let home = Homes::among(ledgers).of(OrderBook::of(tenant));
+    ledgers.get(usize::from(home.0)).filter(|it| it.has_v7_rules())?;
+    apply_command(ledgers, home, Command::SetOrderBook(SetOrderBook::open(tenant)));
+    Some(home)
 }
 
 /// Closes every item for good, in every copy that its home shard can reach. The other copies are
@@ -78,7 +84,7 @@ pub(super) fn close_all(ledgers: &mut [Ledger]) {
         // A deletion in progress would otherwise refuse the close, and then erase the sales.
         let delete = Delete { name: entry.name.clone(), item: entry.item.item };
         if entry.is_going {
-            apply_command(ledgers, entry.item.home, Command::DeleteAbort(delete));
+            apply_at_home(ledgers, &entry, Command::DeleteAbort(delete));
         }
         set_mode(ledgers, &entry, Mode::Closed);
     }
@@ -88,7 +94,15 @@ pub(super) fn close_all(ledgers: &mut [Ledger]) {
 
 fn set_mode(ledgers: &mut [Ledger], entry: &ItemSummary, mode: Mode) {
     let command = Command::SetMode(SetMode { name: entry.name.clone(), mode });
-    apply_command(ledgers, entry.item.home, command);
+    apply_at_home(ledgers, entry, command);
+}
+
+fn apply_at_home(ledgers: &mut [Ledger], entry: &ItemSummary, command: Command) {
+    apply_command(ledgers, home_of(ledgers, &entry.name), command);
+}
+
+pub(super) fn home_of(ledgers: &[Ledger], name: &ItemName) -> ShardId {
+    Homes::among(ledgers).of(name.borrowed())
 }
 
 /// Sends every copy its home shard's definition. A home shard that has logged a copy's answer never
@@ -98,8 +112,8 @@ fn restore_copies(ledgers: &mut [Ledger]) {
         ledgers.iter().flat_map(|home| home.spread_from(ItemCursor::default(), usize::MAX).0);
     for (item, _) in spread.collect::<Vec<_>>() {
         for shard in (0_u16..).map(ShardId).take(ledgers.len()) {
-            let found = ledgers[usize::from(item.home.0)].run_query(&Query::Copy { item, shard });
-            if let Found::Copy(configure) = found {
+            let mut found = ledgers.iter().map(|it| it.run_query(&Query::Copy { item, shard }));
+            if let Some(Found::Copy(configure)) = found.find(|it| matches!(it, Found::Copy(_))) {
                 apply_command(ledgers, shard, Command::Configure(configure));
             }
         }
@@ -142,10 +156,12 @@ fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
     let mut were_any = false;
     for entry in going {
         let delete = Delete { name: entry.name.clone(), item: entry.item.item };
-        let Some(home) = ledgers.get(usize::from(entry.item.home.0)) else { continue };
+        let Some(home) = ledgers.get(usize::from(home_of(ledgers, &entry.name).0)) else {
+            continue;
+        };
         let precheck = home.precheck(&Command::DeleteCommit(delete.clone()));
         if let Precheck::Answer(Answer::Refused(Refusal::OpenHolds { .. })) = precheck {
-            apply_command(ledgers, entry.item.home, Command::DeleteAbort(delete));
+            apply_at_home(ledgers, &entry, Command::DeleteAbort(delete));
             set_mode(ledgers, &entry, Mode::Paused);
             were_any = true;
         }
@@ -154,8 +170,10 @@ fn abort_deletions(ledgers: &mut [Ledger]) -> bool {
 }
 
 /// Returns the revision that the home shard requires of copies, or `None` if it lacks the item.
-fn home_revision(ledgers: &[Ledger], item: ItemRef) -> Option<u64> {
-    let found = ledgers.get(usize::from(item.home.0))?.run_query(&Query::Levels(item));
+fn home_revision(ledgers: &[Ledger], copy: &ItemSummary) -> Option<u64> {
+    let found = ledgers
+        .get(usize::from(home_of(ledgers, &copy.name).0))?
+        .run_query(&Query::Levels(copy.item));
     let Found::Levels(levels) = found else { return None };
     levels.layout_version
 }
@@ -166,7 +184,7 @@ fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, ItemSummary)> {
         let copies = ledger.roll().into_iter().filter(|entry| !entry.is_home);
         copies.map(move |copy| (shard, copy))
     });
-    let is_divergent = |copy: &ItemSummary| match home_revision(ledgers, copy.item) {
+    let is_divergent = |copy: &ItemSummary| match home_revision(ledgers, copy) {
         // A closed copy stays closed.
         Some(revision) => {
             copy.mode == Mode::Open || (copy.mode == Mode::Paused && copy.revision != revision)
@@ -179,15 +197,14 @@ fn divergent_copies(ledgers: &[Ledger]) -> Vec<(ShardId, ItemSummary)> {
 /// Advances the home shard's revision past that of `copy`. Returns whether it advanced.
 fn advance_home_past(ledgers: &mut [Ledger], copy: &ItemSummary) -> bool {
     let mut progressed = false;
-    while let Some(before) = home_revision(ledgers, copy.item).filter(|home| *home <= copy.revision)
-    {
+    while let Some(before) = home_revision(ledgers, copy).filter(|home| *home <= copy.revision) {
         // Has an effect only if the copy outlived a deletion that is still pending on the home
         // shard.
         let delete = Delete { name: copy.name.clone(), item: copy.item.item };
-        apply_command(ledgers, copy.item.home, Command::DeleteAbort(delete));
+        apply_at_home(ledgers, copy, Command::DeleteAbort(delete));
         set_mode(ledgers, copy, Mode::Open);
         set_mode(ledgers, copy, Mode::Paused);
-        if home_revision(ledgers, copy.item) == Some(before) {
+        if home_revision(ledgers, copy) == Some(before) {
             break;
         }
         progressed = true;
@@ -214,7 +231,7 @@ fn pause_directly(
                 apply_command(ledgers, shard, Command::Configure(Box::new(configure)));
             }
         }
-        let why = if home_revision(ledgers, copy.item).is_none() {
+        let why = if home_revision(ledgers, &copy).is_none() {
             format!(
                 "it was created or deleted right before the loss: shard {shard} has it ({held} \
                  held, {sold} sold), and its home shard does not. It sells nothing; if it is still \

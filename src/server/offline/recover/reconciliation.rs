@@ -37,6 +37,8 @@ pub struct RecoveryOptions {
     pub sales: Option<(Vec<PaidSale>, WallClock)>,
     /// Whether to close every item for good, instead of pausing it.
     pub closes: bool,
+    /// Whether the ledgers have every acknowledged change, so that no link is in doubt.
+    pub is_lossless: bool,
 }
 
 /// The findings of [`reconcile_shards`].
@@ -90,7 +92,7 @@ pub(super) fn reconcile_shards(
     doubts.extend(lost_returns.iter().map(return_warning));
     if options.closes {
         pause::close_all(ledgers);
-    } else {
+    } else if !options.is_lossless {
         doubts.extend(links::warnings(ledgers));
     }
     // The resume of an item resumes its book, so a tenant with nothing to resume keeps an open one.

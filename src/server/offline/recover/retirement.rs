@@ -75,7 +75,7 @@ impl RetiredDirectory {
 }
 
 /// Fails if a directory is already retired, unless this run resumes an interrupted recovery.
-pub(super) fn refuse_second_recovery(
+pub(crate) fn refuse_second_recovery(
     given_up: &[RetiredDirectory],
     to: &Path,
 ) -> Result<(), RecoverError> {
@@ -90,20 +90,24 @@ pub(super) fn refuse_second_recovery(
     }
 }
 
-/// Marks the old directories as retired. Must succeed before the new cluster appears.
+/// Marks the old directories as retired. Must succeed before the new cluster appears. A failure
+/// removes the markers that this call has added, so that the old cluster still starts.
 pub(super) fn retire(
     sources: &[SourceDirectory],
     cluster_id: &str,
     to: &Path,
 ) -> Result<(), RecoverError> {
-    let more = "If no node starts there, `holdfast recover` was interrupted: run it again.";
+    let more = "If no node starts there, `recover` or `regroup` was interrupted: run it again.";
+    let markers = sources.iter().map(|source| source.visit.path().join(RETIRED_FILE));
+    let added = Vec::from_iter(markers.filter(|file| !file.exists()));
     for source in sources {
         let dir = source.visit.path();
         mark(dir, cluster_id, to, more).map_err(|error| {
+            added.iter().for_each(|file| drop(std::fs::remove_file(file)));
             refusal(format!(
                 "{} cannot be marked as given up ({error}), and a node that starts there would \
                  sell the same stock again. No new cluster was made. Make the directory writable \
-                 (remount its disk read-write) and run the same command again",
+                 (free some space, or remount its disk read-write) and run the same command again",
                 dir.display()
             ))
         })?;

@@ -20,6 +20,11 @@ use crate::server::routing::MemberSpec;
 /// A message if the ledger refuses the upgrade.
 pub(super) fn restore_schema(ledgers: &mut [Ledger]) -> Result<(), String> {
     let written = ledgers.iter().map(Ledger::rules_version).max().unwrap_or_default();
+    raise_schema(ledgers, written)
+}
+
+/// As [`restore_schema`], to a given version.
+pub(super) fn raise_schema(ledgers: &mut [Ledger], written: SchemaVersion) -> Result<(), String> {
     while let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0))
         && ledger.schema() < written
     {

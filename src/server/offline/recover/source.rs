@@ -13,7 +13,7 @@ use crate::server::routing::MemberSpec;
 use crate::server::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::server::storage::read_only::RETIRED_FILE;
 use crate::server::storage::{
-    CheckpointHeader, Identity, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,
+    CheckpointHeader, Identity, IdentityError, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,
 };
 
 /// Bytes read from a log in one step.
@@ -27,8 +27,8 @@ pub(super) struct SourceDirectory {
     /// Whether a gap ends the log instead of invalidating it.
     stop_at_damage: bool,
     pub(super) members: Vec<MemberSpec>,
-    /// Whether a node could start here with all its votes and entries intact.
-    pub(super) can_start: bool,
+    /// Whether the directory is a member's, with all its votes and entries.
+    pub(super) is_intact: bool,
 }
 
 impl SourceDirectory {
@@ -38,7 +38,13 @@ impl SourceDirectory {
         let in_dir = |what: &dyn Display| refusal(format!("{}: {what}", dir.display()));
         let identity = Identity::read(disk.as_ref(), dir).map_err(|error| {
             let is_backup = BackupDirectory::read(dir).is_ok_and(|files| files.counts() != (0, 0));
-            in_dir(if is_backup { &"this is a backup: use `holdfast restore`" } else { &error })
+            if is_backup {
+                in_dir(&"this is a backup: use `holdfast restore`")
+            } else if matches!(error, IdentityError::NotInitialised) {
+                in_dir(&format!("{error}. Name the `node.data_dir` of each node"))
+            } else {
+                in_dir(&error)
+            }
         })?;
         let active = files::read_schema(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
         let reads = SchemaRange::up_to(SchemaVersion::NEWEST);
@@ -61,11 +67,14 @@ impl SourceDirectory {
         let log = log.map_err(|error| in_dir(&error))?;
         let members = files::MEMBERS.read(disk.as_ref(), dir).map_err(|error| in_dir(&error))?;
         let members = members.unwrap_or_default();
-        let can_start = is_whole
+        let is_intact = is_whole
             && !members.is_empty()
-            && !dir.join(RETIRED_FILE).exists()
             && matches!(files::REMOVAL.read(disk.as_ref(), dir), Ok(None));
-        Ok(SourceDirectory { visit, identity, log, stop_at_damage, members, can_start })
+        Ok(SourceDirectory { visit, identity, log, stop_at_damage, members, is_intact })
+    }
+
+    pub(super) fn can_start(&self) -> bool {
+        self.is_intact && !self.visit.path().join(RETIRED_FILE).exists()
     }
 
     fn pages(&self, shard: ShardId, scratch: &Path) -> SledPages {
@@ -87,7 +96,7 @@ impl SourceDirectory {
 
     /// Returns the position that a shard reaches if its data is sound: the end of the log or the
     /// newest checkpoint, which a damaged log may not reach.
-    fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
+    pub(super) fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
         let log = self.log.shards().get(&shard).and_then(|log| log.last);
         let databases = self.databases(&self.pages(shard, scratch), shard);
         let databases = databases.into_iter().filter_map(|(_, header)| header.state.position);
@@ -132,7 +141,7 @@ fn replay_shard(
     let store = source.pages(shard, scratch);
     let (mut ledger, begin) = match load_newest(&store, source, shard, purged)? {
         Some((ledger, position)) => (ledger, Some(position)),
-        None if purged.is_none() => (Ledger::new(shard, source.identity.settings.clone()), None),
+        None if purged.is_none() => (source.identity.empty_ledger(shard), None),
         None => return Err(format!("no good database reaches index {purged:?}")),
     };
     let mut end = begin;

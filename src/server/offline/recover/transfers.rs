@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use super::ItemWarning;
-use super::pause::apply_command;
+use super::pause::{apply_command, home_of};
 use crate::server::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Found, ItemName, ItemRef, Ledger, Level,
     PairLevel, Query, RegionOrdinal, SendStock, SettleStock, ShardId,
@@ -38,7 +38,7 @@ pub(super) fn reconcile(ledgers: &mut [Ledger]) -> Vec<ItemWarning> {
         }
     }
     // Transfers within a shard are atomic, and an item without its home shard sells nothing.
-    items.retain(|item, (_, shards)| shards.len() > 1 && shards.contains(&item.home));
+    items.retain(|_, (name, shards)| shards.len() > 1 && shards.contains(&home_of(ledgers, name)));
     let mut doubts = Vec::new();
     for (item, (name, _)) in items {
         let units = reconcile_item(ledgers, item);

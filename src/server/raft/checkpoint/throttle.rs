@@ -197,7 +197,7 @@ mod tests {
                 opened.append(&entry(1, index)).await;
             }
             assert!(throttle.log.frames_of_node() >= step.frames + 41);
-            let step = ThrottledStep { began: step.began - ms(30), ..step };
+            let step = ThrottledStep { began: runtime::now() - ms(30), ..step };
             let pause = throttle.pause_after(step);
             assert!(pause >= ms(60), "{pause:?}");
             opened.close().await;

@@ -61,8 +61,6 @@ pub(super) struct GroupContext {
     /// Connections for requests that are not Raft's own, by node.
     pub(super) links: Mutex<BTreeMap<NodeId, Link>>,
     pub(super) electable: AtomicBool,
-    /// Shared by leaders' messages, and exclusive for a vote that may override a lease.
-    lease_lock: tokio::sync::RwLock<()>,
 }
 
 /// A leadership that this node believes it holds.
@@ -298,11 +296,15 @@ impl Group {
     /// Retries a new group's first election. openraft stands immediately, possibly before the other
     /// members have started, and would then wait a full election timeout. The retries use pre-votes
     /// and back off, so they do not disturb an election in progress.
+    ///
+    /// They end with the first leader's entry. A node knows no leader during a handover either, and
+    /// a retry would then take the leadership back.
     async fn retry_first_election(self) {
         let mut every = self.context.options.heartbeat;
         while every < self.context.options.election_max {
             runtime::sleep(every).await;
-            if self.leader().is_some() || self.raft.trigger().elect(true).await.is_err() {
+            let was_led = self.leader().is_some() || self.state().last_log > LogIndex(0);
+            if was_led || self.raft.trigger().elect(true).await.is_err() {
                 return;
             }
             every *= 2;
@@ -424,7 +426,7 @@ impl Group {
             role,
             leader,
             voters: membership.voter_ids().map(NodeId).collect(),
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             matched: matched.map(|(node, id)| (NodeId(*node), index_of(*id))).collect_tree(),
             heard_ms: heard.collect_tree(),
             last_log: LogIndex(metrics.last_log_index.unwrap_or_default()),

@@ -16,10 +16,10 @@ use parking_lot::Mutex;
 
 use super::{Group, GroupContext};
 use crate::server::ledger::{
-    Ledger, LoadError, LogIndex, NodeId, PageLoader, SchemaRange, SchemaVersion, Settings, ShardId,
+    HomeRule, Ledger, LoadError, LogIndex, NodeId, PageLoader, SchemaRange, SchemaVersion,
+    Settings, ShardId,
 };
 use crate::server::peer::Network;
-use crate::server::planted::{Fault, planted};
 use crate::server::raft::checkpoint::fetch::fetch;
 use crate::server::raft::checkpoint::make_checkpoint;
 use crate::server::raft::checkpoint::snapshot::membership_of;
@@ -139,20 +139,21 @@ pub async fn start_group(
     network: Network,
     options: StartOptions,
 ) -> Result<Group, StartError> {
-    start_group_with(log, checkpoints, page_worker, network, options, None).await
+    start_group_with(log, checkpoints, page_worker, network, options, HomeRule::Item, None).await
 }
 
-/// Like [`start_group`], and records the shard's events.
+/// Like [`start_group`], for any rule, and records the shard's events.
 pub(crate) async fn start_group_with(
     log: ShardLog,
     checkpoints: Checkpoints,
     page_worker: PageWorker,
     network: Network,
     options: StartOptions,
+    rule: HomeRule,
     events: Option<ShardEvents>,
 ) -> Result<Group, StartError> {
     let shard = options.shard;
-    let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options).await?;
+    let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options, rule).await?;
     let LoadedState { ledger, position, membership } = loaded;
     let settings = options.settings.clone();
     let quiet = quiet_span(&ledger, position);
@@ -180,7 +181,6 @@ pub(crate) async fn start_group_with(
         options: options.clone(),
         links: Mutex::default(),
         electable: AtomicBool::new(options.electable),
-        lease_lock: tokio::sync::RwLock::default(),
     };
     let throttle = Throttle::new(Arc::clone(&replica), log.clone());
     let leader_contact = Arc::clone(&replica.leader_contact);
@@ -188,12 +188,11 @@ pub(crate) async fn start_group_with(
     let appended = store.appended.clone();
     let peers = RaftClientFactory::new(network, shard, appended, replica.clone(), throttle.clone());
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
-    let (ticks, pacing) = (store.ticks.clone(), peers.pacing.clone());
+    let pacing = peers.pacing.clone();
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine);
     let raft =
         Box::pin(raft).await.map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
     let raft = Arc::new(raft);
-    ticks.connect(&raft);
     let (context, membership_lock) = (Arc::new(context), Arc::default());
     let group = Group { raft, replica, checkpoints, context, throttle, pacing, membership_lock };
     group.set_electable(options.electable);
@@ -216,12 +215,11 @@ fn config(options: &StartOptions) -> Result<Config, String> {
         purge_batch_size: 256,
         enable_pre_vote: Some(true),
         broadcast_submitted_on_append: Some(true),
+        // That campaign would ignore `enable_elect`, and precede the search for a duplicate.
         enable_leader_restore: Some(false),
         api_channel_size: Some(1024),
-        // Ticks fill the default size in 11 minutes. The simulator's fills in 10 s, so that its
-        // full-disk drill fails if the ticks do not pause.
-        notification_channel_size: (cfg!(feature = "sim") || planted(Fault::FullDiskWedge))
-            .then_some(1024),
+        // Small in the simulator, so that its long faults show whether a full channel stops a core.
+        notification_channel_size: cfg!(feature = "sim").then_some(1024),
         state_machine_channel_size: Some(1024),
         ..Config::default()
     };
@@ -243,9 +241,10 @@ pub(crate) async fn prepare(
     page_worker: &PageWorker,
     network: &Network,
     options: &StartOptions,
+    rule: HomeRule,
 ) -> Result<LoadedState, StartError> {
     let shard = options.shard;
-    let loaded = load(log, checkpoints, page_worker, network, options).await?;
+    let loaded = load(log, checkpoints, page_worker, network, options, rule).await?;
     let (active, reads) = (loaded.ledger.schema(), options.reads);
     if !reads.has(active) {
         return Err(StartError::Schema { active, reads });
@@ -262,6 +261,7 @@ async fn load(
     page_worker: &PageWorker,
     network: &Network,
     options: &StartOptions,
+    rule: HomeRule,
 ) -> Result<LoadedState, StartError> {
     let shard = options.shard;
     let io = |error: io::Error| StartError::io(shard, error);
@@ -309,7 +309,7 @@ async fn load(
     }
     let Some(purged) = purged else {
         // A log that was never purged is complete.
-        let ledger = Ledger::new(shard, options.settings.clone());
+        let ledger = Ledger::founded(shard, options.settings.clone(), rule);
         let membership = StoredMembershipOf::<TypeConfig>::default();
         return Ok(LoadedState { ledger, position: None, membership });
     };

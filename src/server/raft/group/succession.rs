@@ -71,11 +71,11 @@ impl Group {
 #[cfg(not(feature = "sim"))]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::{Three, run, until};
+    use crate::server::raft::fixtures::{Three, Timers, run, until};
 
     /// Returns a group in which openraft itself starts no election, and the place of its leader.
     async fn without_timeouts() -> (Three, usize) {
-        let three = Three::start().await;
+        let three = Three::with_timers(Timers::Shipped).await;
         three.seats.iter().for_each(|seat| seat.group.raft.runtime_config().elect(false));
         let leader = three.led().await;
         three.agreed().await;
@@ -96,6 +96,24 @@ mod tests {
             }
             three.led().await;
             assert!(runtime::now() >= lease_end);
+        });
+    }
+
+    /// A founder that handed over within its first heartbeats stood again, and won.
+    #[test]
+    fn founder_that_has_voted_for_a_successor_retries_no_first_election() {
+        run(async {
+            let (three, leader) = without_timeouts().await;
+            let (founder, heir) = (&three.seats[leader].group, three.seats[(leader + 1) % 3].node);
+            let StartOptions { heartbeat, election_max, .. } = founder.context.options;
+            let term = founder.state().term;
+            founder.step_down(term, heir).await.expect("it runs");
+            // A handover ends the voters' leases. Here they run out, and the heir never stands.
+            let is_vacant = |group: &Group| !group.heard_leader_within(election_max + heartbeat);
+            until("the vote", || founder.leader().is_none()).await;
+            until("the leases' end", || three.seats.iter().all(|it| is_vacant(&it.group))).await;
+            founder.clone().retry_first_election().await;
+            assert_eq!((founder.state().term, founder.leader()), (term + 1, None));
         });
     }
 

@@ -2,4 +2,3 @@
 
 pub(super) mod end;
 pub(super) mod store;
-pub(super) mod ticks;

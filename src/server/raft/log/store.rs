@@ -10,11 +10,12 @@ use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 
 use super::end::LogEnd;
-use super::ticks::TickSwitch;
 use crate::server::codec;
 use crate::server::ledger::{LogIndex, NodeId};
+use crate::server::planted::{Fault, planted};
 use crate::server::raft::entry::{TypeConfig, from_log, log_id_of, position_of, to_log};
 use crate::server::raft::replica::leader_contact::LeaderContact;
+use crate::server::runtime;
 use crate::server::storage::{LogEntry, LogPosition, ShardLog};
 
 /// One shard's log as openraft sees it. Clones share it.
@@ -26,7 +27,6 @@ pub(crate) struct LogStore {
     leader_contact: Arc<LeaderContact>,
     /// The most bytes of entries that one read for replication returns.
     read_bytes_max: usize,
-    pub(crate) ticks: TickSwitch,
 }
 
 impl LogStore {
@@ -37,14 +37,7 @@ impl LogStore {
         node: NodeId,
         leader_contact: Arc<LeaderContact>,
     ) -> LogStore {
-        LogStore {
-            log,
-            appended: LogEnd::default(),
-            node,
-            leader_contact,
-            read_bytes_max,
-            ticks: TickSwitch::default(),
-        }
+        LogStore { log, appended: LogEnd::default(), node, leader_contact, read_bytes_max }
     }
 
     /// Records the arrival of entries. Entries of earlier leaders are excluded, because they were
@@ -110,7 +103,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &VoteOf<TypeConfig>) -> io::Result<()> {
         let bytes = codec::encode(vote).map_err(io::Error::other)?;
-        self.ticks.pause_during(self.log.save_vote(bytes.into())).await
+        let began = runtime::now();
+        let saved = self.log.save_vote(bytes.into()).await;
+        if planted(Fault::FullDiskWedge) && (runtime::now() - began).as_secs() >= 10 {
+            std::future::pending::<()>().await;
+        }
+        saved
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -123,7 +121,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.note_arrival(&entries);
         let done = Box::new(move |result| callback.io_completed(result));
         let last = entries.last().map(|entry| entry.position.index.0);
-        self.ticks.pause_during(self.log.append_when_room(entries, done)).await?;
+        self.log.append_when_room(entries, done).await?;
         if let Some(last) = last {
             self.appended.note(last);
         }
@@ -131,10 +129,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
-        self.ticks.pause_during(self.log.truncate_after(last.map(|id| LogIndex(id.index())))).await
+        self.log.truncate_after(last.map(|id| LogIndex(id.index()))).await
     }
 
     async fn purge(&mut self, upto: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.ticks.pause_during(self.log.purge(position_of(&upto))).await
+        self.log.purge(position_of(&upto)).await
     }
 }

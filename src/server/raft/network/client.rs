@@ -14,8 +14,8 @@ use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError
 use openraft::network::RPCOption;
 use openraft::network::v2::RaftNetworkV2;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::VoteOf;
 use openraft::{OptionalSend, RaftNetworkFactory};
@@ -212,17 +212,17 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let result: WireAppendResult =
             call(&self.appends, kind::APPEND, &rpc, option.hard_ttl()).await?;
-        Ok(result.into_raft().into())
+        Ok(result.into_raft())
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -351,10 +351,6 @@ impl RaftClient {
 /// The pipelined stream of appends to one peer. Results are returned in request order. While
 /// requests are in flight, another is sent only if it carries entries; a bare commit can wait.
 ///
-/// A result is held until every request up to the same index is answered. openraft dates an
-/// acknowledgement by the last such request, even if only an earlier one was answered. The lease
-/// relies on that date, so the peer must have seen that request.
-///
 /// A learner that is far behind gets one full request at a time, throttled.
 struct AppendStream<S> {
     link: Link,
@@ -374,38 +370,25 @@ struct AppendStream<S> {
     ended: bool,
 }
 
-/// A request that is in flight, or answered and waiting for others up to the same index.
+/// A request in flight.
 struct SentAppend<A> {
-    /// The request's last index.
-    last: u64,
     bytes: usize,
     answer: A,
-    result: Option<StreamAppendResult<TypeConfig>>,
 }
 
-/// Polls the responses in order and returns the first result that may be released. An error
-/// discards held results; the next stream learns them again.
+/// Polls the response to the oldest request.
 fn poll_sent<A>(
     sent: &mut VecDeque<SentAppend<A>>,
     cx: &mut Context<'_>,
-) -> Poll<RpcResult<StreamAppendResult<TypeConfig>>>
+) -> Poll<RpcResult<AppendResult<TypeConfig>>>
 where
     A: Future<Output = Result<Bytes, PeerError>> + Unpin,
 {
-    let first = sent.front().map_or(0, |sent| sent.last);
-    for request in sent.iter_mut().take_while(|request| request.last <= first) {
-        if matches!(request.result, Some(Ok(_))) {
-            continue;
-        }
-        let answer = std::task::ready!(Pin::new(&mut request.answer).poll(cx));
-        let result = answer.map_err(rpc_error).and_then(|bytes| decode(&bytes));
-        match result.map(WireAppendResult::into_raft) {
-            Ok(Ok(matching)) => request.result = Some(Ok(matching)),
-            ended => return Poll::Ready(ended),
-        }
-    }
-    let result = sent.pop_front().and_then(|sent| sent.result);
-    result.map_or(Poll::Pending, |result| Poll::Ready(Ok(result)))
+    let Some(oldest) = sent.front_mut() else { return Poll::Pending };
+    let answer = std::task::ready!(Pin::new(&mut oldest.answer).poll(cx));
+    sent.pop_front();
+    let result = answer.map_err(rpc_error).and_then(|bytes| decode(&bytes));
+    Poll::Ready(result.map(WireAppendResult::into_raft))
 }
 
 impl<S> AppendStream<S> {
@@ -421,13 +404,12 @@ impl<S> AppendStream<S> {
         let is_throttled = is_full && self.throttle.is_learner(self.link.to().node.0);
         let step = is_throttled.then(|| self.throttle.begin());
         let answer = self.link.send(kind::APPEND, body, deadline);
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        let last = last.map_or(0, |last| last.index());
+        let last = request.last_log_id().map_or(0, |last| last.index());
         self.step = step.map(|step| (step, last));
         self.last_sent = last;
         let may_wait = bytes < PACED_BYTES_MAX && self.appended.beyond(last) == 0;
         self.pacer.sent(self.pacer.followers_needed(&self.replica).filter(|_| may_wait));
-        self.sent.push_back(SentAppend { last, bytes, answer, result: None });
+        self.sent.push_back(SentAppend { bytes, answer });
         Ok(())
     }
 
@@ -448,10 +430,8 @@ impl<S> AppendStream<S> {
         if self.sent.is_empty() {
             return true;
         }
-        let is_held = self.sent.front().is_some_and(|first| first.result.is_some());
         self.sent.len() < APPENDS_IN_FLIGHT
             && self.bytes_in_flight() < BYTES_IN_FLIGHT
-            && !is_held
             && has_entries
     }
 
@@ -480,7 +460,7 @@ impl<S> Stream for AppendStream<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
-    type Item = RpcResult<StreamAppendResult<TypeConfig>>;
+    type Item = RpcResult<AppendResult<TypeConfig>>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = &mut *self;

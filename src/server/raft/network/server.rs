@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
 use openraft::type_config::alias::VoteOf;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -104,15 +104,28 @@ async fn append(
     request: AppendEntriesRequest<TypeConfig>,
     arrived_at: runtime::Instant,
 ) -> Result<WireAppendResult, String> {
-    let (previous, committed) = (request.prev_log_id, request.leader_commit);
-    let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-    let _accepting = group.accepting().await;
+    let (last, committed) = (request.last_log_id(), request.leader_commit);
+    let is_heartbeat = request.entries.is_empty();
     let response = group.raft.append_entries(request).await.map_err(|error| error.to_string())?;
     // A message from a deposed leader does not count as contact.
-    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+    if !matches!(response, Err(AppendError::HigherVote(_))) {
         group.replica.leader_contact.note(arrived_at, index_of(last), index_of(committed));
     }
-    Ok(response.into_stream_result(previous, last).into())
+    if is_heartbeat && response.is_ok() && is_log_stuck(group) {
+        return Err("its log has not been synced for a whole lease".to_owned());
+    }
+    Ok(response.into())
+}
+
+/// Returns whether the shard has unsynced entries on a disk that has been silent for a lease.
+///
+/// openraft answers heartbeats without waiting for the disk. If a majority did that with full or
+/// hung disks, the leader would not pause, and would append placements whose outcome stays unknown.
+fn is_log_stuck(group: &Group) -> bool {
+    let (log, lease) = (&group.context.log, group.context.options.election_max);
+    let synced = || group.raft.watch_log_progress().get().and_then(|point| point.last_log_id);
+    log.unsynced_since().is_some_and(|since| runtime::now() - since > lease)
+        && log.state().last.is_some_and(|last| last.index > index_of(synced()))
 }
 
 impl Conversation for RaftConversation {
@@ -125,7 +138,7 @@ impl Conversation for RaftConversation {
                     let group = group.clone();
                     runtime::spawn(async move {
                         let response = match kind {
-                            kind::VOTE => group.vote(vote.into()).await,
+                            kind::VOTE => group.raft.vote(vote.into()).await,
                             _ => group.raft.pre_vote(vote.into()).await,
                         };
                         respond(reply, response.map(WireVoteResponse::from));
@@ -293,7 +306,6 @@ impl SnapshotServer {
             SnapshotHandle::Received(Box::new(verified.close().await?))
         };
         let snapshot = Snapshot { meta, snapshot };
-        let _accepting = self.group.accepting().await;
         let installed = self.group.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(std::io::Error::other)
     }
@@ -318,66 +330,4 @@ fn out_of_order() -> std::io::Error {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::io::ErrorKind;
-
-    use super::*;
-    use crate::server::ledger::NodeId;
-    use crate::server::raft::PeerDirectory;
-    use crate::server::raft::checkpoint::snapshot::CHUNK_BYTES;
-    use crate::server::raft::fixtures::{Site, apply, checkpoint, entry, network, options, run};
-    use crate::server::raft::group::start::start_group;
-    use crate::server::storage::SimDisk;
-    use crate::server::storage::pages::SimPages;
-
-    /// A disk error inside openraft would stop the Raft core.
-    #[test]
-    fn full_disk_fails_a_checkpoint_transfer_and_not_the_shard() {
-        run(async {
-            let site = Site::simulated(NodeId(2), &SimDisk::new(), &SimPages::new(2));
-            let there = site.open().await.expect("the site opens");
-            let leader = there.empty_replica();
-            for index in 0..=5 {
-                apply(&leader, &entry(1, index));
-            }
-            let position = checkpoint(&there, &leader).await;
-            let pinned = there.checkpoints.pin_current().expect("one was made");
-            let pages = pinned.read_chunk(None, CHUNK_BYTES).await.expect("readable");
-            let pages: Vec<WirePage> = to_wire(pages);
-            let vote = VoteOf::<TypeConfig>::new_committed(7, 2);
-            let begin = codec::encode(&(vote, pinned.header().as_ref())).expect("a header");
-            let pages = codec::encode(&pages).expect("pages");
-
-            let (node, disk) = (NodeId(1), SimPages::new(1));
-            let here = Site::simulated(node, &SimDisk::new(), &disk);
-            let here = here.open().await.expect("the site opens");
-            let (log, page_worker) = (here.shard_log(), here.page_worker.clone());
-            let options = options(node, PeerDirectory::default());
-            let started =
-                start_group(log, here.checkpoints, page_worker.clone(), network(node), options);
-            let group = started.await.expect("it starts");
-            let mut serving = SnapshotServer {
-                group: group.clone(),
-                page_worker,
-                incoming: None,
-                outgoing: None,
-            };
-            // The third round resends a checkpoint that is already installed.
-            for is_full in [true, false, false] {
-                serving.serve(kind::SNAPSHOT_BEGIN, &begin).await.expect("a free place");
-                serving.serve(kind::SNAPSHOT_PAGES, &pages).await.expect("room for pages");
-                if is_full {
-                    disk.fail_after(0, ErrorKind::StorageFull);
-                }
-                let installed = serving.serve(kind::SNAPSHOT_END, &[]).await.map_err(|e| e.kind());
-                let expected = if is_full { Some(ErrorKind::StorageFull) } else { None };
-                assert_eq!(installed.err(), expected);
-                assert_eq!(group.state().failed, None);
-            }
-            assert_eq!(group.replica().read().applied, Some(position));
-            let (_, current) = group.checkpoints().current().expect("it is installed");
-            assert_eq!(current.state.position, Some(position));
-            group.shutdown().await;
-        });
-    }
-}
+mod tests;

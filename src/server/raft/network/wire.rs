@@ -4,8 +4,8 @@
 //! unreadable to each other. These types fix the bytes; an upgrade of openraft changes only the
 //! conversions. The tests also pin the messages that still travel in openraft's own types.
 
-use openraft::raft::{StreamAppendError, StreamAppendResult, VoteRequest, VoteResponse};
-use openraft::type_config::alias::VoteOf;
+use openraft::raft::{AppendError, AppendResult, VoteRequest, VoteResponse};
+use openraft::type_config::alias::{LogIdOf, VoteOf};
 use serde::{Deserialize, Serialize};
 
 use crate::server::ledger::LeaderId;
@@ -36,12 +36,16 @@ impl From<WireVote> for VoteOf<TypeConfig> {
 pub(crate) struct WireVoteRequest {
     vote: WireVote,
     last_log: Option<LogPosition>,
+    /// Whether the leader that wrote `last_log` has ordered this election. A leadership begins by
+    /// appending an entry, and its successor stands only with its whole log. The request overrides
+    /// only that leader's lease, so a delayed one frees no voter from a later leader.
     leadership_transfer: bool,
 }
 
 impl From<VoteRequest<TypeConfig>> for WireVoteRequest {
     fn from(request: VoteRequest<TypeConfig>) -> Self {
-        let VoteRequest { vote, last_log_id, leadership_transfer } = request;
+        let VoteRequest { vote, last_log_id, leadership_transfer_from: from } = request;
+        let leadership_transfer = from.is_some() && from == last_log_id.map(vote_of_author);
         let last_log = last_log_id.as_ref().map(position_of);
         WireVoteRequest { vote: vote.into(), last_log, leadership_transfer }
     }
@@ -50,8 +54,15 @@ impl From<VoteRequest<TypeConfig>> for WireVoteRequest {
 impl From<WireVoteRequest> for VoteRequest<TypeConfig> {
     fn from(request: WireVoteRequest) -> Self {
         let WireVoteRequest { vote, last_log, leadership_transfer } = request;
-        VoteRequest { vote: vote.into(), last_log_id: last_log.map(log_id_of), leadership_transfer }
+        let last_log_id = last_log.map(log_id_of);
+        let from = last_log_id.filter(|_| leadership_transfer).map(vote_of_author);
+        VoteRequest { vote: vote.into(), last_log_id, leadership_transfer_from: from }
     }
+}
+
+/// Returns the vote of the leader that wrote an entry.
+fn vote_of_author(entry: LogIdOf<TypeConfig>) -> VoteOf<TypeConfig> {
+    openraft::Vote { leader_id: *entry.committed_leader_id(), committed: true }
 }
 
 /// The response to a [`WireVoteRequest`].
@@ -87,29 +98,27 @@ enum AppendRejection {
     HigherVote(WireVote),
 }
 
-impl From<StreamAppendResult<TypeConfig>> for WireAppendResult {
-    fn from(result: StreamAppendResult<TypeConfig>) -> Self {
+impl From<AppendResult<TypeConfig>> for WireAppendResult {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
         WireAppendResult(match result {
             Ok(matching) => Ok(matching.as_ref().map(position_of)),
-            Err(StreamAppendError::Conflict(at)) => {
+            Err(AppendError::Conflict { log_id: at, hint: _ }) => {
                 Err(AppendRejection::Conflict(position_of(&at)))
             }
-            Err(StreamAppendError::HigherVote(vote)) => {
-                Err(AppendRejection::HigherVote(vote.into()))
-            }
+            Err(AppendError::HigherVote(vote)) => Err(AppendRejection::HigherVote(vote.into())),
         })
     }
 }
 
 impl WireAppendResult {
     /// Converts the response to openraft's type.
-    pub(crate) fn into_raft(self) -> StreamAppendResult<TypeConfig> {
+    pub(crate) fn into_raft(self) -> AppendResult<TypeConfig> {
         match self.0 {
             Ok(matching) => Ok(matching.map(log_id_of)),
-            Err(AppendRejection::Conflict(at)) => Err(StreamAppendError::Conflict(log_id_of(at))),
-            Err(AppendRejection::HigherVote(vote)) => {
-                Err(StreamAppendError::HigherVote(vote.into()))
+            Err(AppendRejection::Conflict(at)) => {
+                Err(AppendError::Conflict { log_id: log_id_of(at), hint: None })
             }
+            Err(AppendRejection::HigherVote(vote)) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -120,7 +129,7 @@ mod tests {
     use openraft::raft::{
         AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
     };
-    use openraft::type_config::alias::{EntryOf, LogIdOf};
+    use openraft::type_config::alias::EntryOf;
     use serde::de::DeserializeOwned;
 
     use super::*;
@@ -148,12 +157,22 @@ mod tests {
     }
 
     #[test]
-    fn votes_keep_their_released_bytes() {
+    fn vote_requests_keep_their_released_bytes() {
+        let author = VoteOf::<TypeConfig>::new_committed(6, 1);
+        for (last_log_id, leadership_transfer_from, hex) in [
+            (None, None, format!("{VOTE} 00 00")),
+            (Some(log_id()), None, format!("{VOTE} 01 {LOG_ID} 00")),
+            (Some(log_id()), Some(author), format!("{VOTE} 01 {LOG_ID} 01")),
+        ] {
+            let request = VoteRequest { vote: vote(), last_log_id, leadership_transfer_from };
+            assert_eq!(request, pinned(&WireVoteRequest::from(request.clone()), &hex).into());
+        }
+    }
+
+    #[test]
+    fn vote_responses_keep_their_released_bytes() {
         for (last_log_id, last) in [(None, "00".into()), (Some(log_id()), format!("01 {LOG_ID}"))] {
             for (flag, byte) in [(false, "00"), (true, "01")] {
-                let request = VoteRequest { vote: vote(), last_log_id, leadership_transfer: flag };
-                let wire = WireVoteRequest::from(request.clone());
-                assert_eq!(request, pinned(&wire, &format!("{VOTE} {last} {byte}")).into());
                 let response = VoteResponse { vote: vote(), vote_granted: flag, last_log_id };
                 let wire = WireVoteResponse::from(response.clone());
                 assert_eq!(response, pinned(&wire, &format!("{VOTE} {byte} {last}")).into());
@@ -163,11 +182,12 @@ mod tests {
 
     #[test]
     fn append_results_keep_their_released_bytes() {
-        let cases: [(StreamAppendResult<TypeConfig>, String); 4] = [
+        let conflict = AppendError::Conflict { log_id: log_id(), hint: None };
+        let cases: [(AppendResult<TypeConfig>, String); 4] = [
             (Ok(None), "00000000 00".to_owned()),
             (Ok(Some(log_id())), format!("00000000 01 {LOG_ID}")),
-            (Err(StreamAppendError::Conflict(log_id())), format!("01000000 00000000 {LOG_ID}")),
-            (Err(StreamAppendError::HigherVote(vote())), format!("01000000 01000000 {VOTE}")),
+            (Err(conflict), format!("01000000 00000000 {LOG_ID}")),
+            (Err(AppendError::HigherVote(vote())), format!("01000000 01000000 {VOTE}")),
         ];
         for (result, hex) in cases {
             assert_eq!(pinned(&WireAppendResult::from(result.clone()), &hex).into_raft(), result);

@@ -12,9 +12,9 @@ pub(super) mod leader_contact;
 pub(super) mod observer;
 pub(super) mod rebuild;
 mod spread_changes;
+mod state;
 pub(super) mod state_machine;
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -26,59 +26,23 @@ use tokio::sync::{Notify, watch};
 
 use self::active_schema::ActiveSchema;
 use self::leader_contact::LeaderContact;
+pub use self::state::AppliedState;
+use self::state::DigestMarks;
 use super::checkpoint::CheckpointLock;
-use super::entry::{Applied, Member, TypeConfig};
+use super::entry::{Applied, TypeConfig};
 use crate::server::ledger::{
-    Answer, Command, Commands, Ledger, LogIndex, NodeId, SchemaRange, SchemaVersion, Settings,
-    ShardId, Turn, UnixMs,
+    Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,
+    Turn, UnixMs,
 };
 use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{self, Instant, suspend};
+use crate::server::runtime::{self, Instant};
 use crate::server::storage::events::{EntrySpan, ShardEvents};
 use crate::server::storage::pages::PageChange;
 use crate::server::storage::{CheckpointState, LogPosition};
 
-/// How many digest marks are kept for comparison with the other replicas.
-const DIGEST_MARKS_KEPT: usize = 16;
 /// The oldest ledger time that answers the repeat of an undecided order, in ms. Only entries
 /// advance that time, so on an idle shard no payment's deadline would ever pass.
 const WAITING_ORDER_LAG_MS_MAX: u64 = 1_000;
-
-/// The ledger and how far it has been applied.
-#[derive(Debug)]
-// Released: its public shape is fixed.
-pub struct AppliedState {
-    /// The ledger.
-    pub ledger: Ledger,
-    /// The last entry applied.
-    pub applied: Option<LogPosition>,
-    /// The base of ledger time: the last applied stamp and its entry's arrival time. Entries from
-    /// before this node's start, or with possibly old stamps, do not set it.
-    pub stamped: Option<(UnixMs, Instant)>,
-    /// The last entry that did more than advance ledger time.
-    pub(super) changed: Option<LogPosition>,
-    digest_marks: DigestMarks,
-    membership: StoredMembershipOf<TypeConfig>,
-    /// Incremented whenever the ledger is replaced.
-    generation: u64,
-}
-
-/// The digests after recent `Advance` entries, at which replicas are compared.
-#[derive(Debug, Default)]
-pub(super) struct DigestMarks(VecDeque<(LogIndex, u128)>);
-
-impl DigestMarks {
-    /// Records the digest if the entry contains an `Advance`.
-    pub(super) fn note(&mut self, index: LogIndex, batch: &impl Commands, ledger: &Ledger) {
-        let mut others = (0..batch.count()).filter_map(|at| batch.other(at));
-        if others.any(|command| matches!(command, Command::Advance)) {
-            if self.0.len() == DIGEST_MARKS_KEPT {
-                self.0.pop_front();
-            }
-            self.0.push_back((index, ledger.digest()));
-        }
-    }
-}
 
 /// A callback that receives the time taken to apply each entry.
 // Released: its public shape is fixed.
@@ -480,127 +444,5 @@ pub(super) fn quiet_span(ledger: &Ledger, applied: Option<LogPosition>) -> Entry
     EntrySpan { after: ledger.last_change().map_or(through, |at| at.0.min(through)), through }
 }
 
-impl AppliedState {
-    /// Estimates ledger time now, as an entry would be stamped; `None` without a base.
-    pub fn time(&self) -> Option<UnixMs> {
-        let (base, at) = self.stamped?;
-        let since = suspend::elapsed(at, suspend::now()).as_millis();
-        Some(UnixMs(base.0.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))))
-    }
-
-    /// Returns whether a deadline or a sale's opening or closing time may have passed since the
-    /// last entry. A refusal from this state could then be wrong.
-    pub fn is_behind(&self) -> bool {
-        let known = self.ledger.now();
-        let next = [self.ledger.next_due(), self.ledger.next_turn()];
-        let has_come = |at: UnixMs| self.time().is_none_or(|now| at <= now);
-        next.into_iter().flatten().any(|at| at > known && has_come(at))
-    }
-
-    /// Returns the member's record, if the node is a member.
-    pub fn member(&self, node: NodeId) -> Option<Member> {
-        self.membership.get_node(&node.0).cloned()
-    }
-
-    /// Returns all members, voters or not.
-    pub fn members(&self) -> Vec<(NodeId, Member)> {
-        self.membership.nodes().map(|(id, member)| (NodeId(*id), member.clone())).collect()
-    }
-
-    pub(super) fn membership(&self) -> &StoredMembershipOf<TypeConfig> {
-        &self.membership
-    }
-
-    /// Returns the digest that was marked at this index, if it is still remembered.
-    pub fn digest_at(&self, index: LogIndex) -> Option<u128> {
-        self.digest_marks.0.iter().find(|(at, _)| *at == index).map(|(_, digest)| *digest)
-    }
-
-    /// Returns the last index at which a digest was marked.
-    pub fn last_digest_mark(&self) -> Option<(LogIndex, u128)> {
-        self.digest_marks.0.back().copied()
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use openraft::storage::RaftLogStorageExt;
-    use openraft::type_config::alias::EntryOf;
-
-    use super::*;
-    use crate::server::raft::fixtures::{Opened, Site, apply, entry, run};
-    use crate::server::raft::log::store::LogStore;
-    use crate::server::storage::SimDisk;
-    use crate::server::storage::pages::SimPages;
-
-    /// A node that appends entries and applies them later.
-    struct Follower {
-        store: LogStore,
-        replica: Arc<Replica>,
-    }
-
-    impl Follower {
-        fn new(opened: &Opened, node: NodeId) -> Follower {
-            let replica = opened.empty_replica();
-            let leader_contact = Arc::clone(&replica.leader_contact);
-            Follower {
-                store: LogStore::new(opened.shard_log(), 1 << 20, node, leader_contact),
-                replica,
-            }
-        }
-
-        async fn append(&mut self, entries: &[EntryOf<TypeConfig>]) {
-            self.store.blocking_append(entries.to_vec()).await.expect("appended");
-        }
-
-        fn apply(&self, entry: &EntryOf<TypeConfig>) -> Option<(UnixMs, Instant)> {
-            apply(&self.replica, entry);
-            self.replica.read().stamped
-        }
-    }
-
-    /// A node that takes an old stamp for the current time would later lead with a clock that is
-    /// hours late.
-    #[test]
-    fn what_is_sent_after_an_absence_does_not_tell_the_time() {
-        run(async {
-            let site = Site::simulated(NodeId(2), &SimDisk::new(), &SimPages::new(3));
-            let opened = site.open().await.expect("the site opens");
-            let mut follower = Follower::new(&opened, NodeId(2));
-            let entries: Vec<_> = (0..=4).map(|index| entry(1, index)).collect();
-            follower.append(&entries[..=1]).await;
-            follower.apply(&entries[0]);
-            assert_eq!(follower.apply(&entries[1]), None, "nobody knows how old it is");
-            let ago = |ms| runtime::now() - Duration::from_millis(ms);
-            follower.replica.leader_contact.note(ago(300), LogIndex(2), LogIndex(2));
-            follower.append(&entries[2..=2]).await;
-            let time_base = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
-            assert_eq!(time_base, Some(UnixMs(2_000)), "it follows from moment to moment");
-            // Entries inherited from the previous leader were stamped before the election.
-            let next = entry(2, 4);
-            follower.append(&[entries[3].clone(), next.clone()]).await;
-            let time_base = follower.apply(&entries[3]).map(|(stamp, _)| stamp);
-            assert_eq!(time_base, Some(UnixMs(2_000)), "it was passed on");
-            assert_eq!(follower.apply(&next).map(|(stamp, _)| stamp), Some(UnixMs(4_000)));
-            opened.close().await;
-        });
-    }
-
-    /// A dead leader's last entries are applied after the election. Ledger time must not lose the
-    /// election's duration.
-    #[test]
-    fn entry_that_is_applied_late_is_as_old_as_it_is() {
-        run(async {
-            let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
-            let opened = site.open().await.expect("the site opens");
-            let mut leader = Follower::new(&opened, NodeId(1));
-            leader.append(&[entry(1, 0), entry(1, 1)]).await;
-            let appended = runtime::now();
-            leader.apply(&entry(1, 0));
-            let (stamp, at) = leader.apply(&entry(1, 1)).expect("it was proposed here");
-            assert_eq!(stamp, UnixMs(1_000));
-            assert!(at <= appended, "the time until it was committed counts");
-            opened.close().await;
-        });
-    }
-}
+mod tests;

@@ -48,7 +48,8 @@ impl Group {
         let (ledger, position) = match self.context.log.state().purged {
             None => {
                 let settings = self.context.options.settings.clone();
-                (Ledger::new(self.shard(), settings), None)
+                let rule = self.replica.read().ledger.homes().rule;
+                (Ledger::founded(self.shard(), settings, rule), None)
             }
             Some(purged) => self.fetch_base(from, purged).await?,
         };

@@ -23,7 +23,7 @@ pub(crate) fn needs_parts(reply: &Reply) -> bool {
 
 impl Gateway {
     /// Returns the parts of a bundle in this node's replica. Any other item has none.
-    fn local_includes(&self, name: NameRef<'_>) -> Vec<BundlePart> {
+    pub(crate) fn local_includes(&self, name: NameRef<'_>) -> Vec<BundlePart> {
         let read =
             self.read_local(self.home_of(name), |it| it.includes_of(name).map(<[_]>::to_vec));
         read.flatten().unwrap_or_default()
@@ -77,21 +77,23 @@ impl Gateway {
         cart: Box<HoldView>,
         deadline: Instant,
     ) -> Result<(CartOutcome, StepOrigins), CartError> {
-        for line in cart.lines().iter().filter(|line| self.item_at(line.site).is_none()) {
+        let homes = self.node.homes();
+        let home_of = |site: LineSite| homes.of_item(&cart.name.tenant, site.bucket.home);
+        let item_at = |site @ LineSite { bucket, .. }| {
+            let item =
+                self.read_local(home_of(site), |it| it.item_by_number(bucket.home, bucket.item));
+            Some(item??.name.item)
+        };
+        for line in cart.lines().iter().filter(|line| item_at(line.site).is_none()) {
             // Only a replica that has caught up shows that the item is gone.
             let item = ItemRef { home: line.site.bucket.home, item: line.site.bucket.item };
-            let asked = self.catch_up_with_leader(Query::Levels(item), Some(item.home), deadline);
+            let asked =
+                self.catch_up_with_leader(Query::Levels(item), Some(home_of(line.site)), deadline);
             if !asked.await.unwrap_or(false) {
                 return Err(CartError::Unknown);
             }
         }
-        let refused = order.expand_as(&cart, |site| self.item_at(site));
+        let refused = order.expand_as(&cart, item_at);
         self.drive(order, CartDriver::resume(order, cart, refused), deadline).await
-    }
-
-    fn item_at(&self, LineSite { bucket, .. }: LineSite) -> Option<String> {
-        let item =
-            self.read_local(bucket.home, |it| it.item_by_number(bucket.home, bucket.item))??;
-        Some(item.name.item)
     }
 }

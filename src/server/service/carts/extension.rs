@@ -38,8 +38,8 @@ impl Gateway {
         let PackedCommand::Other(other) = command else { return None };
         let Command::Extend(extend) = &**other else { return None };
         let on = |shard| self.read_local(shard, |it| it.is_cart(&extend.hold, &extend.tenant));
-        let known =
-            on(extend.hold.home)?.or_else(|| self.node.shards().into_iter().find_map(|it| on(it)?));
+        let known = on(self.node.homes().of_item(&extend.tenant, extend.hold.home))?
+            .or_else(|| self.node.shards().into_iter().find_map(|it| on(it)?));
         (known != Some(false) && self.node.schema() >= SchemaVersion::FIFTH).then_some(extend)
     }
 

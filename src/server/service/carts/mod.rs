@@ -128,7 +128,8 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<Option<(CartOutcome, StepOrigins)>, CartError> {
         let home = self.home_of(order.cart.name.borrowed());
-        let has_no_steps = order.sole_command_for().is_some() && self.node.shards().len() == 1;
+        let has_no_steps =
+            order.sole_command_for().is_some() && self.node.homes().keeps_tenants_whole();
         let is_local = |ledger: &Ledger| ledger.is_local(order);
         if !has_no_steps && self.read_local(home, is_local) != Some(true) {
             return Ok(None);

@@ -6,7 +6,7 @@ use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::{ItemName, NameRef, Place, PlaceRef, Query};
 use crate::server::runtime::Instant;
-use crate::server::service::gateway::{Gateway, home_among};
+use crate::server::service::gateway::Gateway;
 use crate::server::service::reads::estimate::StockEstimate;
 
 /// The reason why an item can never grant a cart's parts.
@@ -56,7 +56,7 @@ impl Gateway {
         estimated: Option<&Place>,
     ) -> Option<CartObstacle> {
         let shards = self.node.shards();
-        let home = home_among(name, &shards);
+        let home = self.home_of(name);
         if self.read_local(home, |ledger| ledger.default_region(name).is_none())? {
             return Some(CartObstacle::NoItem);
         }

@@ -73,11 +73,17 @@ impl Gateway {
         {
             return Ok(None);
         }
-        let shards = self.node.shards();
-        for &shard in &shards {
-            let query = Query::Items { tenant: order.name.tenant.clone(), after: None, limit: 0 };
-            if !self.catch_up_with_leader(query, Some(shard), deadline).await? {
-                return Err(CartError::Unknown);
+        let mut shards = Vec::new();
+        for is_first in [true, false] {
+            let tenant = &order.name.tenant;
+            let next =
+                if is_first { self.homes_of(tenant) } else { self.shards_beside_homes(tenant) };
+            for shard in next {
+                let query = Query::Items { tenant: tenant.clone(), after: None, limit: 0 };
+                if !self.catch_up_with_leader(query, Some(shard), deadline).await? {
+                    return Err(CartError::Unknown);
+                }
+                shards.push(shard);
             }
         }
         let (tenant, buyer) = (&order.name.tenant, order.buyer.as_deref());

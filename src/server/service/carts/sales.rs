@@ -72,6 +72,11 @@ impl Gateway {
             }
             lines => lines,
         };
+        let has_ended = |line: &HoldView| line.sells_lines() == Some(false);
+        if cart.sells_lines().is_none() && lines.iter().flatten().any(has_ended) {
+            // The cart has ended since it was read, so its lines prove nothing. A retry decides.
+            return Err(CartError::Unknown);
+        }
         let holds = lines.iter().flatten().chain(known.iter().flatten()).chain([&*cart]).collect();
         if let Some(refusal) = self.find_missing(holds, order, own.as_ref(), deadline).await? {
             return Ok((refusal, origin));

@@ -6,7 +6,7 @@ use crate::server::ledger::{
     Answer, BucketRef, Found, Ledger, Place, Precheck, Query, Refusal, ShardId,
 };
 use crate::server::runtime::Instant;
-use crate::server::service::gateway::{FailedReply, Gateway, home_among};
+use crate::server::service::gateway::{FailedReply, Gateway};
 use crate::server::shard::{Consistency, Outcome, Statement};
 
 impl Gateway {
@@ -21,7 +21,7 @@ impl Gateway {
             return Err(CartError::NotServing);
         }
         let own = |ledger: &Ledger| (ledger.opening_of(name), is_sold_out(ledger, &order.cart));
-        let home = home_among(name, &shards);
+        let home = self.home_of(name);
         let (opens_at, is_hopeless) = self.read_local(home, own).unwrap_or_default();
         let mut survey = CartSurvey {
             sites: Vec::with_capacity(order.lines.len()),
@@ -59,7 +59,7 @@ impl Gateway {
     /// Returns a line's site and the longest life that it allows, if the local replicas know them.
     pub(super) fn local_site(&self, shards: &[ShardId], line: &Place) -> Option<(LineSite, u64)> {
         let name = line.name.borrowed();
-        let home = home_among(name, shards);
+        let home = self.home_of(name);
         let site_on = |shard| self.read_local(shard, |ledger| ledger.site_of(line)).flatten();
         // Another shard may still have a copy of a deleted item of this name.
         let is_current = |(site, _): &(LineSite, u64)| {

@@ -21,7 +21,13 @@ impl Gateway {
         regions: &BTreeMap<String, RegionPlan>,
     ) -> BTreeMap<String, Vec<ShardId>> {
         let used: Vec<ShardId> = item.buckets.iter().map(|place| place.shard).collect();
-        choose_shards(item.home, &shard_locations(&self.node.status()), regions, &used, true)
+        choose_shards(
+            item.home_shard(),
+            &shard_locations(&self.node.status()),
+            regions,
+            &used,
+            true,
+        )
     }
 }
 

@@ -152,7 +152,7 @@ impl Gateway {
         let Found::Item(item) = self.find_local(home, &Query::Item(name.owned()))? else {
             return None;
         };
-        let query = Query::Levels(ItemRef { home, item: item.number });
+        let query = Query::Levels(ItemRef { home: item.home, item: item.number });
         let mut buckets = Vec::new();
         for shard in shards_of(&item) {
             if let Some(Found::Levels(levels)) = self.find_local(shard, &query) {

@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{
-    AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, ShardId, WaitingTotals,
+    AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, RegionInfo, ShardId,
+    WaitingTotals,
 };
-use crate::server::service::gateway::{Gateway, home_among};
+use crate::server::service::gateway::Gateway;
 
 /// An item's stock in this node's replicas.
 #[derive(Debug)]
@@ -29,9 +30,15 @@ impl Gateway {
         self.read_local(self.home_of(name), |ledger| ledger.default_region(name).is_some())
     }
 
+    /// Returns an item's regions with their floors.
+    pub(crate) fn regions_of(&self, name: NameRef<'_>) -> Vec<RegionInfo> {
+        let found = self.find_local(self.home_of(name), &Query::Item(name.owned()));
+        if let Some(Found::Item(item)) = found { item.region_list } else { Vec::new() }
+    }
+
     /// Returns the totals of an item's waiting list, if it has one.
     pub(crate) fn waiting_totals(&self, item: &ItemView) -> Option<WaitingTotals> {
-        self.read_local(item.home, |ledger| ledger.waiting_for(item.name.borrowed()))?
+        self.read_local(item.home_shard(), |ledger| ledger.waiting_for(item.name.borrowed()))?
     }
 
     /// Returns up to `limit` adjustments numbered below `before`, newest first.
@@ -41,7 +48,7 @@ impl Gateway {
         before: u64,
         limit: usize,
     ) -> Option<Vec<AdjustmentView>> {
-        self.read_local(item.home, |ledger| ledger.adjustments(&item.name, before, limit))?
+        self.read_local(item.home_shard(), |ledger| ledger.adjustments(&item.name, before, limit))?
     }
 
     /// Returns up to `limit` names from each shard that begin with `prefix`, all in order.
@@ -74,7 +81,7 @@ impl Gateway {
 
     /// Returns whether another cluster can add units to an item.
     pub(crate) fn is_linked(&self, name: NameRef<'_>) -> bool {
-        let (home, query) = (home_among(name, &self.node.shards()), Query::Links(name.owned()));
+        let (home, query) = (self.home_of(name), Query::Links(name.owned()));
         let found = self.read_local(home, |ledger| ledger.run_query(&query));
         matches!(found, Some(Found::Links(own)) if !own.links.is_empty())
     }
@@ -91,10 +98,10 @@ impl Gateway {
         names.filter(|name| seen.insert(name.clone())).take(limit).collect()
     }
 
-    /// Returns an item's stock, given every shard of the cluster.
-    pub(crate) fn local_stock(&self, name: NameRef<'_>, shards: &[ShardId]) -> Option<LocalStock> {
+    /// Returns an item's stock.
+    pub(crate) fn local_stock(&self, name: NameRef<'_>) -> Option<LocalStock> {
         let read = |shard| self.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
-        let home = home_among(name, shards);
+        let home = self.home_of(name);
         let (at_home, others) = read(home)?;
         let (number, mut parts) = (at_home.number, Vec::new());
         for shard in others {
@@ -125,6 +132,6 @@ impl Gateway {
 /// Returns an item's shards: the home shard, then the others in ascending order.
 pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
     let others: BTreeSet<ShardId> = item.buckets.iter().map(|place| place.shard).collect_tree();
-    let others = others.into_iter().filter(|shard| *shard != item.home);
-    std::iter::once(item.home).chain(others).collect()
+    let others = others.into_iter().filter(|shard| *shard != item.home_shard());
+    std::iter::once(item.home_shard()).chain(others).collect()
 }

@@ -52,6 +52,7 @@ impl Gateway {
         let HoldId { home, item, bucket, .. } = hold.id;
         let bucket = BucketRef { home, item, bucket };
         let exists = |ledger: &Ledger| ledger.is_bucket_of(hold.name.borrowed(), bucket);
+        let home = self.home_of(hold.name.borrowed());
         found_on == home || self.read_local(home, exists) == Some(true)
     }
 }

@@ -10,7 +10,7 @@ impl Gateway {
     /// Returns whether the item has a section.
     pub(crate) fn is_distinct(&self, item: &ItemView) -> bool {
         let read = |ledger: &Ledger| ledger.has_named_units(item.name.borrowed(), item.number);
-        self.read_local(item.home, read) == Some(true)
+        self.read_local(item.home_shard(), read) == Some(true)
     }
 
     pub(crate) fn section(

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::server::ledger::{LogIndex, ShardId};
 use crate::server::planted::{Fault, planted};
+use crate::server::runtime::Instant;
 use crate::server::storage::disk::Disk;
 
 /// A node's write-ahead log with its running driver. After a drop, the driver finishes its queue in
@@ -138,6 +139,11 @@ impl ShardLog {
     /// Returns the number of frames that all shards have written since the log was created.
     pub fn frames_of_node(&self) -> u64 {
         self.shared.stats.lock().frames
+    }
+
+    /// Returns when the node's oldest request that awaits its sync arrived.
+    pub(crate) fn unsynced_since(&self) -> Option<Instant> {
+        self.shared.queue.status().0
     }
 
     /// Returns the number of segments in the node's log, which all shards share.

@@ -6,7 +6,7 @@ use super::door::{Door, REACQUIRES, Way};
 use super::shop::{Shop, Step};
 use super::{Cell, Difference, Expectation, agrees, guard_table, problem};
 use crate::access::{self, OPERATOR};
-use crate::harness::{SOON, wait_for};
+use crate::harness::{Plan, SOON, wait_for};
 
 /// The limit on the size of a body in these tests.
 pub(super) const BODY_BYTES_MAX: usize = 128 * 1024;
@@ -157,8 +157,8 @@ async fn check_all(mut shop: Shop, guards: Vec<Guard>) {
     shop.close().await;
 }
 
-pub(super) async fn secured_shop() -> Shop {
-    let mut shop = Shop::secured(Shop::plan().set("http.body_bytes_max", BODY_BYTES_MAX)).await;
+pub(super) async fn secured_shop(plan: Plan) -> Shop {
+    let mut shop = Shop::secured(plan.set("http.body_bytes_max", BODY_BYTES_MAX)).await;
     shop.open_tenant("shop").await;
     shop.apply("usual", &[Step::Define(json!({"total": 100_000})), Step::Take(json!({}))]).await;
     shop
@@ -166,18 +166,21 @@ pub(super) async fn secured_shop() -> Shop {
 
 #[tokio::test]
 async fn rules_of_an_item_refuse_alike_at_every_door() {
-    let mut shop = secured_shop().await;
-    let mut guards = guard_table::draws(&mut shop).await;
-    guards.extend(guard_table::modes());
-    guards.extend(guard_table::stock());
-    guards.extend(guard_table::regions());
-    guards.extend(guard_table::seats());
-    check_all(shop, guards).await;
+    for plan in Shop::plans() {
+        let mut shop = secured_shop(plan).await;
+        let mut guards = guard_table::draws(&mut shop).await;
+        guards.extend(guard_table::modes());
+        guards.extend(guard_table::stock());
+        guards.extend(guard_table::regions());
+        guards.extend(guard_table::seats());
+        check_all(shop, guards).await;
+    }
 }
 
 #[tokio::test]
 async fn rules_of_a_request_refuse_alike_at_every_door() {
-    let mut shop = secured_shop().await;
+    let [_, plan] = Shop::plans();
+    let mut shop = secured_shop(plan).await;
     shop.check_doors().await;
     for door in Door::all().filter(|door| door.is_run()) {
         let wishes: Vec<Value> = (0..1_001).map(|_| shop.wish("none", &json!({}))).collect();
@@ -196,7 +199,8 @@ async fn rules_of_a_request_refuse_alike_at_every_door() {
 
 #[tokio::test]
 async fn old_schema_version_refuses_alike_at_every_door() {
-    let mut fleet = access::prepare(Shop::plan().set("node.schema_max", 3));
+    let [plan, _] = Shop::plans();
+    let mut fleet = access::prepare(plan.set("node.schema_max", 3));
     fleet.unite().await;
     let mut shop = Shop::of(fleet, OPERATOR.to_owned()).await;
     shop.open_tenant("shop").await;

@@ -36,8 +36,11 @@ impl Limit {
     }
 
     async fn check(&self, shop: &mut Shop) {
-        let cells = self.expectation.cells();
-        for cell in &cells {
+        let (mut cells, is_sole_shard) = (self.expectation.cells(), shop.shards() == 1);
+        // A hold counts on the shard of its bucket.
+        cells.retain(|it| is_sole_shard || it.cost < 2 || it.door.spare != SPREAD_SPARE);
+        // A tenant for each door takes long, so a shop tries the doors only together.
+        for cell in cells.iter().filter(|_| is_sole_shard) {
             // A run has the allowed wishes and the first forbidden one in the same batch.
             let count = SIZE / cell.cost.max(1) + 1;
             self.use_up(shop, SIZE, &[(cell, count as usize)]).await;
@@ -84,14 +87,20 @@ async fn check_all(mut shop: Shop, limits: Vec<Limit>) {
 
 #[tokio::test]
 async fn limits_of_an_item_count_alike_at_every_door() {
-    check_all(Shop::secured(Shop::plan()).await, limit_table::of_items()).await;
+    for plan in Shop::plans() {
+        check_all(Shop::secured(plan).await, limit_table::of_items()).await;
+    }
 }
 
 #[tokio::test]
 async fn limits_of_a_tenant_count_alike_at_every_door() {
-    let mut shop = Shop::secured(Shop::plan()).await;
-    line_above_the_limit_uses_up_the_key(&mut shop).await;
-    check_all(shop, limit_table::of_tenants()).await;
+    for plan in Shop::plans() {
+        let mut shop = Shop::secured(plan).await;
+        if shop.shards() == 1 {
+            line_above_the_limit_uses_up_the_key(&mut shop).await;
+        }
+        check_all(shop, limit_table::of_tenants()).await;
+    }
 }
 
 /// The one difference in a refusal's advice: the cart was placed before its line met the limit.

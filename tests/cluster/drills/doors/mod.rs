@@ -5,6 +5,9 @@
 //! every door. A row lists the doors that differ, each with its reason. A rule gives a
 //! replacement two answers, so `successors.rs` has a table of its own. `sales.rs` has that of paid
 //! sales, and `orders.rs` those of `from` and of joint adjustments.
+//!
+//! The tables run with `--shop`, where a spread line can lie on another shard. The ledger's rules
+//! are also tried on one shard.
 
 mod door;
 mod guard_table;

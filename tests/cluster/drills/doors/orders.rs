@@ -95,9 +95,11 @@ async fn joint_adjustments(shop: &mut Shop) {
 
 #[tokio::test]
 async fn rules_treat_a_choice_and_a_joint_adjustment_alike_at_every_door() {
-    let mut shop = secured_shop().await;
-    choices(&mut shop).await;
-    edits_that_are_not_local(&mut shop).await;
-    joint_adjustments(&mut shop).await;
-    shop.report().await;
+    for plan in Shop::plans() {
+        let mut shop = secured_shop(plan).await;
+        choices(&mut shop).await;
+        edits_that_are_not_local(&mut shop).await;
+        joint_adjustments(&mut shop).await;
+        shop.report().await;
+    }
 }

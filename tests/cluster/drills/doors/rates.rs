@@ -18,7 +18,8 @@ const CALL_S: f64 = 4.0 / 3.0;
 
 #[tokio::test]
 async fn calls_of_a_tenant_count_alike_at_every_door() {
-    let plan = Shop::plan().set("batch.queue_max", SHARE * 2 * NODES);
+    let [_, plan] = Shop::plans();
+    let plan = plan.set("batch.queue_max", SHARE * 2 * NODES);
     let mut shop = Shop::secured(plan.set("http.body_timeout_ms", 600_000)).await;
     shop.open_tenant("rate").await;
     shop.apply("lamp", &Step::counted_item()).await;

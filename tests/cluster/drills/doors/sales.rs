@@ -104,17 +104,21 @@ fn of_tenants() -> Vec<Guard> {
 
 #[tokio::test]
 async fn rules_treat_a_paid_sale_alike_at_every_door() {
-    let fleet = secured(Shop::plan().set("http.body_bytes_max", BODY_BYTES_MAX)).await;
-    let token = token(&fleet, None, &["sell", "configure"]).await;
-    let mut shop = Shop::of(fleet, token).await;
-    shop.open_tenant("shop").await;
-    for spare in [SPARE, SPREAD_SPARE] {
-        shop.apply(spare, &[verb("/pause")]).await;
+    for plan in Shop::plans() {
+        let fleet = secured(plan.set("http.body_bytes_max", BODY_BYTES_MAX)).await;
+        let token = token(&fleet, None, &["sell", "configure"]).await;
+        let mut shop = Shop::of(fleet, token).await;
+        shop.open_tenant("shop").await;
+        for spare in [SPARE, SPREAD_SPARE] {
+            shop.apply(spare, &[verb("/pause")]).await;
+        }
+        shop.apply("usual", &[Define(json!({"total": 100_000}))]).await;
+        // No founding changes the parsers.
+        let forms =
+            if shop.shards() == 1 { [values(), guard_table::names()].concat() } else { vec![] };
+        for guard in [scopes(&shop).await, forms, of_items(), seats(), of_tenants()].concat() {
+            Box::pin(guard.rule(verb("/pause")).paid().check(&mut shop)).await;
+        }
+        shop.report().await;
     }
-    shop.apply("usual", &[Define(json!({"total": 100_000}))]).await;
-    let (values, names) = (values(), guard_table::names());
-    for guard in [scopes(&shop).await, values, names, of_items(), seats(), of_tenants()].concat() {
-        Box::pin(guard.rule(verb("/pause")).paid().check(&mut shop)).await;
-    }
-    shop.report().await;
 }

@@ -1,7 +1,8 @@
-//! A cluster with one shard whose leader never changes, and the steps that set up a rule.
+//! A cluster in which one node leads all shards for good, and the steps that set up a rule.
 
 use std::collections::BTreeMap;
 
+use holdfast::server::ledger::{HomeRule, Homes, ShardId};
 use serde_json::{Value, json};
 
 use super::door::{Door, REACQUIRES, SPARE, SPREAD_SPARE, Way, encoded, signed};
@@ -64,7 +65,8 @@ pub(super) struct Shop {
     /// The leader and a follower.
     nodes: [usize; 2],
     callers: [Caller; 2],
-    term: u64,
+    /// The leader and the term of each shard.
+    leaderships: Vec<(usize, u64)>,
     /// The default credentials of wishes.
     token: String,
     tenant: String,
@@ -77,9 +79,14 @@ pub(super) struct Shop {
 }
 
 impl Shop {
-    pub(super) fn plan() -> Plan {
-        let plan = Plan::new(NODES, 1).calm().set("raft.heartbeat_ms", 500);
-        plan.set("raft.prefer_every_ms", 86_400_000)
+    /// Returns the plans of one shard, and of `--shop` with the tenant `shop` away from shard 0.
+    pub(super) fn plans() -> [Plan; 2] {
+        let home = |shards| Homes { shards, rule: HomeRule::Tenant }.of_tenant("shop");
+        let shards = (2..9).find(|it| home(*it) != Some(ShardId(0))).expect("some number");
+        let shop = Plan::new(NODES, shards).shop().set("stock.transit_percent_max", 100);
+        [Plan::new(NODES, 1), shop].map(|plan| {
+            plan.calm().set("raft.heartbeat_ms", 500).set("raft.prefer_every_ms", 86_400_000)
+        })
     }
 
     /// Starts a cluster that requires tokens. Wishes have one that sells for all tenants.
@@ -90,13 +97,22 @@ impl Shop {
     }
 
     pub(super) async fn of(fleet: Fleet, token: String) -> Shop {
-        let (leader, term) = leadership(&fleet).await;
+        let leader = leaderships(&fleet).await[0].0;
+        let leaderships = wait_for("one node leads all shards", SOON, async || {
+            let all = leaderships(&fleet).await;
+            let Some(shard) = all.iter().position(|it| it.0 != leader) else { return Ok(all) };
+            let hand_over =
+                access::call(OPERATOR, &format!("POST /admin/v1/shards/{shard}/leader"));
+            Err(hand_over.json(json!({"node": leader})).to(&fleet, leader).await.text)
+        })
+        .await;
+        println!("leaders and terms: {leaderships:?}");
         let nodes = [leader, fleet.others(leader)[0]];
         Shop {
             callers: nodes.map(|node| fleet.caller(node)),
             fleet,
             nodes,
-            term,
+            leaderships,
             token,
             tenant: String::new(),
             serial: 0,
@@ -112,9 +128,25 @@ impl Shop {
         self.expired_orders = 0;
         let rules = json!({"total": 1_000_000, "limit_per_buyer": null, "waiting": null});
         let mut spread = rules.clone();
-        spread["regions"] = json!({"default": {"quota": 999_999}, "far": {"quota": 1}});
+        let usual = json!({"quota": 999_999, "buckets": self.shards()});
+        spread["regions"] = json!({"default": usual, "far": {"quota": 1}});
         self.apply(SPREAD_SPARE, &[Step::Define(spread)]).await;
         self.apply(SPARE, &[Step::Define(rules)]).await;
+        if self.shards() > 1 {
+            let audit = signed(&self.operator(), &format!("GET /v1/items/{SPREAD_SPARE}/audit"));
+            wait_for("each bucket has stock", SOON, async || {
+                let audit = self.until(&audit, &[200]).await;
+                let buckets = audit.body["buckets"].as_array().expect("buckets");
+                assert!(name != "shop" || buckets[0]["shard"].as_u64() > Some(0), "{}", audit.text);
+                let is_stocked = |it: &Value| it["available"].as_u64() > Some(0);
+                if buckets.iter().all(is_stocked) { Ok(()) } else { Err(audit.text) }
+            })
+            .await;
+        }
+    }
+
+    pub(super) fn shards(&self) -> u64 {
+        self.leaderships.len() as u64
     }
 
     pub(super) fn node(&self, is_forwarded: bool) -> usize {
@@ -272,7 +304,13 @@ impl Shop {
                 let list = signed(&operator, &format!("GET /v1/holds?item={}", encoded(item)));
                 let holds = self.until(&list, &[200]).await.body["holds"].take();
                 let count = holds.as_array().expect("holds").len() as u64;
-                return self.limit(json!({"holds": count + self.expired_orders + more})).await;
+                // The home gets the limit of every shard, so further holds use up the remainder.
+                let wanted = count + self.expired_orders + more;
+                self.limit(json!({})).await;
+                for _ in wanted..wanted.next_multiple_of(self.shards()) {
+                    self.apply("padding", &Step::counted_item()).await;
+                }
+                return self.limit(json!({"holds": wanted.div_ceil(self.shards())})).await;
             }
         };
         self.until(&call, &[200, 201, 202]).await;
@@ -321,8 +359,7 @@ impl Shop {
 
     /// Fails with every mismatch so far, or if the leader has changed.
     pub(super) async fn report(&self) {
-        let first = (self.node(false), self.term);
-        assert_eq!(leadership(&self.fleet).await, first, "the leader has changed");
+        assert_eq!(leaderships(&self.fleet).await, self.leaderships, "a leader has changed");
         assert!(self.mismatches.is_empty(), "\n{}\n", self.mismatches.join("\n"));
     }
 
@@ -337,9 +374,10 @@ impl Shop {
     }
 }
 
-/// Returns the shard's leader and its term.
-async fn leadership(fleet: &Fleet) -> (usize, u64) {
+/// Returns each shard's leader and term. A shard without a leader has 0.
+async fn leaderships(fleet: &Fleet) -> Vec<(usize, u64)> {
     let view = access::call(OPERATOR, "GET /admin/v1/cluster").gets(200, fleet, 1).await.body;
-    let number = |name| view["shards"][0][name].as_u64().expect("a shard with a leader");
-    (number("leader") as usize, number("term"))
+    let number = |shard: &Value, name| shard[name].as_u64().unwrap_or(0);
+    let shards = view["shards"].as_array().expect("shards").iter();
+    shards.map(|it| (number(it, "leader") as usize, number(it, "term"))).collect()
 }

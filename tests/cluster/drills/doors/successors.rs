@@ -117,20 +117,22 @@ async fn rules(shop: &Shop) -> Vec<SuccessorRule> {
 
 #[tokio::test]
 async fn rules_treat_a_successor_alike_at_every_door() {
-    let mut shop = secured_shop().await;
-    shop.apply("ticket", &[Step::draw(2200)]).await;
-    let configure = token(&shop.fleet, Some("shop"), &["configure"]).await;
-    let (_, buyers) = draw::draw(&shop.fleet, &configure).await;
-    let (early, late) = (&buyers[0].1, &buyers[buyers.len() - 1].1);
-    shop.apply("ticket", &[Step::draw(2000), Take(json!({"buyer": early}))]).await;
-    let drawn = rule("ticket", Vec::new(), problem(409, "not-admitted"));
-    // An order with a draw replaces nothing, which `orders.rs` checks.
-    let ways = &[Way::Single, Way::GeneralBatch];
-    let drawn = SuccessorRule { ways, before: json!({"buyer": early}), ..drawn };
-    drawn.for_all(json!({"buyer": late})).check(&mut shop).await;
-    for rule in rules(&shop).await {
-        shop.apply(rule.name, &Step::counted_item()).await;
-        Box::pin(rule.check(&mut shop)).await;
+    for plan in Shop::plans() {
+        let mut shop = secured_shop(plan).await;
+        shop.apply("ticket", &[Step::draw(2200)]).await;
+        let configure = token(&shop.fleet, Some("shop"), &["configure"]).await;
+        let (_, buyers) = draw::draw(&shop.fleet, &configure).await;
+        let (early, late) = (&buyers[0].1, &buyers[buyers.len() - 1].1);
+        shop.apply("ticket", &[Step::draw(2000), Take(json!({"buyer": early}))]).await;
+        let drawn = rule("ticket", Vec::new(), problem(409, "not-admitted"));
+        // An order with a draw replaces nothing, which `orders.rs` checks.
+        let ways = &[Way::Single, Way::GeneralBatch];
+        let drawn = SuccessorRule { ways, before: json!({"buyer": early}), ..drawn };
+        drawn.for_all(json!({"buyer": late})).check(&mut shop).await;
+        for rule in rules(&shop).await {
+            shop.apply(rule.name, &Step::counted_item()).await;
+            Box::pin(rule.check(&mut shop)).await;
+        }
+        shop.report().await;
     }
-    shop.report().await;
 }

@@ -5,6 +5,7 @@
 //! file. The files of a running node have their own tests, in `tests/storage`.
 
 mod disk;
+mod regroup;
 mod trace;
 
 use std::collections::BTreeSet;
@@ -39,9 +40,13 @@ fn paths_below(dir: &Path) -> BTreeSet<PathBuf> {
 
 /// Builds a command that runs in the fleet's directory, and writes its calls to the file `trace`.
 fn traced(fleet: &Fleet, line: &str) -> Command {
+    under_strace(fleet, trace::arguments(&fleet.dir().join("trace")), line)
+}
+
+fn under_strace(fleet: &Fleet, flags: Vec<String>, line: &str) -> Command {
     let inner = command_in(fleet, line);
     let mut strace = Command::new("strace");
-    strace.args(trace::arguments(&fleet.dir().join("trace"))).current_dir(fleet.dir());
+    strace.args(flags).current_dir(fleet.dir());
     strace.arg(inner.get_program()).args(inner.get_args());
     for (name, value) in inner.get_envs() {
         match value {

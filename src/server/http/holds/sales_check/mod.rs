@@ -12,13 +12,13 @@ use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use self::request::{SalesCheckRequest, cursor_text, parse_cursor, read_rows};
-use super::search::catch_up;
+use super::search::catch_up_on_tenant;
 use crate::api::ProblemKind;
 use crate::client::path_segment;
 use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
+use crate::server::http::response::{self, HandlerResult, without_nulls};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::paid::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
@@ -74,12 +74,14 @@ pub(crate) enum CheckResult {
 
 /// `undated`: the row has no time, and its item has forgotten sales. `unknown_predecessor`: its
 /// `returns` takes nothing back. `restock_assumed`: a parcel came back, and `restock` is absent.
+/// `misspelt`: its key or buyer seems changed by a spreadsheet. This counts on any page.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CheckWarning {
     Undated,
     UnknownPredecessor,
     RestockAssumed,
+    Misspelt,
 }
 
 /// A `POST` that records a sale, a refund or a shipment. It is safe to repeat.
@@ -111,7 +113,7 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
         });
         Some((read_rows(fields, tenant)?, resumed))
     })?;
-    catch_up(state, call, &state.all_shards()?, Consistency::Linearizable).await?;
+    catch_up_on_tenant(state, call, Consistency::Linearizable).await?;
     let checked = Box::pin(state.gateway.check_sales((tenant, &sales), resumed, deadline)).await;
     let (SalesCheck { rows, mut calls }, next) = checked.ok_or_else(HttpError::late_read)?;
     let is_final = next.is_none();
@@ -146,6 +148,7 @@ fn row_body((row, found): (usize, CheckedRow), is_final: bool) -> CheckedRowBody
         RowWarning::UnknownPredecessor => CheckWarning::UnknownPredecessor,
         RowWarning::RestockAssumed => CheckWarning::RestockAssumed,
     });
+    let warnings = warnings.chain(found.is_misspelt.then_some(CheckWarning::Misspelt));
     let hold = found.hold.map(|id| id.to_string());
     CheckedRowBody { row, result, why: found.why, hold, warnings: warnings.collect() }
 }
@@ -170,7 +173,7 @@ fn call_body((rows, call): (BTreeSet<usize>, SaleCall)) -> SaleCallBody {
             (format!("/v1/holds/{hold}/ship"), None, json!({"shipped": shipped, "lines": true}))
         }
     };
-    SaleCallBody { rows: Vec::from_iter(rows), path, key, body: present_members(body) }
+    SaleCallBody { rows: Vec::from_iter(rows), path, key, body: without_nulls(body) }
 }
 
 fn sale_body(order @ CartOrder { cart, lines }: &CartOrder) -> Value {
@@ -181,15 +184,13 @@ fn sale_body(order @ CartOrder { cart, lines }: &CartOrder) -> Value {
             Some(UnitChoice::Best(_)) | None => None,
         };
         let Place { quantity, region, .. } = place;
-        present_members(
-            json!({"item": item, "quantity": quantity, "units": named, "region": region}),
-        )
+        without_nulls(json!({"item": item, "quantity": quantity, "units": named, "region": region}))
     };
     let mut body = if order.is_order() { json!({}) } else { units(cart, None) };
     (body["buyer"], body["reference"]) = (json!(cart.buyer), json!(cart.reference));
     body["replaces"] = json!(cart.options.replaces.map(|id| id.to_string()));
     if let Some(returned) = &cart.options.returns {
-        body["returns"] = present_members(json!({
+        body["returns"] = without_nulls(json!({
             "hold": returned.hold.to_string(),
             "quantity": returned.quantity,
             "units": returned.units.as_ref().map(ids),
@@ -200,11 +201,4 @@ fn sale_body(order @ CartOrder { cart, lines }: &CartOrder) -> Value {
         body["lines"] = lines.iter().map(|line| units(line, Some(&line.name.item))).collect();
     }
     body
-}
-
-fn present_members(mut object: Value) -> Value {
-    if let Some(members) = object.as_object_mut() {
-        members.retain(|_, value| !value.is_null());
-    }
-    object
 }

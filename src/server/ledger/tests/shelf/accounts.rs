@@ -83,7 +83,9 @@ impl ShelfAccounts {
             Shipment => [1, 0, 0, -1],
             Created | Delta | Count | WriteOff => [1, 0, 0, 0],
             Allowance => [0, 1, 0, 0],
-            Forgotten | Link | Transfer | Seats | Unknown => panic!("no cause for {movement:?}"),
+            Forgotten | Move | Link | Transfer | Seats | Unknown => {
+                panic!("no cause for {movement:?}")
+            }
         };
         let units = movement.units.expect("units");
         for (sum, sign) in [on_hand, allowance, sold, shipped].into_iter().zip(signs) {

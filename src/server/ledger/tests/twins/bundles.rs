@@ -12,7 +12,8 @@ fn named(item: &str) -> ItemName {
 impl Market {
     /// Changes the bundle, or sells it alone or as a line. Returns some of the sales at once.
     pub(super) fn trade_bundle(&mut self) {
-        let home = |item: &str| home_shard(named(item).borrowed(), SHARDS);
+        let homes = self.shards[0].running.homes();
+        let home = |item: &str| homes.of(named(item).borrowed());
         let is_new = self.ledger(home("Pass")).includes_of(named("Pass").borrowed()).is_none();
         if is_new || self.chance(9) {
             let total = is_new.then_some(900);

@@ -38,6 +38,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         rules_version: _,
         last_change: _,
         limits: _,
+        home_rule: _,
         access: _,
         webhooks: _,
         // Derived.
@@ -194,7 +195,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("an owed return", ledger.owing_carts(None).any(|it| it.1.owed_returns().is_some())),
         ("several waiting holds", ledger.waiting_figures().totals.holds > 1),
         ("earlier offers", ledger.waiting_figures().offers > 0),
-        ("a draw's value", ledger.draws_after(ItemNumber(0)).next().is_some()),
+        ("a draw's value", ledger.draws_after(None).next().is_some()),
         ("a linked item", !ledger.linked_items().is_empty()),
         ("another retention", ledger.sold_retention_ms() != context.settings.sold_retention_ms),
         ("a token", ledger.access().tokens().next().is_some()),

@@ -13,7 +13,7 @@ impl Market {
             return;
         }
         let name = ItemName { tenant: "t".into(), item: "Linked".into() };
-        let home = home_shard(name.borrowed(), SHARDS);
+        let home = self.home(&name);
         let Found::Links(own) = self.ledger(home).run_query(&Query::Links(name.clone())) else {
             let Command::Define(define) = define(9) else { unreachable!() };
             self.send(home, Command::Define(Define { name, ..define }));

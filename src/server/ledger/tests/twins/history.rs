@@ -36,10 +36,6 @@ impl Goods {
         let tenant = if self == Goods::Plain { "u" } else { "t" };
         ItemName { tenant: tenant.into(), item: format!("{self:?}") }
     }
-
-    fn home(self) -> ShardId {
-        home_shard(self.name().borrowed(), SHARDS)
-    }
 }
 
 /// Returns the key of an operation on a hold. No two holds share one, because the index of
@@ -55,6 +51,8 @@ pub(super) struct Market {
     pub(super) holds: Vec<(ShardId, HoldView)>,
     /// Whether commands of schema version 6 are sent.
     pub(super) is_sixth: bool,
+    /// Whether a cart may have a line of another tenant, which no route allows.
+    pub(super) mixes_tenants: bool,
     random: Random,
 }
 
@@ -62,7 +60,14 @@ impl Market {
     pub(super) fn new(seed: u64) -> Market {
         let shards = (0..SHARDS).map(ShardId).map(Twins::new).collect();
         let random = Random(seed.wrapping_mul(0x2545_f491_4f6c_dd1d));
-        Market { shards, now: 1_000, holds: Vec::new(), is_sixth: false, random }
+        Market {
+            shards,
+            now: 1_000,
+            holds: Vec::new(),
+            is_sixth: false,
+            mixes_tenants: true,
+            random,
+        }
     }
 
     pub(super) fn below(&mut self, bound: u64) -> u64 {
@@ -86,8 +91,12 @@ impl Market {
         &self.shards[usize::from(shard.0)].running
     }
 
+    pub(super) fn home(&self, name: &ItemName) -> ShardId {
+        self.shards[0].running.homes().of(name.borrowed())
+    }
+
     pub(super) fn view(&self, goods: Goods) -> Option<Box<ItemView>> {
-        let found = self.ledger(goods.home()).run_query(&Query::Item(goods.name()));
+        let found = self.ledger(self.home(&goods.name())).run_query(&Query::Item(goods.name()));
         if let Found::Item(item) = found { Some(item) } else { None }
     }
 
@@ -107,7 +116,7 @@ impl Market {
     }
 
     pub(super) fn at_home(&mut self, goods: Goods, command: Command) -> Answer {
-        self.send(goods.home(), command)
+        self.send(self.home(&goods.name()), command)
     }
 
     pub(super) fn step(&mut self, step: usize) {
@@ -170,7 +179,8 @@ impl Market {
             let quota = total / regions.len() as u64;
             let plan = RegionPlan { quota, floor: quota * 3 / 4, buckets: *buckets };
             define.regions.insert((*name).to_owned(), plan);
-            let places = (0..*buckets).map(|at| ShardId((goods.home().0 + at) % SHARDS));
+            let places =
+                (0..*buckets).map(|at| ShardId((self.home(&goods.name()).0 + at) % SHARDS));
             shards.insert((*name).to_owned(), places.collect());
         }
         let command = match regions {
@@ -245,7 +255,8 @@ impl Market {
     /// Places a hold, a run of holds, or a void. Some go to a shard that does not own them.
     fn place(&mut self, goods: Goods, item: &ItemView) {
         let mut place = self.wish(goods);
-        place.options.paid = item.mode == Mode::Paused && self.ledger(item.home).has_v7_rules();
+        place.options.paid =
+            item.mode == Mode::Paused && self.ledger(item.home_shard()).has_v7_rules();
         let owner = item.owner(place.region.as_deref(), place.buyer.as_deref(), &place.key);
         let shard = owner.filter(|_| !self.chance(12)).map_or(self.any_shard(), |it| it.shard);
         let commands = match self.below(8) {
@@ -325,6 +336,9 @@ impl Market {
     /// Places a cart. Some attempts stop halfway.
     fn order_cart(&mut self, goods: Goods) {
         let other = self.pick(&Goods::ALL);
+        if !self.mixes_tenants && other.name().tenant != goods.name().tenant {
+            return;
+        }
         let (mut cart, mut line) = (self.wish(goods), self.wish(other));
         line.buyer.clone_from(&cart.buyer);
         (cart.options.wait_ms, line.options.wait_ms) = (None, None);
@@ -405,7 +419,7 @@ impl Market {
                 .append_to(&mut record.rows);
         }
         let name = Goods::Hall.name();
-        let hall = self.ledger(Goods::Hall.home()).hall_view(name.borrowed()).expect("the hall");
+        let hall = self.ledger(self.home(&name)).hall_view(name.borrowed()).expect("the hall");
         let if_revision =
             hall.records().find(|it| it.name == record.name).map(|it| vec![it.revision]);
         let marks = self.is_sixth.then(|| record.blocked[0].ilog2() % 4);
@@ -471,7 +485,8 @@ impl Market {
     }
 
     fn break_invariant(&mut self) {
-        let Twins { running, loaded, .. } = &mut self.shards[usize::from(Goods::Plain.home().0)];
+        let home = self.home(&Goods::Plain.name());
+        let Twins { running, loaded, .. } = &mut self.shards[usize::from(home.0)];
         running.corrupt_for_test(&Goods::Plain.name(), 1);
         loaded.corrupt_for_test(&Goods::Plain.name(), 1);
         self.at_home(Goods::Plain, Command::Advance);

@@ -2,6 +2,7 @@
 //! every state between two steps.
 
 use super::*;
+use crate::server::ledger::tests::duties::carry_duty;
 
 impl Market {
     pub(super) fn do_duties(&mut self) {
@@ -21,7 +22,7 @@ impl Market {
             }
             self.send(shard, cart.lines_ended(shard));
         }
-        let draws = self.ledger(shard).draws_after(ItemNumber(0));
+        let draws = self.ledger(shard).draws_after(None);
         let marks: Vec<_> = draws.map(|draw| (draw.item, draw.mark())).collect();
         for (item, mark) in marks {
             let raise = SetMark { item, from: mark.level, to: mark.ceiling(), taken: 0 };
@@ -31,21 +32,12 @@ impl Market {
 
     fn do_duty(&mut self, own: ShardId, duty: Duty) {
         match duty {
-            Duty::Deliver { accept, shard } => {
-                let answer = self.send(shard.unwrap_or(own), Command::AcceptStock(accept));
-                if let Answer::Accepted { accepted } = answer
-                    && !self.chance(5)
+            Duty::Deliver { .. } | Duty::Configure { .. } | Duty::Erase { .. } => {
+                if let Some(answer) = carry_duty(own, duty, |shard, it| self.send(shard, it))
+                    && !(matches!(answer, Command::SettleStock(_)) && self.chance(5))
                 {
-                    let (from, to) =
-                        (BucketRef { bucket: accept.from, ..accept.to }, accept.to.bucket);
-                    self.send(own, Command::SettleStock(SettleStock { from, to, accepted }));
+                    self.send(own, answer);
                 }
-            }
-            Duty::Configure { shard, configure } => {
-                self.send_to_copy(configure.item, shard, Command::Configure(configure));
-            }
-            Duty::Erase { shard, erase } => {
-                self.send_to_copy(erase.item, shard, Command::EraseCopy(erase))
             }
             Duty::Lower { item, begun, earmarked, needed } => {
                 let end = LowerEnd { name: begun.name, item: item.item, key: begun.key };
@@ -61,18 +53,16 @@ impl Market {
         }
     }
 
-    fn send_to_copy(&mut self, item: ItemRef, shard: ShardId, command: Command) {
-        if let Answer::Copy(state) = self.send(shard, command) {
-            self.send(item.home, Command::CopyAnswered(CopyAnswered { item, shard, state }));
-        }
-    }
-
     /// Brings all copies of an item up to date.
     pub(super) fn configure_copies(&mut self, view: &ItemView) {
         let item = ItemRef { home: view.home, item: view.number };
         for shard in view.copies.iter().map(|copy| copy.shard) {
-            let configure = self.ledger(item.home).desired_copy(item, shard).expect("a copy");
-            self.send_to_copy(item, shard, Command::Configure(Box::new(configure)));
+            let configure =
+                self.ledger(view.home_shard()).desired_copy(item, shard).expect("a copy");
+            self.do_duty(
+                view.home_shard(),
+                Duty::Configure { shard, configure: Box::new(configure) },
+            );
         }
     }
 
@@ -81,9 +71,9 @@ impl Market {
         for to in &item.buckets[1..] {
             self.move_units(item, (item.buckets[0], *to), 15, None);
         }
-        for duty in self.ledger(item.home).next_duties(DutyCursor::default(), 100).0 {
+        for duty in self.ledger(item.home_shard()).next_duties(DutyCursor::default(), 100).0 {
             if matches!(duty, Duty::Deliver { .. }) {
-                self.do_duty(item.home, duty);
+                self.do_duty(item.home_shard(), duty);
             }
         }
     }
@@ -117,8 +107,8 @@ impl Market {
                     let (name, key, reason) = (item.name.clone(), key.clone(), String::new());
                     Command::Adjust(Adjust { name, key, change, reason, only_free: false })
                 };
-                if donor.shard != item.home {
-                    self.send(item.home, by_hand(Change::Claim(send)));
+                if donor.shard != item.home_shard() {
+                    self.send(item.home_shard(), by_hand(Change::Claim(send)));
                 }
                 by_hand(Change::Move(send))
             }

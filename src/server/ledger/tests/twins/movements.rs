@@ -38,7 +38,7 @@ pub(super) fn assert_explained(before: &BucketSums, notes: &[u8], ledger: &Ledge
                 ReturnAfterShipment => [1, -1, -1, 0],
                 Shipment | Forgotten => [0, 0, -1, 0],
                 Allowance => [1, 0, 0, 1],
-                WriteOff | Delta | Count | Link | Created | Transfer | Seats => [1, 0, 0, 0],
+                WriteOff | Delta | Move | Count | Link | Created | Transfer | Seats => [1, 0, 0, 0],
                 Unknown => panic!("a command does not call `note_adjustment`: {found:?}"),
             };
             let units = movement.units.expect("units");

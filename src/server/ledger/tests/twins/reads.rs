@@ -88,12 +88,12 @@ impl Twins {
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));
         self.agree("spread items", |it| it.spread_from(ItemCursor::default(), 100));
         self.agree("items", |it| (it.roll(), Vec::from_iter(it.stock_items())));
-        self.agree("origin", |it| (it.is_recovered(), it.recovered_at(), it.keeps_tenants_whole()));
+        self.agree("origin", |it| (it.is_recovered(), it.recovered_at(), it.homes()));
         self.agree("figures", |it| Figures { expired: 0, pages_dirty: 0, ..it.figures() });
         self.agree("waiting holds", |it| it.waiting_figures().totals);
         self.agree("debts", |it| (it.cart_backlog().0, Vec::from_iter(it.owing_carts(None))));
         self.agree("whether the gate looks for draws", |it| it.has_draws());
-        self.agree("draws", |it| Vec::from_iter(it.draws_after(ItemNumber(0)).map(|it| it.item)));
+        self.agree("draws", |it| Vec::from_iter(it.draws_after(None).map(|it| it.item)));
         self.agree("webhooks", |it| Vec::from_iter(it.webhooks()));
         self.agree("access", |it| {
             let access = it.access();
@@ -108,6 +108,7 @@ impl Twins {
         self.compare_query(Query::SoldOut { tenant: tenant.into(), after: None, limit: 100 });
         self.agree(tenant, |it| it.tenants_with_items().any(|name| name == tenant));
         self.agree(tenant, |it| (it.has_book(tenant), it.find_orders((tenant, "o7"), None, 9)));
+        self.agree(tenant, |it| it.shards_with_copies(tenant));
         let pass = NameRef { tenant, item: "Pass" };
         self.agree(tenant, |it| (it.bundles_at_home(tenant), it.includes_of(pass)));
         self.agree(tenant, |it| {

@@ -33,7 +33,8 @@ impl Market {
     fn count(&mut self) {
         let goods = self.pick(&[Goods::Plain, Goods::List]);
         let Some(item) = self.view(goods) else { return };
-        let Some((stock, _)) = self.ledger(item.home).stock_here(item.name.borrowed()) else {
+        let Some((stock, _)) = self.ledger(item.home_shard()).stock_here(item.name.borrowed())
+        else {
             return;
         };
         let facts = stock.facts.expect("a local read has facts");

@@ -14,10 +14,14 @@ use super::*;
 struct MemoryBucket {
     objects: Mutex<BTreeMap<PathBuf, Bytes>>,
     reads: Mutex<usize>,
+    refuses_lists: Mutex<bool>,
 }
 
 impl RemoteFiles for MemoryBucket {
     fn list(&self, _: &Path, _: usize) -> Result<Vec<String>, FileFault> {
+        if *self.refuses_lists.lock() {
+            return Err(FileFault::Io("refused".to_owned()));
+        }
         let name = |path: &PathBuf| Some(path.file_name()?.to_str()?.to_owned());
         Ok(self.objects.lock().keys().filter_map(name).collect())
     }
@@ -113,7 +117,8 @@ fn every_change_of_an_encrypted_log_is_found_and_a_cut_even_without_the_key() {
         flipped[at] ^= 0x40;
         for (damaged, reader) in [(flipped.into(), &private), (whole.slice(..at), &public)] {
             bucket.objects.lock().insert(log.clone(), damaged);
-            let faults = BackupDirectory::list(reader, WantedLogs::All).unwrap().check(&|_| ());
+            let faults =
+                BackupDirectory::list(reader, WantedLogs::AllChecked).unwrap().check(&|_| ());
             assert_eq!(Vec::from_iter(faults.iter().map(|it| &it.path)), [&log], "byte {at}");
             assert_eq!(newest(&private).expect_err("damaged").path, log, "byte {at}");
         }
@@ -146,4 +151,40 @@ fn two_jobs_share_a_prefix_unless_their_clusters_differ() {
     stranger.add(&cut(foreign)[0]).expect_err("another cluster");
     assert_eq!(bucket.objects.lock().len(), 7);
     assert_eq!(second_of(newest(&store)), 9);
+}
+
+/// `--keep` trusted an encrypted base by its label and size, and deleted the only whole one.
+#[test]
+fn encrypted_base_replaces_others_only_if_one_that_stays_matches_its_checksum() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [public, _] = with_keys(&BackupStore::local(dir.path()));
+    let files = || BackupDirectory::list(&public, WantedLogs::All).expect("listed");
+    let [_, newer] = [0, 2].map(|second| follow(&public, second, second).remove(0));
+    let (whole, since) = (std::fs::read(&newer).expect("a base"), at_second(3));
+    let mut flipped = whole.clone();
+    flipped[whole.len() - 40] ^= 1;
+    std::fs::write(&newer, flipped).expect("written");
+    assert_eq!(files().damaged_bases(), [files().delete_older(since).expect_err("damaged")]);
+    assert_eq!(files().make_room(since), Ok(0));
+
+    std::fs::write(&newer, whole).expect("written");
+    std::fs::remove_file(checksum::path_of(&newer).unwrap()).expect("a checksum");
+    assert_eq!(files().check(&|_| ()), []);
+    assert_eq!(files().delete_older(since), Err(FileFault::NoChecksum.at(&newer)));
+    follow(&public, 4, 4);
+    assert_eq!(files().delete_older(since), Ok(1));
+    assert_eq!(public.names().unwrap().len(), 3, "two bases and one checksum");
+}
+
+#[test]
+fn repeated_step_stores_no_second_base() {
+    let (bucket, plain) = bucket();
+    let [public, _] = with_keys(&plain);
+    let (mut writer, file) = (open(&public), cut(base(0, state_at(0))).remove(0));
+    for refuses in [true, true, false] {
+        *bucket.refuses_lists.lock() = refuses;
+        assert_eq!(writer.add(&file).is_err(), refuses);
+    }
+    let [base, _] = &public.names().unwrap()[..] else { panic!("a base and its checksum") };
+    assert_eq!(checksum::check(&public, &public.path.join(base)), Ok(true));
 }

@@ -12,8 +12,8 @@ use crate::server::ledger::paid::{
 };
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
-    Answer, Command, HoldId, HoldState, HoldView, Ledger, Place, PlaceOptions, SetOrderBook,
-    ShardId, home_shard,
+    Answer, Command, HoldId, HoldState, HoldView, Homes, Ledger, Place, PlaceOptions, SetOrderBook,
+    ShardId,
 };
 
 impl SalePlacer<'_> {
@@ -21,11 +21,11 @@ impl SalePlacer<'_> {
     pub(super) fn place_order(&mut self, rows: &[&PaidSale]) -> Result<Vec<Vec<HoldId>>, String> {
         let mut order = order_from(Offline(self.ledgers), rows)?;
         order.expand(|_, place| includes_of(Offline(self.ledgers), &place.name));
-        let shards = u16::try_from(self.ledgers.len()).unwrap_or(u16::MAX);
-        if let Some(ability) = order.sole_command_for().filter(|_| shards > 1) {
-            return Err(format!("an order with {ability} needs a cluster of one shard"));
+        let homes = Homes::among(self.ledgers);
+        if let Some(ability) = order.sole_command_for().filter(|_| !homes.keeps_tenants_whole()) {
+            return Err(format!("an order with {ability} needs a cluster founded with --shop"));
         }
-        let home = home_shard(order.cart.name.borrowed(), shards);
+        let home = homes.of(order.cart.name.borrowed());
         let open = Command::SetOrderBook(SetOrderBook::open(&order.cart.name.tenant));
         decide(self.ledgers, home, open).map_err(describe)?;
         for need in needs_of(self.ledgers, &order) {

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::placing::SalePlacer;
 pub use self::report::{SalesReport, UnfitSale};
 use self::spellings::ItemSpellings;
-use super::pause::apply_command;
+use super::pause::{apply_command, open_book};
 use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::paid::Shards::Offline;
 use crate::server::ledger::paid::{
@@ -28,7 +28,7 @@ use crate::server::ledger::paid::{
 pub use crate::server::ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
 use crate::server::ledger::{
     Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, OrderBook,
-    RecordRefund, Refusal, SchemaVersion, SetOrderBook, ShardId, home_shard,
+    RecordRefund, Refusal, ShardId,
 };
 
 /// The longest chain of lost exchanges that each depend on a later row. The rest is listed.
@@ -220,16 +220,10 @@ fn unshipped_of(sale: &PaidSale, holds: &[HoldId]) -> impl Iterator<Item = (Hold
 /// Releases or voids a refunded key. A sale whose units came back stays as it is.
 fn end_key(ledgers: &mut [Ledger], scope: &KeyScope) -> Result<(), String> {
     if OrderBook::is_named(&scope.name.item) && receipt(Offline(ledgers), scope).is_none() {
-        if ledgers.iter().any(|it| it.rules_version() < SchemaVersion::SEVENTH) {
-            return Err(
-                "the backup is older than the upgrade that allowed orders. Upgrade the new \
-                        cluster, and run `holdfast sales record`"
-                    .to_owned(),
-            );
-        }
-        let home =
-            home_shard(scope.name.borrowed(), u16::try_from(ledgers.len()).unwrap_or(u16::MAX));
-        apply_command(ledgers, home, Command::SetOrderBook(SetOrderBook::open(&scope.name.tenant)));
+        open_book(ledgers, &scope.name.tenant).ok_or(
+            "the backup is older than the upgrade that allowed orders. Upgrade the new cluster, \
+             and run `holdfast sales record`",
+        )?;
     }
     let (shard, _) = receipt(Offline(ledgers), scope).ok_or("the item has no such region")?;
     let refund = Command::RecordRefund(RecordRefund { scope: scope.clone() });

@@ -9,8 +9,8 @@ use super::{decide, describe};
 use crate::server::ledger::paid::Shards::Offline;
 use crate::server::ledger::paid::{LostSale, UNKNOWN_ITEM, hold_by_id, includes_of};
 use crate::server::ledger::{
-    Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, ItemName, ItemRef,
-    KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId, home_shard,
+    Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, Homes, ItemName, ItemRef,
+    KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId,
 };
 use crate::server::offline::recover::pause::apply_command;
 use crate::server::offline::recover::transfers;
@@ -64,7 +64,7 @@ impl<'a> SalePlacer<'a> {
                 return Ok(bucket.shard);
             };
             let may_fit = if let Refusal::UnitsTaken { units, may_return } = &refusal {
-                *may_return && self.free_seats(item.home, name, units)
+                *may_return && self.free_seats(bucket.shard, name, units)
             } else {
                 use Refusal::{InsufficientStock, SoldOut, SoldOutWithList};
                 matches!(
@@ -74,7 +74,7 @@ impl<'a> SalePlacer<'a> {
                     && (!std::mem::replace(&mut has_gathered, true) || self.free_any(item, name))
             };
             if !may_fit {
-                return Err(self.explain(refusal, item.home, name));
+                return Err(self.explain(refusal, bucket.shard, name));
             }
             transfers::gather(self.ledgers, item, bucket.bucket, units);
         }
@@ -97,8 +97,8 @@ impl<'a> SalePlacer<'a> {
 
     /// Finds the item and the bucket that owns a key.
     pub(super) fn owner(&self, scope: &KeyScope) -> Result<(ItemRef, BucketPlacement), String> {
-        let shards = u16::try_from(self.ledgers.len()).unwrap_or(u16::MAX);
-        let home = &self.ledgers[usize::from(home_shard(scope.name.borrowed(), shards).0)];
+        let home =
+            &self.ledgers[usize::from(Homes::among(self.ledgers).of(scope.name.borrowed()).0)];
         let Found::Item(view) = home.run_query(&Query::Item(scope.name.clone())) else {
             return Err(UNKNOWN_ITEM.to_owned());
         };

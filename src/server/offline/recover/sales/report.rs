@@ -33,6 +33,9 @@ pub struct SalesReport {
     /// The rows without a time that were placed although their items have forgotten sales.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub undated: Vec<usize>,
+    /// The rows whose key or buyer seems changed by a spreadsheet, recorded or not.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub misspelt: Vec<usize>,
     /// The sales that are not recorded, by row.
     pub unfit: Vec<UnfitSale>,
 }
@@ -88,6 +91,7 @@ impl SalesWork<'_> {
     pub(in super::super) fn into_report(self) -> (SalesReport, Vec<ItemWarning>) {
         let mut doubts = warnings(&self.withheld);
         let SalesWork { mut found, mut report, restocked, .. } = self;
+        report.misspelt.extend(found.misspelt);
         for (row, doubt) in found.doubts {
             found.results.remove(&row);
             report.unfit.push(UnfitSale::new(found.by_row[&row], doubt.why));

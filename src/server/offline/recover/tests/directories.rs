@@ -38,6 +38,7 @@ async fn write_node(dir: &Path, node: u8, last: u64) {
 
 async fn write_ledger(dir: &Path, node: u8, ledgers: Vec<Ledger>) {
     let identity = Identity {
+        rule: Default::default(),
         cluster_id: [7; 16],
         node: NodeId(node.into()),
         log_uuid: [node; 16],

@@ -35,8 +35,10 @@ fn forgotten_sale_is_listed_even_after_the_retention_has_grown() {
         if grows {
             keep_sales_for_a_year(&mut shop);
         }
-        let options =
-            RecoveryOptions { sales: Some((vec![sale], WallClock::system())), closes: false };
+        let options = RecoveryOptions {
+            sales: Some((vec![sale], WallClock::system())),
+            ..Default::default()
+        };
         let report = reconcile_shards(&mut shop.0, &options).expect("paused").sales;
         assert_eq!((report.unfit.len(), shop.sold(0)), (1, String::new()), "{report:?}");
     }

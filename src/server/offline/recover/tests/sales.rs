@@ -143,7 +143,8 @@ impl Shop {
             PaidSale { order_reference, ..PaidSale::new(row, scope(place), place.quantity, seats) }
         };
         let sales = Some((paid.iter().enumerate().map(sale).collect(), WallClock::system()));
-        reconcile_shards(&mut self.0, &RecoveryOptions { sales, closes: false }).expect("paused")
+        reconcile_shards(&mut self.0, &RecoveryOptions { sales, ..Default::default() })
+            .expect("paused")
     }
 
     pub(super) fn holds(&self, name: &ItemName, state: HoldState) -> Vec<HoldView> {

@@ -1,7 +1,7 @@
 //! The order of append results, and the messages sent to a lagging peer.
 
 use futures_util::task::noop_waker;
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 use tokio::sync::oneshot;
 
 use super::*;
@@ -12,14 +12,14 @@ use crate::server::storage::LogPosition;
 type Answer = Result<Bytes, PeerError>;
 type Under = Pin<Box<dyn Future<Output = Answer>>>;
 
-/// Returns requests up to these indexes and the senders for their responses.
-fn in_flight(to: &[u64]) -> (VecDeque<SentAppend<Under>>, Vec<Option<oneshot::Sender<Answer>>>) {
+/// Returns `count` requests and the senders for their responses.
+fn in_flight(count: usize) -> (VecDeque<SentAppend<Under>>, Vec<Option<oneshot::Sender<Answer>>>) {
     let mut answers = Vec::new();
-    let sent = to.iter().map(|last| {
+    let sent = (0..count).map(|_| {
         let (sender, receiver) = oneshot::channel::<Answer>();
         answers.push(Some(sender));
         let answer = Box::pin(async { receiver.await.expect("the test answers") });
-        SentAppend { last: *last, bytes: 0, answer: answer as Under, result: None }
+        SentAppend { bytes: 0, answer: answer as Under }
     });
     (sent.collect(), answers)
 }
@@ -32,11 +32,11 @@ fn answer(answers: &mut [Option<oneshot::Sender<Answer>>], which: usize, answer:
 fn accepted(index: u64) -> Answer {
     let leader = LeaderId { term: 1, node: NodeId(1) };
     let matching = log_id_of(LogPosition { leader, index: LogIndex(index) });
-    let result: StreamAppendResult<TypeConfig> = Ok(Some(matching));
-    Ok(encode(&result).expect("a result"))
+    let result: AppendResult<TypeConfig> = Ok(Some(matching));
+    Ok(encode(&WireAppendResult::from(result)).expect("a result"))
 }
 
-/// Returns the index of the next released result.
+/// Returns the index of the next result.
 fn given(sent: &mut VecDeque<SentAppend<Under>>) -> Option<u64> {
     let waker = noop_waker();
     match poll_sent(sent, &mut Context::from_waker(&waker)) {
@@ -49,33 +49,10 @@ fn given(sent: &mut VecDeque<SentAppend<Under>>) -> Option<u64> {
 }
 
 #[test]
-fn a_result_is_given_out_when_all_requests_up_to_its_index_are_answered() {
-    // Entries up to 7, then a bare commit, then entries up to 9.
-    let (mut sent, mut answers) = in_flight(&[7, 7, 9]);
-    assert_eq!(given(&mut sent), None);
-    answer(&mut answers, 0, accepted(7));
-    assert_eq!(given(&mut sent), None, "the request that openraft dates it by is unanswered");
-    answer(&mut answers, 1, accepted(7));
-    assert_eq!(given(&mut sent), Some(7));
-    assert_eq!(given(&mut sent), Some(7));
-    assert_eq!(given(&mut sent), None);
-    answer(&mut answers, 2, accepted(9));
-    assert_eq!(given(&mut sent), Some(9));
-    assert!(sent.is_empty());
-}
-
-#[test]
-fn a_result_does_not_wait_for_requests_beyond_its_index() {
-    let (mut sent, mut answers) = in_flight(&[7, 9]);
+fn a_result_does_not_wait_for_a_later_request_that_fails() {
+    let (mut sent, mut answers) = in_flight(2);
     answer(&mut answers, 0, accepted(7));
     assert_eq!(given(&mut sent), Some(7));
-}
-
-#[test]
-fn a_failed_request_ends_the_stream_before_the_result_that_waited_for_it() {
-    let (mut sent, mut answers) = in_flight(&[7, 7]);
-    answer(&mut answers, 0, accepted(7));
-    assert_eq!(given(&mut sent), None);
     answer(&mut answers, 1, Err(PeerError::Unknown("cut".to_owned())));
     let waker = noop_waker();
     let ended = poll_sent(&mut sent, &mut Context::from_waker(&waker));
@@ -84,16 +61,16 @@ fn a_failed_request_ends_the_stream_before_the_result_that_waited_for_it() {
 
 #[test]
 fn a_refusal_is_given_out_in_its_turn() {
-    let (mut sent, mut answers) = in_flight(&[7, 9]);
-    let refusal: StreamAppendResult<TypeConfig> =
-        Err(StreamAppendError::HigherVote(VoteOf::<TypeConfig>::new(2, 3)));
-    answer(&mut answers, 1, Ok(encode(&refusal).expect("a refusal")));
+    let (mut sent, mut answers) = in_flight(2);
+    let refusal: AppendResult<TypeConfig> =
+        Err(AppendError::HigherVote(VoteOf::<TypeConfig>::new(2, 3)));
+    answer(&mut answers, 1, Ok(encode(&WireAppendResult::from(refusal)).expect("a refusal")));
     assert_eq!(given(&mut sent), None, "the first is unanswered");
     answer(&mut answers, 0, accepted(7));
     assert_eq!(given(&mut sent), Some(7));
     let waker = noop_waker();
     let ended = poll_sent(&mut sent, &mut Context::from_waker(&waker));
-    assert!(matches!(ended, Poll::Ready(Ok(Err(StreamAppendError::HigherVote(_))))));
+    assert!(matches!(ended, Poll::Ready(Ok(Err(AppendError::HigherVote(_))))));
 }
 
 /// Tests against a peer that records messages and responds as scripted.
@@ -211,7 +188,7 @@ mod over_the_wire {
     #[test]
     fn checkpoint_is_offered_after_its_first_pages_and_copied_once() {
         run(async {
-            let mut pair = TwoNodes::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
             let mut client = pair.client();
             pair.pages.fail_after(0, io::ErrorKind::Other);
             let (error, kinds) = pair.send(&mut client).await;
@@ -234,7 +211,7 @@ mod over_the_wire {
     #[test]
     fn nothing_is_read_for_a_peer_that_is_down() {
         run(async {
-            let mut pair = TwoNodes::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
             let to = member(NodeId(2), "127.0.0.1:1");
             let mut client = pair.peers.client(2, &to, Lane::Append);
             pair.pages.fail_after(0, io::ErrorKind::Other);
@@ -250,7 +227,7 @@ mod over_the_wire {
     #[test]
     fn a_checkpoint_is_sent_in_pieces_of_the_configured_size() {
         run(async {
-            let limits = PeerLimits { chunk_bytes_max: 1, ..PeerLimits::default() };
+            let limits = PeerLimits { chunk_bytes_max: 1, ..fixtures::peer_limits() };
             let mut pair = TwoNodes::start(limits).await;
             let (_, header) = pair.opened.checkpoints.current().expect("there is one");
             let mut client = pair.client();
@@ -264,7 +241,7 @@ mod over_the_wire {
     #[test]
     fn a_checkpoint_that_is_not_there_now_is_asked_for_again_later() {
         run(async {
-            let mut pair = TwoNodes::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
             let (vote, meta) = (VoteOf::<TypeConfig>::new_committed(1, 1), Default::default());
             let snapshot = Snapshot { meta, snapshot: SnapshotHandle::Absent };
             let (never, option) = (std::future::pending(), RPCOption::new(TTL));
@@ -290,7 +267,7 @@ mod over_the_wire {
     #[test]
     fn heartbeat_leaves_the_wake_up_to_the_replication_stream() {
         run(async {
-            let mut pair = TwoNodes::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
             let to = member(NodeId(2), pair.listener.local_addr());
             let heartbeat = pair.peers.new_heartbeat_client(2, &to).await;
             let woken = Arc::new(Woken::default());
@@ -315,7 +292,7 @@ mod over_the_wire {
     #[test]
     fn a_request_with_much_in_it_is_waited_for_longer_than_a_heartbeat() {
         run(async {
-            let mut pair = TwoNodes::start(PeerLimits::default()).await;
+            let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
             let (mut full, mut small) = (pair.client(), pair.client());
             let option = || RPCOption::new(TTL);
             let requests = stream::iter([request(1 << 20)]);

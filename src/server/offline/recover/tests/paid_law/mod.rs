@@ -145,6 +145,7 @@ impl Case {
 
     fn recover(&self, ledgers: Vec<Ledger>) -> ClusterRecovery {
         let identity = Identity {
+            rule: Default::default(),
             cluster_id: [1; 16],
             node: NodeId(1),
             log_uuid: [2; 16],
@@ -155,7 +156,8 @@ impl Case {
         let (members, access, sources) = (Vec::new(), Default::default(), Vec::new());
         let old = OldCluster { identity, members, access, term: 0, complete_until: None, sources };
         let sales = self.rows.iter().map(|(sale, _)| sale.clone()).collect();
-        let options = RecoveryOptions { sales: Some((sales, WallClock::system())), closes: false };
+        let options =
+            RecoveryOptions { sales: Some((sales, WallClock::system())), ..Default::default() };
         ClusterRecovery::reconcile(old, Vec::new(), ledgers, &options).expect("a recovery")
     }
 

@@ -9,9 +9,10 @@ use futures_util::future::{BoxFuture, poll_fn};
 use super::super::settings;
 use crate::server::clock::WallClock;
 use crate::server::ledger::order::ArchiveCursor;
+use crate::server::ledger::tests::duties::carry_duty;
 use crate::server::ledger::{
-    Answer, Command, CommitPoint, LeaderId, Ledger, LogIndex, NodeId, Precheck, Refusal,
-    RestoredShard, SchemaVersion, ShardId, Turn, UnixMs,
+    Answer, Command, CommitPoint, DutyCursor, Homes, KeyScope, LeaderId, Ledger, LogIndex, NodeId,
+    Precheck, Refusal, RestoredShard, SchemaVersion, SendStock, ShardId, Turn, UnixMs,
 };
 use crate::server::offline::recover::reconciliation::reconcile_shards;
 use crate::server::offline::recover::{PaidSale, RecoveryOptions, SalesReport};
@@ -27,16 +28,22 @@ const LEADER: LeaderId = LeaderId { term: 1, node: NodeId(1) };
 #[derive(Clone)]
 pub(super) struct ModelCluster {
     ledgers: Arc<Mutex<Vec<Ledger>>>,
-    pub(super) shards: u16,
+    pub(super) homes: Homes,
     pub(super) schema: SchemaVersion,
     has_yielded: Arc<AtomicBool>,
+    directory: Arc<Directory>,
 }
 
 impl ModelCluster {
-    pub(super) fn new(shards: u16, schema: SchemaVersion) -> ModelCluster {
-        let ledgers = (0..shards).map(|it| Ledger::new(ShardId(it), settings(shards))).collect();
+    pub(super) fn new(
+        homes @ Homes { shards, rule }: Homes,
+        schema: SchemaVersion,
+    ) -> ModelCluster {
+        let ledgers =
+            (0..shards).map(|it| Ledger::founded(ShardId(it), settings(shards), rule)).collect();
         let (ledgers, has_yielded) = (Arc::new(Mutex::new(ledgers)), Arc::default());
-        let cluster = ModelCluster { ledgers, shards, schema, has_yielded };
+        let cluster =
+            ModelCluster { ledgers, homes, schema, has_yielded, directory: Arc::default() };
         cluster.advance_to(0);
         cluster
     }
@@ -94,6 +101,31 @@ impl ModelCluster {
         self.send_in_turn(commands)
     }
 
+    /// Moves a spread item's units to the bucket of a buyer, unless that one is at home. Returns
+    /// whether they have moved.
+    pub(super) fn move_away(&self, buyer: &KeyScope, quantity: u64) -> bool {
+        let layout = self.directory.named(buyer.name.borrowed()).expect("a spread item");
+        let (home, owner) =
+            (layout.buckets()[0], layout.owner(buyer.borrowed()).expect("a bucket"));
+        let (from, to, bound) = (layout.bucket(home.bucket), owner.bucket, quantity);
+        let send = SendStock { from, to, quantity, acked: 0, if_sent: 0, same_region: true, bound };
+        if owner.shard != home.shard {
+            let answer = self.apply_on(home.shard, &packed(Command::SendStock(send)));
+            assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
+            self.serve_buckets(home.shard);
+        }
+        owner.shard != home.shard
+    }
+
+    /// Does at once what a leader owes to the copies and buckets on other shards.
+    fn serve_buckets(&self, own: ShardId) {
+        let send = |shard, command| self.apply_on(shard, &packed(command));
+        let duties = self.ledgers()[usize::from(own.0)].next_duties(DutyCursor::default(), 99).0;
+        for answer in duties.into_iter().filter_map(|duty| carry_duty(own, duty, send)) {
+            send(own, answer);
+        }
+    }
+
     /// Returns the ledgers that a restart would load.
     pub(super) fn checkpoint(&self) -> Vec<Ledger> {
         let copy = |(shard, ledger): (u16, &mut Ledger)| {
@@ -102,7 +134,8 @@ impl ModelCluster {
             let pages = cuts.take_while(|cut| !cut.is_empty()).flatten();
             let mut pages = Vec::from_iter(pages.filter_map(|(key, page)| Some((key, page?))));
             pages.sort();
-            Ledger::load(ShardId(shard), settings(self.shards), pages.into_iter()).expect("pages")
+            Ledger::load(ShardId(shard), settings(self.homes.shards), pages.into_iter())
+                .expect("pages")
         };
         (0..).zip(&mut *self.ledgers()).map(copy).collect()
     }
@@ -135,7 +168,7 @@ impl ModelCluster {
 
     /// Answers a statement. Other entries can pass an admitted command.
     async fn answer(&self, shard: Option<ShardId>, statement: Statement) -> Reply {
-        let routed = || shard_of(&statement, self.shards, &Directory::default());
+        let routed = || shard_of(&statement, self.homes, &self.directory);
         let shard = shard.or_else(routed).expect("a destination");
         let at = usize::from(shard.0);
         self.yield_turn().await;
@@ -146,8 +179,9 @@ impl ModelCluster {
                     answer
                 } else {
                     self.yield_turn().await;
-                    let ledger = &mut self.ledgers()[at];
-                    self.apply(ledger, ledger.now(), &command)
+                    let answer = self.apply_on(shard, &command);
+                    self.serve_buckets(shard);
+                    answer
                 })
             }
         };
@@ -172,6 +206,15 @@ impl ModelCluster {
             Precheck::Answer(answer) => Some(answer),
             Precheck::Admit(_) => None,
         })
+    }
+
+    fn apply_on(&self, shard: ShardId, command: &PackedCommand) -> Answer {
+        let ledger = &mut self.ledgers()[usize::from(shard.0)];
+        let answer = self.apply(ledger, ledger.now(), command);
+        if let Answer::Item { item, .. } = &answer {
+            self.directory.learn(item);
+        }
+        answer
     }
 
     fn apply(&self, ledger: &mut Ledger, stamp: UnixMs, command: &PackedCommand) -> Answer {
@@ -207,7 +250,7 @@ impl NodeApi for ModelCluster {
         NodeStatus {
             cluster_id: Some("c0".repeat(16)),
             node: LEADER.node,
-            shards: (0..self.shards).map(led).collect(),
+            shards: (0..self.homes.shards).map(led).collect(),
             schema: SchemaStatus { active: self.schema, ..SchemaStatus::default() },
             ..NodeStatus::default()
         }

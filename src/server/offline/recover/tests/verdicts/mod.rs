@@ -13,10 +13,13 @@ mod wire;
 
 use std::collections::BTreeMap;
 
-use self::run::ModelRun;
-use crate::server::ledger::SchemaVersion;
+use futures_util::FutureExt;
+use serde_json::json;
 
-const TENANT: &str = "default";
+use self::run::{ModelRun, TTL};
+use crate::server::ledger::{HomeRule, Homes, SchemaVersion, ShardId};
+
+const TENANT: &str = "north";
 const BUYER: &str = "ann";
 const SEEDS: u64 = 200;
 
@@ -59,11 +62,21 @@ impl BrokenLaw {
     }
 }
 
-async fn keeps_its_laws(shards: u16, further_floors: &[(&str, usize)]) {
+fn by_item(shards: u16) -> Homes {
+    Homes { shards, rule: HomeRule::Item }
+}
+
+/// Returns the smallest shop in which the tenant does not live on shard 0.
+fn by_tenant() -> Homes {
+    let shop = |shards| Homes { shards, rule: HomeRule::Tenant };
+    (2..).map(shop).find(|it| it.of_tenant(TENANT) != Some(ShardId(0))).expect("some number")
+}
+
+async fn keeps_its_laws(homes: Homes, is_spread: bool, further_floors: &[(&str, usize)]) {
     let seeds = std::env::var("VERDICT_SEEDS").map_or(SEEDS, |it| it.parse().expect("a number"));
     let (mut reached, mut failures) = (BTreeMap::<&str, usize>::new(), Vec::new());
     for seed in 0..seeds {
-        let mut run = ModelRun::new(shards, SchemaVersion::NEWEST, seed);
+        let mut run = ModelRun::new(homes, SchemaVersion::NEWEST, seed).stocked(is_spread).await;
         let result = Box::pin(run.play()).await;
         let state = run.wire.state();
         if let Err(law) = result {
@@ -81,12 +94,22 @@ async fn keeps_its_laws(shards: u16, further_floors: &[(&str, usize)]) {
 
 #[tokio::test]
 async fn payment_gets_one_verdict_on_one_shard() {
-    keeps_its_laws(1, &[("edit", 40)]).await;
+    keeps_its_laws(by_item(1), false, &[("edit", 40)]).await;
+}
+
+#[tokio::test]
+async fn payment_gets_one_verdict_on_the_home_of_its_tenant() {
+    keeps_its_laws(by_tenant(), false, &[("edit", 40)]).await;
+}
+
+#[tokio::test]
+async fn payment_gets_one_verdict_with_a_spread_line_away_from_home() {
+    keeps_its_laws(by_tenant(), true, &[("overtaken placement", 1)]).await;
 }
 
 #[tokio::test]
 async fn payment_gets_one_verdict_through_the_steps_of_a_cart() {
-    keeps_its_laws(2, &[("overtaken placement", 1)]).await;
+    keeps_its_laws(by_item(2), false, &[("overtaken placement", 1)]).await;
 }
 
 #[tokio::test]
@@ -96,8 +119,39 @@ async fn laws_of_a_payment_fail_under_the_rules_of_version_7() {
         let mut seeds = 0..10 * SEEDS;
         while !missing.is_empty() {
             let seed = seeds.next().unwrap_or_else(|| panic!("{shards} shards: no {missing:?}"));
-            let result = Box::pin(ModelRun::new(shards, SchemaVersion::SEVENTH, seed).play()).await;
+            let run = ModelRun::new(by_item(shards), SchemaVersion::SEVENTH, seed);
+            let result = Box::pin(run.stocked(false).await.play()).await;
             missing.retain(|law| result != Err(*law));
         }
+    }
+}
+
+/// The expired lines counted as missing from the order, and the sale got a 422.
+#[tokio::test]
+async fn sale_is_recorded_at_whichever_step_its_order_expires() {
+    for steps in 0.. {
+        let run = ModelRun::new(by_item(2), SchemaVersion::NEWEST, 0).stocked(false).await;
+        let (body, cluster) = (json!(run.version(0).purchase), run.wire.cluster.clone());
+        assert_eq!(run.wire.call("POST /v1/orders", "k", &body).await.0, 201);
+        for item in run.version(0).purchase.lines.iter().flat_map(|line| &line.item) {
+            let pause = format!("POST /v1/items/{item}/pause");
+            assert_eq!(run.wire.call(&pause, "p", &json!({})).await.0, 200);
+        }
+        let mut recording = async move {
+            let (mut status, mut sale) = run.wire.call("POST /v1/sales", "k", &body).await;
+            if status == 504 {
+                (status, sale) = run.wire.call("POST /v1/sales", "k", &body).await;
+            }
+            assert!(status < 300 && sale["state"] == "sold", "after {steps} steps: {sale}");
+        }
+        .boxed();
+        for _ in 0..steps {
+            if cluster.step(&mut recording).await {
+                return assert!(steps > 5, "{steps} steps");
+            }
+        }
+        cluster.advance_to(2 * TTL);
+        cluster.end_lines().await;
+        recording.await;
     }
 }

@@ -10,13 +10,13 @@ use super::wire::ModelWire;
 use super::{BUYER, BrokenLaw, TENANT};
 use crate::client::{Payment, Purchase, Selection};
 use crate::server::ledger::{
-    Found, HoldState, Ledger, NameRef, OrderBook, Query, Receipt, SchemaVersion, home_shard,
+    Found, HoldState, Homes, Ledger, NameRef, OrderBook, Query, Receipt, SchemaVersion, home_shard,
 };
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
 /// The default life of an order, and that of one which still gathers its lines.
-const TTL: u64 = 10 * MINUTE;
+pub(super) const TTL: u64 = 10 * MINUTE;
 const GATHERING_TTL: u64 = MINUTE / 2;
 /// The shop repeats a key for this long after its first use or its verdict.
 const REPEATS_FOR: u64 = 88 * DAY;
@@ -55,6 +55,8 @@ pub(super) struct ModelRun {
     cluster: ModelCluster,
     /// On several shards, the first item lies with the book, and the second does not.
     items: [String; 2],
+    /// Whether an order gathers its lines like a cart, and cannot be edited.
+    has_steps: bool,
     protocols: Vec<CheckoutProtocol>,
     tasks: Vec<ModelTask>,
     /// The ms since the start.
@@ -70,8 +72,12 @@ pub(super) struct ModelRun {
 }
 
 impl ModelRun {
-    pub(super) fn new(shards: u16, schema: SchemaVersion, seed: u64) -> ModelRun {
-        let cluster = ModelCluster::new(shards, schema);
+    pub(super) fn new(
+        homes @ Homes { shards, .. }: Homes,
+        schema: SchemaVersion,
+        seed: u64,
+    ) -> ModelRun {
+        let cluster = ModelCluster::new(homes, schema);
         let wire = ModelWire::new(cluster.clone(), seed);
         let book = home_shard(OrderBook::of(TENANT), shards).0;
         let items = [("shirt", book), ("cap", (book + 1) % shards)].map(|(stem, shard)| {
@@ -92,6 +98,7 @@ impl ModelRun {
             wire,
             cluster,
             items,
+            has_steps: !homes.keeps_tenants_whole(),
             protocols,
             tasks,
             now,
@@ -103,10 +110,24 @@ impl ModelRun {
         }
     }
 
-    pub(super) async fn play(&mut self) -> Result<(), BrokenLaw> {
+    /// Creates the items. If the first `is_spread`, the buyer's bucket is not on the book's shard.
+    pub(super) async fn stocked(mut self, is_spread: bool) -> ModelRun {
         for item in &self.items {
             self.demand(&format!("PUT /v1/items/{item}"), json!({"total": DELIVERY})).await;
         }
+        for item in (0..).map(|n| format!("ticket{n}")).take_while(|_| is_spread) {
+            let rules = json!({"total": DELIVERY, "buckets": 2});
+            self.demand(&format!("PUT /v1/items/{item}"), rules).await;
+            let buyer = self.version(0).scope(NameRef { tenant: TENANT, item: &item }.owned());
+            if self.cluster.move_away(&buyer, DELIVERY) {
+                (self.items[0], self.has_steps) = (item, true);
+                break;
+            }
+        }
+        self
+    }
+
+    pub(super) async fn play(&mut self) -> Result<(), BrokenLaw> {
         let first = self.version(0);
         self.wire.state().keys.push(first.clone());
         let [has_rivals, has_fires] = [(); 2].map(|()| self.below(2) == 0);
@@ -139,7 +160,7 @@ impl ModelRun {
         Box::pin(self.close()).await
     }
 
-    fn version(&self, number: usize) -> KeyRecord {
+    pub(super) fn version(&self, number: usize) -> KeyRecord {
         let (units, mut purchase) = (1 << number, Purchase::order(BUYER).with_reference("1001"));
         for item in &self.items {
             purchase = purchase.with_line(item, Selection::any(units));
@@ -181,7 +202,7 @@ impl ModelRun {
     fn begin_edit(&mut self) {
         let (keys, wire) = (self.keys(), self.wire.clone());
         let (old, mut new) = (&keys[keys.len() - 1], self.version(keys.len()));
-        let may_edit = self.cluster.shards == 1 && keys.len() < VERSIONS_MAX && !old.is_retired;
+        let may_edit = !self.has_steps && keys.len() < VERSIONS_MAX && !old.is_retired;
         let is_wanted = may_edit && (old.payment.is_none() || self.below(4) == 0);
         let Some(id) = old.id.filter(|_| is_wanted) else { return };
         new.purchase.replaces = Some(id.to_string());
@@ -383,7 +404,7 @@ impl ModelRun {
     fn excuse(&self, at: usize) {
         let ModelTask { call: Some(call), expiries, .. } = self.tasks[at] else { return };
         let record = &mut self.wire.state().keys[call.version];
-        let has_steps = self.cluster.shards > 1;
+        let has_steps = self.has_steps;
         let may_have_expired =
             self.now >= record.placed_at + if has_steps { GATHERING_TTL } else { TTL };
         // A call that joins another's gathering order gives it no time to pay.
@@ -424,7 +445,7 @@ impl ModelRun {
 
     fn receipt(&self, record: &KeyRecord) -> Receipt {
         let book = OrderBook::of(TENANT);
-        let ledger = &self.cluster.ledgers()[usize::from(home_shard(book, self.cluster.shards).0)];
+        let ledger = &self.cluster.ledgers()[usize::from(self.cluster.homes.of(book).0)];
         let found = ledger.run_query(&Query::Receipt(record.scope(book.owned())));
         if let Found::Receipt(receipt) = found { receipt } else { Receipt::Unknown }
     }

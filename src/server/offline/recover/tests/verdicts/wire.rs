@@ -124,6 +124,9 @@ impl ModelWire {
         let request = Request::builder().method(method).uri(path).body(Body::from(body));
         let mut request = request.expect("a request");
         *request.headers_mut() = headers;
+        request
+            .headers_mut()
+            .insert(crate::api::HEADER_TENANT, super::TENANT.parse().expect("ASCII"));
         let response = self.routes.clone().oneshot(request).await.expect("routers never fail");
         let (head, body) = response.into_parts();
         let body = body.collect().await.expect("bodies are in memory").to_bytes();

@@ -1,0 +1,49 @@
+//! The two choices of a founding that cannot change later: the shards, and the homes of items.
+
+use crate::cli::CliError;
+use crate::cli::status::view::NodeView;
+use crate::server::config::{ClusterSection, ItemHomes};
+use crate::server::ledger::{HomeRule, Homes};
+
+/// The choices that a user has spelt out. Only these are compared with an existing cluster.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::cli) struct FoundingChoice {
+    pub(in crate::cli) shards: Option<u16>,
+    pub(in crate::cli) is_shop: bool,
+}
+
+impl FoundingChoice {
+    /// Returns the homes of a new cluster.
+    pub(super) fn homes(self, proposed: &ClusterSection) -> Homes {
+        let is_shop = self.is_shop || proposed.homes == ItemHomes::Tenant;
+        let rule = if is_shop { HomeRule::Tenant } else { HomeRule::Item };
+        Homes { shards: self.shards.unwrap_or(proposed.shards), rule }
+    }
+}
+
+/// Refuses unless every node can follow the rule, before the first one is adopted.
+pub(super) fn require_rule(
+    rule: HomeRule,
+    nodes: &[String],
+    views: &[Option<NodeView>],
+) -> Result<(), CliError> {
+    let needed = u64::from(rule.since().0);
+    let reads = |view: &Option<NodeView>| view.as_ref()?.schema.reads.newest;
+    let older = nodes.iter().zip(views).find(|(_, view)| reads(view).unwrap_or(1) < needed);
+    older.map_or(Ok(()), |(url, _)| {
+        Err(CliError::Usage(format!(
+            "--shop needs schema version {needed}, which {url} does not read. Install this build \
+             there, or remove its `node.schema_max`; nothing was changed"
+        )))
+    })
+}
+
+/// Says what a shop lacks in a cluster with these homes, if anything. `remedy` gets it `--shop`.
+pub(in crate::cli) fn lacking(homes: Homes, remedy: &str) -> Option<String> {
+    (!homes.keeps_tenants_whole()).then(|| {
+        format!(
+            "note: without --shop, orders cannot be edited or exchanged, and sell more slowly. \
+             {remedy}"
+        )
+    })
+}

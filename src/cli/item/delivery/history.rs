@@ -1,0 +1,177 @@
+//! Compares a delivery note with the adjustments that have its number as their reason.
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::api::Timestamp;
+use crate::cli::CliError;
+use crate::cli::item::concurrency;
+use crate::cli::item::includes::unchanged_parts;
+use crate::cli::item::outline::ItemOutline;
+use crate::cli::item::sheet::delivery::DeliveryRow;
+use crate::cli::output::advice::shell_quote;
+use crate::cli::output::progress;
+use crate::cli::request::{find_as, item_path};
+use crate::client::{CallError, Client};
+
+/// The adjustments of an item that outlive their keys.
+const HISTORY_MAX: usize = 1_000;
+
+/// The trace of a note in one item's adjustments.
+#[derive(Default)]
+struct DeliveryTrace {
+    exists: bool,
+    /// The names of a bundle's parts.
+    parts: Vec<String>,
+    /// The number of adjustments with the note's reason.
+    bookings: usize,
+    /// Their sum.
+    units: i64,
+    /// The time of the oldest.
+    at: Option<Timestamp>,
+    /// Adjustments up to this time may be forgotten.
+    horizon: Option<Timestamp>,
+}
+
+impl DeliveryTrace {
+    /// Returns whether the history ends after the time at which other items got the note.
+    fn may_have_forgotten(&self, received_at: Option<Timestamp>) -> bool {
+        self.at.is_none() && received_at.is_some() && self.horizon >= received_at
+    }
+}
+
+/// The rows of a note, each with its trace.
+pub(super) struct DeliveryHistory<'a> {
+    reason: &'a str,
+    rows: Vec<(&'a DeliveryRow, DeliveryTrace)>,
+}
+
+impl<'a> DeliveryHistory<'a> {
+    pub(super) async fn read(
+        client: &Client,
+        rows: &'a [DeliveryRow],
+        reason: &'a str,
+    ) -> Result<DeliveryHistory<'a>, CallError> {
+        let bar = progress::bar(rows.len() as u64, "items");
+        let reads = stream::iter(rows).map(|row| Box::pin(trace_of(client, &row.item, reason)));
+        let reads = reads.buffered(concurrency(client).await).inspect(|_| bar.inc(1));
+        let traces: Vec<_> = reads.try_collect().await?;
+        Ok(DeliveryHistory { reason, rows: rows.iter().zip(traces).collect() })
+    }
+
+    /// Returns the time at which the first item got the number, if any has.
+    pub(super) fn received_at(&self) -> Option<Timestamp> {
+        self.rows.iter().filter_map(|(_, trace)| trace.at).min()
+    }
+
+    /// Names the bundles, and the items that may have forgotten the note.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let at = self.received_at();
+        let of_row = |(DeliveryRow { number, item, .. }, trace): &(&DeliveryRow, DeliveryTrace)| {
+            let forgotten = trace.may_have_forgotten(at).then(|| {
+                format!(
+                    "{item:?} has had 1,000 adjustments since, and is assumed to have its units"
+                )
+            });
+            Some(format!("row {number}: {}", forgotten.or(unchanged_parts(item, &trace.parts))?))
+        };
+        let mut notes = Vec::from_iter(self.rows.iter().filter_map(of_row));
+        if at.is_none() && self.rows.iter().all(|(_, trace)| trace.horizon.is_some()) {
+            notes.push(
+                "the number is not among the last 1,000 adjustments of any item, and older ones \
+                 are forgotten. If the note is older, check that it is not received twice"
+                    .to_owned(),
+            );
+        }
+        notes
+    }
+
+    /// Returns the key for the items that have had `bookings` adjustments with this number. Two
+    /// runs that find an item in the same state thus send the same key, whatever their other rows.
+    pub(super) fn key(&self, bookings: usize) -> String {
+        let key =
+            format!("delivery-{:032x}", xxh3_128(self.reason.to_ascii_lowercase().as_bytes()));
+        if bookings == 0 { key } else { format!("{key}-{bookings}") }
+    }
+
+    /// Returns the units to add, each with its item's `bookings`.
+    ///
+    /// # Errors
+    ///
+    /// An item does not exist, or differs from its row in a way that `completes` does not allow.
+    pub(super) fn missing(&self, completes: bool) -> Result<Vec<(usize, DeliveryRow)>, CliError> {
+        let (at, mut missing, mut mistakes) = (self.received_at(), Vec::new(), String::new());
+        let mut advice = Vec::new();
+        for (DeliveryRow { number, item, units }, trace) in &self.rows {
+            let rest = units.saturating_sub(trace.units);
+            let got = format!("got {}, not {units}", trace.units);
+            let (mistake, next) = if !trace.exists && *units > 0 {
+                let next = "Check the names and --item-suffix, or create each new item with \
+                            --total 0";
+                ("does not exist".to_owned(), next.to_owned())
+            } else if rest == 0 || (trace.may_have_forgotten(at) && !completes) {
+                continue;
+            } else if at.is_none() || (completes && rest > 0 && trace.horizon.is_none()) {
+                let row = DeliveryRow { number: *number, item: item.clone(), units: rest };
+                missing.push((trace.bookings, row));
+                continue;
+            } else if trace.horizon.is_some() {
+                let doubt = "in its last 1,000 adjustments, and older ones are forgotten";
+                (format!("{got}, {doubt}"), self.correction(item, rest, trace))
+            } else if rest < 0 {
+                (got, self.correction(item, rest, trace))
+            } else {
+                let next = "If this is the corrected note, add --complete to receive only the \
+                            missing units. Give a further delivery its own --number";
+                (got, next.to_owned())
+            };
+            mistakes += &format!("\n  row {number}: {item:?} {mistake}");
+            advice.extend(Some(next).filter(|next| !advice.contains(next)));
+        }
+        let finding = match at {
+            None if completes && mistakes.is_empty() => {
+                "nothing was received: no item has a delivery with this number to complete. Check \
+                 --number and --item-suffix. For new items alone, leave out --complete"
+                    .to_owned()
+            }
+            _ if mistakes.is_empty() => return Ok(missing),
+            None => format!("nothing was received:{mistakes}\n"),
+            Some(at) => format!(
+                "a different note with this number was received at {at}, and nothing \
+                 now:{mistakes}\n"
+            ),
+        };
+        Err(CliError::Broken(finding + &advice.join("\n")))
+    }
+
+    /// Advises the adjustment after which an item agrees with its row.
+    fn correction(&self, item: &str, units: i64, trace: &DeliveryTrace) -> String {
+        format!(
+            "If this is the same delivery and the item's stock is wrong, run: holdfast item adjust \
+             {} --delta {units} --reason {} --key {}",
+            shell_quote(item),
+            shell_quote(self.reason),
+            self.key(trace.bookings)
+        )
+    }
+}
+
+async fn trace_of(client: &Client, item: &str, reason: &str) -> Result<DeliveryTrace, CallError> {
+    let Some(outline) = find_as::<ItemOutline>(client, &item_path(item, "")).await? else {
+        return Ok(DeliveryTrace::default());
+    };
+    let mut trace = DeliveryTrace { exists: true, parts: outline.parts(), ..Default::default() };
+    let mut history = client.list_adjustments(item);
+    for _ in 0..HISTORY_MAX {
+        let Some(earlier) = history.next().await? else {
+            return Ok(DeliveryTrace { horizon: None, ..trace });
+        };
+        trace.horizon = Some(earlier.at);
+        if earlier.reason.eq_ignore_ascii_case(reason) {
+            trace.bookings += 1;
+            trace.units = trace.units.saturating_add(earlier.delta.unwrap_or_default());
+            trace.at = Some(earlier.at);
+        }
+    }
+    Ok(trace)
+}

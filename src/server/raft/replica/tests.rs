@@ -1,0 +1,82 @@
+//! The entries from which a replica takes its ledger time.
+
+use openraft::storage::RaftLogStorageExt;
+use openraft::type_config::alias::EntryOf;
+
+use super::*;
+use crate::server::ledger::NodeId;
+use crate::server::raft::fixtures::{Opened, Site, apply, entry, run};
+use crate::server::raft::log::store::LogStore;
+use crate::server::storage::SimDisk;
+use crate::server::storage::pages::SimPages;
+
+/// A node that appends entries and applies them later.
+struct Follower {
+    store: LogStore,
+    replica: Arc<Replica>,
+}
+
+impl Follower {
+    fn new(opened: &Opened, node: NodeId) -> Follower {
+        let replica = opened.empty_replica();
+        let leader_contact = Arc::clone(&replica.leader_contact);
+        Follower {
+            store: LogStore::new(opened.shard_log(), 1 << 20, node, leader_contact),
+            replica,
+        }
+    }
+
+    async fn append(&mut self, entries: &[EntryOf<TypeConfig>]) {
+        self.store.blocking_append(entries.to_vec()).await.expect("appended");
+    }
+
+    fn apply(&self, entry: &EntryOf<TypeConfig>) -> Option<(UnixMs, Instant)> {
+        apply(&self.replica, entry);
+        self.replica.read().stamped
+    }
+}
+
+/// A node that takes an old stamp for the current time would later lead with a clock that is
+/// hours late.
+#[test]
+fn what_is_sent_after_an_absence_does_not_tell_the_time() {
+    run(async {
+        let site = Site::simulated(NodeId(2), &SimDisk::new(), &SimPages::new(3));
+        let opened = site.open().await.expect("the site opens");
+        let mut follower = Follower::new(&opened, NodeId(2));
+        let entries: Vec<_> = (0..=4).map(|index| entry(1, index)).collect();
+        follower.append(&entries[..=1]).await;
+        follower.apply(&entries[0]);
+        assert_eq!(follower.apply(&entries[1]), None, "nobody knows how old it is");
+        let ago = |ms| runtime::now() - Duration::from_millis(ms);
+        follower.replica.leader_contact.note(ago(300), LogIndex(2), LogIndex(2));
+        follower.append(&entries[2..=2]).await;
+        let time_base = follower.apply(&entries[2]).map(|(stamp, _)| stamp);
+        assert_eq!(time_base, Some(UnixMs(2_000)), "it follows from moment to moment");
+        // Entries inherited from the previous leader were stamped before the election.
+        let next = entry(2, 4);
+        follower.append(&[entries[3].clone(), next.clone()]).await;
+        let time_base = follower.apply(&entries[3]).map(|(stamp, _)| stamp);
+        assert_eq!(time_base, Some(UnixMs(2_000)), "it was passed on");
+        assert_eq!(follower.apply(&next).map(|(stamp, _)| stamp), Some(UnixMs(4_000)));
+        opened.close().await;
+    });
+}
+
+/// A dead leader's last entries are applied after the election. Ledger time must not lose the
+/// election's duration.
+#[test]
+fn entry_that_is_applied_late_is_as_old_as_it_is() {
+    run(async {
+        let site = Site::simulated(NodeId(1), &SimDisk::new(), &SimPages::new(3));
+        let opened = site.open().await.expect("the site opens");
+        let mut leader = Follower::new(&opened, NodeId(1));
+        leader.append(&[entry(1, 0), entry(1, 1)]).await;
+        let appended = runtime::now();
+        leader.apply(&entry(1, 0));
+        let (stamp, at) = leader.apply(&entry(1, 1)).expect("it was proposed here");
+        assert_eq!(stamp, UnixMs(1_000));
+        assert!(at <= appended, "the time until it was committed counts");
+        opened.close().await;
+    });
+}

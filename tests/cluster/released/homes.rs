@@ -1,0 +1,105 @@
+//! The released build stays out of a shop, and a cluster that it has filled becomes one.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::Build;
+use crate::backup::{exits, serve};
+use crate::harness::{Fleet, Plan, command_of, finish};
+use crate::homes::founding::older_node_takes_no_part;
+use crate::homes::{Till, exchange_of};
+use crate::race::race;
+use crate::sales::Accountant;
+use crate::shipments::hand_over;
+
+pub(super) async fn keep_the_release_out() {
+    let mut fleet = Fleet::prepare(Plan::new(2, 4).calm());
+    fleet.binary_on(2, Build::Released.binary());
+    Box::pin(older_node_takes_no_part(&mut fleet)).await;
+    // The release reads this schema version, so only the rule can stop it.
+    for _ in 1..7 {
+        exits(&fleet, "cluster upgrade", 0);
+    }
+    fleet.put_units("cap", 9).await;
+    exits(&fleet, "backup --to backup", 0);
+    fleet.stop_all().await;
+    for line in [
+        "backup verify backup",
+        "restore backup --to new --accept-loss",
+        "recover n1/data --to new --accept-loss --despite-majority",
+    ] {
+        let mut old = command_of(&Build::Released.binary(), &Vec::from_iter(line.split(' ')));
+        let refused = finish(old.env("HOLDFAST_URL", fleet.url(1)).current_dir(fleet.dir()));
+        assert!(refused.code != Some(0) && refused.output().contains("format 2"), "{refused:?}");
+    }
+    fleet.binary_on(1, Build::Released.binary());
+    let (status, output) = fleet.start_refused(1).await;
+    assert!(!status.success() && output.contains("format 2"), "{output}");
+}
+
+pub(super) async fn regroup_and_race() {
+    let mut fleet = Fleet::prepare(Plan::new(3, 4).calm());
+    fleet.ids().for_each(|node| fleet.binary_on(node, Build::Released.binary()));
+    fleet.unite().await;
+    let (till, items) = (Till::of(&fleet, "default"), ["cap", "small", "large"]);
+    till.define("ticket", json!({"total": 100, "buckets": 4})).await;
+    for item in items {
+        fleet.put_units(item, 100).await;
+    }
+    let mut exchanges = Vec::new();
+    for _ in 0..20 {
+        exchanges.push(exchange_of(&till.sell(&items).await["lines"][1], "large"));
+    }
+    let refused = till.send("POST /v1/orders", exchanges[0].clone()).await;
+    assert_eq!(refused.text_of("reason"), "several-shards");
+    Box::pin(follow_the_manual(&mut fleet)).await;
+
+    for shard in 0..4 {
+        hand_over(&fleet, shard, 1 + usize::from(shard) % 3).await;
+    }
+    let till = Till { node: 2, ..Till::of(&fleet, "default") };
+    let exchanging = async {
+        for exchange in exchanges {
+            assert_eq!(till.order(exchange).await["state"], "sold");
+        }
+    };
+    let (mut counts, ()) = tokio::join!(race(&fleet, "ticket", 10_000, 96), exchanging);
+    println!("{counts:?}");
+    assert_eq!(counts.remove("201 "), Some(100), "{counts:?}");
+    counts.remove("409 insufficient-stock");
+    assert_eq!(Vec::from_iter(counts.keys()), ["409 sold-out"]);
+    for (item, taken) in [("ticket", [100, 0]), ("small", [0, 0]), ("large", [0, 40])] {
+        till.has_taken(item, taken).await;
+    }
+    super::compare(&fleet).await;
+    exits(&fleet, "audit", 0);
+    let mut books = Accountant::new(&fleet, "books");
+    books.next("", "item");
+    assert_eq!(items.map(|item| books.units_of(item)), [20, 0, 40]);
+}
+
+/// Runs the commands of `docs/deploy/upgrade.md` and `docs/deploy/regroup.md`.
+async fn follow_the_manual(fleet: &mut Fleet) {
+    for node in fleet.ids() {
+        super::rolling::stop(fleet, node).await;
+        super::rolling::start_upgraded(fleet, node).await;
+    }
+    exits(fleet, "cluster upgrade", 0);
+    exits(fleet, "sales export --to books", 0);
+    exits(fleet, "backup --to backup", 0);
+    fleet.stop_all().await;
+    exits(fleet, "regroup n1/data n2/data n3/data", 0);
+    exits(fleet, "regroup n1/data n2/data n3/data --to new", 0);
+    serve(fleet, 1, "new").await;
+    for node in [2, 3] {
+        fs::remove_dir_all(fleet.data_dir(node)).expect("emptied");
+        fleet.start_node(node);
+        fleet.wait_up(node).await;
+    }
+    let machines = format!("--machines {},{}", fleet.url(2), fleet.url(3));
+    exits(fleet, &format!("reopen {machines} --from new.resume.csv --webhooks --tokens"), 0);
+    fleet.wait_ready().await;
+    exits(fleet, "sales export --to books --accept-gap", 0);
+    exits(fleet, "backup --to backup-2", 0);
+}
