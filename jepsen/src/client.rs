@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 
 use crate::roster::Roster;
 use crate::security::Security;
+use crate::tenants::DEFAULT_TENANT;
 
 /// The size limit of a response body.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
@@ -36,6 +37,8 @@ pub(crate) struct Request {
     pub(crate) method: &'static str,
     /// Path and query, percent-encoded.
     pub(crate) path: String,
+    /// The tenant. `None` means that of the workloads.
+    pub(crate) tenant: Option<String>,
     /// The idempotency key.
     pub(crate) key: Option<String>,
     /// The revision for `If-Match`.
@@ -136,7 +139,7 @@ impl HttpClient {
             Some(stream) => stream,
             None => connect(address, security, deadline).await?,
         };
-        let text = compose(request, address, security, timeouts);
+        let text = compose(request, address, &self.roster, timeouts);
         let answered = tokio::time::timeout_at(deadline, exchange(&mut stream, &text)).await;
         match answered {
             Ok(Ok((response, keep))) => {
@@ -177,19 +180,19 @@ async fn connect(
     }
 }
 
-fn compose(
-    request: &Request,
-    to: SocketAddr,
-    security: Option<&Security>,
-    timeouts: Timeouts,
-) -> Vec<u8> {
+fn compose(request: &Request, to: SocketAddr, roster: &Roster, timeouts: Timeouts) -> Vec<u8> {
     use std::fmt::Write;
     let mut head = String::with_capacity(256);
     let server = timeouts.server.as_millis();
     let _ = write!(head, "{} {} HTTP/1.1\r\nHost: {to}\r\n", request.method, request.path);
     let _ = write!(head, "Holdfast-Deadline-Ms: {server}\r\n");
-    if let Some(security) = security {
-        let _ = write!(head, "Authorization: Bearer {}\r\n", security.token_for(&request.path));
+    let tenant = request.tenant.as_deref().or(roster.tenants.of_workloads());
+    if let Some(tenant) = tenant {
+        let _ = write!(head, "Holdfast-Tenant: {tenant}\r\n");
+    }
+    if let Some(security) = &roster.security {
+        let token = security.token_for(&request.path, tenant.unwrap_or(DEFAULT_TENANT));
+        let _ = write!(head, "Authorization: Bearer {token}\r\n");
     }
     if let Some(key) = &request.key {
         let _ = write!(head, "Idempotency-Key: {key}\r\n");

@@ -20,6 +20,7 @@ use crate::disk::{Disk, DiskKind};
 use crate::net::{self, HTTP_PORT, Net, PEER_PORT};
 use crate::roster::Roster;
 use crate::security::Security;
+use crate::tenants::ShardTenants;
 use crate::tool;
 
 /// How long a node may take to start, stop or become ready.
@@ -46,6 +47,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) isolation: Isolation,
     /// Whether the nodes require TLS and tokens.
     pub(crate) secure: bool,
+    /// Whether the cluster is founded with `--shop`.
+    pub(crate) is_shop: bool,
     /// The run's temporary directory.
     pub(crate) scratch: PathBuf,
     /// Bytes of each node's disk.
@@ -192,7 +195,7 @@ impl Cluster {
         }
     }
 
-    async fn init(&self) -> Result<(), String> {
+    async fn init(&mut self) -> Result<(), String> {
         let urls: Vec<String> =
             self.nodes.values().map(|node| self.roster.url(node.http)).collect();
         let binary = self.plan.binaries[0].to_string_lossy();
@@ -200,11 +203,17 @@ impl Cluster {
         let plan = self.plan.scratch.join("init.json");
         let plan = plan.to_string_lossy();
         let arguments = ["cluster", "init", "--shards", &shards, "--plan", &plan, "--nodes", &urls];
-        let Some(security) = &self.roster.security else {
-            return tool::run(&binary, &arguments).await.map(drop);
+        let arguments = [&arguments, self.plan.is_shop.then_some("--shop").as_slice()].concat();
+        match &self.roster.security {
+            Some(security) => security.operate(&urls, &arguments).await?,
+            None => tool::run(&binary, &arguments).await?,
         };
-        security.operate(&urls, &arguments).await?;
-        security.create_tenant_token(&urls).await
+        if self.plan.is_shop {
+            self.roster.tenants = ShardTenants::find(&mut self.http, self.plan.shards).await?;
+            self.http = HttpClient::new(&self.roster);
+        }
+        let Some(security) = &self.roster.security else { return Ok(()) };
+        security.create_tenant_tokens(&urls, &self.roster.tenants.all()).await
     }
 
     pub(crate) fn node(&self, id: u64) -> &Node {

@@ -11,7 +11,7 @@ use crate::recorder::Recorder;
 use crate::roster::Roster;
 use crate::wire;
 
-/// The note that carries the consumer's holds of one item.
+/// The note that carries the consumer's holds of one item, or its orders of one buyer.
 pub(crate) const TABLE: &str = "holds by events";
 /// The pause after catching up. It outlasts most faults, so that their events are read afterwards.
 const PAUSE: Duration = Duration::from_secs(12);
@@ -23,8 +23,8 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Consumer {
     http: HttpClient,
     requests: usize,
-    /// The `after` parameter of the next request.
-    after: String,
+    /// The `after` parameter of each tenant's next request.
+    after: BTreeMap<String, String>,
     /// The last event of each hold, by item. Events out of order leave a wrong row.
     items: BTreeMap<String, BTreeMap<String, HoldRow>>,
     /// The reason that the consumer cannot go on, although no promise is broken.
@@ -33,7 +33,7 @@ pub(crate) struct Consumer {
 
 impl Consumer {
     pub(crate) fn new(roster: &Roster) -> Consumer {
-        let (http, after) = (HttpClient::new(roster), String::new());
+        let (http, after) = (HttpClient::new(roster), BTreeMap::new());
         Consumer { http, requests: 0, after, items: BTreeMap::new(), ended: None }
     }
 
@@ -59,18 +59,27 @@ impl Consumer {
         None
     }
 
-    /// Sends each request to the next node, until one has no more events.
+    /// Reads the new events of every tenant.
     pub(crate) async fn catch_up(&mut self) {
+        for tenant in self.http.roster().tenants.clone().all() {
+            self.read_tenant(tenant).await;
+        }
+    }
+
+    /// Sends each request to the next node, until one has no more events.
+    async fn read_tenant(&mut self, tenant: &str) {
         let began = Instant::now();
         while self.ended.is_none() && began.elapsed() < CATCH_UP_TIMEOUT {
             let members = self.http.roster().members();
             self.requests += 1;
             let node = members[self.requests % members.len()];
-            let request = Request::get(format!("/v1/events?type=hold,item{}", self.after));
+            let after = self.after.get(tenant).map_or("", String::as_str);
+            let path = format!("/v1/events?type=hold,item{after}");
+            let request = Request { tenant: Some(tenant.to_owned()), ..Request::get(path) };
             let response = self.http.send(node, &request, Timeouts::of_ms(2_000)).await;
             let response = response.unwrap_or_default();
             match response.status {
-                200 if self.apply(&response.body) => {}
+                200 if self.apply(tenant, &response.body) => {}
                 200 => return,
                 404 => self.ended = Some(format!("node {node} has no such call")),
                 410 => self.ended = Some(format!("node {node} reports an expired cursor")),
@@ -80,13 +89,16 @@ impl Consumer {
     }
 
     /// Applies a page. Returns whether more follow.
-    fn apply(&mut self, page: &Json) -> bool {
+    fn apply(&mut self, tenant: &str, page: &Json) -> bool {
         for event in page["events"].as_array().into_iter().flatten() {
-            let item = event["subject"].as_str().unwrap_or_default().to_owned();
-            let row = wire::row(&event["data"]).map(|row| (row.id.clone(), row));
+            let data = &event["data"];
+            let owner = if data["order"] == true { &data["buyer"] } else { &event["subject"] };
+            let item = owner.as_str().unwrap_or_default().to_owned();
+            let row = wire::row(data).map(|row| (row.id.clone(), row));
             self.items.entry(item).or_default().extend(row);
         }
-        self.after = format!("&after={}", page["next"].as_str().unwrap_or_default());
+        let next = page["next"].as_str().unwrap_or_default();
+        self.after.insert(tenant.to_owned(), format!("&after={next}"));
         page["more"] == true
     }
 }

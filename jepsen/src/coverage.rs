@@ -8,6 +8,7 @@ use crate::nemesis::{Fault, FaultTally};
 use crate::profile::{Floors, Profile};
 use crate::verdict::Floor;
 use crate::workload::Workload;
+use crate::workload::orders::features::{OrderFeature, OrderSupport};
 
 /// The failed attempts that show a tool to be unusable. A single one may be bad timing.
 const FAILED_ATTEMPTS: u64 = 2;
@@ -19,6 +20,9 @@ pub(crate) struct Coverage {
     pub(crate) skipped: Vec<String>,
     /// The workloads that were started.
     pub(crate) workloads: Vec<Workload>,
+    pub(crate) orders: OrderSupport,
+    /// The number of shards, if the fault `part-shard` is planned.
+    pub(crate) parted_shards: Option<u64>,
 }
 
 impl Coverage {
@@ -52,8 +56,30 @@ impl Coverage {
         let checks = fewest.map(|got| {
             Floor::at_least("checks of each stock-keeping law", wanted.stock_checks, got)
         });
-        let floors = offers.into_iter().chain(checks);
-        floors.chain([Floor::none("workloads without a hold", &idle)]).collect()
+        let floors = offers.into_iter().chain(checks).chain(self.order_floors(history, wanted));
+        // One fault probes a tenant and a bucket on every shard.
+        let probes = self.parted_shards.map(|shards| {
+            let got = report.properties[&Property::ShardPausesAlone].checked;
+            Floor::at_least("probes while one shard is paused", 2 * shards, got)
+        });
+        floors.chain(probes).chain([Floor::none("workloads without a hold", &idle)]).collect()
+    }
+
+    /// Returns a floor for each feature of orders that the cluster has.
+    fn order_floors(&self, history: &History, wanted: &Floors) -> Vec<Floor> {
+        let runs = self.workloads.contains(&Workload::Orders);
+        let due = OrderFeature::NAMED.into_iter().filter(|it| runs && self.orders.has(it.0));
+        let floor = |(feature, name): (OrderFeature, _)| {
+            let uses = history.events.iter().filter(|event| feature.is_shown_by(event));
+            Floor::at_least(name, wanted.order_uses, uses.count() as u64)
+        };
+        due.map(floor).collect()
+    }
+
+    /// Describes the features of orders that the cluster lacks. `--no-skips` allows them, because
+    /// the user chose its founding and builds.
+    pub(crate) fn missing_order_features(&self) -> Vec<String> {
+        if self.workloads.contains(&Workload::Orders) { self.orders.skipped() } else { Vec::new() }
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn porcupine(history: &History, mut out: impl Write) -> std::io::Resu
         exported += 1;
     }
     out.flush()?;
-    let names: BTreeSet<_> = indexed.ops.iter().map(|op| &op.input().item).collect();
+    let names: BTreeSet<_> = indexed.ops.iter().flat_map(|op| &op.input().item).collect();
     let omitted = names.len() - exported;
     Ok(format!("exported {exported} items; omitted {omitted} (unused, or not one plain counter)"))
 }

@@ -1,15 +1,16 @@
 //! The final phase: voids unsettled keys, then reads every item from its leader and each replica.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::check::bundles::are_settled;
 use crate::check::index::FINAL;
-use crate::history::{Action, Kind, Process, Value};
+use crate::history::{Action, HoldRow, HoldState, Kind, Process, Value};
 use crate::observer::Observer;
 use crate::recorder::Recorder;
 use crate::worker::{Context, Placed, Worker};
-use crate::workload::Workload;
+use crate::workload::{Workload, orders, read_request};
 
 /// Attempts per read or void.
 const TRIES: u32 = 12;
@@ -54,13 +55,17 @@ async fn settle_and_read(
     set_activity("waiting for the last carts to end");
     await_carts(worker, items).await;
     note(&context.recorder);
+    for shop in shops(items) {
+        Box::pin(list_orders(worker, shop)).await;
+    }
     for (at, item) in items.iter().enumerate() {
         set_activity(&format!("final reads, {} of {}", at + 1, items.len()));
+        let input = read_request(item, "linearizable");
         for action in [Action::Holds, Action::Audit, Action::Stock] {
-            read(worker, action, item).await;
+            read(worker, action, &input).await;
         }
         if item.seats.is_some() {
-            read(worker, Action::Map, item).await;
+            read(worker, Action::Map, &input).await;
         }
     }
     set_activity("waiting for the replicas to converge");
@@ -75,11 +80,19 @@ async fn settle_and_read(
     (!converged).then(|| format!("the replicas did not converge within {CONVERGENCE_TIMEOUT:?}"))
 }
 
-/// Waits until carts hold no units and owe no returns. The checker reports a line that outlasts the
-/// wait.
+/// Waits until carts and orders hold no units and owe no returns. The checker reports a line that
+/// outlasts the wait.
 async fn await_carts(worker: &mut Worker, items: &[Value]) {
     let began = Instant::now();
-    for item in items.iter().filter(|item| Workload::Carts.owns(item)) {
+    let is_busy = |it: &HoldRow| it.state == HoldState::Held || it.facts.returning;
+    for shop in shops(items) {
+        while began.elapsed() < CARTS_TIMEOUT
+            && Box::pin(list_orders(worker, shop)).await.is_none_or(|it| it.iter().any(is_busy))
+        {
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+    for item in items.iter().filter(|it| Workload::Carts.owns(it) || Workload::Orders.owns(it)) {
         while began.elapsed() < CARTS_TIMEOUT
             && worker.call(Action::Stock, read_request(item, "linearizable")).await.value.held
                 != Some(0)
@@ -90,6 +103,26 @@ async fn await_carts(worker: &mut Worker, items: &[Value]) {
     for bundle in items.iter().filter(|item| item.includes.is_some()) {
         while began.elapsed() < CARTS_TIMEOUT && !is_at_rest(worker, bundle).await {
             tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+/// Returns one item of each shop.
+fn shops(items: &[Value]) -> Vec<&Value> {
+    let items = items.iter().filter(|item| Workload::Orders.owns(item));
+    BTreeMap::from_iter(items.map(|item| (&item.buyer, item))).into_values().collect()
+}
+
+/// Lists the orders of an item's shop, page by page.
+async fn list_orders(worker: &mut Worker, item: &Value) -> Option<Vec<HoldRow>> {
+    let mut input = Value { consistency: Some("linearizable".to_owned()), ..orders::on_shop(item) };
+    let mut orders = Vec::new();
+    loop {
+        let page = read(worker, Action::Holds, &input).await?;
+        orders.extend(page.rows?);
+        input.cursor = page.note;
+        if input.cursor.is_none() {
+            return Some(orders);
         }
     }
 }
@@ -127,27 +160,20 @@ async fn read_replica(worker: &mut Worker, node: u64, items: &[Value]) -> bool {
     true
 }
 
-fn read_request(item: &Value, consistency: &str) -> Value {
-    Value {
-        item: item.item.clone(),
-        workload: item.workload.clone(),
-        consistency: Some(consistency.to_owned()),
-        ..Value::default()
-    }
-}
-
 fn note(recorder: &Recorder) {
     let value = Value { note: Some(FINAL.to_owned()), ..Value::default() };
     recorder.record_info(Process::nemesis(), Action::Note, value);
 }
 
-async fn read(worker: &mut Worker, action: Action, item: &Value) {
+async fn read(worker: &mut Worker, action: Action, input: &Value) -> Option<Value> {
     for _ in 0..TRIES {
-        if worker.call(action, read_request(item, "linearizable")).await.kind == Kind::Ok {
-            return;
+        let answer = worker.call(action, input.clone()).await;
+        if answer.kind == Kind::Ok {
+            return Some(answer.value);
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
+    None
 }
 
 async fn settle(worker: &mut Worker, context: &Context) {

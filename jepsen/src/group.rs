@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::history::Value;
 use crate::profile::{Pace, Profile};
 use crate::worker::Worker;
-use crate::workload::{Workload, fit_buckets};
+use crate::workload::orders::features::OrderSupport;
+use crate::workload::{Workload, fit_buckets, orders};
 
 /// How many holds a group shares among its clients.
 const SHARED_HOLDS_MAX: usize = 64;
@@ -41,6 +42,7 @@ pub(crate) struct ClientGroup {
     number: u64,
     pub(crate) pace: Pace,
     pub(crate) shards: u64,
+    pub(crate) orders: OrderSupport,
     state: Mutex<State>,
     created: Arc<Mutex<Vec<Value>>>,
 }
@@ -51,10 +53,11 @@ impl ClientGroup {
         workload: Workload,
         number: u64,
         profile: &Profile,
+        orders: OrderSupport,
         created: Arc<Mutex<Vec<Value>>>,
     ) -> ClientGroup {
         let Profile { pace, shards, .. } = *profile;
-        ClientGroup { workload, number, pace, shards, state: Mutex::default(), created }
+        ClientGroup { workload, number, pace, shards, orders, state: Mutex::default(), created }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -98,7 +101,9 @@ impl ClientGroup {
     /// Creates an item and its companions, and registers them for the final reads.
     async fn create(&self, worker: &mut Worker, plan: Value) -> Option<Value> {
         let mut items = Vec::new();
-        for plan in self.workload.companions(&plan).into_iter().chain([plan]) {
+        let mut companions = self.workload.companions(&plan);
+        companions.extend(orders::ticket(self, &plan));
+        for plan in companions.into_iter().chain([plan]) {
             items.push(Box::pin(worker.create(fit_buckets(plan, self.shards))).await?);
         }
         self.created.lock().expect("the lock is not poisoned").extend_from_slice(&items);
@@ -132,6 +137,14 @@ impl ClientGroup {
         }
         let at = worker.rng.index(state.known.len());
         Some(state.known.swap_remove(at))
+    }
+
+    /// Makes the next turn create a new item.
+    pub(crate) fn retire(&self, item: &Value) {
+        let mut state = self.state();
+        if state.item.as_ref().is_some_and(|now| now.item == item.item) {
+            state.used = self.pace.generation;
+        }
     }
 
     /// Counts a refusal that brings the next item closer.

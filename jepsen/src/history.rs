@@ -45,6 +45,10 @@ pub(crate) enum Action {
     Return,
     Ship,
     Void,
+    /// Records an order as paid.
+    RecordSale,
+    /// Records the refund of an order's key.
+    RecordRefund,
     /// Reads the receipt of a key.
     Receipt,
     Adjust,
@@ -69,7 +73,7 @@ pub(crate) enum Action {
     /// Reads a hold.
     Hold,
     Audit,
-    /// Lists all holds of an item.
+    /// Lists all holds of an item, or a buyer's orders.
     Holds,
     /// The observer saw a replica's digest.
     Digest,
@@ -116,6 +120,8 @@ impl Action {
             | Action::Return
             | Action::Ship
             | Action::Void
+            | Action::RecordSale
+            | Action::RecordRefund
             | Action::Adjust
             | Action::Count
             | Action::Relayout
@@ -232,7 +238,7 @@ pub(crate) struct HoldRow {
     pub(crate) facts: HoldFacts,
 }
 
-/// The members of a hold that only seats, carts, waits, shipments and successors have.
+/// The members of a hold that only seats, carts, orders, waits, shipments and successors have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HoldFacts {
@@ -240,7 +246,9 @@ pub(crate) struct HoldFacts {
     pub(crate) units: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) lines: Vec<LineRow>,
-    /// The cart of a line.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) order: bool,
+    /// The cart or order of a line.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cart: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -254,6 +262,12 @@ pub(crate) struct HoldFacts {
     pub(crate) shipped: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replaces: Option<String>,
+    /// The earlier id of a renewed order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) renews: Option<String>,
+    /// Whether a return has yet to reach some line.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) returning: bool,
 }
 
 /// A line as its cart shows it.
@@ -262,6 +276,9 @@ pub(crate) struct HoldFacts {
 pub(crate) struct LineRow {
     pub(crate) id: Option<String>,
     pub(crate) item: String,
+    pub(crate) state: Option<HoldState>,
+    pub(crate) quantity: u64,
+    pub(crate) sold: u64,
 }
 
 macro_rules! value {
@@ -278,6 +295,8 @@ macro_rules! value {
 
 value! {
     item: String;
+    /// The tenant of a probe item. No two tenants' items share a name in a history.
+    tenant: String;
     /// The idempotency key. For a void or a receipt, the placing key.
     key: String;
     buyer: String;
@@ -291,8 +310,20 @@ value! {
     /// The seats to hold, sell or return.
     units: Vec<String>;
     adjacent: bool;
-    /// The other items of a cart.
+    /// The other items of a cart, the lines of an order, or the changes of a joint adjustment.
     lines: Vec<Value>;
+    /// Marks an operation of a shop that names no single item. `buyer` then names the shop.
+    order: bool;
+    /// The key of an order's first version.
+    basket: String;
+    /// The `from` of a line.
+    locations: Vec<String>;
+    pay_within_ms: u64;
+    confirm: bool;
+    after_shipment: bool;
+    /// The option `final`.
+    is_final: bool;
+    cursor: String;
     /// The unsold hold that a placement releases.
     replaces: String;
     /// The sold hold of which a placement returns `returned` units.
@@ -336,12 +367,15 @@ value! {
     sold: u64;
     in_transit: u64;
     written_off: u64;
+    /// The units of an audit's `total` that do not exist.
+    excess: u64;
     /// Whether an audit found every unit accounted for.
     conserved: bool;
     number: u64;
     home_shard: u64;
-    /// The observer's readings.
+    /// The shard of a reading, a probe or a fault.
     shard: u64;
+    /// The observer's readings.
     applied: u64;
     digest: String;
     term: u64;
@@ -378,6 +412,10 @@ value! {
 }
 
 impl Value {
+    pub(crate) fn is_order(&self) -> bool {
+        self.order == Some(true)
+    }
+
     /// Returns the hold whose units a placement gives back.
     pub(crate) fn predecessor(&self) -> Option<&str> {
         self.replaces.as_deref().or(self.returns.as_deref())
@@ -458,14 +496,21 @@ impl<'a> Op<'a> {
     }
 
     /// Returns whether this attempt certainly appended a change. Voids, deletions and mode changes
-    /// may instead repeat or join an earlier attempt, and ships and counts may change nothing.
+    /// may instead repeat or join an earlier attempt, and ships, counts and records may change
+    /// nothing. A creation has no key, so only its 201 rules out a repeat.
     pub(crate) fn is_fresh_change(&self) -> bool {
-        let replayed = self.output().is_some_and(|output| output.replayed == Some(true));
+        let replayed = self.output().is_some_and(|output| {
+            output.replayed == Some(true)
+                || (self.f() == Action::Create && output.status != Some(201))
+        });
         let may_repeat = matches!(
             self.f(),
             Action::Void | Action::Delete | Action::Pause | Action::Resume | Action::Close
         );
-        let may_be_idle = matches!(self.f(), Action::Ship | Action::Count);
+        let may_be_idle = matches!(
+            self.f(),
+            Action::Ship | Action::Count | Action::RecordSale | Action::RecordRefund
+        );
         self.is_ok() && self.f().changes() && !may_repeat && !may_be_idle && !replayed
     }
 

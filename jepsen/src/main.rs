@@ -6,7 +6,7 @@
 //! run, race, final_phase                the phases of a run
 //! schedule, nemesis/, operator, delay   faults and their proofs
 //! workload/, group, worker              the clients
-//! client, wire                          HTTP
+//! client, wire, tenants                 HTTP
 //! observer, prober, starvation          measurements
 //! recorder, history, export             the history
 //! check/, model                         the checkers
@@ -43,6 +43,7 @@ mod sandbox;
 mod schedule;
 mod security;
 mod starvation;
+mod tenants;
 mod timeline;
 mod tool;
 mod verdict;
@@ -63,6 +64,9 @@ use cluster::Isolation;
 use options::{Command, Connect, Mode, Options, Run};
 use profile::Profile;
 use verdict::Verdict;
+
+/// The shards that `holdfast cluster init --shop` chooses.
+const SHOP_SHARDS: u64 = 4;
 
 fn main() -> ExitCode {
     let options = Options::parse();
@@ -122,7 +126,7 @@ fn profile_of(run: &Run) -> Result<Profile, String> {
         Some(_) => return Err("--nodes must be from 3 to 9".to_owned()),
         None => {}
     }
-    profile.shards = run.shards.unwrap_or(profile.shards);
+    profile.shards = run.shards.unwrap_or(if run.shop { SHOP_SHARDS } else { profile.shards });
     run::named_workloads(run, &mut profile)?;
     if !profile.groups.iter().any(|(workload, _)| workload.runs_on(profile.shards)) {
         return Err("the named workloads need several shards; raise --shards".to_owned());
@@ -166,6 +170,7 @@ async fn start(run: Run) -> ExitCode {
     let quiet = run.quiet;
     let run_plan = run::RunPlan {
         secure: run.secure,
+        is_shop: run.shop,
         no_skips: run.no_skips,
         profile,
         seed,
@@ -218,6 +223,11 @@ fn out_dir(run: &Run, seed: u64) -> PathBuf {
 
 /// Runs the supervisor, outside the sandbox.
 async fn run_supervisor(mut run: Run, binaries: &[PathBuf]) -> ExitCode {
+    if run.shop
+        && let Err(why) = tenants::require_shop(binaries).await
+    {
+        return usage_error(&why);
+    }
     for text in sandbox::reap() {
         eprintln!("left by an earlier run: {text}");
     }

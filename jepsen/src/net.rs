@@ -162,20 +162,18 @@ impl Net {
         }
     }
 
-    /// Drops `percent` of the packets between nodes. Zero ends the loss.
+    /// Drops the packets between nodes that match an expression of nftables. `None` ends that.
     ///
     /// # Errors
     ///
     /// Fails without nftables.
-    pub(crate) async fn set_loss(&self, percent: u64) -> Result<(), String> {
+    pub(crate) async fn filter(&self, matching: Option<&str>) -> Result<(), String> {
         if self.cutter != Cutter::Nft {
-            return Err("packet loss needs nftables".to_owned());
+            return Err("a packet filter needs nftables".to_owned());
         }
         let mut text = String::from("flush chain bridge hfj loss\n");
-        if percent > 0 {
-            text.push_str(&format!(
-                "add rule bridge hfj loss numgen random mod 100 < {percent} counter drop\n"
-            ));
+        if let Some(matching) = matching {
+            text.push_str(&format!("add rule bridge hfj loss {matching} counter drop\n"));
         }
         tool::run_with_input("nft", &["-f", "-"], &text).await.map(drop)
     }

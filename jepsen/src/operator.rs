@@ -9,8 +9,8 @@ use crate::cluster::Cluster;
 
 /// How long a change is retried while the cluster cannot accept it.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(25);
-/// How long an operation may take. Half a minute is promised for a million holds.
-pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(45);
+/// How long the suite waits for an operation: longer than its limit at the end of `full`.
+pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(75);
 /// The interval between retries, and between polls of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The deadline of an operator's request.

@@ -1,19 +1,24 @@
 //! The prober: an item on each shard, and a client that measures how long after healing each shard
-//! commits again.
+//! commits again. With `--shop`, each of these items belongs to the tenant of its shard.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use crate::cluster::Cluster;
 use crate::history::{Action, Kind, Process, Value};
 use crate::recorder::Recorder;
+use crate::tenants::ShardTenants;
+use crate::wire::Completion;
 use crate::worker::Worker;
-use crate::workload::{LONG_MS, read_request};
+use crate::workload::{LONG_MS, on_item, read_request};
 
 /// How long the prober waits for a shard.
 pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long a shard with a majority may take to grant, while another shard has none.
+pub(crate) const GRANT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failed placement.
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
-/// How many names are tried to get an item on every shard.
+/// How many names are tried to get an item, or a buyer, on every shard.
 const NAMES_MAX: u64 = 200;
 /// The total of a probe item, which must never sell out.
 const UNITS: u64 = 1_000_000;
@@ -26,7 +31,10 @@ pub(crate) struct Prober {
     worker: Worker,
     recorder: std::sync::Arc<Recorder>,
     items: BTreeMap<u64, (Value, u64)>,
+    /// For each shard, a spread item and a buyer whom its bucket there serves.
+    buckets: BTreeMap<u64, Value>,
     all: Vec<Value>,
+    tenants: ShardTenants,
     shards: u64,
     names: u64,
 }
@@ -40,25 +48,45 @@ impl Prober {
     pub(crate) async fn new(
         worker: Worker,
         recorder: std::sync::Arc<Recorder>,
-        shards: u64,
+        cluster: &Cluster,
     ) -> Result<Prober, String> {
+        let (shards, tenants) = (cluster.plan.shards, cluster.roster.tenants.clone());
+        let (items, buckets, all) = Default::default();
         let mut prober =
-            Prober { worker, recorder, items: BTreeMap::new(), all: Vec::new(), shards, names: 0 };
-        while (prober.items.len() as u64) < shards {
+            Prober { worker, recorder, items, buckets, all, tenants, shards, names: 0 };
+        while let Some(shard) = prober.shard_in_need() {
             if prober.names >= NAMES_MAX {
                 return Err(format!("{NAMES_MAX} items lie on {} shards only", prober.items.len()));
             }
-            prober.make().await?;
+            prober.make(shard).await?;
         }
         Ok(prober)
     }
 
-    /// Creates another item, on whichever shard its name maps to.
-    async fn make(&mut self) -> Result<(), String> {
+    /// Returns a shard whose item is missing or heavily used.
+    fn shard_in_need(&self) -> Option<u64> {
+        (0..self.shards).find(|it| self.items.get(it).is_none_or(|(_, used)| *used > GENERATION))
+    }
+
+    /// Creates another item. Without `--shop`, its name may map to another shard than `wanted`.
+    async fn make(&mut self, wanted: u64) -> Result<(), String> {
+        let tenant = self.tenants.of_shard(wanted);
+        let item = Box::pin(self.create(tenant, None)).await?;
+        self.items.insert(item.home_shard.ok_or("a probe item has no home")?, (item, 0));
+        Ok(())
+    }
+
+    async fn create(
+        &mut self,
+        tenant: Option<String>,
+        buckets: Option<u64>,
+    ) -> Result<Value, String> {
         self.names += 1;
         let input = Value {
             item: Some(format!("probe-{}", self.names)),
             workload: Some("probe".to_owned()),
+            tenant,
+            buckets,
             total: Some(UNITS),
             ttl_ms: Some(LONG_MS),
             ..Value::default()
@@ -71,11 +99,11 @@ impl Prober {
             tokio::time::sleep(Duration::from_millis(100)).await;
             created = self.worker.call(Action::Create, input.clone()).await;
         }
-        let shard = created.value.home_shard.filter(|_| created.kind == Kind::Ok);
-        let shard = shard.ok_or(format!("cannot create a probe item: {:?}", created.error))?;
+        if created.kind != Kind::Ok {
+            return Err(format!("cannot create a probe item: {:?}", created.error));
+        }
         self.all.push(created.value.clone());
-        self.items.insert(shard, (created.value, 0));
-        Ok(())
+        Ok(created.value)
     }
 
     /// Returns all probe items.
@@ -121,32 +149,70 @@ impl Prober {
         }
     }
 
-    async fn commits(&mut self, shard: u64, node: u64) -> bool {
-        let key = self.worker.fresh_key();
-        let Some((item, used)) = self.items.get_mut(&shard) else { return false };
+    /// Creates an item with a bucket on every shard, and looks for a buyer of each bucket.
+    pub(crate) async fn find_buckets(&mut self) {
+        self.buckets.clear();
+        let Ok(item) = Box::pin(self.create(None, Some(self.shards))).await else { return };
+        let began = Instant::now();
+        for number in 0..NAMES_MAX {
+            if self.buckets.len() as u64 == self.shards || began.elapsed() > GRANT_TIMEOUT {
+                return;
+            }
+            let probe = Value { buyer: Some(format!("b-probe-{number}")), ..on_item(&item) };
+            let node = self.worker.any_node();
+            if let Completion { kind: Kind::Ok, commit: Some(commit), .. } =
+                Box::pin(self.place(node, &probe)).await
+            {
+                self.buckets.insert(commit.shard, Value { shard: Some(commit.shard), ..probe });
+            }
+        }
+    }
+
+    /// Asks `node` for a hold of every tenant and bucket, while shard `paused` has no majority.
+    /// That shard is asked once, and the others until they grant.
+    pub(crate) async fn probe_beside(&mut self, paused: u64, node: u64) {
+        let mut open = Vec::from_iter(self.buckets.values().cloned());
+        open.extend((0..self.shards).filter_map(|shard| self.next_probe(shard)));
+        let began = Instant::now();
+        while !open.is_empty() && began.elapsed() < GRANT_TIMEOUT {
+            for probe in std::mem::take(&mut open) {
+                let is_granted = Box::pin(self.place(node, &probe)).await.kind == Kind::Ok;
+                if !is_granted && probe.shard != Some(paused) {
+                    open.push(probe);
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            }
+        }
+    }
+
+    /// Counts a use of a shard's item, and returns a request that names both.
+    fn next_probe(&mut self, shard: u64) -> Option<Value> {
+        let (item, used) = self.items.get_mut(&shard)?;
         *used += 1;
-        let input = Value {
-            item: item.item.clone(),
-            workload: item.workload.clone(),
-            buyer: Some(format!("b-{key}")),
-            key: Some(key),
-            quantity: Some(1),
-            ..Value::default()
-        };
+        Some(Value { shard: Some(shard), ..on_item(item) })
+    }
+
+    async fn commits(&mut self, shard: u64, node: u64) -> bool {
+        let Some(probe) = self.next_probe(shard) else { return false };
+        Box::pin(self.place(node, &probe)).await.kind == Kind::Ok
+    }
+
+    async fn place(&mut self, node: u64, probe: &Value) -> Completion {
+        let key = self.worker.fresh_key();
+        let buyer = probe.buyer.clone().or_else(|| Some(format!("b-{key}")));
+        let input = Value { buyer, key: Some(key), quantity: Some(1), ..probe.clone() };
         let completion = self.worker.call_at(node, Action::Place, input.clone()).await;
         if completion.kind == Kind::Info {
             self.worker.leave_unsettled(&input);
         }
-        completion.kind == Kind::Ok
+        completion
     }
 
     /// Replaces heavily used items, so that their histories stay small.
     async fn renew(&mut self) {
-        let spent = |items: &BTreeMap<u64, (Value, u64)>| {
-            items.values().any(|(_, used)| *used > GENERATION)
-        };
         for _ in 0..8 {
-            if !spent(&self.items) || self.make().await.is_err() {
+            let Some(shard) = self.shard_in_need() else { return };
+            if self.make(shard).await.is_err() {
                 return;
             }
         }

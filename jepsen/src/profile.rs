@@ -26,6 +26,8 @@ pub(crate) struct Floors {
     pub(crate) offers: u64,
     /// Checks of each property of stock keeping whose workload runs.
     pub(crate) stock_checks: u64,
+    /// Successful uses of each feature of orders that the cluster has.
+    pub(crate) order_uses: u64,
     /// The greatest share of operations whose outcome may stay unknown.
     pub(crate) unresolved_per_million: u64,
     /// The greatest share of items that the search may leave undecided.
@@ -69,6 +71,7 @@ const FLOORS: Floors = Floors {
     member_changes: 4,
     offers: 20,
     stock_checks: 20,
+    order_uses: 1,
     unresolved_per_million: 1_000,
     undecided_percent: 2,
 };
@@ -108,6 +111,7 @@ pub(crate) fn all() -> Vec<Profile> {
             member_changes: 0,
             offers: 1,
             stock_checks: 1,
+            order_uses: 0,
             ..FLOORS
         },
         ..usual.clone()
@@ -126,6 +130,7 @@ pub(crate) fn all() -> Vec<Profile> {
             kinds: 12,
             leader_changes: 30,
             member_changes: 20,
+            order_uses: 10,
             ..FLOORS
         },
         racers: 10_000,

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::security::Security;
+use crate::tenants::ShardTenants;
 
 #[derive(Debug, Default)]
 struct Lists {
@@ -19,6 +20,8 @@ pub(crate) struct Roster {
     lists: Arc<Mutex<Lists>>,
     /// The credentials for calling the nodes, in a secure run.
     pub(crate) security: Option<Arc<Security>>,
+    /// Set at the founding, before any client gets its clone.
+    pub(crate) tenants: ShardTenants,
 }
 
 impl Roster {

@@ -32,6 +32,7 @@ use crate::starvation::Monitor;
 use crate::timeline;
 use crate::verdict::{self, FaultCount, RunReport};
 use crate::worker::{Context, Unsettled, Worker};
+use crate::workload::orders::features::OrderSupport;
 use crate::workload::{Workload, fit_buckets};
 
 /// The deadline of a client's request.
@@ -54,6 +55,8 @@ pub(crate) struct RunPlan {
     pub(crate) isolation: Isolation,
     /// Whether the nodes require TLS and tokens.
     pub(crate) secure: bool,
+    /// Whether the cluster is founded with `--shop`.
+    pub(crate) is_shop: bool,
     pub(crate) binaries: Vec<PathBuf>,
     pub(crate) scratch: PathBuf,
     pub(crate) out: PathBuf,
@@ -93,6 +96,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         shards: run_plan.profile.shards,
         isolation: run_plan.isolation,
         secure: run_plan.secure,
+        is_shop: run_plan.is_shop,
         scratch: run_plan.scratch.clone(),
         disk_bytes: run_plan.profile.disk_bytes,
         out: run_plan.out.clone(),
@@ -103,6 +107,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     nemesis.now = Arc::clone(&now);
     let mut coverage = Coverage::default();
     let mut schedule = Schedule::plan(run_plan, &cluster, &mut nemesis, &mut coverage.skipped);
+    coverage.parted_shards = schedule.has(Fault::PartShard).then_some(cluster.plan.shards);
     let monitor = Monitor::start(&run_plan.scratch, Arc::clone(&recorder));
     let worked =
         work(run_plan, &mut cluster, &mut nemesis, &mut schedule, &recorder, &mut coverage).await;
@@ -117,6 +122,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     floors.extend(coverage.floors(&history, &report, &run_plan.profile.floors));
     floors.extend(run_plan.no_skips.then(|| coverage::tools_floor(&nemesis.scores)));
     coverage.skipped.extend(coverage::needing_more_shards(&run_plan.profile));
+    coverage.skipped.extend(coverage.missing_order_features());
     coverage.skipped.extend(unproven_faults(&nemesis, &cluster));
     let harness = worked.and(monitored).err().or(nemesis.broken.clone());
     let run_report = RunReport {
@@ -126,6 +132,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         seed: run_plan.seed,
         nodes: run_plan.profile.nodes,
         shards: run_plan.profile.shards,
+        shop: run_plan.is_shop,
         isolation: describe_isolation(run_plan.isolation, &cluster),
         binaries: run_plan.binaries.iter().map(|path| path.display().to_string()).collect(),
         skipped: coverage.skipped,
@@ -204,8 +211,7 @@ async fn work(
         let rng = Rng::new(run_plan.seed, &format!("client {number}"));
         Worker::new(&context, number, rng, Timeouts::of_ms(ms))
     };
-    let mut prober =
-        Prober::new(worker(clients - 2, 400), Arc::clone(recorder), cluster.plan.shards).await?;
+    let mut prober = Prober::new(worker(clients - 2, 400), Arc::clone(recorder), cluster).await?;
     let mut reader = worker(clients - 1, 2_000);
     let schema = schema_version(&mut reader).await?;
     let mut items = Vec::new();
@@ -220,6 +226,8 @@ async fn work(
         coverage.require_all()?;
     }
     coverage.workloads = groups.iter().map(|(workload, _)| *workload).collect();
+    coverage.orders =
+        OrderSupport { shards: cluster.plan.shards, is_shop: run_plan.is_shop, schema };
     let watching = tokio::spawn(Observer::new(&cluster.roster, Arc::clone(recorder)).watch());
     let mut running = Clients {
         context: context.clone(),
@@ -228,7 +236,7 @@ async fn work(
         handing_over: Arc::clone(&nemesis.handing_over),
         created: Arc::default(),
     };
-    spawn_clients(run_plan, &groups, &mut running, worker);
+    spawn_clients(run_plan, &groups, coverage.orders, &mut running, worker);
     let mut consumer = Consumer::new(&cluster.roster);
     consumer.catch_up().await;
     tokio::select! {
@@ -365,13 +373,14 @@ pub(crate) async fn unsupported_reason(
 fn spawn_clients(
     run_plan: &RunPlan,
     groups: &[(Workload, u64)],
+    orders: OrderSupport,
     running: &mut Clients,
     worker: impl Fn(u64, u64) -> Worker,
 ) {
     let mut number = 0;
     for (workload, clients) in groups {
-        let group = ClientGroup::new(*workload, 1, &run_plan.profile, Arc::clone(&running.created));
-        let group = Arc::new(group);
+        let created = Arc::clone(&running.created);
+        let group = Arc::new(ClientGroup::new(*workload, 1, &run_plan.profile, orders, created));
         for client in 0..*clients {
             let handing_over = Arc::clone(&running.handing_over);
             let (group, stop) = (Arc::clone(&group), Arc::clone(&running.stop));

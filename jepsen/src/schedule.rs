@@ -23,6 +23,9 @@ const ALL_LONG_FROM: Duration = Duration::from_secs(600);
 /// The longest interval between two long faults.
 const LONG_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
+/// The attempts at `part-shard` before the first pass. A floor needs it, and a pass may not finish.
+const PART_SHARD_ATTEMPTS: u64 = 4;
+
 /// The faults that a run has yet to inject.
 #[derive(Debug)]
 pub(crate) struct Schedule {
@@ -53,8 +56,7 @@ impl Schedule {
             let wanted = if named {
                 run_plan.faults.contains(&fault)
             } else {
-                fits(fault, run_plan.profile.faults_for)
-                    && run_plan.profile.nodes >= fault.nodes_min()
+                fits(fault, run_plan.profile.faults_for) && fault.misfit(&cluster.plan).is_none()
             };
             if !wanted || run_plan.no_faults {
                 continue;
@@ -93,6 +95,11 @@ impl Schedule {
         }
     }
 
+    /// Returns whether the passes contain a fault.
+    pub(crate) fn has(&self, fault: Fault) -> bool {
+        self.pool.contains(&fault)
+    }
+
     /// Injects faults until the profile's time is over or the cluster stops recovering.
     pub(crate) async fn run(
         &mut self,
@@ -106,6 +113,12 @@ impl Schedule {
         // Long faults fall due by the clock. Their own generator keeps the other draws repeatable.
         let mut long_rng = Rng::new(self.rng.next_u64(), "long");
         tokio::time::sleep(Duration::from_secs(2)).await;
+        for _ in 0..PART_SHARD_ATTEMPTS {
+            let fault = Fault::PartShard;
+            if self.has(fault) && effective(nemesis, fault) == 0 && !nemesis.halted {
+                nemesis.round(cluster, prober, &[fault], profile.fault_lasts.0).await;
+            }
+        }
         while began.elapsed() < profile.faults_for && !nemesis.halted {
             let proven: u64 = self.long.iter().map(|fault| effective(nemesis, *fault)).sum();
             if millis(began.elapsed()) > millis(interval) * (proven + 1)
@@ -186,7 +199,7 @@ fn fits(fault: Fault, length: Duration) -> bool {
 }
 
 fn effective(nemesis: &Nemesis, fault: Fault) -> u64 {
-    nemesis.scores.get(&fault).map_or(0, |score| score.effective)
+    nemesis.tally(fault).effective
 }
 
 fn span(rng: &mut Rng, (least, most): (Duration, Duration)) -> Duration {

@@ -3,6 +3,7 @@
 //! Calls under `/v1` carry a tenant's token from the replicated ledger, so faults also exercise its
 //! checks. All other calls carry the operator token.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -24,7 +25,7 @@ pub(crate) struct Security {
     dir: String,
     connector: TlsConnector,
     operator_token: String,
-    tenant_token: OnceLock<String>,
+    tenant_tokens: OnceLock<BTreeMap<String, String>>,
 }
 
 impl fmt::Debug for Security {
@@ -54,7 +55,7 @@ impl Security {
         fs::write(&file, &operator_token)?;
         fs::set_permissions(file, fs::Permissions::from_mode(0o600))?;
         let connector = Arc::new(config).into();
-        Ok(Security { binary, dir, connector, operator_token, tenant_token: OnceLock::new() })
+        Ok(Security { binary, dir, connector, operator_token, tenant_tokens: OnceLock::new() })
     }
 
     /// Issues a node's certificate.
@@ -86,18 +87,28 @@ impl Security {
         tool::run(&self.binary, &[verb, &flags].concat()).await
     }
 
-    /// Creates the token of the workloads.
-    pub(crate) async fn create_tenant_token(&self, urls: &str) -> Result<(), String> {
-        let verb = "token create --name suite --tenant default --scope sell --scope configure";
-        let output = self.operate(urls, &verb.split(' ').collect::<Vec<_>>()).await?;
-        let created: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
-        let token = created["token"].as_str().ok_or("`token create` printed no token")?;
-        self.tenant_token.get_or_init(|| token.to_owned());
+    /// Creates a token for each tenant.
+    pub(crate) async fn create_tenant_tokens(
+        &self,
+        urls: &str,
+        tenants: &[&str],
+    ) -> Result<(), String> {
+        let mut tokens = BTreeMap::new();
+        for &tenant in tenants {
+            let verb = "token create --name suite --scope sell --scope configure --tenant";
+            let output =
+                self.operate(urls, &Vec::from_iter(verb.split(' ').chain([tenant]))).await?;
+            let created: serde_json::Value = serde_json::from_str(&output).unwrap_or_default();
+            let token = created["token"].as_str().ok_or("`token create` printed no token")?;
+            tokens.insert(tenant.to_owned(), token.to_owned());
+        }
+        self.tenant_tokens.get_or_init(|| tokens);
         Ok(())
     }
 
-    pub(crate) fn token_for(&self, path: &str) -> &str {
-        self.tenant_token.get().filter(|_| path.starts_with("/v1/")).unwrap_or(&self.operator_token)
+    pub(crate) fn token_for(&self, path: &str, tenant: &str) -> &str {
+        let tokens = self.tenant_tokens.get().filter(|_| path.starts_with("/v1/"));
+        tokens.and_then(|tokens| tokens.get(tenant)).unwrap_or(&self.operator_token)
     }
 
     pub(crate) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {

@@ -120,6 +120,8 @@ pub(crate) struct RunReport {
     pub(crate) seed: u64,
     pub(crate) nodes: u64,
     pub(crate) shards: u64,
+    /// Whether the cluster was founded with `--shop`.
+    pub(crate) shop: bool,
     #[serde(rename = "ground")]
     pub(crate) isolation: String,
     /// The builds under test, in the order of `--binary`.
@@ -269,13 +271,18 @@ pub(crate) fn decide(report: &Report, floors: &[Floor], harness: Option<&str>) -
 }
 
 impl RunReport {
+    /// Describes the choices of the cluster's founding.
+    pub(crate) fn founding(&self) -> String {
+        format!("shards {}{}", self.shards, if self.shop { " with --shop" } else { "" })
+    }
+
     /// Formats the verdict for a terminal.
     pub(crate) fn table(&self) -> String {
         let mut out = String::new();
         let f = &self.figures;
         let label = self.verdict.label().to_uppercase();
         let (profile, seed, skipped) = (&self.profile, self.seed, self.skipped.len());
-        let run = format!("profile {profile}, shards {}, seed {seed}", self.shards);
+        let run = format!("profile {profile}, {}, seed {seed}", self.founding());
         let _ = writeln!(out, "verdict  {label}  ({run}, {skipped} skipped)");
         if let Some(why) = &self.harness {
             let _ = writeln!(out, "the suite could not do its work: {why}");

@@ -3,6 +3,8 @@
 //! 2xx is `ok`. A refusal (4xx, or 503, which promises no effect) is `fail`. Any other write that
 //! may have reached a node is `info`.
 
+mod orders;
+
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
@@ -44,18 +46,19 @@ impl Completion {
 ///
 /// Panics if a required field is missing, which is a bug in the suite.
 pub(crate) fn request(action: Action, input: &Value) -> Request {
+    Request { tenant: input.tenant.clone(), ..route(action, input) }
+}
+
+fn route(action: Action, input: &Value) -> Request {
     let item = || encode(input.item.as_deref().expect("names an item"));
     let hold = || encode(input.hold.as_deref().expect("names a hold"));
     let key = || input.key.clone().expect("has a key");
-    let post = |path: String, key: Option<String>, body: Json| Request {
-        method: "POST",
-        path,
-        key,
-        body: Some(body),
-        ..Request::default()
-    };
     let put = |path, body| Request { method: "PUT", ..post(path, None, body) };
     match action {
+        Action::Place if input.is_order() => orders::placement("/v1/orders", input),
+        Action::RecordSale => orders::placement("/v1/sales", input),
+        Action::Adjust if input.is_order() => orders::joint_adjustment("/v1/adjustments", input),
+        Action::Holds if input.is_order() => orders::list(input),
         Action::Create => put(format!("/v1/items/{}", item()), definition(input)),
         Action::Section => {
             let body = hall::section(input.seats.expect("is a hall"));
@@ -95,10 +98,9 @@ pub(crate) fn request(action: Action, input: &Value) -> Request {
             let body = present([("shipped", json!(input.shipped))]);
             post(format!("/v1/holds/{}/ship", hold()), None, Json::Object(body))
         }
-        Action::Void => {
-            let mut body = scope(input);
-            body.insert("item".to_owned(), json!(input.item));
-            post(format!("/v1/receipts/{}/void", encode(&key())), None, Json::Object(body))
+        Action::Void => end_of_key(format!("/v1/receipts/{}/void", encode(&key())), input),
+        Action::RecordRefund => {
+            end_of_key(format!("/v1/receipts/{}/refund", encode(&key())), input)
         }
         Action::Receipt => {
             let mut path = format!("/v1/receipts/{}?item={}", encode(&key()), item());
@@ -130,6 +132,20 @@ pub(crate) fn request(action: Action, input: &Value) -> Request {
         | Action::Machine
         | Action::Note => unreachable!("{action:?} is not a client request"),
     }
+}
+
+fn post(path: String, key: Option<String>, body: Json) -> Request {
+    Request { method: "POST", path, key, body: Some(body), ..Request::default() }
+}
+
+fn end_of_key(path: String, input: &Value) -> Request {
+    let mut body = scope(input);
+    body.extend(present([
+        ("item", json!(input.item)),
+        ("order", json!(input.order)),
+        ("final", json!(input.is_final)),
+    ]));
+    post(path, None, Json::Object(body))
 }
 
 fn read_request(mut path: String, input: &Value) -> Request {
@@ -189,8 +205,6 @@ pub(crate) fn placement_body(input: &Value) -> Json {
     let mut body = scope(input);
     body.insert("quantity".to_owned(), json!(input.quantity));
     body.insert("reference".to_owned(), json!(input.key));
-    let returns =
-        input.returns.as_ref().map(|hold| json!({"hold": hold, "quantity": input.returned}));
     body.extend(present([
         ("units", json!(input.units)),
         ("adjacent", json!(input.adjacent)),
@@ -198,13 +212,23 @@ pub(crate) fn placement_body(input: &Value) -> Json {
         ("wait_ms", json!(input.wait_ms)),
         ("ttl_ms", json!(input.ttl_ms)),
         ("replaces", json!(input.replaces)),
-        ("returns", json!(returns)),
+        ("returns", returns(input)),
     ]));
     Json::Object(body)
 }
 
+/// Returns the member `returns` of a placement, or null.
+fn returns(input: &Value) -> Json {
+    let Some(hold) = &input.returns else { return Json::Null };
+    Json::Object(present([
+        ("hold", json!(hold)),
+        ("quantity", json!(input.returned)),
+        ("after_shipment", json!(input.after_shipment)),
+    ]))
+}
+
 fn hold_action_body(action: Action, input: &Value) -> Json {
-    let mut body = Map::new();
+    let mut body = present([("final", json!(input.is_final))]);
     if let Some(units) = &input.units {
         body.insert("units".to_owned(), json!(units));
     } else if action == Action::Confirm {
@@ -219,6 +243,7 @@ fn hold_action_body(action: Action, input: &Value) -> Json {
             ("quantity", json!(input.quantity)),
             ("restock", json!(input.restock)),
             ("lines", json!(input.with_lines)),
+            ("after_shipment", json!(input.after_shipment)),
         ]);
     }
     Json::Object(body)
@@ -298,10 +323,11 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         | Action::Release
         | Action::Return
         | Action::Ship
+        | Action::RecordSale
         | Action::Hold => {
             value.row = Some(row(body).ok_or("no hold")?);
         }
-        Action::Void | Action::Receipt => {
+        Action::Void | Action::RecordRefund | Action::Receipt => {
             value.receipt = Some(body["state"].as_str().ok_or("no state")?.to_owned());
             value.row = row(&body["hold"]);
         }
@@ -315,6 +341,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         Action::Pause | Action::Resume | Action::Close | Action::Relayout | Action::Layout => {
             value.revision = Some(number("revision")?)
         }
+        Action::Adjust if value.is_order() => {}
         Action::Adjust | Action::Count => value.total = Some(number("total")?),
         Action::Stock | Action::Audit => {
             value.available = Some(number("available")?);
@@ -324,6 +351,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
             value.total = Some(number("total")?);
             if action == Action::Audit {
                 value.written_off = Some(number("written_off")?);
+                value.excess = body["excess"].as_u64();
                 value.conserved = Some(body["conserved"].as_bool().ok_or("no `conserved`")?);
                 let broken = body["broken"].as_array().filter(|broken| !broken.is_empty());
                 value.note = broken.map(|broken| Json::Array(broken.clone()).to_string());
@@ -337,7 +365,9 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         }
         Action::Holds => {
             let list = body["holds"].as_array().ok_or("no list")?;
-            let rows: Option<Vec<HoldRow>> = list.iter().map(row).collect();
+            // The lists of the items have the lines of a buyer's orders.
+            let list = list.iter().filter(|hold| !value.is_order() || hold["order"] == true);
+            let rows: Option<Vec<HoldRow>> = list.map(row).collect();
             value.rows = Some(rows.ok_or("a hold that cannot be read")?);
             value.note = body["next_cursor"].as_str().map(str::to_owned);
         }

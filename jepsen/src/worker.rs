@@ -320,6 +320,8 @@ impl Worker {
 pub(crate) fn scope_of(input: &Value) -> Value {
     Value {
         item: input.item.clone(),
+        tenant: input.tenant.clone(),
+        order: input.order,
         key: input.key.clone(),
         buyer: input.buyer.clone(),
         region: input.region.clone(),

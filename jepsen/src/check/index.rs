@@ -37,6 +37,8 @@ pub(crate) struct ItemHistory<'a> {
     pub(crate) has_shelf: bool,
     /// Whether its holds may be replaced.
     pub(crate) has_chains: bool,
+    /// The buyer of all its holds, if they are lines of orders.
+    pub(crate) shop: Option<&'a str>,
     /// The parts of a bundle.
     pub(crate) includes: &'a [Value],
     pub(crate) ttl_ms: u64,
@@ -51,9 +53,15 @@ pub(crate) struct ItemHistory<'a> {
 }
 
 impl ItemHistory<'_> {
+    /// Returns whether its holds may begin and end without a request that names them.
+    pub(crate) fn has_lines(&self) -> bool {
+        self.has_carts || self.shop.is_some()
+    }
+
     /// Returns whether the sequential model of one counter covers the item.
     pub(crate) fn is_one_counter(&self) -> bool {
-        let has_other_calls = self.has_carts || self.has_list || self.has_shelf || self.has_chains;
+        let has_other_calls =
+            self.has_lines() || self.has_list || self.has_shelf || self.has_chains;
         !self.spread && !self.has_seats && !has_other_calls
     }
 }
@@ -127,6 +135,7 @@ impl<'a> HistoryIndex<'a> {
         item.has_shelf = Workload::Warehouse.owns(input);
         item.has_chains = Workload::Chains.owns(input);
         item.includes = input.includes.as_deref().unwrap_or_default();
+        item.shop = input.buyer.as_deref().filter(|_| Workload::Orders.owns(input));
         item.limit = input.limit;
         item.has_list = input.waiting_max.is_some();
         item.ttl_ms = input.ttl_ms.unwrap_or(LONG_MS);
@@ -185,7 +194,8 @@ impl<'a> HistoryIndex<'a> {
             }
         }
         let answered: BTreeSet<(Action, &str)> = self.answered_keys();
-        for op in self.ops.iter().filter(|op| op.kind() == Kind::Info) {
+        // The final lists and totals of a shop show the outcomes of its calls.
+        for op in self.ops.iter().filter(|op| op.kind() == Kind::Info && !op.input().is_order()) {
             let key = op.input().key.as_deref().unwrap_or_default();
             // A void changes nothing but its key, which was counted above.
             let on_hold = matches!(

@@ -18,7 +18,9 @@ fn ids_by_key<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<(&'a str, &'a str), BT
     for (id, observations) in &indexed.holds {
         for observation in observations {
             let Some(item) = indexed.item_of.get(id) else { continue };
-            if let Some(key) = observation.row.reference.as_deref() {
+            // A renewal gives an order's key new lines.
+            let has_own_key = indexed.items[item].shop.is_none();
+            if let Some(key) = observation.row.reference.as_deref().filter(|_| has_own_key) {
                 ids.entry((item, key)).or_default().insert(id);
             }
             // The response to a placement, void or receipt concerns the requested key.
@@ -82,7 +84,7 @@ fn refused_left_nothing(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::RefusedLeftNothing);
     let ids = ids_by_key(indexed);
     // A refused cart may leave ended holds, and lines have no key. `carts` checks those.
-    let is_checked = |item: &ItemHistory<'_>| item.last.is_some() && !item.has_carts;
+    let is_checked = |item: &ItemHistory<'_>| item.last.is_some() && !item.has_lines();
     for ((item, key), known) in &indexed.keys {
         if is_refused(indexed, known) && indexed.item(item).is_some_and(is_checked) {
             let hold = ids.get(&(*item, *key));

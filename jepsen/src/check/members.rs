@@ -5,12 +5,16 @@ use std::collections::BTreeMap;
 
 use super::index::HistoryIndex;
 use super::{Property, Report};
-use crate::history::{Action, Event, Kind, Op, millis};
+use crate::history::{Action, Event, Kind, MS, Op, millis};
 use crate::nemesis::{Family, Fault};
 use crate::operator::OPERATION_TIMEOUT;
 
 /// The time limit of a membership operation.
 const OPERATION_MS_MAX: u64 = 30_000;
+/// These operations copy all that the run has stored, and a busy leader throttles the copy.
+const COPYING: [&str; 3] = ["add", "add-learner", "replace"];
+/// So they get one more second for each of these seconds that the run has lasted.
+const RUN_PER_COPY: u64 = 60;
 /// How stale a node's report of its leadership may be, in ns.
 const REPORT_LAG_NS: u64 = 600_000_000;
 /// A drained node campaigns for a shard that has had no leader for five leases, in ns.
@@ -42,9 +46,11 @@ fn seen<'a>(indexed: &HistoryIndex<'a>, action: Action) -> impl Iterator<Item = 
 fn operations(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let outcome = report.of(Property::OperationsEnd);
     for event in seen(indexed, Action::Operation) {
-        let ended = event.value.recovery_ms.is_some_and(|ms| ms <= OPERATION_MS_MAX);
+        let copies = event.value.operation.as_deref().is_some_and(|it| COPYING.contains(&it));
+        let limit = OPERATION_MS_MAX + if copies { event.time / MS / RUN_PER_COPY } else { 0 };
+        let ended = event.value.recovery_ms.is_some_and(|ms| ms <= limit);
         let waited = event.value.recovery_ms.unwrap_or(millis(OPERATION_TIMEOUT));
-        let starved = indexed.starvation.explains(event.time, waited, OPERATION_MS_MAX);
+        let starved = indexed.starvation.explains(event.time, waited, limit);
         outcome.expect_in_time(ended, starved, || show(event));
     }
 }

@@ -12,6 +12,8 @@ pub(crate) mod index;
 mod keys;
 mod members;
 mod order;
+mod orders;
+mod pauses;
 mod replay;
 mod replicas;
 pub(crate) mod search;
@@ -89,10 +91,16 @@ pub(crate) enum Property {
     PassesFitTheParts,
     BundleHasItsParts,
     ReturnFreesParts,
+    OrderIsWhole,
+    OneVersionSells,
+    OneVerdictPerKey,
+    OrdersConserveUnits,
+    StoppedGrantsNoLine,
+    ShardPausesAlone,
 }
 
 impl Property {
-    pub(crate) const ALL: [Property; 48] = [
+    pub(crate) const ALL: [Property; 54] = [
         Property::OneKeyOneHold,
         Property::RefusedLeftNothing,
         Property::VoidIsFinal,
@@ -141,10 +149,17 @@ impl Property {
         Property::PassesFitTheParts,
         Property::BundleHasItsParts,
         Property::ReturnFreesParts,
+        Property::OrderIsWhole,
+        Property::OneVersionSells,
+        Property::OneVerdictPerKey,
+        Property::OrdersConserveUnits,
+        Property::StoppedGrantsNoLine,
+        Property::ShardPausesAlone,
     ];
 
     /// Properties that only certain faults exercise.
-    pub(crate) const OF_FAULTS: [Property; 5] = [
+    pub(crate) const OF_FAULTS: [Property; 6] = [
+        Property::ShardPausesAlone,
         Property::DamageStaysOut,
         Property::OperationsEnd,
         Property::MembersAgree,
@@ -175,7 +190,7 @@ impl Property {
     ];
 
     /// The properties of stock keeping, each with the only workload that exercises it.
-    pub(crate) const OF_WORKLOADS: [(Property, Workload); 10] = [
+    pub(crate) const OF_WORKLOADS: [(Property, Workload); 15] = [
         (Property::ShippedNeverFalls, Workload::Warehouse),
         (Property::GrantsFitTheShelf, Workload::Warehouse),
         (Property::CountIsExact, Workload::Warehouse),
@@ -186,6 +201,11 @@ impl Property {
         (Property::PassesFitTheParts, Workload::Bundles),
         (Property::BundleHasItsParts, Workload::Bundles),
         (Property::ReturnFreesParts, Workload::Bundles),
+        (Property::OrderIsWhole, Workload::Orders),
+        (Property::OneVersionSells, Workload::Orders),
+        (Property::OneVerdictPerKey, Workload::Orders),
+        (Property::OrdersConserveUnits, Workload::Orders),
+        (Property::StoppedGrantsNoLine, Workload::Orders),
     ];
 
     /// The property as a sentence.
@@ -218,7 +238,9 @@ impl Property {
             }
             Property::StaysUp => "no node exits without a signal or a disk fault",
             Property::DamageStaysOut => "a node whose log is cut or gone takes no part",
-            Property::OperationsEnd => "a membership operation finishes within 30 s",
+            Property::OperationsEnd => {
+                "a membership operation finishes in 30 s, or a join in 1 s more per minute run"
+            }
             Property::MembersAgree => "all nodes list the same voters after a membership operation",
             Property::DrainedLeadsNothing => "a drained node leads nothing",
             Property::RemovedServesNothing => {
@@ -250,6 +272,12 @@ impl Property {
             Property::PassesFitTheParts => "the sold passes never exceed the capacity of a part",
             Property::BundleHasItsParts => "a sold bundle has exactly its parts",
             Property::ReturnFreesParts => "the return of a bundle or a whole cart frees its parts",
+            Property::OrderIsWhole => "an order has all its lines or none",
+            Property::OneVersionSells => "at most one version of a basket sells",
+            Property::OneVerdictPerKey => "no order's key is both sold and ended",
+            Property::OrdersConserveUnits => "exchanges, returns and moves conserve units",
+            Property::StoppedGrantsNoLine => "a stopped item grants units only to recorded sales",
+            Property::ShardPausesAlone => "a shard pauses only its own tenants and buckets",
             Property::Linearizable => "an order of the operations explains every answer",
         }
     }
@@ -359,11 +387,13 @@ pub(crate) fn judge(history: &History) -> Report {
     shelf::check(&indexed, &mut report);
     chains::check(&indexed, &mut report);
     bundles::check(&indexed, &mut report);
+    orders::check(&indexed, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);
+    pauses::check(&indexed, &mut report);
     search::check(&indexed, &times, &mut report);
-    report.unread = indexed.unread();
+    report.unread.extend(indexed.unread());
     report.unresolved = indexed.unresolved();
     report
 }

@@ -81,6 +81,15 @@ fn lists(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
 }
 
+/// Returns the consumer's holds by item, and its orders by buyer.
+pub(super) fn consumer_tables<'a>(indexed: &HistoryIndex<'a>) -> BTreeMap<&'a str, &'a [HoldRow]> {
+    let values = indexed.events.iter().map(|event| &event.value);
+    values
+        .filter(|value| value.note.as_deref() == Some(consumer::TABLE))
+        .filter_map(|value| value.item.as_deref().zip(value.rows.as_deref()))
+        .collect()
+}
+
 /// Compares the consumer's tables with the final lists. An expiry has a revision only as an event.
 fn consumed(indexed: &HistoryIndex<'_>, report: &mut Report) {
     fn shapes<'a>(
@@ -90,11 +99,7 @@ fn consumed(indexed: &HistoryIndex<'_>, report: &mut Report) {
         let shapes = rows.iter().map(|row| shape(row, last));
         shapes.map(|(id, state, units, _)| (id, state, units)).collect()
     }
-    let values = indexed.events.iter().map(|event| &event.value);
-    let tables: BTreeMap<_, _> = values
-        .filter(|value| value.note.as_deref() == Some(consumer::TABLE))
-        .filter_map(|value| value.item.as_deref().zip(value.rows.as_deref()))
-        .collect();
+    let tables = consumer_tables(indexed);
     for (name, item) in indexed.items.iter().filter(|_| !tables.is_empty()) {
         let Some(last) = item.last else { continue };
         let table = tables.get(name).copied().unwrap_or_default();

@@ -122,6 +122,8 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         Action::Extend => Step::Extend { key },
         Action::Create
         | Action::Ship
+        | Action::RecordSale
+        | Action::RecordRefund
         | Action::Adjust
         | Action::Count
         | Action::Relayout
@@ -220,6 +222,8 @@ impl<'a> FinalState<'a> {
             Action::Create
             | Action::Extend
             | Action::Ship
+            | Action::RecordSale
+            | Action::RecordRefund
             | Action::Receipt
             | Action::Adjust
             | Action::Count

@@ -34,8 +34,8 @@ fn read(item: &ItemHistory<'_>, op: Op<'_>, output: &Value, report: &mut Report)
         .expect(fits, || format!("{held} held + {sold} sold of {total}: {}", op.show()));
     let sum = figure(output.available) + held + sold + transit;
     let outcome = report.of(Property::Conservation);
-    // A short shelf, or a bundle's parts, may keep free units off sale.
-    let may_withhold = item.has_shelf || !item.includes.is_empty();
+    // A short shelf, a deficit or a bundle's parts, may keep free units off sale.
+    let may_withhold = item.has_shelf || item.shop.is_some() || !item.includes.is_empty();
     let adds_up = sum == total || (may_withhold && sum < total);
     outcome.expect(adds_up, || format!("{sum} units of {total}: {}", op.show()));
     if op.f() == Action::Audit {

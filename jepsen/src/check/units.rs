@@ -35,8 +35,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, times: &LedgerTimes, report: &mu
     let requests = freeing_requests(indexed);
     for (id, observations) in &indexed.holds {
         let Some(name) = indexed.item_of.get(id) else { continue };
-        // Carts and lines can end without a request that names them.
-        if indexed.items[name].has_carts {
+        if indexed.items[name].has_lines() {
             continue;
         }
         // A waiting hold has no units, and its deadline is not that of its offer.

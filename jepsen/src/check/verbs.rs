@@ -24,7 +24,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
 }
 
 /// Returns whether `op` may have taken effect after `first` and before `last`.
-fn may_lie_between(op: &Op<'_>, first: &Op<'_>, last: &Op<'_>) -> bool {
+pub(super) fn may_lie_between(op: &Op<'_>, first: &Op<'_>, last: &Op<'_>) -> bool {
     op.kind() != Kind::Fail && op.ended() > first.invoke.time && op.invoke.time < last.ended()
 }
 
@@ -32,12 +32,15 @@ fn describe(problem: &str, first: &Op<'_>, second: &Op<'_>) -> String {
     format!("{problem}: {}; then {}", first.show(), second.show())
 }
 
-/// Checks the time after a pause or close that every shard has applied (200, not 202).
+/// Returns whether `op` is a pause or close that every shard has applied (200, not 202).
+pub(super) fn is_applied_stop(op: &Op<'_>) -> bool {
+    matches!(op.f(), Action::Pause | Action::Close)
+        && op.output().is_some_and(|output| output.status == Some(200))
+}
+
+/// Checks the time after each pause and close.
 fn stops(ops: &[Op<'_>], outcome: &mut Outcome) {
-    let applied = |op: &&Op<'_>| op.output().is_some_and(|output| output.status == Some(200));
-    for stop in
-        ops.iter().filter(|op| matches!(op.f(), Action::Pause | Action::Close)).filter(applied)
-    {
+    for stop in ops.iter().filter(|op| is_applied_stop(op)) {
         let (earlier, later) =
             ops.split_at(ops.partition_point(|op| op.invoke.time < stop.ended()));
         let closed = stop.f() == Action::Close;

@@ -23,6 +23,7 @@ impl Cluster {
             out: scratch.to_owned(),
             seed: 0,
             secure: false,
+            is_shop: false,
         };
         let roster = Roster::default();
         let (nodes, http) = (BTreeMap::new(), HttpClient::new(&roster));

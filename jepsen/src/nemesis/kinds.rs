@@ -1,6 +1,6 @@
 //! The kinds of faults, and what each needs.
 
-use crate::cluster::{Cluster, Isolation};
+use crate::cluster::{Cluster, ClusterPlan, Isolation};
 use crate::disk::DiskKind;
 use crate::net::Cutter;
 use crate::tool;
@@ -58,6 +58,7 @@ faults! {
     Ring "ring" Network "each node reaches only its neighbours (5 nodes)";
     Flapping "flapping" Network "the leader is cut off and back several times a second";
     Loss "loss" Network "15 to 40 % of the packets between nodes are dropped";
+    PartShard "part-shard" Network "one shard loses its majority, and no other does (--shop)";
     KillOne "kill-one" Process "kill -9 of any node";
     KillLeader "kill-leader" Process "kill -9 of the leader";
     KillAll "kill-all" Process "kill -9 of all nodes at once";
@@ -104,13 +105,15 @@ impl Fault {
     #[expect(clippy::wildcard_enum_match_arm, reason = "most kinds lack nothing")]
     pub(crate) fn lacks(self, cluster: &Cluster) -> Option<String> {
         let no = |why: &str| Some(why.to_owned());
+        if let Some(why) = self.misfit(&cluster.plan) {
+            return no(why);
+        }
         let images = cluster.nodes.values().all(|node| node.disk.medium == DiskKind::Image);
         let plain = cluster.nodes.values().any(|node| node.disk.medium == DiskKind::Plain);
         match self {
-            _ if cluster.plan.nodes < self.nodes_min() => {
-                Some(format!("needs {} nodes", self.nodes_min()))
-            }
-            Fault::Loss if cluster.net.as_ref().is_some_and(|n| n.cutter != Cutter::Nft) => {
+            Fault::Loss | Fault::PartShard
+                if cluster.net.as_ref().is_some_and(|n| n.cutter != Cutter::Nft) =>
+            {
                 no("needs nft, which is missing")
             }
             Fault::PowerCut | Fault::PowerCutAll if !images => {
@@ -140,9 +143,12 @@ impl Fault {
         }
     }
 
-    /// Returns the size of the smallest cluster in which the fault makes sense.
-    pub(crate) fn nodes_min(self) -> u64 {
-        if self == Fault::Ring { 5 } else { 3 }
+    /// Returns why the fault makes no sense in such a cluster, on any machine.
+    pub(crate) fn misfit(self, plan: &ClusterPlan) -> Option<&'static str> {
+        if self == Fault::PartShard && !(plan.is_shop && plan.shards > 1) {
+            return Some("needs --shop and several shards");
+        }
+        (self == Fault::Ring && plan.nodes < 5).then_some("needs 5 nodes")
     }
 
     /// Returns the tool that the fault needs, if it can be installed and still be unable to work.
@@ -212,7 +218,7 @@ impl Fault {
             fault.family() == Family::Corruption
                 || (fault.family() == Family::Members && !with_others)
                 || matches!(fault, Fault::PowerCut | Fault::PowerCutAll | Fault::KillAll)
-                || matches!(fault, Fault::RollingRestart | Fault::SlowHandOver)
+                || matches!(fault, Fault::RollingRestart | Fault::SlowHandOver | Fault::PartShard)
                 || fault.is_long()
         };
         // A tracer and a signal on one process would wait for each other.

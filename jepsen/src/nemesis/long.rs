@@ -21,9 +21,9 @@ const WRITES: u64 = 160;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Builds a request that adds 4 KB to a log but nothing to a ledger, by redefining an item.
-fn filler(item: u64, unique: u128) -> Request {
+pub(super) fn filler(tenant: Option<String>, item: u64, unique: u128) -> Request {
     let body = Some(json!({"total": 1, "metadata": {"padding": format!("{unique:04000}")}}));
-    Request { method: "PUT", body, ..Request::get(format!("/v1/items/log-filler-{item}")) }
+    Request { method: "PUT", tenant, body, ..Request::get(format!("/v1/items/log-filler-{item}")) }
 }
 
 impl Nemesis {
@@ -56,16 +56,24 @@ impl Nemesis {
 /// Starts the writers at `nodes`. They stop after `lasts`, or when their writes are done.
 pub(super) fn flood(cluster: &Cluster, nodes: &[u64], lasts: Duration) -> JoinSet<u64> {
     let until = Instant::now() + lasts;
-    let writer =
-        |(item, node): (u64, &u64)| write(HttpClient::new(&cluster.roster), *node, item, until);
+    let writer = |(item, node): (u64, &u64)| {
+        let tenant = cluster.roster.tenants.of_shard(item % cluster.plan.shards);
+        write(HttpClient::new(&cluster.roster), *node, tenant, item, until)
+    };
     (0..WRITERS).zip(nodes.iter().cycle()).map(writer).collect()
 }
 
 /// Returns the number of acknowledged writes.
-async fn write(mut http: HttpClient, node: u64, item: u64, until: Instant) -> u64 {
+async fn write(
+    mut http: HttpClient,
+    node: u64,
+    tenant: Option<String>,
+    item: u64,
+    until: Instant,
+) -> u64 {
     let (began, mut written) = (Instant::now(), 0);
     while written < WRITES && Instant::now() < until {
-        let request = filler(item, began.elapsed().as_nanos());
+        let request = filler(tenant.clone(), item, began.elapsed().as_nanos());
         match http.send(node, &request, Timeouts::of_ms(500)).await {
             Ok(response) if response.status < 300 => written += 1,
             Ok(_) | Err(_) => tokio::time::sleep(RETRY_DELAY).await,

@@ -132,7 +132,10 @@ impl Nemesis {
         for node in cluster.ids() {
             let began = Instant::now();
             let mut voters = Vec::new();
-            while began.elapsed() < PROPAGATION_TIMEOUT {
+            // A member that lists nothing may be receiving a checkpoint, as a new one does.
+            while began.elapsed()
+                < if voters.is_empty() { operator::OPERATION_TIMEOUT } else { PROPAGATION_TIMEOUT }
+            {
                 if let Some(listed_nodes) = cluster.listed_nodes(node).await {
                     let votes = |(_, state): &&(u64, String)| VOTES.contains(&state.as_str());
                     voters = listed_nodes.iter().filter(votes).map(|(id, _)| *id).collect();

@@ -12,6 +12,7 @@ mod long;
 mod members;
 mod partition;
 mod process;
+mod shard;
 mod slow;
 #[cfg(test)]
 mod tests;
@@ -40,7 +41,8 @@ pub(crate) enum Undo {
     Cuts,
     /// Stop the task that toggles the links, and restore them.
     Flaps(tokio::task::JoinHandle<()>),
-    Loss,
+    /// Remove the packet filter.
+    Filter,
     /// Return these links to full speed.
     Slow(Vec<slow::SlowLink>),
     /// Start these nodes.
@@ -82,12 +84,14 @@ pub(crate) struct Injection {
     pub(crate) effective: bool,
     /// Whether a damaged node refused to take part. `None` for other faults.
     pub(crate) stayed_out: Option<bool>,
+    /// The only shard that the fault leaves without a majority.
+    pub(crate) shard: Option<u64>,
     pub(crate) undo: Undo,
 }
 
 impl Injection {
     fn new(nodes: Vec<u64>, proof: String, effective: bool, undo: Undo) -> Injection {
-        Injection { nodes, proof, effective, stayed_out: None, undo }
+        Injection { nodes, proof, effective, stayed_out: None, shard: None, undo }
     }
 
     fn proven(nodes: Vec<u64>, proof: String, undo: Undo) -> Injection {
@@ -161,6 +165,11 @@ impl Nemesis {
         *self.rng.pick(&cluster.ids()).expect("a cluster has members")
     }
 
+    /// Returns the counts for a kind of fault.
+    pub(crate) fn tally(&self, fault: Fault) -> FaultTally {
+        self.scores.get(&fault).copied().unwrap_or_default()
+    }
+
     /// Records that a kind of fault is unsupported.
     pub(crate) fn skip(&mut self, fault: Fault, why: &str) {
         self.scores.entry(fault).or_default().skipped += 1;
@@ -181,6 +190,9 @@ impl Nemesis {
         self.excused.clear();
         self.set_activity(&names.join(" + "));
         self.handing_over.store(faults.iter().any(|fault| fault.hands_over()), Ordering::Relaxed);
+        if faults.contains(&Fault::PartShard) {
+            Box::pin(prober.find_buckets()).await;
+        }
         let mut active_faults = Vec::new();
         for fault in faults {
             if let Some(injection) = self.inject(cluster, *fault).await {
@@ -223,6 +235,9 @@ impl Nemesis {
         } else {
             tokio::time::sleep(lasts).await;
         }
+        if let Some(paused) = active.injection.shard {
+            Box::pin(prober.probe_beside(paused, nodes[0])).await;
+        }
         None
     }
 
@@ -253,6 +268,7 @@ impl Nemesis {
                     proof: Some(injection.proof.clone()),
                     effective: Some(injection.effective),
                     stayed_out: injection.stayed_out,
+                    shard: injection.shard,
                     ..value
                 };
                 self.recorder.record_info(Process::nemesis(), Action::FaultStart, value);
@@ -277,6 +293,7 @@ impl Nemesis {
     ) -> Result<Injection, String> {
         match fault.family() {
             Family::Network if fault.is_slow_network() => self.slow_network(cluster, fault).await,
+            Family::Network if fault == Fault::PartShard => self.part_shard(cluster).await,
             Family::Network => self.partition(cluster, fault, id).await,
             Family::Process => self.process(cluster, fault).await,
             Family::Clock => self.clock(cluster, fault).await,
@@ -298,8 +315,8 @@ impl Nemesis {
                 let _ = task.await;
                 self.repair(cluster, id).await
             }
-            Undo::Loss => match &cluster.net {
-                Some(net) => net.set_loss(0).await.map(|()| String::new()),
+            Undo::Filter => match &cluster.net {
+                Some(net) => net.filter(None).await.map(|()| String::new()),
                 None => Ok(String::new()),
             },
             Undo::Slow(links) => slow::restore(links).await,

@@ -127,12 +127,12 @@ impl Nemesis {
     async fn loss(&mut self, net: &Net) -> Result<Injection, String> {
         let percent = self.rng.between(15, 40);
         let before = net.dropped().await.unwrap_or(0);
-        net.set_loss(percent).await?;
+        net.filter(Some(&format!("numgen random mod 100 < {percent}"))).await?;
         // Heartbeats alone lose some packets in this time.
         tokio::time::sleep(Duration::from_millis(300)).await;
         let dropped = net.dropped().await.unwrap_or(0).saturating_sub(before);
         let proof = format!("{percent} % loss; {dropped} packets dropped in 300 ms");
-        Ok(Injection::new(vec![], proof, dropped > 0, Undo::Loss))
+        Ok(Injection::new(vec![], proof, dropped > 0, Undo::Filter))
     }
 
     /// Ends one fault's cuts and leaves those of others.

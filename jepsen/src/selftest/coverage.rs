@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{OPERATIONS, stock_keeping, waiting, world};
+use super::{OPERATIONS, orders, pauses, stock_keeping, waiting, world};
 use crate::coverage::{self, Coverage};
-use crate::history::History;
+use crate::history::{Action, History};
 use crate::nemesis::{Fault, FaultTally};
 use crate::rng::Rng;
 use crate::workload::Workload;
+use crate::workload::orders::features::{OrderFeature, OrderSupport};
 use crate::{check, profile};
 
 fn missed(history: &History, workloads: &[Workload]) -> Vec<&'static str> {
@@ -42,6 +43,19 @@ fn stock_keeping_counts_as_tested_only_after_a_check_of_each_law() {
 }
 
 #[test]
+fn pause_of_one_shard_counts_as_tested_only_after_a_proven_fault_with_every_probe() {
+    let coverage = Coverage { parted_shards: Some(2), ..Coverage::default() };
+    let wanted = profile::named("thin").expect("a profile").floors;
+    let is_met = |history: History| {
+        coverage.floors(&history, &check::judge(&history), &wanted).iter().all(|floor| floor.met)
+    };
+    let [whole, mut unproven, mut partial] = [(); 3].map(|()| pauses::history());
+    unproven.events.iter_mut().for_each(|event| event.value.effective = Some(false));
+    partial.events.retain(|event| event.value.proof.as_deref() != Some("other bucket"));
+    assert_eq!([whole, unproven, partial].map(is_met), [true, false, false]);
+}
+
+#[test]
 fn no_skips_names_what_was_left_out() {
     assert_eq!(Coverage::default().require_all(), Ok(()));
     let skipped = vec!["fault loss: needs nft".to_owned()];
@@ -60,4 +74,34 @@ fn tool_that_fails_twice_and_never_works_misses_a_floor() {
     assert_eq!(unusable(&[(Fault::SlowDisk, 0, 1), (Fault::SyncError, 0, 1)]), "strace");
     assert_eq!(unusable(&[(Fault::SlowDisk, 0, 2), (Fault::SyncError, 1, 0)]), "none");
     assert_eq!(unusable(&[(Fault::SlowDisk, 0, 1), (Fault::Delay, 0, 1)]), "none");
+}
+
+#[test]
+fn every_feature_of_orders_has_a_floor_or_is_reported_as_skipped() {
+    let history = orders::history();
+    let (report, wanted) = (check::judge(&history), profile::named("fast").expect("a profile"));
+    let clusters =
+        [(4, true, 8, 0), (1, false, 8, 1), (4, false, 8, 2), (1, false, 7, 2), (4, false, 7, 3)];
+    for (shards, is_shop, schema, lines) in clusters {
+        let (workloads, orders) =
+            (vec![Workload::Orders], OrderSupport { shards, is_shop, schema });
+        let coverage = Coverage { workloads, orders, ..Coverage::default() };
+        let floors = coverage.floors(&history, &report, &wanted.floors);
+        let is_met = |name| floors.iter().find(|floor| floor.name == name).map(|floor| floor.met);
+        let skipped = coverage.missing_order_features();
+        assert_eq!(skipped.len(), lines);
+        for (_, name) in OrderFeature::NAMED {
+            assert_eq!(is_met(name).is_none(), skipped.concat().contains(name), "{name}");
+        }
+        assert_eq!(is_met("recorded sales"), Some(true));
+        assert_eq!(is_met("shipments of orders"), Some(false));
+    }
+}
+
+#[test]
+fn orders_count_as_tested_only_after_a_check_of_each_law() {
+    let mut history = orders::history();
+    assert!(missed(&history, &[Workload::Orders]).is_empty());
+    history.events.retain(|event| !matches!(event.f, Action::Pause | Action::Close));
+    assert_eq!(missed(&history, &[Workload::Orders]), ["checks of each stock-keeping law"]);
 }

@@ -4,7 +4,9 @@
 mod coverage;
 mod detection;
 mod mutations;
+mod orders;
 mod output;
+mod pauses;
 mod seats;
 mod spread;
 mod starved;
@@ -16,7 +18,7 @@ mod world;
 use std::collections::BTreeMap;
 
 use crate::check::{self, Property};
-use crate::history::{Action, Event, History};
+use crate::history::{Action, Commit, Event, History, Kind, Value};
 use crate::rng::Rng;
 
 /// The number of valid histories.
@@ -35,7 +37,8 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
         let mut history = world::history(seed, OPERATIONS);
         verbs::append(&mut history, &mut Rng::new(seed, "verbs"));
         let list = waiting::history(&mut Rng::new(seed, "waiting"), None);
-        [history, list, stock_keeping::history()].map(|history| (seed, history))
+        [history, list, stock_keeping::history(), orders::history(), pauses::history()]
+            .map(|history| (seed, history))
     });
     for (seed, history) in histories {
         let report = check::judge(&history);
@@ -131,6 +134,12 @@ mutation_tests! {
     pass_beyond_a_capacity_is_found PassesFitTheParts;
     bundle_without_its_parts_is_found BundleHasItsParts;
     refund_that_misses_its_parts_is_found ReturnFreesParts;
+    order_in_parts_is_found OrderIsWhole;
+    second_sale_of_a_basket_is_found OneVersionSells;
+    second_verdict_of_a_key_is_found OneVerdictPerKey;
+    half_of_an_exchange_or_a_move_is_found OrdersConserveUnits;
+    line_of_a_stopped_item_is_found StoppedGrantsNoLine;
+    pause_of_the_wrong_shard_is_found ShardPausesAlone;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;
     confirm_after_expiry_is_found NoConfirmAfterExpiry;
@@ -166,6 +175,24 @@ fn silence_of_a_drained_node_is_no_leadership() {
     }
     let outcome = &check::judge(&history).properties[&Property::DrainedLeadsNothing];
     assert_eq!(outcome.violations, 0, "{:?}", outcome.examples);
+}
+
+#[test]
+fn repeated_creation_needs_no_entry_of_its_own() {
+    for (second, violations) in [(200, 0), (202, 0), (201, 1)] {
+        let mut history = History::default();
+        for status in [201, second].map(Some) {
+            verbs::push(
+                &mut history,
+                Action::Create,
+                Kind::Ok,
+                Value { status, ..Value::default() },
+            );
+        }
+        history.events.iter_mut().for_each(|event| event.commit = Commit::parse("0:1.1:20"));
+        let outcome = &check::judge(&history).properties[&Property::RealTimeOrder];
+        assert_eq!(outcome.violations, violations, "{second}");
+    }
 }
 
 #[test]

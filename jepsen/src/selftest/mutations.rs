@@ -15,7 +15,7 @@ use nodes::{
 use order::{answered, from_the_past, leaders_back, time_back, time_leaps, two_leaders};
 use units::oversold_for_a_moment;
 
-use super::stock_keeping;
+use super::{orders, stock_keeping};
 use crate::check::Property;
 use crate::check::index::FINAL;
 use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
@@ -27,6 +27,18 @@ const MS: u64 = 1_000_000;
 
 /// A name and a change.
 pub(super) type Mutation = (&'static str, fn(&mut History, &mut Rng) -> Option<()>);
+
+const REPLICA_MUTATIONS: &[Mutation] = &[
+    ("a replica lacks a hold", lacks),
+    ("an event is missed", misses_an_event),
+    ("a replica has another state", differs),
+];
+
+const DRAIN_MUTATIONS: &[Mutation] = &[
+    ("it led by its own word", drained_leads),
+    ("it was elected", drained_elected),
+    ("it was elected at once", drained_stands),
+];
 
 /// Returns the mutations that break a property.
 pub(super) fn about(property: Property) -> Vec<Mutation> {
@@ -57,6 +69,12 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::PassesFitTheParts => stock_keeping::CAPACITY_MUTATIONS.to_vec(),
         Property::BundleHasItsParts => stock_keeping::PART_MUTATIONS.to_vec(),
         Property::ReturnFreesParts => stock_keeping::REFUND_MUTATIONS.to_vec(),
+        Property::OrderIsWhole => orders::WHOLE_MUTATIONS.to_vec(),
+        Property::OneVersionSells => orders::VERSION_MUTATIONS.to_vec(),
+        Property::OneVerdictPerKey => orders::VERDICT_MUTATIONS.to_vec(),
+        Property::OrdersConserveUnits => orders::UNIT_MUTATIONS.to_vec(),
+        Property::StoppedGrantsNoLine => orders::STOP_MUTATIONS.to_vec(),
+        Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {
             vec![("a hold is gone", gone), ("a sold hold is held again", undone)]
@@ -84,13 +102,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
             vec![("a read forgets sales", forgets), ("sold out beside stock", false_sold_out)]
         }
         Property::DigestsEqual => vec![("a replica has another digest", other_digest)],
-        Property::ReplicasAgree => {
-            vec![
-                ("a replica lacks a hold", lacks),
-                ("an event is missed", misses_an_event),
-                ("a replica has another state", differs),
-            ]
-        }
+        Property::ReplicasAgree => REPLICA_MUTATIONS.to_vec(),
         Property::Recovers => {
             vec![("it took eleven seconds", slow), ("a node never came back", never)]
         }
@@ -102,13 +114,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::MembersAgree => {
             vec![("a node lists one more", lists_more), ("a node lists nobody", lists_nobody)]
         }
-        Property::DrainedLeadsNothing => {
-            vec![
-                ("it led by its own word", drained_leads),
-                ("it was elected", drained_elected),
-                ("it was elected at once", drained_stands),
-            ]
-        }
+        Property::DrainedLeadsNothing => DRAIN_MUTATIONS.to_vec(),
         Property::RemovedServesNothing => vec![
             ("it never said so", removed_silent),
             ("it answered a client", removed_answers),

@@ -1,6 +1,6 @@
-//! Starvation excuses a missed time limit that it explains, and nothing else.
+//! Time limits. Starvation excuses a missed one that it explains, and nothing else.
 
-use super::{OPERATIONS, SEEDS_MAX, mutations, verbs, world};
+use super::{OPERATIONS, SEEDS_MAX, mutations, pauses, verbs, world};
 use crate::check::{self, Property};
 use crate::history::{Action, Event, History, Kind, MS, Process, Value};
 use crate::rng::Rng;
@@ -36,6 +36,31 @@ fn slow_recovery_is_excused_only_by_enough_starvation_during_it() {
         let recovery = Value { shard: Some(0), recovery_ms, ..Value::default() };
         let events = vec![sample.clone(), event(100, Action::Recovered, recovery)];
         assert_eq!(verdict_of(events), expected, "{recovery_ms:?} with {sample:?}");
+    }
+}
+
+#[test]
+fn only_a_copy_of_the_data_may_take_longer_late_in_a_run() {
+    for (operation, second, ms, expected) in [
+        ("add", 1_500, 55_000, Verdict::Valid),
+        ("add", 1_500, 56_000, Verdict::Invalid),
+        ("add", 60, 32_000, Verdict::Invalid),
+        ("promote", 1_500, 31_000, Verdict::Invalid),
+    ] {
+        let (operation, recovery_ms) = (Some(operation.to_owned()), Some(ms));
+        let value = Value { operation, recovery_ms, ..Value::default() };
+        assert_eq!(verdict_of(vec![event(second, Action::Operation, value)]), expected, "{ms}");
+    }
+}
+
+#[test]
+fn pause_of_another_shard_is_excused_only_by_enough_starvation() {
+    for (starved, expected) in [(94..100, Verdict::Insufficient), (98..100, Verdict::Invalid)] {
+        let mut history = pauses::history();
+        verbs::edit(&mut history, "other tenant", |event| event.kind = Kind::Fail);
+        history.events.iter_mut().for_each(|event| event.time += 100_000 * MS);
+        history.events.push(sample(starved, 1_000, 1));
+        assert_eq!(verdict_of(history.events), expected);
     }
 }
 

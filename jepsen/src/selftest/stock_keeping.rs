@@ -18,9 +18,9 @@ const SATURDAY: &str = "pass-saturday";
 const SUNDAY: &str = "pass-sunday";
 
 /// A label, an operation, its outcome, and its request together with its response.
-type ScriptStep = (&'static str, Action, Kind, Value);
+pub(super) type ScriptStep = (&'static str, Action, Kind, Value);
 
-/// Makes mutations that replace the history by the scripts, and then change them.
+/// Makes mutations that replace the history by the calling file's, and then change it.
 macro_rules! lies {
     ($($name:literal: $edit:ident($($argument:expr),*);)*) => {
         &[$(($name, |old, _| {
@@ -29,6 +29,7 @@ macro_rules! lies {
         })),*]
     };
 }
+pub(super) use lies;
 
 pub(super) const SHIPPED_MUTATIONS: &[Mutation] = lies! {
     "a late ship lowers the total": edit("late ship", |e| {
@@ -104,15 +105,19 @@ pub(super) const REFUND_MUTATIONS: &[Mutation] = lies! {
     "a returned cart keeps its bundle": edit_hold(WEEKEND, "cy's line", |row| row.sold = 1);
 };
 
-/// Plays the scripts. Every list counts as a final read.
 pub(super) fn history() -> History {
-    let mut history = History::default();
-    push(&mut history, Action::Note, Info, Value { note: Some(FINAL.to_owned()), ..on("") });
-    for (workload, script) in [
+    play([
         (Workload::Warehouse, warehouse()),
         (Workload::Chains, chains()),
         (Workload::Bundles, bundles()),
-    ] {
+    ])
+}
+
+/// Plays scripts. Every list counts as a final read.
+pub(super) fn play<const N: usize>(scripts: [(Workload, Vec<ScriptStep>); N]) -> History {
+    let mut history = History::default();
+    push(&mut history, Action::Note, Info, Value { note: Some(FINAL.to_owned()), ..on("") });
+    for (workload, script) in scripts {
         for (label, action, outcome, value) in script {
             let (proof, workload) = (Some(label.to_owned()), Some(workload.name().to_owned()));
             push(&mut history, action, outcome, Value { proof, workload, ..value });

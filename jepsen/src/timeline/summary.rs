@@ -48,9 +48,9 @@ fn setting(page: &mut String, run: &RunReport) {
     let mut paragraph = |class: &str, text: String| {
         let _ = writeln!(page, "<p class=\"{class}\">{}</p>", escape(&text));
     };
-    let RunReport { nodes, shards, isolation, profile, seed, .. } = run;
+    let RunReport { nodes, isolation, profile, seed, .. } = run;
     let builds = run.binaries.join(" and ");
-    let options = format!("Profile {profile}, shards {shards}, seed {seed}");
+    let options = format!("Profile {profile}, {}, seed {seed}", run.founding());
     paragraph("", format!("{nodes} nodes of {builds}, {isolation}. {options}."));
     if let Some(why) = &run.harness {
         paragraph("bad", format!("The suite could not finish: {why}"));

@@ -11,6 +11,7 @@ mod freshness;
 mod last_unit;
 mod life_cycle;
 mod operator;
+pub(crate) mod orders;
 mod recreate;
 mod retries;
 mod seats;
@@ -54,10 +55,11 @@ pub(crate) enum Workload {
     Warehouse,
     Chains,
     Bundles,
+    Orders,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 18] = [
+    pub(crate) const ALL: [Workload; 19] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -76,6 +78,7 @@ impl Workload {
         Workload::Warehouse,
         Workload::Chains,
         Workload::Bundles,
+        Workload::Orders,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -98,6 +101,7 @@ impl Workload {
             Workload::Warehouse => "warehouse",
             Workload::Chains => "chains",
             Workload::Bundles => "bundles",
+            Workload::Orders => "orders",
         }
     }
 
@@ -125,6 +129,7 @@ impl Workload {
             Workload::Warehouse => "sales, ships, deliveries, counts, an allowance and write-offs",
             Workload::Chains => "replacements race a confirm, a release, a void or one another",
             Workload::Bundles => "day passes, weekend passes and carts are sold and refunded",
+            Workload::Orders => "orders are edited, paid late, recorded, exchanged and returned",
         }
     }
 
@@ -136,7 +141,8 @@ impl Workload {
             | Workload::Retries
             | Workload::Storm
             | Workload::Freshness
-            | Workload::Waiting => 3,
+            | Workload::Waiting
+            | Workload::Orders => 3,
             Workload::ReCreate => 1,
             Workload::Batches
             | Workload::Buckets
@@ -164,7 +170,9 @@ impl Workload {
 
     /// Returns the schema version that it needs, or 0 if any will do.
     pub(crate) fn schema_version(self) -> u64 {
-        if matches!(self, Workload::Warehouse | Workload::Chains | Workload::Bundles) {
+        if self == Workload::Orders {
+            orders::SCHEMA_VERSION
+        } else if matches!(self, Workload::Warehouse | Workload::Chains | Workload::Bundles) {
             STOCK_KEEPING_VERSION
         } else if matches!(self, Workload::Seats | Workload::Carts | Workload::Waiting) {
             hall::SCHEMA_VERSION
@@ -180,7 +188,13 @@ impl Workload {
 
     /// Returns the further items that each generation needs.
     pub(crate) fn companions(self, item: &Value) -> Vec<Value> {
-        if self == Workload::Carts { carts::companions(item) } else { bundles::parts(item) }
+        if self == Workload::Carts {
+            carts::companions(item)
+        } else if self == Workload::Orders {
+            orders::warehouses(item)
+        } else {
+            bundles::parts(item)
+        }
     }
 
     /// Returns a required route that older builds may lack.
@@ -195,6 +209,7 @@ impl Workload {
                 generation
             }
             Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
+            Workload::Orders => generation / 8,
             Workload::LastUnit
             | Workload::Batches
             | Workload::Seats
@@ -235,6 +250,7 @@ impl Workload {
             Workload::Storm => Value { total: Some(2), ..plain },
             Workload::Waiting => waiting::definition(plain, generation),
             Workload::Warehouse => plain,
+            Workload::Orders => orders::definition(plain),
             Workload::Chains => chains::definition(plain, generation),
             Workload::Bundles => bundles::definition(plain, generation),
             Workload::Batches => Value { total: Some(60), ..plain },
@@ -276,6 +292,7 @@ impl Workload {
             Workload::Warehouse => Box::pin(warehouse::turn(group, worker, item)).await,
             Workload::Chains => Box::pin(chains::turn(group, worker, item)).await,
             Workload::Bundles => Box::pin(bundles::turn(group, worker, item)).await,
+            Workload::Orders => Box::pin(orders::turn(group, worker, item, client)).await,
             Workload::Storm => storm::turn(group, worker, item).await,
             Workload::Batches => batches::turn(group, worker, item).await,
             Workload::Buckets => spread::turn(group, worker, item, &[]).await,
@@ -317,8 +334,13 @@ fn on_hold_request(item: &Value, id: &str, label: &str) -> Value {
 }
 
 /// Builds a request that names only the item.
-fn on_item(item: &Value) -> Value {
-    Value { item: item.item.clone(), workload: item.workload.clone(), ..Value::default() }
+pub(crate) fn on_item(item: &Value) -> Value {
+    Value {
+        item: item.item.clone(),
+        tenant: item.tenant.clone(),
+        workload: item.workload.clone(),
+        ..Value::default()
+    }
 }
 
 /// A read of an item.
@@ -344,10 +366,10 @@ async fn place_or_batch(
     input: Value,
 ) -> Option<HoldRow> {
     if worker.rng.percent(75) {
-        return place(group, worker, item, input).await;
+        return Box::pin(place(group, worker, item, input)).await;
     }
     let first = worker.batch(std::slice::from_ref(&input)).await.pop()?;
-    granted(group, item, worker.settle(input, first).await)
+    granted(group, item, Box::pin(worker.settle(input, first)).await)
 }
 
 /// Returns the hold of a placement, or reports its refusal to the group.

@@ -1,0 +1,44 @@
+//! The requests of orders. Calls on an order's id are those of a hold.
+
+use serde_json::{Value as Json, json};
+
+use super::{post, present, read_request, returns};
+use crate::client::{Request, encode};
+use crate::history::Value;
+
+/// Places or records an order. The key goes along as the reference, so that lists show it.
+pub(super) fn placement(path: &str, input: &Value) -> Request {
+    let line = |line: &Value| {
+        let Value { item, locations, quantity, .. } = line;
+        present([("item", json!(item)), ("from", json!(locations)), ("quantity", json!(quantity))])
+    };
+    let body = present([
+        ("buyer", json!(input.buyer)),
+        ("reference", json!(input.key)),
+        ("lines", input.lines.iter().flatten().map(line).collect()),
+        ("ttl_ms", json!(input.ttl_ms)),
+        ("replaces", json!(input.replaces)),
+        ("returns", returns(input)),
+        ("confirm", json!(input.confirm)),
+        ("pay_within_ms", json!(input.pay_within_ms)),
+        ("reacquire", json!(input.reacquire)),
+    ]);
+    post(path.to_owned(), input.key.clone(), Json::Object(body))
+}
+
+pub(super) fn joint_adjustment(path: &str, input: &Value) -> Request {
+    let body = present([
+        ("changes", json!(input.lines)),
+        ("reason", json!("jepsen")),
+        ("final", json!(input.is_final)),
+    ]);
+    post(path.to_owned(), input.key.clone(), Json::Object(body))
+}
+
+/// Lists one page of a buyer's holds.
+pub(super) fn list(input: &Value) -> Request {
+    let buyer = encode(input.buyer.as_deref().expect("names a buyer"));
+    let cursor = input.cursor.as_deref().map(|cursor| format!("cursor={}&", encode(cursor)));
+    let cursor = cursor.unwrap_or_default();
+    read_request(format!("/v1/holds?buyer={buyer}&limit=1000&{cursor}"), input)
+}

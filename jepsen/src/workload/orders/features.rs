@@ -1,0 +1,113 @@
+//! The features of orders: which clusters have each, and which answer shows that it has worked.
+
+use std::collections::BTreeMap;
+
+use crate::history::{Action, Event, Kind};
+
+/// The first schema version with renewals, `final` and recorded refunds.
+const VERDICTS_VERSION: u64 = 8;
+
+/// One use of orders beyond placing, confirming and releasing them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OrderFeature {
+    Edit,
+    Exchange,
+    Locations,
+    LateConfirm,
+    Move,
+    SpreadLine,
+    Renewal,
+    Final,
+    RecordedRefund,
+    RecordedSale,
+    Void,
+    Shipment,
+    Return,
+}
+
+/// The facts about a cluster that decide which features it has.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct OrderSupport {
+    pub(crate) shards: u64,
+    pub(crate) is_shop: bool,
+    pub(crate) schema: u64,
+}
+
+impl OrderSupport {
+    /// Returns the requirement that the cluster does not meet. The clients, the floors and the
+    /// lines `SKIPPED` all follow this function.
+    fn lacks(self, feature: OrderFeature) -> Option<&'static str> {
+        use OrderFeature as F;
+        match feature {
+            F::Edit | F::Exchange | F::Locations | F::LateConfirm | F::Move => {
+                (self.shards > 1 && !self.is_shop).then_some("--shop or one shard")
+            }
+            F::SpreadLine => {
+                (self.shards == 1 || !self.is_shop).then_some("--shop and several shards")
+            }
+            F::Renewal | F::Final | F::RecordedRefund => {
+                (self.schema < VERDICTS_VERSION).then_some("schema version 8 on every node")
+            }
+            F::RecordedSale | F::Void | F::Shipment | F::Return => None,
+        }
+    }
+
+    pub(crate) fn has(self, feature: OrderFeature) -> bool {
+        self.lacks(feature).is_none()
+    }
+
+    /// Describes the missing features, in one line for each requirement.
+    pub(crate) fn skipped(self) -> Vec<String> {
+        let mut missing: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (feature, name) in OrderFeature::NAMED {
+            if let Some(need) = self.lacks(feature) {
+                missing.entry(need).or_default().push(name);
+            }
+        }
+        let lines = missing.into_iter().map(|(need, names)| (need, names.join(", ")));
+        lines.map(|(need, names)| format!("workload orders: {names} need {need}")).collect()
+    }
+}
+
+impl OrderFeature {
+    /// Every feature with its name in a verdict.
+    pub(crate) const NAMED: [(OrderFeature, &str); 13] = [
+        (Self::Edit, "edits"),
+        (Self::Exchange, "exchanges"),
+        (Self::Locations, "lines with `from`"),
+        (Self::LateConfirm, "late confirms"),
+        (Self::Move, "joint adjustments"),
+        (Self::SpreadLine, "orders with a spread line"),
+        (Self::Renewal, "renewals"),
+        (Self::Final, "calls with `final`"),
+        (Self::RecordedRefund, "recorded refunds"),
+        (Self::RecordedSale, "recorded sales"),
+        (Self::Void, "voids of orders"),
+        (Self::Shipment, "shipments of orders"),
+        (Self::Return, "returns of orders"),
+    ];
+
+    /// Returns whether an event is a successful use of the feature, and no replay.
+    pub(crate) fn is_shown_by(self, Event { kind, f, value, .. }: &Event) -> bool {
+        if *kind != Kind::Ok || !value.is_order() || value.replayed.is_some() {
+            return false;
+        }
+        match self {
+            Self::Edit => value.replaces.is_some(),
+            Self::Exchange => value.returns.is_some(),
+            Self::Locations => value.lines.iter().flatten().any(|line| line.locations.is_some()),
+            Self::LateConfirm => *f == Action::Confirm && value.reacquire.is_some(),
+            Self::Move => *f == Action::Adjust,
+            Self::SpreadLine => value.lines.iter().flatten().any(|line| line.buckets.is_some()),
+            Self::Renewal => {
+                *f == Action::Place && value.row.iter().any(|row| row.facts.renews.is_some())
+            }
+            Self::Final => value.is_final.is_some(),
+            Self::RecordedRefund => *f == Action::RecordRefund,
+            Self::RecordedSale => *f == Action::RecordSale,
+            Self::Void => *f == Action::Void,
+            Self::Shipment => *f == Action::Ship,
+            Self::Return => *f == Action::Return,
+        }
+    }
+}

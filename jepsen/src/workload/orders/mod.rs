@@ -1,0 +1,156 @@
+//! Orders: a *shop* sells three scarce items, of which two are the warehouses of one product.
+//! With `--shop`, it also sells a ticket that has a bucket on every shard.
+//!
+//! All orders of a shop have one buyer, so that one list finds them. The checkers rely on what this
+//! workload leaves out: no order names an item twice, nothing is written off, and only moves
+//! between the warehouses adjust a total.
+
+mod after_sale;
+mod checkout;
+pub(crate) mod features;
+mod staff;
+
+use std::time::Duration;
+
+use self::features::OrderFeature;
+use super::{Workload, granted, read_stock};
+use crate::group::ClientGroup;
+use crate::history::{Action, HoldRow, Value};
+use crate::wire::Completion;
+use crate::worker::Worker;
+
+/// The first schema version with orders.
+pub(super) const SCHEMA_VERSION: u64 = 7;
+/// The lifetime of an order that is meant to expire, in ms. It is also the items' own, so no order
+/// outlives 16 times as much, and the final phase need not wait long.
+const SHORT_TTL_MS: u64 = 200;
+/// The lifetime of any other order, and the time for a payment, in ms.
+const TTL_MS: u64 = 1_500;
+/// The wait after which a short-lived order has usually expired.
+const EXPIRY_WAIT: Duration = Duration::from_millis(SHORT_TTL_MS + 60);
+
+/// Returns the definition of a shop's first item. Its `buyer` names the shop in the history.
+pub(super) fn definition(plain: Value) -> Value {
+    let buyer = plain.item.as_ref().map(|name| format!("b-{name}"));
+    Value { buyer, ttl_ms: Some(SHORT_TTL_MS), ..plain }
+}
+
+/// Returns the definitions of a shop's other items.
+pub(super) fn warehouses(first: &Value) -> Vec<Value> {
+    let warehouse = |place| {
+        let item = first.item.as_ref().map(|name| format!("{name}-{place}"));
+        Value { item, total: Some(8), ..first.clone() }
+    };
+    ["east", "west"].map(warehouse).to_vec()
+}
+
+/// Returns the definition of a shop's spread item, if the group's shops have one.
+pub(crate) fn ticket(group: &ClientGroup, first: &Value) -> Option<Value> {
+    let item = first.item.as_ref().map(|name| format!("{name}-ticket"));
+    let is_sold = group.workload == Workload::Orders && group.orders.has(OrderFeature::SpreadLine);
+    is_sold.then(|| Value { item, buckets: Some(group.shards), ..first.clone() })
+}
+
+/// Builds a request that names only the shop of an item.
+pub(crate) fn on_shop(item: &Value) -> Value {
+    let (buyer, workload) = (item.buyer.clone(), item.workload.clone());
+    Value { order: Some(true), buyer, workload, ..Value::default() }
+}
+
+pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value, client: u64) {
+    let mut shop = ShopClient { group, worker, item, warehouses: warehouses(item) };
+    // Only one client stops items, so that no other resumes them early.
+    match (client, shop.worker.rng.below(100)) {
+        (0, 0..25) => Box::pin(shop.stop_item()).await,
+        (0, 25..60) => drop(Box::pin(shop.record_sale()).await),
+        (_, 60..75) if shop.has(OrderFeature::Move) => Box::pin(shop.move_stock()).await,
+        (_, 75..80) => {
+            let item = shop.any_item();
+            Box::pin(read_stock(shop.worker, &item)).await;
+        }
+        (_, 80..88) => Box::pin(shop.cancel_placement()).await,
+        _ => drop(Box::pin(shop.sell_basket()).await),
+    }
+}
+
+/// One client during one turn. Its scenes return `None` if they end early.
+struct ShopClient<'a> {
+    group: &'a ClientGroup,
+    worker: &'a mut Worker,
+    item: &'a Value,
+    warehouses: Vec<Value>,
+}
+
+impl ShopClient<'_> {
+    fn has(&self, feature: OrderFeature) -> bool {
+        self.group.orders.has(feature)
+    }
+
+    /// Decides at random to use a feature, if the cluster has it.
+    fn tries(&mut self, feature: OrderFeature, percent: u64) -> bool {
+        self.worker.rng.percent(percent) && self.has(feature)
+    }
+
+    fn any_item(&mut self) -> Value {
+        self.warehouses.get(self.worker.rng.index(3)).unwrap_or(self.item).clone()
+    }
+
+    /// Returns the terms of a new basket with lines of two items.
+    fn plain_basket(&mut self, ttl_ms: u64) -> Value {
+        self.worker.rng.shuffle(&mut self.warehouses);
+        let lines = [self.item, &self.warehouses[0]].map(|item| {
+            let quantity = Some(self.worker.rng.between(1, 3));
+            Value { item: item.item.clone(), quantity, ..Value::default() }
+        });
+        let (key, lines) = (Some(self.worker.fresh_key()), Some(lines.to_vec()));
+        Value { basket: key.clone(), key, lines, ttl_ms: Some(ttl_ms), ..on_shop(self.item) }
+    }
+
+    /// As [`Self::plain_basket`], but a line may be missing or may choose its warehouse.
+    fn basket(&mut self, ttl_ms: u64) -> Value {
+        let mut terms = self.plain_basket(ttl_ms);
+        let lines = terms.lines.get_or_insert_default();
+        if self.tries(OrderFeature::Locations, 40) {
+            lines[1].item = None;
+            lines[1].locations = self.warehouses.iter().map(|it| it.item.clone()).collect();
+        }
+        self.worker.rng.shuffle(lines);
+        if self.worker.rng.percent(20) {
+            lines.pop();
+        }
+        terms
+    }
+
+    /// As [`Self::basket`], but some have a ticket, which no edit, exchange or `from` can go with.
+    fn first_basket(&mut self, ttl_ms: u64) -> Value {
+        let ticket = ticket(self.group, self.item).filter(|_| self.worker.rng.percent(30));
+        let Some(Value { item, buckets, .. }) = ticket else { return self.basket(ttl_ms) };
+        let mut terms = self.plain_basket(ttl_ms);
+        let (lines, quantity) =
+            (terms.lines.get_or_insert_default(), self.worker.rng.between(1, 3));
+        lines.push(Value { item, buckets, quantity: Some(quantity), ..Value::default() });
+        self.worker.rng.shuffle(lines);
+        terms
+    }
+
+    /// Builds a call with a fresh key on an order or a line.
+    fn on_hold(&mut self, id: &str) -> Value {
+        let (hold, key) = (Some(id.to_owned()), Some(self.worker.fresh_key()));
+        Value { hold, key, ..on_shop(self.item) }
+    }
+
+    /// Places an order, and voids its key if the outcome stays unknown.
+    async fn place(&mut self, terms: &Value) -> Option<HoldRow> {
+        granted(self.group, self.item, Box::pin(self.worker.place(terms.clone())).await)
+    }
+
+    async fn finish(&mut self, action: Action, input: &Value) -> Box<Completion> {
+        Box::new(Box::pin(self.worker.finish(action, input.clone())).await)
+    }
+
+    /// Sends two calls at once. Either may get a head start.
+    async fn race(&mut self, mut calls: Box<[(Action, Value); 2]>) {
+        self.worker.rng.shuffle(&mut *calls);
+        Box::pin(self.worker.race(&calls)).await;
+    }
+}
