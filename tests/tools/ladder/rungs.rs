@@ -59,6 +59,7 @@ pub(crate) const SUITES: &[Suite] = &[
         "--profile thin --seconds 20 --faults slow-hand-over --workloads freshness",
     ),
     partition("waiting", "--profile thin --seconds 20 --faults none --workloads waiting"),
+    partition("orders", "--profile thin --seconds 60 --shards 1 --faults none --workloads orders"),
     partition("slow-network", "--profile thin --seconds 20 --faults delay-spike"),
     Suite {
         build: Build::Mixed,
