@@ -25,6 +25,9 @@ export interface Level {
   stockAllocated: number;
 }
 
+/** The units of an order's first line, or of each line. */
+type Quantity = number | number[];
+
 class Session {
   private token = "";
 
@@ -86,6 +89,16 @@ export class Buyer extends Session {
     return this.send("mutation { createStripePaymentIntent }");
   }
 
+  /** Returns the id of a new payment at Mollie, which needs an address. */
+  async createMolliePayment(more = {}): Promise<string> {
+    const address = `{ streetLine1: "A 1", city: "B", postalCode: "1", countryCode: "DE" }`;
+    const create = `mutation($input: MolliePaymentIntentInput!) {
+      setOrderBillingAddress(input: ${address}) { ${ERROR} }
+      createMolliePaymentIntent(input: $input) { ... on MolliePaymentIntent { url } ${ERROR} } }`;
+    const input = { immediateCapture: false, ...more };
+    return (await this.must<{ url: string }>(create, { input })).url;
+  }
+
   async checkOut(): Promise<Outcome> {
     const moved = await this.moveTo("ArrangingPayment");
     return moved.errorCode ? moved : this.pay();
@@ -110,6 +123,10 @@ export class Admin extends Session {
       handler: { code: "stripe", arguments: [{ name: "apiKey", value: "local" },
         { name: "webhookSecret", value: "${WEBHOOK_SECRET}" }] },
       translations: [{ languageCode: en, name: "Stripe" }] }) { id } }`);
+    await this.must(`mutation { createPaymentMethod(input: { code: "mollie", enabled: true,
+      handler: { code: "mollie-payment-handler", arguments: [{ name: "apiKey", value: "local" },
+        { name: "redirectUrl", value: "/thanks" }] },
+      translations: [{ languageCode: en, name: "Mollie" }] }) { id } }`);
   }
 
   async attachChecker(method = 1): Promise<void> {
@@ -132,10 +149,14 @@ export class Admin extends Session {
     return variant.id;
   }
 
-  async updateVariant(id: string, changes: object): Promise<void> {
-    const update = `mutation($input: UpdateProductVariantInput!) {
-      updateProductVariants(input: [$input]) { id } }`;
-    await this.must(update, { input: { id, ...changes } });
+  updateVariant(id: string, changes: object): Promise<void> {
+    return this.updateVariants([{ id, ...changes }]);
+  }
+
+  async updateVariants(input: object[]): Promise<void> {
+    const update = `mutation($input: [UpdateProductVariantInput!]!) {
+      updateProductVariants(input: $input) { id } }`;
+    await this.must(update, { input });
   }
 
   async createLocation(): Promise<string> {
@@ -161,11 +182,11 @@ export class Admin extends Session {
     return this.must(`{ order(id: ${id}) { id code state lines { id } payments { id } } }`);
   }
 
-  /** Fulfils units of an order's first line, and returns the fulfilment's id. */
-  async fulfil(order: Order, quantity: number): Promise<string> {
+  /** Fulfils units of an order, and returns the fulfilment's id. */
+  async fulfil(order: Order, quantity: Quantity): Promise<string> {
     const handler = `{ code: "manual-fulfillment", arguments: [
       { name: "method", value: "Post" }, { name: "trackingCode", value: "1" }] }`;
-    const input = `{ lines: ${firstLine(order, quantity)}, handler: ${handler} }`;
+    const input = `{ lines: ${linesOf(order, quantity)}, handler: ${handler} }`;
     const add = `addFulfillmentToOrder(input: ${input}) { ... on Fulfillment { id } ${ERROR} }`;
     return (await this.must(`mutation { ${add} }`)).id;
   }
@@ -177,7 +198,7 @@ export class Admin extends Session {
 
   /** Cancels units of an order's first line, or the whole order. */
   async cancel(order: Order, quantity?: number): Promise<void> {
-    const lines = quantity ? `lines: ${firstLine(order, quantity)}` : "";
+    const lines = quantity ? `lines: ${linesOf(order, quantity)}` : "";
     await this.must(
       `mutation { cancelOrder(input: { orderId: ${order.id} ${lines} }) { ${ERROR} } }`,
     );
@@ -188,15 +209,16 @@ export class Admin extends Session {
     await this.must(`mutation { ${move} }`);
   }
 
-  /** Sets the quantity of the first line of an order in `Modifying`. */
-  async modify(order: Order, quantity: number, dryRun = false): Promise<void> {
+  /** Sets the quantities of an order in `Modifying`. */
+  async modify(order: Order, quantity: Quantity, dryRun = false): Promise<void> {
     const input = `{ orderId: ${order.id}, dryRun: ${dryRun},
-      adjustOrderLines: ${firstLine(order, quantity)},
+      adjustOrderLines: ${linesOf(order, quantity)},
       refunds: [{ paymentId: ${order.payments[0]?.id}, amount: 1 }] }`;
     await this.must(`mutation { modifyOrder(input: ${input}) { ${ERROR} } }`);
   }
 }
 
-function firstLine({ lines }: Order, quantity: number): string {
-  return `[{ orderLineId: ${lines[0]?.id}, quantity: ${quantity} }]`;
+function linesOf({ lines }: Order, quantity: Quantity): string {
+  const line = (units: number, n: number) => `{ orderLineId: ${lines[n]?.id}, quantity: ${units} }`;
+  return `[${[quantity].flat().map(line).join()}]`;
 }

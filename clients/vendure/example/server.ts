@@ -13,6 +13,7 @@ import {
 import { createRequire } from "node:module";
 
 import type { HoldfastOptions } from "../src";
+import { molliePlugin } from "./mollie-plugin";
 import type { Postgres } from "./postgres";
 import { stripePlugin } from "./stripe-plugin";
 
@@ -21,6 +22,7 @@ export interface ServerSettings {
   postgres: Postgres;
   bank: string;
   stripe: string;
+  mollie: string;
   adminPassword: string;
   holdfast?: HoldfastOptions;
   /** The module of another build of the plugin. */
@@ -63,11 +65,12 @@ const bank = new PaymentMethodHandler({
   },
 });
 
-function plugins({ stripe, holdfast, build = "../src", extension }: ServerSettings) {
+function plugins({ port, stripe, mollie, holdfast, build, extension }: ServerSettings) {
   const load = createRequire(__filename);
   const further = extension ? [(load(extension) as { default: Type<unknown> }).default] : [];
+  further.push(molliePlugin(mollie, `http://127.0.0.1:${port}`, !holdfast || build !== undefined));
   if (!holdfast) return [...further, stripePlugin(stripe)];
-  const { HoldfastCheckout, HoldfastPlugin } = load(build) as typeof import("../src");
+  const { HoldfastCheckout, HoldfastPlugin } = load(build ?? "../src") as typeof import("../src");
   return [...further, stripePlugin(stripe, HoldfastCheckout), HoldfastPlugin.init(holdfast)];
 }
 

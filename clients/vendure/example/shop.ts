@@ -7,6 +7,7 @@ import type { HoldfastOptions } from "../src";
 import { Admin, Buyer, Order } from "./api";
 import { Bank } from "./bank";
 import { Cluster } from "./cluster";
+import { MollieStandIn } from "./mollie";
 import { Postgres, startPostgres } from "./postgres";
 import { Child, freePorts, temporaryFolder } from "./processes";
 import type { ServerSettings } from "./server";
@@ -23,6 +24,7 @@ export class Shop {
     readonly postgres: Postgres,
     readonly bank: Bank,
     readonly stripe: StripeStandIn,
+    readonly mollie: MollieStandIn,
     private readonly ports: number[],
     private readonly settings: Omit<ServerSettings, "port" | "synchronize" | "populate">,
   ) {}
@@ -30,10 +32,14 @@ export class Shop {
   /** Opens the shop with one server, without the plugin. */
   static async open(more: Partial<ServerSettings> = {}, holdfast = Cluster.start()): Promise<Shop> {
     const [cluster, postgres] = await Promise.all([holdfast, startPostgres()]);
-    const [bank, stripe] = [new Bank(), new StripeStandIn()];
-    const providers = { bank: await bank.start(), stripe: await stripe.start() };
+    const [bank, stripe, mollie] = [new Bank(), new StripeStandIn(), new MollieStandIn()];
+    const providers = {
+      bank: await bank.start(),
+      stripe: await stripe.start(),
+      mollie: await mollie.start(),
+    };
     const settings = { postgres, ...providers, adminPassword: randomUUID(), ...more };
-    const shop = new Shop(cluster, postgres, bank, stripe, await freePorts(2), settings);
+    const shop = new Shop(cluster, postgres, bank, stripe, mollie, await freePorts(2), settings);
     await shop.startServer(0, { synchronize: true, populate: true });
     shop.admin = await new Admin(shop.url(0)).logIn(settings.adminPassword);
     await shop.admin.createPaymentMethods();
@@ -79,7 +85,7 @@ export class Shop {
 
   /** Returns the money that the providers have kept for an order. */
   balance({ code }: Order): number {
-    return this.bank.balance(code) + this.stripe.balance(code);
+    return this.bank.balance(code) + this.stripe.balance(code) + this.mollie.balance(code);
   }
 
   /** Counts the bank's charges for these buyers. */

@@ -19,6 +19,8 @@ import { Cart, HoldfastClaim, HoldfastOutbox } from "./tables";
 
 export const ENDED = ["hold-expired", "hold-released", "not-found"];
 
+export type ClaimFilter = (claim: HoldfastClaim) => boolean;
+
 @Injectable()
 export class Attempts {
   constructor(
@@ -37,14 +39,14 @@ export class Attempts {
     if (own.length > 0) await db.delete(HoldfastOutbox, { id: In(own.map(({ id }) => id)) });
   }
 
-  /** Turns an order's held claims into attempts, which `undo` then ends. */
-  async abandon(db: EntityManager, orderId: string): Promise<void> {
-    const held = { orderId, state: "held" } as const;
-    for (const { cart, variantId } of await db.findBy(HoldfastClaim, held)) {
+  /** Turns an order's held claims, or some of them, into attempts, which `undo` then ends. */
+  async abandon(db: EntityManager, orderId: string, isChosen: ClaimFilter = () => true) {
+    const claims = (await db.findBy(HoldfastClaim, { orderId, state: "held" })).filter(isChosen);
+    for (const { cart, variantId } of claims) {
       if (!cart) continue;
       await enqueue(db, { kind: "attempt", cart, isAbandoned: true }, [variantId], orderId);
     }
-    await db.delete(HoldfastClaim, held);
+    await db.remove(claims);
   }
 
   /** Deletes the attempt of a refused placement, even if the request rolls back. */

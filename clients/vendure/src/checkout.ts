@@ -10,6 +10,7 @@ import {
   ID,
   Order,
   OrderLine,
+  Payment,
   ProductVariantTranslation,
   RequestContext,
   StockLevel,
@@ -17,15 +18,17 @@ import {
 import { randomUUID } from "node:crypto";
 import { EntityManager, In } from "typeorm";
 
-import { Attempts, ENDED } from "./attempts";
+import { Attempts, ClaimFilter, ENDED } from "./attempts";
 import { allowances } from "./catalog";
 import { haveLevels, kept, sum } from "./claims";
-import { Database, lock, lockLevels, tentatively, tryLock } from "./database";
+import { Database, lock, tentatively, tryLock } from "./database";
 import { Holdfast, isRefused, must, report } from "./holdfast";
+import { lockLevels } from "./level-locks";
 import { HOLD_MS_MAX } from "./options";
 import { Outage } from "./outage";
-import { paidRows } from "./outbox";
+import { enqueuePaid, paidRows } from "./outbox";
 import { OrderName, OutOfStock, Placement, Wish } from "./placement";
+import { isOwed } from "./refunds";
 import { HoldfastClaim, HoldfastOutbox } from "./tables";
 
 export const UNAVAILABLE = "Stock cannot be reserved at the moment. Please try again shortly.";
@@ -56,12 +59,19 @@ export class Checkout {
         // A second click on "pay" has waited for the first.
         if (await hasMoved(db, order, "ArrangingPayment")) return NOT_PAYABLE;
         if (await db.existsBy(HoldfastOutbox, paidRows(order.id))) return PENDING;
+        await shareHolds(db, String(order.id));
         await this.renew(ctx, db, nameOf(order));
         await this.keep(ctx, order.id, "held");
         return true;
       };
       const answer = tentatively<true | string>(db, check, (it) => it === true);
-      return answer.catch((error) => explain(ctx, db, order, error, soldOut));
+      return answer.catch(async (error) => {
+        // The buyer cannot pay the rest. The caller's transaction may roll back on this refusal.
+        if (error instanceof OutOfStock && (await isPartlyPaid(db, order))) {
+          await enqueuePaid(ctx, this.database.outside, "refund", order.id);
+        }
+        return explain(ctx, db, order, error, soldOut);
+      });
     });
   }
 
@@ -114,12 +124,22 @@ export class Checkout {
     });
   }
 
-  /** @internal Frees the hold of a changed basket, unless a checkout is at work on it. */
-  releaseBasket(ctx: RequestContext, id: ID): Promise<void> {
+  /** @internal Frees a basket's holds, unless a checkout is at work on it. */
+  releaseBasket(ctx: RequestContext, id: ID, isChosen?: ClaimFilter): Promise<void> {
     const orderId = String(id);
     return this.database.inside(ctx, async (db) => {
       if (!(await db.existsBy(HoldfastClaim, { orderId, state: "held" }))) return;
-      if (await tryLock(db, "order", id)) await this.attempts.abandon(db, orderId);
+      if (await tryLock(db, "order", id)) await this.attempts.abandon(db, orderId, isChosen);
+    });
+  }
+
+  /** @internal Frees the hold of a changed basket, unless an open payment may need some of it. */
+  releaseUnwanted(ctx: RequestContext, id: ID): Promise<void> {
+    return this.database.inside(ctx, async (db, ctx) => {
+      const held = await db.findBy(HoldfastClaim, { orderId: String(id), state: "held" });
+      if (held.length === 0) return;
+      const wanted = { order: { id }, productVariantId: In(held.map((it) => it.variantId)) };
+      if (!(await db.existsBy(OrderLine, wanted))) await this.releaseBasket(ctx, id);
     });
   }
 
@@ -159,10 +179,17 @@ export class Checkout {
       .filter((line) => tracked.has(String(line.productVariantId)))
       .map((line) => ({ line, quantity: line.quantity - units(sold, line) }))
       .filter((wish) => wish.quantity > 0);
-    const isCovered = wishes.every(({ line, quantity }) => units(held, line) === quantity);
-    if (isCovered && sum(held, kept) === sum(wishes, (wish) => wish.quantity)) {
+    const missing = wishes
+      .map(({ line, quantity }) => ({ line, quantity: quantity - units(held, line) }))
+      .filter((wish) => wish.quantity > 0);
+    const total = (some: Wish[]) => sum(some, (wish) => wish.quantity);
+    // A basket that has only grown keeps its hold, because the further units may be refused.
+    if (held.length > 0 && sum(held, kept) + total(missing) === total(wishes)) {
       const levels = await db.findBy(StockLevel, { productVariantId: In(variantIds) });
-      if (haveLevels(held, levels)) return held;
+      if (haveLevels(held, levels)) {
+        if (missing.length === 0) return held;
+        return [...held, ...(await this.placement.place(ctx, db, order, missing))];
+      }
     }
     await this.attempts.abandon(db, order.id);
     await this.attempts.undo(db, order.id);
@@ -212,6 +239,16 @@ export function nameOf({ id, code }: Order): OrderName {
 /** Returns whether another request has given the order a new state that is not `harmless`. */
 export async function hasMoved(db: EntityManager, { id, state }: Order, ...harmless: string[]) {
   return !(await db.existsBy(Order, { id, state: In([state, ...harmless]) }));
+}
+
+async function shareHolds(db: EntityManager, orderId: string): Promise<void> {
+  const cart = () => `cart || '{"isShared": true}'`;
+  await db.update(HoldfastClaim, { orderId, state: "held" }, { cart });
+}
+
+async function isPartlyPaid(db: EntityManager, { id }: Order): Promise<boolean> {
+  const where = { order: { id, state: "ArrangingPayment" as const } };
+  return (await db.find(Payment, { where, relations: { refunds: true } })).some(isOwed);
 }
 
 function endedAtOnce(): Error {

@@ -17,9 +17,9 @@ import {
 import { EntityManager, In, Not } from "typeorm";
 
 import { keyOf } from "./baseline";
-import { lockLevels } from "./database";
+import { lockLevels } from "./level-locks";
 import { enqueue, enqueueDelta } from "./outbox";
-import { correctShelf } from "./shelf";
+import { correctShelf, isCounting } from "./shelf";
 import { HoldfastClaim } from "./tables";
 
 /** The units of a fulfilment in one of these states are on the shelf. */
@@ -73,20 +73,44 @@ export async function fulfilledUnits(db: EntityManager, lineId: ID): Promise<num
   return sum(await db.find(FulfillmentLine, { where }), (line) => line.quantity);
 }
 
-/** Follows a change of a line or of its fulfilments, and writes the outbox rows for it. */
-export async function rebalance(ctx: RequestContext, db: EntityManager, lineId: ID): Promise<void> {
-  const [first] = await soldClaims(db, lineId);
-  if (!first) return;
-  await lockLevels(db, [first.variantId]);
-  const claims = await soldClaims(db, lineId);
-  const before = claims.map((claim) => ({ ...claim }));
+/**
+ * Follows changes of lines or of their fulfilments, and writes the outbox rows for them. A line
+ * that is in step takes no lock, so that a capture or a dispatch does not wait for a stock update.
+ */
+export async function rebalance(
+  ctx: RequestContext,
+  db: EntityManager,
+  lineIds: ID[],
+): Promise<void> {
+  const variantOfLine = new Map<ID, string>();
+  for (const lineId of lineIds) {
+    const claims = await soldClaims(db, lineId);
+    if (!claims[0]) continue;
+    const { quantity, fulfilled } = await targetOf(db, lineId);
+    const isInStep =
+      sum(claims, kept) <= quantity && sum(claims, (it) => it.fulfilled) === fulfilled;
+    if (!isInStep || isCounting(ctx)) variantOfLine.set(lineId, claims[0].variantId);
+  }
+  await lockLevels(db, [...variantOfLine.values()]);
+  for (const lineId of variantOfLine.keys()) await rebalanceLine(ctx, db, lineId);
+}
+
+/** Returns a line with the units that it still wants, and the fulfilled part of those. */
+async function targetOf(db: EntityManager, lineId: ID) {
   const line = await db.findOne(OrderLine, {
     where: { id: lineId },
     relations: { order: true },
     loadEagerRelations: false,
   });
   const quantity = !line || line.order.state === "Cancelled" ? 0 : line.quantity;
-  fulfil(claims, Math.min(await fulfilledUnits(db, lineId), quantity));
+  return { line, quantity, fulfilled: Math.min(await fulfilledUnits(db, lineId), quantity) };
+}
+
+async function rebalanceLine(ctx: RequestContext, db: EntityManager, lineId: ID): Promise<void> {
+  const claims = await soldClaims(db, lineId);
+  const before = claims.map((claim) => ({ ...claim }));
+  const { line, quantity, fulfilled: target } = await targetOf(db, lineId);
+  fulfil(claims, target);
 
   const newest = claims.toReversed();
   for (const [claim, units] of share(newest, sum(claims, kept) - quantity, (it) => it.parked)) {

@@ -1,8 +1,8 @@
 /** Transactions and locks. The locks of orders and variants end with their transaction. */
 
 import { Injectable } from "@nestjs/common";
-import { ID, RequestContext, StockLevel, TransactionalConnection } from "@vendure/core";
-import { DataSource, EntityManager, In } from "typeorm";
+import { ID, RequestContext, TransactionalConnection } from "@vendure/core";
+import { DataSource, EntityManager } from "typeorm";
 import type { PostgresConnectionOptions } from "typeorm/driver/postgres/PostgresConnectionOptions";
 import type { PostgresDriver } from "typeorm/driver/postgres/PostgresDriver";
 
@@ -144,21 +144,6 @@ export async function tryLock(db: EntityManager, subject: Subject, id: ID): Prom
   const sql = "SELECT pg_try_advisory_xact_lock(hashtextextended($1, 0)) AS taken";
   const [row] = await db.query<{ taken: boolean }[]>(sql, [name(subject, id)]);
   return row?.taken === true;
-}
-
-/**
- * Locks the stock levels of some variants, and with them their sold claims. Vendure reads a level
- * and then writes it, which loses concurrent changes without this lock.
- */
-export function lockLevels(db: EntityManager, variantIds: ID[]): Promise<StockLevel[]> {
-  return withLockLimit(db, () =>
-    db.find(StockLevel, {
-      where: { productVariantId: In(variantIds) },
-      order: { id: "ASC" },
-      loadEagerRelations: false,
-      lock: { mode: "pessimistic_write" },
-    }),
-  );
 }
 
 function name(subject: Subject, id: ID): string {

@@ -35,8 +35,8 @@ export class Handlers {
       await enqueue(db, { kind: "moved" }, ids);
     });
     this.on(OrderLineEvent, async (db, { ctx, order, orderLine }) => {
-      if (!order.active) await rebalance(ctx, db, orderLine.id);
-      else if (order.state === "AddingItems") await this.checkout.releaseBasket(ctx, order.id);
+      if (!order.active) await rebalance(ctx, db, [orderLine.id]);
+      else if (order.state === "AddingItems") await this.checkout.releaseUnwanted(ctx, order.id);
     });
     this.on(OrderEvent, async (db, { ctx, type, entity }) => {
       if (type === "deleted") await this.checkout.releaseBasket(ctx, entity.id);

@@ -8,7 +8,7 @@ import { ID, StockLevel } from "@vendure/core";
 import { EntityManager, In, MoreThan, Not } from "typeorm";
 
 import { setBaseline } from "./baseline";
-import { lockLevels } from "./database";
+import { lockLevels } from "./level-locks";
 import { batches, enqueue } from "./outbox";
 import { HoldfastBaseline, HoldfastClaim, HoldfastItem } from "./tables";
 
@@ -19,8 +19,8 @@ export async function deleteLocation<T>(
   remove: () => Promise<T>,
 ): Promise<T> {
   const levels = await db.findBy(StockLevel, { stockLocationId: id });
-  const variants = batches(levels.map((level) => String(level.productVariantId)));
-  for (const ids of variants) await lockLevels(db, ids);
+  const variants = levels.map((level) => String(level.productVariantId));
+  await lockLevels(db, variants);
   const result = await remove();
   if (await db.existsBy(StockLevel, { stockLocationId: id })) return result;
 
@@ -31,7 +31,7 @@ export async function deleteLocation<T>(
     await moveBaselines(db, source, target);
   }
   await db.delete(HoldfastBaseline, { locationId: source });
-  for (const ids of variants) {
+  for (const ids of batches(variants)) {
     await db.delete(HoldfastItem, { variantId: In(ids), locationId: In([source, target]) });
     await enqueue(db, { kind: "moved" }, ids);
   }

@@ -7,7 +7,7 @@ export interface HoldfastOptions extends ClientOptions {
   nodes: string | readonly string[];
   /** Begins the name of every item. Each Vendure database needs its own. Default: `vendure/`. */
   prefix?: string;
-  /** How long an order in `ArrangingPayment` keeps its units. Default: 15 minutes. */
+  /** How long an order keeps its units while it awaits its payment. Default: 15 minutes. */
   holdMs?: number;
   /** The time that a hold must have left when a payment begins. Default: 5 minutes. */
   paymentMs?: number;

@@ -4,10 +4,10 @@ import { Injectable } from "@nestjs/common";
 import {
   Channel,
   isGraphQlErrorResult,
-  Logger,
   Order,
   OrderService,
   orderTotalIsCovered,
+  PaymentMethodService,
   PaymentService,
   RequestContext,
   RequestContextService,
@@ -17,9 +17,9 @@ import { EntityManager, In } from "typeorm";
 
 import { Attempts } from "./attempts";
 import { Database, tryLock } from "./database";
-import { LOG, report } from "./holdfast";
+import { report } from "./holdfast";
 import { DUE, enqueuePaid, paidRows, postpone } from "./outbox";
-import { giveBack, isOwed, isUnconfirmed, REASON } from "./refunds";
+import { addNote, describeReturn, giveBack, isOwed, REASON } from "./refunds";
 import { HoldfastOutbox } from "./tables";
 
 /** Each refusal by a provider adds a failed refund to the order, so the tries become rare. */
@@ -39,6 +39,7 @@ export class OrderSync {
     private readonly database: Database,
     private readonly attempts: Attempts,
     private readonly contexts: RequestContextService,
+    private readonly methods: PaymentMethodService,
     private readonly orders: OrderService,
     private readonly payments: PaymentService,
   ) {}
@@ -133,22 +134,31 @@ export class OrderSync {
   }
 
   private async conclude(step: Step, failure: string): Promise<void> {
-    const { db, order, rows } = step;
+    const { ctx, db, order, rows } = step;
     const owed = order.payments.filter(isOwed).map(({ id }) => id);
     if (owed.length > 0) {
       await postpone(db, byId(rows), failure, REFUND_RETRY_SECONDS_MAX);
       if (rows.some((row) => row.tries > 0)) return;
-      return this.note(step, `The refund of payment ${owed.join(", ")} failed, and is repeated.`);
+      return this.note(
+        step,
+        `The refund of payment ${owed.join(", ")} failed, and is repeated. If you refund it at ` +
+          `your provider, cancel the payment in Vendure afterwards. Cause: ${failure}`,
+      );
     }
     await db.delete(HoldfastOutbox, byId(rows));
-    const open = order.payments.filter(isUnconfirmed).map(({ id }) => id);
-    const advice = `Check at your provider that payment ${open.join(", ")} is refunded.`;
-    await this.note(step, open.length > 0 ? advice : "The money was given back.");
+    const sentences: string[] = [];
+    for (const payment of order.payments) {
+      // A payment can be manual, or outlive its method.
+      const method = await this.methods
+        .getMethodAndOperations(ctx, payment.method)
+        .catch(() => undefined);
+      sentences.push(describeReturn(payment, method?.handler));
+    }
+    if (sentences.length > 0) await this.note(step, sentences.join(" "));
   }
 
-  private async note({ ctx, order }: Step, note: string): Promise<void> {
-    Logger.warn(`Order ${order.code}: ${note}`, LOG);
-    await this.orders.addNoteToOrder(ctx, { id: order.id, note, isPublic: false });
+  private note({ ctx, order }: Step, note: string): Promise<void> {
+    return addNote(this.orders, ctx, order, note);
   }
 }
 

@@ -13,11 +13,13 @@ import {
 } from "@vendure/core";
 
 import { Attempts } from "./attempts";
+import { BulkWriters } from "./bulk-writers";
 import { holdfastChecker } from "./checker";
 import { Checkout } from "./checkout";
 import { Database } from "./database";
 import { Handlers } from "./handlers";
 import { Holdfast } from "./holdfast";
+import { Mollie } from "./mollie";
 import { HoldfastOptions, Settings } from "./options";
 import { OrderSync } from "./order-sync";
 import { Outage } from "./outage";
@@ -78,7 +80,7 @@ function shopStrategy({ catalogOptions, orderOptions }: ConfigService): ShopStra
   providers: [
     { provide: Settings, useFactory: givenSettings },
     { provide: ShopStrategy, useFactory: shopStrategy, inject: [ConfigService] },
-    ...[Attempts, Checkout, Database, Handlers, Holdfast, Outage, Placement],
+    ...[Attempts, BulkWriters, Checkout, Database, Handlers, Holdfast, Mollie, Outage, Placement],
     ...[OrderSync, Sender, StockWriters, Transitions, VariantSync, Watcher],
   ],
 })
@@ -93,6 +95,7 @@ export class HoldfastPlugin implements OnModuleInit, OnApplicationBootstrap, OnM
   }
 
   constructor(
+    private readonly bulkWriters: BulkWriters,
     private readonly database: Database,
     private readonly handlers: Handlers,
     private readonly sender: Sender,
@@ -106,6 +109,7 @@ export class HoldfastPlugin implements OnModuleInit, OnApplicationBootstrap, OnM
     this.handlers.register();
     this.transitions.wrap();
     this.writers.wrap();
+    this.bulkWriters.wrap();
   }
 
   onApplicationBootstrap(): void {

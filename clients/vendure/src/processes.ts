@@ -9,9 +9,11 @@ import {
 } from "@vendure/core";
 
 import { Checkout } from "./checkout";
-import { rebalance } from "./claims";
+import { NOT_FULFILLED, rebalance } from "./claims";
 import { checkingPaidOrder, isWebhook, reallocating } from "./context";
 import { Database } from "./database";
+import { lockLines } from "./level-locks";
+import { Mollie } from "./mollie";
 import { Transitions } from "./transitions";
 
 /** In these states a checkout is over without a sale. A shop's own states keep the hold. */
@@ -66,7 +68,8 @@ export function aroundOrders(processes: OrderProcess<string>[]): OrderProcess<st
     },
     async onTransitionEnd(from, to, { ctx, order }) {
       if (to !== "Cancelled" && !PAID.includes(to)) return;
-      for (const { id } of order.lines) await database.inside(ctx, (db) => rebalance(ctx, db, id));
+      const lineIds = order.lines.map((line) => line.id);
+      await database.inside(ctx, (db) => rebalance(ctx, db, lineIds));
     },
   };
   return around(first, processes, last);
@@ -85,7 +88,10 @@ export function aroundBaskets(interceptors: OrderInterceptor[]): OrderIntercepto
 export function aroundPayments(processes: PaymentProcess<string>[]): PaymentProcess<string>[] {
   let transitions: Transitions;
   const first: PaymentProcess<string> = {
-    init: (injector) => void (transitions = injector.get(Transitions)),
+    init(injector) {
+      transitions = injector.get(Transitions);
+      injector.get(Mollie).wrap(injector);
+    },
   };
   const last: PaymentProcess<string> = {
     async onTransitionStart(from, to, { ctx, order, payment }) {
@@ -103,16 +109,17 @@ export function aroundFulfilments(
   let database: Database;
   const first: FulfillmentProcess<string> = {
     init: (injector) => void (database = injector.get(Database)),
-    onTransitionEnd(from, to, { ctx }) {
+    async onTransitionEnd(from, to, { ctx, fulfillment }) {
       reallocating.set(ctx, to === "Cancelled");
+      if (!NOT_FULFILLED.includes(from) && !NOT_FULFILLED.includes(to)) return;
+      await database.inside(ctx, (db) => lockLines(db, fulfillment.lines));
     },
   };
   const last: FulfillmentProcess<string> = {
     async onTransitionEnd(from, to, { ctx, fulfillment }) {
       reallocating.set(ctx, false);
-      for (const { orderLineId } of fulfillment.lines) {
-        await database.inside(ctx, (db) => rebalance(ctx, db, orderLineId));
-      }
+      const lineIds = fulfillment.lines.map((line) => line.orderLineId);
+      await database.inside(ctx, (db) => rebalance(ctx, db, lineIds));
     },
   };
   return around(first, processes, last);

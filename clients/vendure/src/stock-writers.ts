@@ -14,7 +14,8 @@ import {
 import { EntityManager } from "typeorm";
 
 import { shiftBaseline } from "./baseline";
-import { Database, lockLevels } from "./database";
+import { Database } from "./database";
+import { lockLevels } from "./level-locks";
 import { deleteLocation } from "./location";
 import { enqueue, enqueueDelta } from "./outbox";
 import { isCounting } from "./shelf";

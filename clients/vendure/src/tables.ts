@@ -61,6 +61,8 @@ export interface Cart {
   item: string;
   buyer: string;
   id?: string;
+  /** `mayPay` has found it held, so more than one payment may rely on it. */
+  isShared?: true;
 }
 
 /** The job of an outbox row. Every job is safe to repeat. */

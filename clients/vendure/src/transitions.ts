@@ -22,15 +22,17 @@ import { allowances } from "./catalog";
 import { Checkout, explain, hasMoved, nameOf, PENDING } from "./checkout";
 import { haveLevels } from "./claims";
 import { isUnattended, isWebhook } from "./context";
-import { Database, lockLevels, tentatively, tryLock } from "./database";
+import { Database, tentatively, tryLock } from "./database";
 import { report } from "./holdfast";
+import { lockLevelsYielding } from "./level-locks";
 import { Outage } from "./outage";
 import { enqueuePaid, paidRows } from "./outbox";
 import { OutOfStock } from "./placement";
+import { addNote, paymentName } from "./refunds";
 import { HoldfastClaim, HoldfastOutbox } from "./tables";
 
 const REFUNDING = "The reservation has expired and the stock is gone. The payment is refunded.";
-const BUSY = "Another request is changing this order. Please try again shortly.";
+export const BUSY = "Another request is changing this order. Please try again shortly.";
 const REPEATED = "This payment is already recorded.";
 
 /** The message for the buyer, if the transition must not happen. */
@@ -141,8 +143,15 @@ export class Transitions {
         const isCopy = (it: Payment) => isPaid || (isWebhook(ctx) && it.amount === payment.amount);
         if (earlier.some((it) => it.state === state && isCopy(it))) return REPEATED;
       }
+      const open = await openBefore(db, order, payment);
+      // A payment plugin warns of a second payment only if the first has completed the order.
+      if (open <= 0 && payment.amount > 0) {
+        const advice = "Refund it, unless a later note says that this was done.";
+        const note = `The order was already paid before ${paymentName(payment)}. ${advice}`;
+        await addNote(this.orders, ctx, order, note);
+      }
       if (isLate) await enqueuePaid(ctx, db, "complete", order.id);
-      else if (isWebhook(ctx) && (await isPartial(db, order, payment))) {
+      else if (isWebhook(ctx) && payment.amount < open) {
         await this.holdOrRefund(ctx, db, order);
       }
       return undefined;
@@ -188,7 +197,8 @@ export class Transitions {
     return (await allowances(db, variantIds)).size > 0;
   }
 
-  private async locks(db: EntityManager, order: Order): Promise<boolean> {
+  /** Returns false if the wait for the order's lock has failed. */
+  async locks(db: EntityManager, order: Order): Promise<boolean> {
     try {
       await this.checkout.lock(db, order.id);
       return true;
@@ -213,17 +223,17 @@ export class Transitions {
   }
 }
 
-/** Returns whether a new payment leaves a part of the order's total open. */
-async function isPartial(db: EntityManager, order: Order, payment: Payment): Promise<boolean> {
+/** Returns the part of the order's total that was open before a new payment. */
+async function openBefore(db: EntityManager, order: Order, payment: Payment): Promise<number> {
   const where = { order: { id: order.id }, id: Not(payment.id) };
   const payments = await db.find(Payment, { where, relations: { refunds: true } });
-  return totalCoveredByPayments(new Order({ payments })) + payment.amount < order.totalWithTax;
+  return order.totalWithTax - totalCoveredByPayments(new Order({ payments }));
 }
 
 /** Locks the levels of some claims while a failure can still be repeated from the outbox. */
 async function lockClaimed(db: EntityManager, claims: HoldfastClaim[]): Promise<void> {
   const variantIds = claims.map((claim) => claim.variantId);
-  const levels = await tentatively(db, () => lockLevels(db, variantIds));
+  const levels = await tentatively(db, () => lockLevelsYielding(db, variantIds));
   if (!haveLevels(claims, levels)) {
     throw new Error("a stock location was deleted during the payment");
   }

@@ -6,6 +6,8 @@ import { stopAll } from "../example/processes";
 import { alone, openShops, the } from "./fixture";
 import { upgrade } from "./upgrade.test";
 import "./payments.test";
+import "./mollie.test";
+import "./locks.test";
 import { createChannel } from "./stock.test";
 import "./law.test";
 import "./outage.test";

@@ -27,7 +27,8 @@ export let alone: Fixture;
 export async function openShops(): Promise<void> {
   const build = process.env.PLUGIN === "released" ? RELEASED : undefined;
   const settings = { build, extension: join(__dirname, "warehouse.js") };
-  const cluster = Cluster.start();
+  // Without `--shop`, a cart can cross shards, which is the harder case for the plugin.
+  const cluster = Cluster.start("--shards=2");
   const open = async () => new Fixture(await Shop.open(settings, cluster));
   [the, alone] = await Promise.all([open(), open()]);
   shop = the.shop;
@@ -45,6 +46,11 @@ export function repeated(name: string, run: (round: number) => Promise<void>): v
       throw error;
     }
   });
+}
+
+/** Returns the statement that locks a variant's levels. */
+export function lockOf(variant: string): string {
+  return `SELECT FROM stock_level WHERE "productVariantId" = ${variant} FOR UPDATE`;
 }
 
 export class Fixture {
@@ -114,6 +120,24 @@ export class Fixture {
     return task().finally(() => blocker.release(true));
   }
 
+  /** Locks a variant's levels until each task in turn waits for a lock, or has ended. */
+  async overlap(variant: string, tasks: (() => Promise<unknown>)[]): Promise<void> {
+    const begun: Promise<unknown>[] = [];
+    let ended = 0;
+    await this.whileLocked(lockOf(variant), async () => {
+      for (const task of tasks) {
+        const running = task();
+        begun.push(running);
+        void Promise.allSettled([running]).then(() => ended++);
+        await until("each task waits or has ended", async () => {
+          const { rows } = await this.sql.query("SELECT FROM pg_locks WHERE NOT granted");
+          return rows.length + ended >= begun.length;
+        });
+      }
+    });
+    await Promise.all(begun);
+  }
+
   async buy(units: Record<string, number>): Promise<Order> {
     const order = await (await this.buyer(units)).checkOut();
     assert.equal(order.state, "PaymentSettled", `${JSON.stringify(order)}\n${this.shop.logs}`);
@@ -134,6 +158,22 @@ export class Fixture {
 
   async outbox(): Promise<number> {
     return (await this.sql.query("SELECT FROM holdfast_outbox")).rows.length;
+  }
+
+  drained(): Promise<void> {
+    return until("the outbox is empty", async () => (await this.outbox()) === 0);
+  }
+
+  /** Returns an order's newest note, once the outbox is empty. */
+  async lastNote(order: Order): Promise<string> {
+    await this.drained();
+    return this.newestNote(order);
+  }
+
+  async newestNote({ id }: Order): Promise<string> {
+    const notes = `SELECT data::json->>'note' AS note FROM history_entry
+      WHERE "orderId" = $1 AND type = 'ORDER_NOTE' ORDER BY id DESC`;
+    return (await this.sql.query<{ note: string }>(notes, [id])).rows[0]?.note ?? "";
   }
 
   /** Waits for an empty outbox and for these figures in both systems, with nothing held. */

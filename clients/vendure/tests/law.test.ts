@@ -2,6 +2,10 @@
  * With the plugin, no flow ends worse than without it. Two shops get the same random actions, and
  * must have the same stock, orders and money after each. The plugin may differ in two ways: it
  * refuses units that other buyers hold, and it refunds a payment for units that are gone.
+ * Mollie's plugin cannot cancel an authorization, so there a note must ask for that.
+ *
+ * Some baskets have a free gift as their second line. Their payments overlap with a bulk update,
+ * which names the gift first.
  *
  * The actions leave out three cases that Vendure alone miscounts: lowering a fulfilled line, a line
  * at two locations, and changing an order whose location was deleted. Other tests cover these.
@@ -11,26 +15,32 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 
 import { Admin, Buyer } from "../example/api";
+import type { MollieStatus } from "../example/mollie";
 import { succeeds } from "../example/processes";
 import { sum } from "../src/claims";
 import { alone, Fixture, PRICE, repeated, the } from "./fixture";
 
 const SEED = Number(process.env.SEED ?? 1);
-const STEPS = 80;
+const STEPS = 100;
+const GIFTS = STEPS;
 
+/** The news in a webhook. `succeeded` comes from Stripe. */
+type Status = MollieStatus | "succeeded";
 type Actions = Record<string, () => Promise<unknown>>;
 
 interface Side {
   it: Fixture;
   variant: string;
   location: string;
+  gift: string;
 }
 
 /** One buyer's order in both shops. Each pair has the shop with the plugin first. */
 interface Visit {
   buyers: Buyer[];
   units: number;
-  stage: "basket" | "card" | "intent" | "paid" | "fulfilled" | "over";
+  stage: "basket" | "card" | "intent" | "mollie" | "authorized" | "paid" | "fulfilled" | "over";
+  hasGift: boolean;
   isHeld?: boolean;
   intents?: string[];
   parcels?: string[];
@@ -65,15 +75,17 @@ class Sequence {
     await this.both(({ it, location }) => it.shop.admin.deleteLocation(location, "1"));
     for (const side of this.sides) side.location = "1";
     for (const visit of this.visits) {
-      if (visit.stage === "paid" || visit.stage === "fulfilled") visit.stage = "over";
+      if (["authorized", "paid", "fulfilled"].includes(visit.stage)) visit.stage = "over";
     }
   }
 
   async finish(): Promise<void> {
     await this.expire();
     const { stockOnHand, stockAllocated } = await this.level();
-    const { variant } = this.sides[0];
+    const { variant, gift } = this.sides[0];
     await the.agree(variant, stockOnHand, stockAllocated, { reserved: this.reserved });
+    const gifts = await alone.shop.admin.level(this.sides[1].gift);
+    await the.agree(gift, gifts.stockOnHand, gifts.stockAllocated);
     await this.compare(this.visits);
   }
 
@@ -124,14 +136,28 @@ class Sequence {
       visit.stage = "over";
     };
     const pay = () =>
-      this.advance(visit, "paid", async (it) => assert(!(await it.pay()).errorCode));
+      this.advance(visit, "paid", (it, n) =>
+        this.duringUpdate(visit, n, async () => assert(!(await it.pay()).errorCode)),
+      );
+    const capture = () => become("paid", (admin, buyer, n) => this.deliver(visit, n, "paid"));
     switch (visit.stage) {
       case "basket":
-        return { enter: () => this.enter(visit), intent: () => this.createIntent(visit) };
+        return {
+          enter: () => this.enter(visit),
+          intent: () => this.createIntent(visit, "intent"),
+          mollie: () => this.createIntent(visit, "mollie"),
+        };
       case "card":
         return this.below(3) > 0 ? { pay } : { back, cancel };
       case "intent":
-        return { webhook: () => this.webhook(visit) };
+        return { webhook: () => this.webhook(visit, "succeeded") };
+      case "mollie":
+        return {
+          paid: () => this.webhook(visit, "paid"),
+          authorized: () => this.webhook(visit, "authorized"),
+        };
+      case "authorized":
+        return { capture };
       case "paid":
         return this.below(2) > 0 ? { fulfil } : { lower, cancel };
       default:
@@ -141,10 +167,13 @@ class Sequence {
 
   private async arrive(): Promise<void> {
     const units = 1 + this.below(3);
-    const fill = ({ it, variant }: Side) => it.buyer({ [variant]: units }).catch(() => undefined);
+    const hasGift = this.below(2) > 0;
+    const fill = ({ it, variant, gift }: Side) =>
+      it.buyer({ [variant]: units, ...(hasGift && { [gift]: 1 }) }).catch(() => undefined);
     const [ours, theirs] = await this.both(fill);
     assert.equal(!ours, !theirs);
-    if (ours && theirs) this.visits.push({ buyers: [ours, theirs], units, stage: "basket" });
+    if (ours && theirs)
+      this.visits.push({ buyers: [ours, theirs], units, hasGift, stage: "basket" });
   }
 
   private enter(visit: Visit): Promise<void> {
@@ -152,31 +181,60 @@ class Sequence {
     return this.advance(visit, "card", move);
   }
 
-  private createIntent(visit: Visit): Promise<void> {
+  private createIntent(visit: Visit, stage: "intent" | "mollie"): Promise<void> {
     const intents: string[] = (visit.intents = []);
-    return this.advance(visit, "intent", async (it) => intents.push(await it.createIntent()));
+    const create = (it: Buyer) =>
+      stage === "mollie" ? it.createMolliePayment() : it.createIntent();
+    return this.advance(visit, stage, async (it) => intents.push(await create(it)));
   }
 
   /** The plugin must agree exactly if the units are there. Only then does the other shop follow. */
-  private async advance(visit: Visit, stage: Visit["stage"], act: (it: Buyer) => Promise<unknown>) {
+  private async advance(
+    visit: Visit,
+    stage: Visit["stage"],
+    act: (it: Buyer, n: number) => Promise<unknown>,
+  ) {
     const hasUnits = await this.hasUnits(visit);
-    assert.equal(await succeeds(act(visit.buyers[0]!)), hasUnits);
+    assert.equal(await succeeds(act(visit.buyers[0]!, 0)), hasUnits);
     if (!hasUnits) return;
-    await act(visit.buyers[1]!);
+    await act(visit.buyers[1]!, 1);
     Object.assign(visit, { stage, isHeld: stage !== "paid" });
   }
 
-  private async webhook(visit: Visit): Promise<void> {
+  private async webhook(visit: Visit, status: Status): Promise<void> {
     const hasUnits = await this.hasUnits(visit);
     await this.both(async ({ it: { shop } }, n) => {
       // Vendure alone would sell a rival's units, or keep the money without a record.
-      if (!hasUnits && n === 1) return shop.admin.cancel(visit.buyers[n]!.order);
-      assert.equal(await shop.stripe.succeed(visit.intents![n]!, shop.url(0)), 200);
+      if (!hasUnits && n === 1) {
+        await shop.admin.cancel(visit.buyers[n]!.order);
+        if (status !== "authorized") return;
+      }
+      await this.duringUpdate(visit, n, () => this.deliver(visit, n, status));
     });
-    Object.assign(visit, { stage: hasUnits ? "paid" : "over", isHeld: false });
+    const stage = status === "authorized" ? status : "paid";
+    Object.assign(visit, { stage: hasUnits ? stage : "over", isHeld: false });
     const { order } = visit.buyers[0]!;
     if (hasUnits) assert.equal(the.shop.balance(order), visit.units * PRICE);
+    else if (status === "authorized") assert.match(await the.lastNote(order), /^Cancel or refund/);
     else await the.refunds(order);
+  }
+
+  private async deliver({ intents }: Visit, n: number, status: Status): Promise<void> {
+    const [{ shop }, id] = [this.sides[n]!.it, intents![n]!];
+    if (status === "succeeded") assert.equal(await shop.stripe.succeed(id, shop.url(0)), 200);
+    else assert.equal(await shop.mollie.report(id, status), 201);
+  }
+
+  /** The update repeats the present counts, so its turn does not change the result. */
+  private async duringUpdate({ hasGift }: Visit, n: number, pay: () => Promise<void>) {
+    if (!hasGift) return pay();
+    const { it, variant, location, gift } = this.sides[n]!;
+    const { stockOnHand } = await this.level();
+    const counts = [
+      { id: gift, stockOnHand: GIFTS },
+      { id: variant, stockLevels: [{ stockLocationId: location, stockOnHand }] },
+    ];
+    await it.overlap(gift, [() => it.shop.admin.updateVariants(counts), pay]);
   }
 
   private async expire(): Promise<void> {
@@ -224,8 +282,9 @@ async function stockUp(it: Fixture): Promise<Side> {
   const { admin } = it.shop;
   const [variant, location] = [await admin.createVariant(0), await admin.createLocation()];
   await admin.setStock(variant, location, 7);
+  const gift = await admin.createVariant(GIFTS, { price: 0 });
   if (it === the) await the.agree(variant, 7, 0, { location });
-  return { it, variant, location };
+  return { it, variant, location, gift };
 }
 
 repeated(`no flow ends worse than without the plugin, from seed ${SEED} on`, async (round) => {

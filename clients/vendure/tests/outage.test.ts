@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { after, before, describe } from "node:test";
 
-import { until } from "../example/processes";
 import { repeated, shop, the } from "./fixture";
 
 repeated("a buyer who pays during an outage and goes back gets the order", async () => {
@@ -33,21 +32,26 @@ repeated("webhooks during an outage are recorded, and completed after it", async
 });
 
 repeated("while Holdfast is frozen, only orders with tracked variants wait", async () => {
-  const variant = await the.variant(1);
+  const variant = await the.variant(2);
   const untracked = await shop.admin.createVariant(0, { trackInventory: "FALSE" });
   const [waiting, other] = [await the.buyer({ [variant]: 1 }), await the.buyer({ [untracked]: 1 })];
   const intents = [await waiting.createIntent(), await other.createIntent()];
+  const atMollie = await the.buyer({ [variant]: 1 });
+  const payment = await atMollie.createMolliePayment();
   await the.withoutSender(async () => {
     for (const node of shop.cluster.nodes) node.signal("SIGSTOP");
     try {
       for (const id of intents) assert.equal(await shop.stripe.succeed(id, shop.url(0)), 200);
       assert.equal((await shop.admin.order(other.order.id)).state, "PaymentSettled");
+      assert.equal(await shop.mollie.report(payment, "authorized"), 201);
+      assert.equal(await shop.mollie.report(payment, "paid"), 201);
     } finally {
       for (const node of shop.cluster.nodes) node.signal("SIGCONT");
     }
   });
   await the.completes(waiting.order);
-  await the.agree(variant, 1, 1);
+  await the.completes(atMollie.order);
+  await the.agree(variant, 2, 2);
 });
 
 void describe("with calls that outlast the outage, so no timeout frees a connection", () => {
@@ -68,7 +72,7 @@ void describe("with calls that outlast the outage, so no timeout frees a connect
       assert(products.totalItems > 0);
       await shop.cluster.recover();
       const held = (await Promise.all(moves)).filter((moved) => !moved.errorCode).length;
-      await until("the outbox is empty", async () => (await the.outbox()) === 0);
+      await the.drained();
       assert.equal((await the.stock(variant)).held, held);
     });
   }

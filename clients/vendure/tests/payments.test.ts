@@ -1,8 +1,11 @@
 /** Payments by webhook through the real Stripe plugin, and refunds. */
 
+import { Payment, PaymentMethodHandler, PaymentState, RefundState } from "@vendure/core";
 import assert from "node:assert/strict";
+import { test } from "node:test";
 
 import { until } from "../example/processes";
+import { describeReturn } from "../src/refunds";
 import { PRICE, repeated, shop, the } from "./fixture";
 
 const deliver = (intent: string) => shop.stripe.succeed(intent, shop.url(0));
@@ -206,4 +209,31 @@ repeated("refunds that hang delay neither another refund nor the stock", async (
   }
   for (const { order } of late) await the.refunds(order);
   await the.agree(variant, 6, 1);
+});
+
+test("a note claims no refund that the provider has not accepted", () => {
+  const unused = () => assert.fail();
+  const config = {
+    code: "a",
+    description: [],
+    args: {},
+    createPayment: unused,
+    settlePayment: unused,
+  };
+  const bare = new PaymentMethodHandler(config);
+  const full = new PaymentMethodHandler({ ...config, createRefund: unused, cancelPayment: unused });
+  const cases: [PaymentState, RefundState[], PaymentMethodHandler | undefined, RegExp][] = [
+    ["Settled", ["Failed", "Settled"], full, /accepted the refund/],
+    ["Settled", ["Pending"], full, /^Check/],
+    ["Settled", ["Pending"], bare, /^Refund/],
+    ["Cancelled", [], bare, /^Cancel or refund/],
+    ["Cancelled", [], undefined, /^Check/],
+    ["Created", [], full, /^Check/],
+    ["Error", [], full, /^Check/],
+    ["Declined", [], full, /^No money/],
+  ];
+  for (const [state, states, handler, note] of cases) {
+    const refunds = states.map((state) => ({ state }));
+    assert.match(describeReturn(new Payment({ id: 1, amount: 1, state, refunds }), handler), note);
+  }
 });

@@ -263,6 +263,8 @@ for (const authorizeOnly of [false, true]) {
     assert.equal((await buyer.pay({ authorizeOnly })).state, "ArrangingPayment");
     await taken;
     await the.refunds(buyer.order);
+    const accepted = authorizeOnly ? /accepted the cancellation/ : /accepted the refund/;
+    assert.match(await the.lastNote(buyer.order), accepted);
     assert.equal(shop.bank.refunded.filter((code) => code === buyer.order.code).length, 1);
     await the.agree(variant, 1, 1);
   });

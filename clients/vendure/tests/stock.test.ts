@@ -4,19 +4,12 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 
 import { Buyer } from "../example/api";
-import { until } from "../example/processes";
 import { repeated, shop, the } from "./fixture";
 
 repeated("two simultaneous counts of 20 make 20", async () => {
   const variant = await the.variant(10);
-  const lock = `SELECT FROM stock_level WHERE "productVariantId" = ${variant} FOR UPDATE`;
-  const counts = await the.whileLocked(lock, async () => {
-    const begun = [1, 2].map(() => shop.admin.updateVariant(variant, { stockOnHand: 20 }));
-    const waiting = () => the.sql.query("SELECT FROM pg_locks WHERE NOT granted");
-    await until("both counts wait", async () => (await waiting()).rows.length >= 2);
-    return begun;
-  });
-  await Promise.all(counts);
+  const count = () => shop.admin.updateVariant(variant, { stockOnHand: 20 });
+  await the.overlap(variant, [count, count]);
   await the.agree(variant, 20, 0);
 });
 

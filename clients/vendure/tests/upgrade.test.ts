@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { until } from "../example/processes";
 import { RELEASED, repeated, ROUNDS, shop, the } from "./fixture";
 
 let old: Awaited<ReturnType<typeof sellAlone>>;
@@ -31,7 +30,7 @@ async function sellWithRelease() {
   const variant = await shop.admin.createVariant(20);
   const order = await the.buy({ [variant]: 4 });
   await shop.admin.cancelFulfilment(await shop.admin.fulfil(order, 1));
-  await until("the outbox is empty", async () => (await the.outbox()) === 0);
+  await the.drained();
   const enter = () => the.enter({ [variant]: 1 });
   const [holding, paid, back, changed] = await Promise.all([enter(), enter(), enter(), enter()]);
   return { variant, order, holding, paid, back, changed };
