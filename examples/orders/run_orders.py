@@ -178,7 +178,7 @@ def main() -> None:
         parser.error("--kills must be from 0 to 10000")
     with (
         database() as (db, env),
-        cluster(Path(gettempdir()), options.holdfast, FEW_EVENTS, shards=2) as nodes,
+        cluster(Path(gettempdir()), options.holdfast, FEW_EVENTS) as nodes,
     ):
         differences = run_drill(db, env, nodes, options.kills)
     if differences:

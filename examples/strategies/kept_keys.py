@@ -1,10 +1,16 @@
 #!/usr/bin/env python3
-"""Measures the memory that the keys of abandoned orders take after their first day."""
+"""Measures the resident memory that one more abandoned order takes after its first day.
+
+A start reads the pages through a cache, whose memory stays resident. The node therefore first
+abandons orders with long texts that fill this cache, and then the measured ones. It starts again
+two days after each group, and the difference between those starts leaves out its fixed memory.
+"""
 
 import argparse
 import json
 import time
 import uuid
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,21 +20,37 @@ from grown_shop import BATCH, send_batch
 from servers import Cluster, Failure
 
 ITEMS = ["mug", "cap", "pen"]
-SETTLE_SECONDS = 25
+SETTLE_SECONDS = 3
+# Their pages exceed the cache of 32 MiB.
+LONG_ORDERS = 100_000
+SETTINGS = [
+    # The lines are forgotten before a checkpoint writes them, which saves time.
+    "checkpoint.interval_ms=3600000",
+    # A cache that is still filling, or freed memory in a huge page, would count as keys.
+    "log.memory_tail_bytes=1048576",
+    "log.segment_bytes=4194304",
+    "memory.huge_pages=off",
+]
 
 
-def abandon(cluster: Cluster, orders: int) -> None:
-    """Places numbered orders of three lines, which expire after a second."""
-    for item in ITEMS:
-        cluster.call("item", "create", item, "--total", str(orders))
-    lines = [{"item": item, "quantity": 1} for item in ITEMS]
+def abandon(cluster: Cluster, orders: int, items: list[str], width: int = 0) -> None:
+    """Places numbered orders, which expire after a second. Pads their texts to `width`."""
+    lines = [{"item": item, "quantity": 1} for item in items]
 
     def order(n: int) -> dict[str, Any]:
-        names = {"key": str(uuid.uuid4()), "buyer": f"b{n}", "reference": f"o{n}"}
+        names = {"key": str(uuid.uuid4()), "buyer": f"cus_{n:010}", "reference": f"o{n:06}"}
+        names = {name: text.ljust(width, "x") for name, text in names.items()}
         return {"op": "order", "ttl_ms": 1000, "lines": lines, **names}
 
     for first in range(0, orders, BATCH):
         send_batch(cluster.urls, [order(first + n) for n in range(BATCH)])
+
+
+def metric(cluster: Cluster, name: str) -> float:
+    """Returns the sum over a metric's labels."""
+    with servers.DIRECT.open(f"{cluster.urls}/metrics") as response:
+        lines = response.read().decode().splitlines()
+    return sum(float(it.split()[-1]) for it in lines if it.startswith(f"holdfast_{name}{{"))
 
 
 def memory_on(cluster: Cluster, day: int, keys: int) -> int:
@@ -38,33 +60,44 @@ def memory_on(cluster: Cluster, day: int, keys: int) -> int:
         raise Failure("libfaketime was not found: install it")
     node = cluster.nodes[0]
 
-    def has_keys() -> bool:
-        with servers.DIRECT.open(f"{cluster.urls}/admin/v1/cluster") as response:
-            return bool(json.load(response).get("retained_records", 0) == keys)
-
-    for _ in range(2):
+    def restart() -> None:
         node.kill()
-        node.start(LD_PRELOAD=str(library), FAKETIME=f"+{day}d", FAKETIME_DONT_FAKE_MONOTONIC="1")
+        clock = {"FAKETIME": f"+{day}d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+        node.start(LD_PRELOAD=str(library), MIMALLOC_PURGE_DELAY="0", **clock)
         servers.retry(lambda: cluster.call("item", "show", ITEMS[0]))
-        servers.wait_until(f"{keys} keys on day {day}", has_keys)
-        time.sleep(SETTLE_SECONDS)
-        resident = node.resident_bytes()
-        servers.retry(lambda: cluster.call("shard", "checkpoint", "0"))
-    return resident
+
+    def has_only_keys() -> bool:
+        with servers.DIRECT.open(f"{cluster.urls}/admin/v1/cluster") as response:
+            retained = int(json.load(response).get("retained_records", 0))
+        return retained == metric(cluster, "holds") == keys
+
+    restart()
+    servers.wait_until(f"only {keys} keys on day {day}", has_only_keys)
+    applied = metric(cluster, "shard_applied_index")
+    with suppress(Failure):  # A large checkpoint outlasts its call.
+        cluster.call("--timeout-ms", "2000", "shard", "checkpoint", "0")
+    servers.wait_until("the checkpoint", lambda: metric(cluster, "checkpoint_index") >= applied)
+    restart()
+    time.sleep(SETTLE_SECONDS)
+    return node.resident_bytes()
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add("binary", nargs="?", default="holdfast")
-    add("--orders", type=up_to(10**7), default=1_000_000, help="in whole thousands (1000000)")
+    add("--orders", type=up_to(10**7), default=200_000, help="in whole thousands (200000)")
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
     options = parser.parse_args()
     orders = max(1, options.orders // BATCH) * BATCH
-    with servers.cluster(options.dir, options.binary, nodes=1) as cluster:
-        abandon(cluster, orders)
-        kept, forgotten = memory_on(cluster, 2, orders), memory_on(cluster, 92, 0)
-    print(f"bytes a key {(kept - forgotten) // orders:,} ({kept >> 20} and {forgotten >> 20} MiB)")
+    with servers.cluster(options.dir, options.binary, *SETTINGS, shards=1, nodes=1) as cluster:
+        for item in ITEMS:
+            cluster.call("item", "create", item, "--total", str(LONG_ORDERS + orders))
+        abandon(cluster, LONG_ORDERS, ITEMS[:1], width=128)
+        first = memory_on(cluster, 2, LONG_ORDERS)
+        abandon(cluster, orders, ITEMS)
+        second = memory_on(cluster, 4, LONG_ORDERS + orders)
+    print(f"bytes a key {(second - first) // orders:,} ({first >> 20} and {second >> 20} MiB)")
 
 
 if __name__ == "__main__":

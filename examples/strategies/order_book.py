@@ -15,7 +15,7 @@ from typing import Any
 import servers
 from compare import find_programs, up_to
 from grown_shop import BATCH, CONNECTIONS, send_batch
-from orders import WARM_UP_SECONDS, summarize
+from orders import WARM_UP_SECONDS, build, summarize
 from servers import Cluster, Failure
 from shops import ITEMS, HoldfastShop, Load
 
@@ -73,17 +73,18 @@ def search(url: str, orders: int) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("binary", nargs="?", default="holdfast")
+    add("build", nargs="?", type=build, default="holdfast", metavar="BINARY[:SHARDS]")
     add("--turns", type=up_to(100), default=7, help="runs of carts and of orders (7)")
     add("--seconds", type=up_to(120), default=2, help="length of each timed run (2)")
     add("--orders", type=up_to(10**8), default=1_000_000, help="in whole thousands (1000000)")
     add("--lines", type=up_to(20), default=3, help="lines of each order in the book (3)")
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
     options = parser.parse_args()
-    path, batches = find_programs(options.binary), max(1, options.orders // BATCH)
-    with servers.cluster(options.dir, path, slots=8) as cluster:
+    binary, shards = options.build
+    path, batches = find_programs(binary), max(1, options.orders // BATCH)
+    with servers.cluster(options.dir, path, shards=shards, slots=8) as cluster:
         compare_rates(cluster, options.turns, options.seconds)
-    with servers.cluster(options.dir, path, slots=8, nodes=1) as cluster:
+    with servers.cluster(options.dir, path, shards=shards, slots=8, nodes=1) as cluster:
         fill(cluster, batches, options.lines)
         search(cluster.urls, batches * BATCH)
 

@@ -83,9 +83,9 @@ def loads(text: str) -> list[Load]:
     return [Load(up_to(500)(count), up_to(10**6)(rate) if at else 0) for count, at, rate in parts]
 
 
-def build(text: str) -> tuple[str, int]:
+def build(text: str) -> tuple[str, int | None]:
     binary, colon, shards = text.rpartition(":")
-    return (binary, up_to(64)(shards)) if colon else (text, 1)
+    return (binary, up_to(64)(shards)) if colon else (text, None)
 
 
 def parse_options() -> argparse.Namespace:
@@ -95,9 +95,9 @@ def parse_options() -> argparse.Namespace:
         "builds",
         nargs="*",
         type=build,
-        default=[("holdfast", 1)],
+        default=[("holdfast", None)],
         metavar="BINARY[:SHARDS]",
-        help="a cluster for each (holdfast from PATH or target/release; 1 shard)",
+        help="a cluster for each (holdfast from PATH or target/release); SHARDS replaces --shop",
     )
     add(
         "--loads",
@@ -121,7 +121,7 @@ def main() -> None:
         shops: list[Shop] = [PostgresShop(env)]
         for binary, shards in options.builds:
             nodes = stack.enter_context(servers.cluster(options.dir, paths[binary], shards=shards))
-            shops.append(HoldfastShop(f"{binary}:{shards}", nodes))
+            shops.append(HoldfastShop(f"{binary}:{shards}" if shards else binary, nodes))
         turns = measure(shops, options)
     report(turns, shops[0])
 

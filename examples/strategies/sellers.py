@@ -78,7 +78,7 @@ class HoldfastSeller:
 
     def leader(self) -> str:
         for node in self.call("node", "list")["nodes"]:
-            if node.get("leads"):
+            if 0 in node.get("leads", []):
                 return str(node["http_addr"])
         raise Failure("Holdfast has no leader")
 

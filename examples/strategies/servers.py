@@ -198,13 +198,13 @@ class Cluster:
         self.kills += 1
 
     def members(self) -> list[Any]:
-        """Returns the rows of `node list` for `urls`. Nodes that lead more shards come first."""
+        """Returns the rows of `node list` for `urls`. The leader of shard 0 comes first."""
         urls, nodes = self.urls.split(","), self.call("node", "list")["nodes"]
         nodes = [node for node in nodes if f"http://{node['http_addr']}" in urls]
-        return sorted(nodes, key=lambda node: len(node.get("leads", [])), reverse=True)
+        return sorted(nodes, key=lambda node: 0 not in node.get("leads", []))
 
     def lose_node(self) -> int:
-        """Kills the node that leads the fewest shards, for good. Returns its id."""
+        """Kills a node that does not lead shard 0, for good. Returns its id."""
         lost, urls = self.members()[-1], self.urls.split(",")
         n = urls.index(f"http://{lost['http_addr']}")
         self.nodes.pop(n).kill()
@@ -226,9 +226,14 @@ class Cluster:
 
 @contextmanager
 def cluster(
-    parent: Path, binary: str, *settings: str, shards: int = 1, slots: int = 256, nodes: int = 3
+    parent: Path,
+    binary: str,
+    *settings: str,
+    shards: int | None = None,
+    slots: int = 256,
+    nodes: int = 3,
 ) -> Iterator[Cluster]:
-    """Runs nodes with extra `key=value` settings."""
+    """Runs nodes with extra `key=value` settings. A number of `shards` replaces `--shop`."""
     if not (found := shutil.which(binary)):
         raise Failure(f"{binary} was not found: pass --holdfast")
     binary = os.path.abspath(found)
@@ -237,6 +242,7 @@ def cluster(
         running = Cluster(binary, folder, "", [])
         urls = ",".join(stack.enter_context(running.empty_node(*settings)) for _ in range(nodes))
         running.urls = urls
-        Path(folder, "init.toml").write_text(f"[cluster]\nshards = {shards}\nslots = {slots}\n")
-        retry(lambda: running.call("cluster", "init", "--nodes", urls, "--config", "init.toml"))
+        Path(folder, "init.toml").write_text(f"[cluster]\nslots = {slots}\n")
+        flags = [f"--shards={shards}" if shards else "--shop", "--config=init.toml"]
+        retry(lambda: running.call("cluster", "init", "--nodes", urls, *flags))
         yield running
