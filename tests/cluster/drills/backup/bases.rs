@@ -1,12 +1,14 @@
 //! Bases that take long, are interrupted, or come from a node that cannot lead.
 
-use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
 use tokio::time::Instant;
 
+use super::bottleneck::Bottleneck;
 use crate::backup::{
     Job, checkpoint, exits, has_age, is_refused, names_in, report_of, verified_sales,
 };
@@ -15,7 +17,7 @@ use crate::harness::{Fleet, Plan, SOON, pass, wait_for};
 use crate::sales::sell;
 use crate::skip::skip;
 
-/// The batches of a base that exceeds the buffers of a socket and a pipe, about 5 MB.
+/// The batches of a base that exceeds the node's send buffer and what passes a bottleneck, 7 MB.
 const BATCHES: usize = 60;
 
 /// Starts a node with a base of over 10 MB.
@@ -34,39 +36,59 @@ async fn large_node(plan: Plan) -> Fleet {
     fleet
 }
 
-/// Starts a base into a pipe, and copies its first byte into a file.
-fn begin_base(fleet: &Fleet, name: &str) -> (Job, impl Read + use<>, File) {
-    let mut job = Job::piped(fleet, "backup --to -");
-    let mut pipe = job.child.stdout.take().expect("a pipe");
-    let mut file = File::create(fleet.dir().join(name)).expect("a file");
-    copy_some(&mut pipe, &mut file, 1);
-    (job, pipe, file)
+/// A job that writes a base into a pipe. The node cannot send the base's end before `finish`.
+struct SlowBase {
+    job: Job,
+    pipe: pipe::Receiver,
+    bytes: Vec<u8>,
+    bottleneck: Bottleneck,
 }
 
-fn copy_some(pipe: &mut impl Read, file: &mut File, count: usize) {
-    let mut bytes = vec![0; count];
-    pipe.read_exact(&mut bytes).expect("the base goes on");
-    file.write_all(&bytes).expect("written");
+impl SlowBase {
+    /// Starts the job, and waits for its first byte.
+    async fn begin(fleet: &Fleet) -> SlowBase {
+        let bottleneck = Bottleneck::before(fleet.http(1)).await;
+        let line = format!("backup --to - --url http://{}", bottleneck.address);
+        let mut job = Job::piped(fleet, &line);
+        let stdout = job.child.stdout.take().expect("a pipe");
+        let pipe = pipe::Receiver::from_owned_fd(stdout.into()).expect("a pipe");
+        let mut base = SlowBase { job, pipe, bytes: Vec::new(), bottleneck };
+        base.read(1).await;
+        base
+    }
+
+    async fn read(&mut self, count: usize) {
+        let mut bytes = vec![0; count];
+        self.pipe.read_exact(&mut bytes).await.expect("the base goes on");
+        self.bytes.extend(bytes);
+    }
+
+    /// Reads the rest, and writes all of it into a file of the fleet.
+    async fn finish(mut self, fleet: &Fleet, name: &str) -> Job {
+        self.bottleneck.open();
+        self.pipe.read_to_end(&mut self.bytes).await.expect("the pipe ends");
+        fs::write(fleet.dir().join(name), self.bytes).expect("written");
+        self.job
+    }
 }
 
 #[tokio::test]
 async fn base_that_outlasts_many_checkpoints_succeeds_and_excludes_a_second() {
     let fleet = large_node(Plan::new(1, 2).set("checkpoint.interval_ms", 500)).await;
-    let (job, mut pipe, mut file) = begin_base(&fleet, "slow.base");
+    let mut base = SlowBase::begin(&fleet).await;
     let second = Job::start(&fleet, "backup --to second --timeout-ms 1000");
     let (began, mut sold) = (Instant::now(), 0);
     while began.elapsed() < Duration::from_secs(10) {
         sell(&fleet, "gig", json!({"quantity": 1})).await;
         sold += 1;
-        copy_some(&mut pipe, &mut file, 1_000);
+        base.read(1_000).await;
         pass(Duration::from_millis(10)).await;
     }
     let refusal = second.exits(3).await;
     assert!(refusal.contains("already sending a base"), "{refusal}");
     assert_eq!(names_in(&fleet, "second", ".base"), [""; 0]);
     let before = fleet.metrics(1).await.sum("holdfast_shard_purged_index", &[]);
-    io::copy(&mut pipe, &mut file).expect("copied");
-    job.exits(0).await;
+    base.finish(&fleet, "slow.base").await.exits(0).await;
     assert_eq!(verified_sales(&fleet, "slow.base"), sold);
     wait_for("the retained log is purged", SOON, async || {
         sell(&fleet, "gig", json!({"quantity": 1})).await;
@@ -119,10 +141,9 @@ async fn kill_or_full_disk_during_a_base_leaves_the_earlier_files_whole() {
         skip("the right to mount a tmpfs");
     }
 
-    let (job, mut pipe, mut file) = begin_base(&fleet, "cut.base");
+    let base = SlowBase::begin(&fleet).await;
     fleet.kill(1);
-    io::copy(&mut pipe, &mut file).expect("copied");
-    assert!(job.exits(3).await.contains("incomplete"));
+    assert!(base.finish(&fleet, "cut.base").await.exits(3).await.contains("incomplete"));
     is_refused(&fleet, "backup verify cut.base", 1, &["cut.base", "cut off"]);
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod bases;
+mod bottleneck;
 mod copy;
 mod damage;
 mod follow;
