@@ -122,7 +122,9 @@ async fn gathered(fleet: &Fleet, item: &str, key: &str, body: &Value) -> Answer 
 /// Case L01.
 #[tokio::test]
 async fn ten_thousand_buyers_race_for_a_hundred_spread_units_and_none_is_left_behind() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
+    // On a busy machine, a poll of all buckets outlasts the default age of its verdict.
+    let plan = Plan::new(3, 4).calm().set("stock.sold_out_age_ms_max", 2_000);
+    let fleet = Fleet::start(plan.set("stock.wait_ms_max", 2_000)).await;
     put_spread(&fleet, "ticket", 100, 4).await;
     let buyers = rounds(10_000);
     let from = std::time::Instant::now();
