@@ -23,9 +23,7 @@ async fn pause(fleet: &Fleet, host: &str, header: &str) -> u16 {
 #[tokio::test]
 async fn open_node_on_a_public_address_warns_and_otherwise_works_as_before() {
     let mut fleet = Fleet::prepare(Plan::new(1, 1).set("node.schema_max", 4));
-    let address = fleet.http(1);
-    fleet.set_on(1, "http.listen", format!("0.0.0.0:{}", address.port()));
-    fleet.set_on(1, "http.advertise", address);
+    fleet.listen_publicly(1);
     fleet.unite().await;
     fleet.put_units("ticket", 5).await;
     for header in [

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::addresses::{node_address, own_address};
 use super::command::{binary, command_of, finish};
-use super::process::{NodeProcess, read_log};
+use super::process::{NodeProcess, free_addresses, read_log};
 use super::turn::Turn;
 use super::view::{Digests, NodeView, ShardView};
 use super::wire::{Answer, Caller, Lost, Sent};
@@ -212,6 +212,15 @@ impl Fleet {
     /// Sets a key of one node, for its next start.
     pub(crate) fn set_on(&mut self, id: usize, key: &str, value: impl ToString) {
         self.places[id - 1].set.push((key.to_owned(), value.to_string()));
+    }
+
+    /// Makes a node serve HTTP on every address, from its next start.
+    pub(crate) fn listen_publicly(&mut self, id: usize) {
+        // Another test process may have the node's usual port on another loopback address.
+        let public = free_addresses([0, 0, 0, 0].into(), 1).expect("a free port")[0];
+        self.places[id - 1].http.set_port(public.port());
+        self.set_on(id, "http.listen", public);
+        self.set_on(id, "http.advertise", self.http(id));
     }
 
     /// Sets the build of one node, for its next start. That of node 1 also founds the cluster.
