@@ -45,8 +45,11 @@ impl CredentialArgs {
 
     fn read(&self) -> Result<Credentials, CallError> {
         let mut credentials = Credentials::default();
-        if let Some(file) = self.ca.as_deref().filter(|file| *file != Path::new("system")) {
-            credentials = credentials.ca_file(file)?;
+        match self.ca.as_deref() {
+            // Loading the system's authorities blocks, and must not use up a request's time.
+            Some(file) if file == Path::new("system") => drop(credentials.tls()),
+            Some(file) => credentials = credentials.ca_file(file)?,
+            None => {}
         }
         match &self.token_file {
             Some(file) => credentials.token_file(file),

@@ -20,8 +20,10 @@ use crate::server::ledger::NodeId;
 use crate::server::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
 use crate::server::runtime::now;
 
-/// How long a peer port may take to answer.
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a peer port may take to answer. A busy node must not pass for a lost one.
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an HTTP port may take to answer a second request, after the first has shown no cluster.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The parts of `GET /admin/v1/cluster` that decide about a recovery.
 #[derive(Debug, Default, Deserialize)]
@@ -252,7 +254,7 @@ enum Presence {
 /// with a problem of its own, also through a balancer that hides `/admin`.
 async fn probe(transport: &Tcp, at: String, url: String) -> (String, Presence) {
     let ask = |url: &str| {
-        let sent = transport.send(Outgoing::get(url, "/v1/holds/none"), now() + PEER_TIMEOUT);
+        let sent = transport.send(Outgoing::get(url, "/v1/holds/none"), now() + PROBE_TIMEOUT);
         async move {
             let Ok(answer) = sent.await else { return Presence::Nobody };
             match Problem::read(&answer) {

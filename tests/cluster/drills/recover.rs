@@ -4,6 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
+use crate::backup::Job;
 use crate::harness::{Answer, Fleet, Plan, SOON, Sluices, hold_path, holdfast, pass, wait_for};
 use holdfast::server::ledger::{ItemName, home_shard};
 use serde_json::{Value, json};
@@ -307,4 +308,18 @@ async fn recovery_is_refused_until_the_old_cluster_is_really_lost() {
     serve_recovered(&mut fleet, 1).await;
     let output = refusal(&fleet, &second);
     assert!(output.contains("recovered from this one already"), "{output}");
+}
+
+/// A peer port had only half a second for its welcome, so a busy node counted as silent.
+#[tokio::test]
+async fn node_that_answers_late_counts_as_running() {
+    let mut fleet = Fleet::start(Plan::new(2, 1).calm()).await;
+    fleet.put_units("gig", 5).await;
+    fleet.kill(2);
+    fleet.freeze(1);
+    let recovery = Job::start(&fleet, "recover n2/data --to new --accept-loss");
+    pass(Duration::from_millis(1_500)).await;
+    fleet.thaw(1);
+    let refusal = recovery.exits(2).await;
+    assert!(refusal.contains(&format!("{}: node 1 runs", fleet.peer(1))), "{refusal}");
 }

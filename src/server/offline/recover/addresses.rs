@@ -54,7 +54,8 @@ impl ClusterRecovery {
         let own = &self.old.identity;
         let id = PeerId { node: own.node, log_uuid: own.log_uuid };
         let local = LocalIdentity { cluster_id: own.cluster_id, id };
-        let network = threads::network_factory(PeerLimits::default(), None)(local);
+        let limits = PeerLimits { connect_timeout: within, ..PeerLimits::default() };
+        let network = threads::network_factory(limits, None)(local);
         let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
         let link = network.link(to, None, Lane::Forward);
         let answer = link.send(MEMBER_RPC_FRAME, request.into(), runtime::now() + within).await;
