@@ -17,7 +17,8 @@ const ARROW_DOWN: char = '\u{e015}';
 
 #[tokio::test]
 async fn reference_finds_a_call_with_its_fields_and_example_and_loads_nothing() {
-    let fleet = secured(Plan::new(1, 1)).await;
+    // The page keeps the browser busy for seconds, and beside other tests for too long.
+    let fleet = secured(Plan::new(1, 1).undisturbed()).await;
     let Some(browser) = Browser::start().await else { return };
     let desktop = json!({"width": 1440, "height": 1000, "deviceScaleFactor": 1, "mobile": false});
     browser.devtools("Emulation.setDeviceMetricsOverride", desktop).await;
