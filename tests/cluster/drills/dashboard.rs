@@ -378,6 +378,57 @@ async fn support_follows_an_order_through_its_edit_and_exchange() {
 }
 
 #[tokio::test]
+async fn changed_order_is_one_card_among_the_orders_to_ship() {
+    let fleet = Fleet::start(Plan::new(1, 1)).await;
+    let Some(browser) = Browser::start().await else { return };
+    fleet.put_units("medium", 30).await;
+    fleet.put_units(&holdfast::client::path_segment(MARKUP), 2).await;
+    fleet.put_item("ticket", &json!({"total": 30, "ships": false})).await;
+    open(&browser, &fleet, "ship").await;
+    browser.sees("0 orders to ship.").await;
+    let mut orders = Vec::new();
+    for number in (0..21).map(|number| format!("o{number}")) {
+        let lines = ["medium", "ticket"].map(|item| json!({"item": item, "quantity": 1}));
+        let body = json!({"buyer": "ann", "reference": number, "lines": lines});
+        let order = fleet.insist(1, "/v1/orders", &number, &body).await.body;
+        sales::change(&fleet, &order, "confirm", json!({})).await;
+        orders.push(order);
+    }
+    let change = json!({"returns": [{"item": "medium", "quantity": 1}],
+        "lines": [{"item": MARKUP, "quantity": 2}]});
+    sales::change(&fleet, &orders[20], "change", change).await;
+
+    browser.type_at("ship-refresh", "\n").await;
+    let text = browser.sees("20 orders to ship on this page.").await;
+    assert_eq!(text.matches("To ship: 1 × medium\n").count(), 20, "{text}");
+    browser.run("document.querySelector('#ship-pages a').focus()").await;
+    browser.press("\n").await;
+    let text = browser.sees("1 further order to ship.").await;
+    for expected in [
+        "Sold, with 1 change: the buyer has 3 units.",
+        "Returned: 1 × medium\n",
+        &format!("Added: 2 × {MARKUP}\n"),
+        &format!("To ship: 2 × {MARKUP}\n"),
+        "First page",
+    ] {
+        assert!(text.contains(expected), "{expected} in {text}");
+    }
+    let added = format!("{MARKUP} added by change 1|sold|2|2|0|0");
+    let expected = ["medium|returned|1|0|0|1", "ticket needs no shipping|sold|1|1|0|0", &added];
+    assert_eq!(browser.run(HOLD_ROWS).await, json!(expected));
+    check_view(&browser).await;
+
+    sales::change(&fleet, &orders[20], "ship", json!({"line_count": 3})).await;
+    browser.type_at("ship-refresh", "\n").await;
+    browser.sees("0 further orders to ship.").await;
+    open(&browser, &fleet, "order/o20").await;
+    let text = browser.sees("1 order with this number.").await;
+    assert!(text.contains("3 units, 2 shipped.") && !text.contains("To ship:"), "{text}");
+    open(&browser, &fleet, "item/ticket").await;
+    browser.sees("Shipping\nnot needed").await;
+}
+
+#[tokio::test]
 async fn forecast_needs_a_steady_minute() {
     let Some(browser) = Browser::start().await else { return };
     let pace = include_str!("../../../src/server/http/dashboard/pace.js").replace("export ", "");

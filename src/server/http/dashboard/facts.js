@@ -8,7 +8,7 @@ import { admittedShare, shortfall } from "./stock.js";
  *   limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
  *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
  *   regions: Record<string, {floor?: number}>, layout: {buckets: unknown[]},
- *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string},
+ *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string}, ships?: boolean,
  *   sold_retention_ms?: number, includes?: {item: string, quantity: number}[]}} Definition
  * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
  * @typedef {{sold: number, held: number, available: number}} Units
@@ -76,6 +76,7 @@ function rulesCard({ on_request, on_hand, shipped }, definition) {
     ["Sale opens", sale?.opens_at && clock(sale.opens_at)],
     ["Sale closes", sale?.closes_at && clock(sale.closes_at)],
     ["Sales are kept at least", !!sold_retention_ms && duration(sold_retention_ms)],
+    ["Shipping", definition.ships === false && "not needed"],
     ["Available only on request", optional(on_request)],
     ["Shipped", on_hand === undefined && !!shipped && count(shipped)],
     ["Created", clock(created_at)],

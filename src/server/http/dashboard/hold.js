@@ -7,8 +7,9 @@ import { badge, clock, count, el, linkTo, plural, table, verbatim } from "./dom.
  *   confirm_reference?: string, release_reason?: string, expires_at: string, ahead?: number,
  *   wait_ms?: number, offered_at?: string, replaces?: string, cart?: string, line_count?: number,
  *   lines?: Hold[], included?: boolean, gathering?: boolean, returning?: boolean,
- *   came_back?: number, replaced_by?: string, order?: boolean, successor?: Hold,
- *   predecessor?: Hold, whole?: Hold}} Hold The page adds the last three members.
+ *   came_back?: number, replaced_by?: string, order?: boolean, changes?: number, change?: number,
+ *   ships?: boolean, to_ship?: number, successor?: Hold, predecessor?: Hold,
+ *   whole?: Hold}} Hold The page adds the last three members.
  */
 
 /** The most lines that the link to an order names. */
@@ -56,6 +57,21 @@ function successorLine({ order, item, buyer, state, replaced_by, successor }) {
     successor ? holdBadge(successor) : "");
 }
 
+/** Sums up what a changed order has lost and gained, and what is to ship. @param {Hold} hold */
+function summaryLines({ changes, lines = [] }) {
+  /** @param {string} label @param {(line: Hold) => number | boolean | undefined} units */
+  const summary = (label, units) => {
+    const names = lines.filter(units).flatMap((line, at) => [at ? "; " : "",
+      `${count(Number(units(line)))} × `, verbatim(line.item), line.included ? " (part)" : ""]);
+    return names.length ? el("p", el("b", `${label}: `), ...names) : [];
+  };
+  return [
+    summary("Returned", (line) => changes && !line.included && line.quantity - line.sold),
+    summary("Added", (line) => line.change && !line.included && line.quantity),
+    summary("To ship", (line) => line.to_ship),
+  ].flat();
+}
+
 /** @param {Hold} hold */
 const holdBadge = ({ state, replaced_by }) =>
   badge(HOLD_TONES[state] ?? "plain", state === "returned" && replaced_by ? "exchanged" : state);
@@ -82,9 +98,11 @@ function holdSentence(hold) {
     return "Sold: the confirmation has not reached every line yet.";
   }
   if (sold) {
-    const share = sold === quantity ? units : `${count(sold)} of ${units}`;
+    const share = sold === quantity || hold.changes
+      ? plural(sold, "unit") : `${count(sold)} of ${units}`;
+    const changes = hold.changes ? `, with ${plural(hold.changes, "change")}` : "";
     const shipping = shipped === sold ? ", all shipped" : `, ${count(shipped)} shipped`;
-    return `Sold: the buyer has ${share}${shipped ? shipping : ""}.`;
+    return `Sold${changes}: the buyer has ${share}${shipped ? shipping : ""}.`;
   }
   if (parts.some((part) => part.sold)) return "Returned, but some parts of a bundle stay sold.";
   // An order stays sold when its lines come back one by one.
@@ -115,8 +133,10 @@ function holdCells(hold) {
   const { item, included, units, state, quantity, sold, shipped = 0, came_back } = hold;
   // A hold's record does not tell a partial confirmation from a partial return.
   const isSale = state === "sold" || state === "returned";
+  const notes = [included && " in a bundle", hold.change && ` added by change ${hold.change}`,
+    hold.ships === false && " needs no shipping"].filter(Boolean);
   return [
-    el("span", linkTo("item", item), included ? el("span.quiet", " in a bundle") : ""),
+    el("span", linkTo("item", item), el("span.quiet", notes.join())),
     units && el("span", ...units.flatMap((unit, at) => [at ? ", " : "", verbatim(unit)])),
     holdBadge(hold),
     count(quantity),
@@ -145,6 +165,6 @@ export function holdCard(hold) {
   const heads = ["Item", "Seats", "State", "#Asked for", "#Sold", "#Shipped", "#Came back",
     hold.order ? "#Returned" : "#Returned or not bought"];
   return el("li.card.hold", el("h3", holdSentence(hold)), ...predecessorLine(hold),
-    ...withItsLines(hold).flatMap(successorLine), el("p.counts", ...facts),
-    table(heads, partsOf(hold).map(holdCells)));
+    ...withItsLines(hold).flatMap(successorLine), ...summaryLines(hold),
+    el("p.counts", ...facts), table(heads, partsOf(hold).map(holdCells)));
 }

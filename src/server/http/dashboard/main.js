@@ -6,7 +6,7 @@ import { ClusterWatch } from "./cluster.js";
 import { byId, clock, el, field, show } from "./dom.js";
 import { ItemView } from "./item.js";
 import { MembersView } from "./members.js";
-import { findOrders } from "./order.js";
+import { findOrders, findOrdersToShip } from "./order.js";
 import { PauseButton } from "./pause.js";
 import { SaleView } from "./sale.js";
 import { SearchView } from "./search.js";
@@ -14,7 +14,7 @@ import { SearchView } from "./search.js";
 const POLL_MS = 1000;
 /** The cluster view asks every node at every fifth poll. */
 const MEMBERS_EVERY = 5;
-const VIEWS = ["sale", "item", "order", "buyer", "cluster", "access"];
+const VIEWS = ["sale", "item", "order", "ship", "buyer", "cluster", "access"];
 
 /** Ends the pause between two polls. */
 let wake = () => {};
@@ -22,11 +22,12 @@ const clusterWatch = new ClusterWatch();
 const membersView = new MembersView();
 const saleView = new SaleView(() => wake());
 const orderView = new SearchView("order", "number", findOrders);
+const shipView = new SearchView("ship", "ship-cursor", findOrdersToShip);
 const buyerView = new BuyerView();
 const pauseButton = new PauseButton(() => wake());
 /** @type {ItemView | undefined} */
 let itemView;
-/** The open view, and the filter, item, order or buyer that its address names. */
+/** The open view, and the filter, item, order, cursor or buyer that its address names. */
 let current = { view: "", subject: "" };
 /** Whether the charts show the sales of the open view. */
 let hasCharts = false;
@@ -80,6 +81,7 @@ function openView(view, subject) {
   if (itemView && !isFirst) byId("item-name").focus();
   if (view === "sale") saleView.open(subject);
   if (view === "order") orderView.open(subject);
+  if (view === "ship") shipView.open(subject);
   if (view === "buyer") buyerView.open(subject);
   if (view === "cluster") void membersView.poll();
   wake();

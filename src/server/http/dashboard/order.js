@@ -1,8 +1,11 @@
-// The order view: finds the orders with a number, or one by its id or that of a line.
+// Finds the orders with a number, one by its id or that of a line, and the orders to ship.
 import { ReadError, read } from "./api.js";
-import { plural } from "./dom.js";
+import { linkTo, plural, show } from "./dom.js";
 import { isHoldId, readHold } from "./search.js";
 
+/** @typedef {{orders: import("./hold.js").Hold[], next_cursor?: string}} OrderPage */
+
+const ORDERS_SHOWN = 20;
 const NO_ORDER = "No order has this number or id. Upper and lower case differ. Ended orders and "
   + "old sales are forgotten after their retention. Find carts and single holds by their buyer.";
 
@@ -12,7 +15,7 @@ export async function findOrders(subject) {
     const found = await findOrderById(subject);
     if (!(found instanceof ReadError) || found.status !== 404) return found;
   }
-  /** @type {{orders: import("./hold.js").Hold[], next_cursor?: string} | ReadError} */
+  /** @type {OrderPage | ReadError} */
   const page = await read("v1/orders", { reference: subject });
   if (page instanceof ReadError) return page;
   const current = page.orders.filter(({ replaced_by }) => !replaced_by);
@@ -22,6 +25,19 @@ export async function findOrders(subject) {
     ? `This list is incomplete: it has only the newest ${plural(page.orders.length, "order")}.`
     : `${plural(current.length, "order")} with this number${versions}.`;
   return { holds: [...current, ...replaced], remark: page.orders.length ? remark : NO_ORDER };
+}
+
+/** Reads one page, and shows the links to other pages. @type {import("./search.js").Finder} */
+export async function findOrdersToShip(cursor, isWanted) {
+  const first = cursor ? [linkTo("ship", "", "First page")] : [];
+  show("ship-pages", ...first);
+  /** @type {OrderPage | ReadError} */
+  const page = await read("v1/orders", { unshipped: "true", limit: String(ORDERS_SHOWN), cursor });
+  if (page instanceof ReadError) return page;
+  const { orders, next_cursor: next } = page;
+  if (next && isWanted()) show("ship-pages", linkTo("ship", next, "Next page"), ...first);
+  const found = plural(orders.length, cursor ? "further order" : "order");
+  return { holds: orders, remark: `${found} to ship${next ? " on this page" : ""}.` };
 }
 
 /** @param {string} id */

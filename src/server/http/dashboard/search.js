@@ -27,7 +27,7 @@ export class SearchView {
   /** Counts the searches, so that only the last one is shown. */
   #latest = 0;
 
-  /** @param {"buyer" | "order"} view @param {string} input The field's id. @param {Finder} find */
+  /** @param {string} view @param {string} input The field's id. @param {Finder} find */
   constructor(view, input, find) {
     this.view = view;
     this.input = input;
@@ -42,7 +42,7 @@ export class SearchView {
 
   /** @param {string} subject */
   open(subject) {
-    if (!subject) return;
+    if (!subject && field(this.input).required) return;
     field(this.input).value = subject;
     void this.search((isWanted) => this.find(subject, isWanted));
   }
@@ -59,7 +59,8 @@ export class SearchView {
     if (!isWanted()) return;
     if (found instanceof ReadError && found.status !== 404) {
       const sought = this.view === "order" ? "the order" : "a hold";
-      const failure = `The search failed, so ${sought} may still exist.`;
+      const failure = this.view === "ship" ? "The orders to ship cannot be listed."
+        : `The search failed, so ${sought} may still exist.`;
       return show(status, el("span.notice.bad", el("b", failure), ` ${found.message}`));
     }
     show(status, found instanceof ReadError ? found.message : found.remark, " ",

@@ -93,7 +93,7 @@ function stockBadges(stock) {
 /** Says what happens next, if that is known. @param {Stock} stock @param {Pace} pace */
 export function outlook(stock, pace) {
   const { state, paused_reason, held, mark, waiting } = stock;
-  if (paused_reason === "invariant") return "Its books do not balance: run holdfast audit";
+  if (paused_reason === "invariant") return "Its counters do not balance: run holdfast audit";
   if (state === "paused") return "No new holds until it is resumed";
   if (state === "sold-out" && waiting) return "Freed units go to the waiting list";
   if (state === "sold-out" && held) return `${plural(held, "held unit")} may come back`;
