@@ -5,12 +5,12 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::ledger::Command;
+use crate::membership::{
+    Admission, ClusterView, JoinClaim, NodeReport, Order, OrderError, OrderOutcome, Reconciler,
+};
 use crate::server::duties::{Comparison, Maintenance, MaintenanceConfig};
 use crate::server::ledger::{
     ItemCursor, NodeId, Roster, SchemaRange, SchemaVersion, ShardId, UnixMs,
-};
-use crate::server::membership::{
-    Admission, ClusterView, JoinClaim, NodeReport, Order, OrderError, OrderOutcome, Reconciler,
 };
 use crate::server::peer::PeerId;
 use crate::server::routing::{LeaderPreference, MemberSpec};

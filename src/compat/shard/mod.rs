@@ -11,12 +11,12 @@ pub use crate::server::shard::{
 // Earlier names and paths.
 pub use super::service::NodeApi as Desk;
 pub use crate::server::membership::{
-    Admission, ClusterView as Sight, JoinClaim as Claim, MemberStatus as Standing, NodeReport,
-    Order, OrderError as Rejected, OrderOutcome as Ordered, OrderPlan as Plan, ReplicaReport,
-    RuleViolation as Rule, StartedOperation as Ruling, StepView, describe_step as step_words,
-    enter_step as enter, member_spec as spec, member_status as standing, next_step,
-    operation_name as kind_word, plan, progress, quorum, step_status as standing_of, steps_of,
-    token_of,
+    Admission, ClusterChange as Order, ClusterChangeError as Rejected,
+    ClusterChangeOutcome as Ordered, ClusterChangePlan as Plan, ClusterView as Sight,
+    JoinClaim as Claim, MemberStatus as Standing, NodeReport, ReplicaReport, RuleViolation as Rule,
+    StartedOperation as Ruling, StepView, describe_step as step_words, enter_step as enter,
+    member_spec as spec, member_status as standing, next_step, operation_name as kind_word, plan,
+    progress, quorum, step_status as standing_of, steps_of, token_of,
 };
 pub use crate::server::routing::{
     FORWARD_FRAME, LeaderPreference as Turns, MemberSpec, Rank, TransferRequest as Asked,

@@ -1,9 +1,9 @@
 //! Admits a new machine in exchange for a single-use token.
 
+use super::cluster_change::{ATTEMPTS_MAX, ClusterChangeError, RuleViolation, require, violation};
 use super::coordinator::Coordinator;
 use super::member_rpc::member_spec;
 use super::operation::cancel;
-use super::order::{ATTEMPTS_MAX, OrderError, RuleViolation, require, violation};
 use super::progress::enter_step;
 use super::token::{read_token, token_fingerprint};
 use crate::server::ledger::{
@@ -153,15 +153,15 @@ impl Coordinator {
         &self,
         claim: JoinClaim,
         deadline: Instant,
-    ) -> Result<Admission, OrderError> {
+    ) -> Result<Admission, ClusterChangeError> {
         let Some((operation, token)) = read_token(&claim.token) else {
             let message = "this is no token: `holdfast node add` prints one";
-            return Err(OrderError::rule("token-is-known", message));
+            return Err(ClusterChangeError::rule("token-is-known", message));
         };
         self.advance_roster(deadline).await?;
         for _ in 0..ATTEMPTS_MAX {
             let (roster, now) =
-                self.read_roster(deadline).await.map_err(OrderError::Unavailable)?;
+                self.read_roster(deadline).await.map_err(ClusterChangeError::Unavailable)?;
             let token = (operation, token_fingerprint(&self.tag_key(), operation, &token));
             // An interrupted founding leaves an early version, whose builds do not know the rule.
             let active =
@@ -179,7 +179,7 @@ impl Coordinator {
             let members = seated.present().map(|(node, seat)| member_spec(node, seat)).collect();
             return Ok(Admission { node, operation, members });
         }
-        Err(OrderError::contended())
+        Err(ClusterChangeError::contended())
     }
 }
 

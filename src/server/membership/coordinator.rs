@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use super::cluster_change::ClusterChangeError;
 use super::operation::first_roster;
-use super::order::OrderError;
 use super::removal::{rejection_message, removal_message};
 use crate::server::ledger::{
     Answer, Command, Found, Query, ROSTER_SHARD, Refusal, Roster, SchemaRange, SchemaVersion,
@@ -74,7 +74,7 @@ impl Coordinator {
         roster: Roster,
         before: Option<UnixMs>,
         deadline: Instant,
-    ) -> Result<bool, OrderError> {
+    ) -> Result<bool, ClusterChangeError> {
         let set = SetRoster { if_revision: roster.revision, before, roster };
         self.set(Command::SetRoster(Box::new(set)), deadline).await
     }
@@ -84,11 +84,11 @@ impl Coordinator {
         &self,
         command: Command,
         deadline: Instant,
-    ) -> Result<bool, OrderError> {
+    ) -> Result<bool, ClusterChangeError> {
         let outcome =
             self.router.send_to_shard(ROSTER_SHARD, command.into(), deadline).await.outcome;
         if let Outcome::Answered(Answer::Refused(Refusal::Invalid { field, rule })) = &outcome {
-            return Err(OrderError::rule("roster-law", format!("{field} {rule}")));
+            return Err(ClusterChangeError::rule("roster-law", format!("{field} {rule}")));
         }
         if let Outcome::Answered(Answer::Refused(Refusal::RevisionMismatch { .. })) = outcome {
             return Ok(false);
@@ -98,10 +98,10 @@ impl Coordinator {
         }
         if outcome == Outcome::Unknown {
             let message = "the outcome of the change is unknown: check `holdfast node list`";
-            return Err(OrderError::Unknown(message.to_owned()));
+            return Err(ClusterChangeError::Unknown(message.to_owned()));
         }
         let cause = describe(&outcome);
-        Err(OrderError::Unavailable(format!("nothing was changed ({cause}): try again")))
+        Err(ClusterChangeError::Unavailable(format!("nothing was changed ({cause}): try again")))
     }
 
     pub(crate) fn tag_key(&self) -> [u8; 16] {
@@ -127,12 +127,12 @@ impl Coordinator {
         &self,
         roster: &Roster,
         deadline: Instant,
-    ) -> Result<SchemaVersion, OrderError> {
+    ) -> Result<SchemaVersion, ClusterChangeError> {
         // An upgrade also increments the roster's revision.
         while self.with_roster(|here| here.revision < roster.revision) {
             if runtime::now() >= deadline {
                 let message = "this node has not caught up with its leader: try again";
-                return Err(OrderError::Unavailable(message.to_owned()));
+                return Err(ClusterChangeError::Unavailable(message.to_owned()));
             }
             runtime::sleep(POLL_INTERVAL).await;
         }

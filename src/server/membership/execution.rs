@@ -1,12 +1,15 @@
-//! Carries out orders: records an operation in the roster, or acts on a shard at once.
+//! Carries out changes: records an operation in the roster, or acts on a shard at once.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::cluster_change::{
+    ATTEMPTS_MAX, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan,
+    StartedOperation,
+};
 use super::coordinator::Coordinator;
 use super::member_rpc::{MemberRequest, MemberResponse};
 use super::operation::{begin, cancel};
-use super::order::{ATTEMPTS_MAX, Order, OrderError, OrderOutcome, OrderPlan, StartedOperation};
 use super::preflight::{may_lead, plan};
 use super::report::ClusterView;
 use super::token::token_of;
@@ -17,56 +20,56 @@ use crate::server::runtime::{self, Instant};
 /// The polling interval while waiting for the new leader after a handover.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The timeout for reading the roster when the order can proceed without it.
+/// The timeout for reading the roster when the change can proceed without it.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for a checkpoint.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Coordinator {
-    /// Checks an order and, unless `dry_run` is set, carries it out. `secret` must be random.
+    /// Checks a change and, unless `dry_run` is set, carries it out. `secret` must be random.
     pub(crate) async fn order(
         self: &Arc<Self>,
-        order: Order,
+        change: ClusterChange,
         dry_run: bool,
         secret: [u8; 16],
         deadline: Instant,
-    ) -> Result<OrderOutcome, OrderError> {
-        if let Order::Transfer { shard, to } = order {
+    ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
+        if let ClusterChange::Transfer { shard, to } = change {
             return self.transfer(shard, to, dry_run, deadline).await;
         }
-        if let Order::Checkpoint { shard } = order {
+        if let ClusterChange::Checkpoint { shard } = change {
             return self.checkpoint_of(shard, dry_run, deadline).await;
         }
-        if order == Order::Upgrade {
+        if change == ClusterChange::Upgrade {
             return self.upgrade(dry_run, deadline).await;
         }
         self.advance_roster(deadline).await?;
         for _ in 0..ATTEMPTS_MAX {
-            // A repeated order returns the running operation: the first response may have been
+            // A repeated change returns the running operation: the first response may have been
             // lost.
             let running = |view: &ClusterView| {
-                let same = view.roster.running().filter(|(_, running)| order.repeats(running));
+                let same = view.roster.running().filter(|(_, running)| change.repeats(running));
                 same.filter(|_| !dry_run).map(|(id, _)| id)
             };
             let check = |view: &ClusterView| match running(view) {
-                Some(id) => Ok((Some(id), OrderPlan::default())),
-                None => Ok((None, plan(&order, view)?)),
+                Some(id) => Ok((Some(id), ClusterChangePlan::default())),
+                None => Ok((None, plan(&change, view)?)),
             };
             let ((runs, plan), view, now) = self.check(deadline, check).await?;
             if let Some(id) = runs {
                 let running = StartedOperation { id, plan, token: None, sight: view };
-                return Ok(OrderOutcome::Begun(Box::new(running)));
+                return Ok(ClusterChangeOutcome::Begun(Box::new(running)));
             }
             let mut roster = view.roster.clone();
-            let begun = if let Order::Cancel { operation } = &order {
+            let begun = if let ClusterChange::Cancel { operation } = &change {
                 cancel(&mut roster, *operation, now)?;
                 None
             } else {
-                Some(begin(&mut roster, &order, &view, now, &secret, &self.tag_key()))
+                Some(begin(&mut roster, &change, &view, now, &secret, &self.tag_key()))
             };
             if dry_run {
-                return Ok(OrderOutcome::Planned(plan));
+                return Ok(ClusterChangeOutcome::Planned(plan));
             }
             let token = begun
                 .filter(|id| roster.operations.get(id).is_some_and(|one| one.ticket.is_some()));
@@ -77,12 +80,17 @@ impl Coordinator {
             return Ok(match begun {
                 Some(id) => {
                     let view = ClusterView { roster, ..view };
-                    OrderOutcome::Begun(Box::new(StartedOperation { id, plan, token, sight: view }))
+                    ClusterChangeOutcome::Begun(Box::new(StartedOperation {
+                        id,
+                        plan,
+                        token,
+                        sight: view,
+                    }))
                 }
-                None => OrderOutcome::Done("the operation was cancelled".to_owned()),
+                None => ClusterChangeOutcome::Done("the operation was cancelled".to_owned()),
             });
         }
-        Err(OrderError::contended())
+        Err(ClusterChangeError::contended())
     }
 
     async fn transfer(
@@ -91,16 +99,16 @@ impl Coordinator {
         to: Option<NodeId>,
         dry_run: bool,
         deadline: Instant,
-    ) -> Result<OrderOutcome, OrderError> {
+    ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
         let leader = self.leading(shard)?;
         if to == Some(leader.node) {
             let message = format!("node {} leads shard {shard} already", leader.node);
-            return Ok(OrderOutcome::Done(message));
+            return Ok(ClusterChangeOutcome::Done(message));
         }
         // Leadership may move even while shard 0 has no leader.
         let view_deadline = deadline.min(runtime::now() + VIEW_TIMEOUT);
         if let Some(to) = to
-            && let Err(refused @ OrderError::Rule(_)) =
+            && let Err(refused @ ClusterChangeError::Rule(_)) =
                 self.check(view_deadline, |view| may_lead(to, view)).await
         {
             return Err(refused);
@@ -108,7 +116,10 @@ impl Coordinator {
         if dry_run {
             let to = to.map_or("any eligible voter".to_owned(), |to| format!("node {to}"));
             let steps = vec![format!("node {} hands shard {shard} to {to}", leader.node)];
-            return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: Vec::new() }));
+            return Ok(ClusterChangeOutcome::Planned(ClusterChangePlan {
+                steps,
+                warnings: Vec::new(),
+            }));
         }
         let deadline = deadline.min(runtime::now() + Duration::from_secs(3));
         self.run_on(&leader, MemberRequest::HandOver { shard, to }, deadline).await?;
@@ -122,7 +133,7 @@ impl Coordinator {
         from: NodeId,
         to: Option<NodeId>,
         deadline: Instant,
-    ) -> Result<OrderOutcome, OrderError> {
+    ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
         loop {
             if let Some(leader) = self.poll_leader(shard).await {
                 return handover_outcome(shard, from, to, leader, self.router.preferred(shard));
@@ -132,7 +143,7 @@ impl Coordinator {
                     "shard {shard} was handed over, but has no leader with a fresh quorum yet: \
                      check `holdfast shard list`"
                 );
-                return Err(OrderError::Unknown(message));
+                return Err(ClusterChangeError::Unknown(message));
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
@@ -143,11 +154,14 @@ impl Coordinator {
         shard: ShardId,
         dry_run: bool,
         deadline: Instant,
-    ) -> Result<OrderOutcome, OrderError> {
+    ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
         let leader = self.leading(shard)?;
         if dry_run {
             let steps = vec![format!("node {} makes a checkpoint of shard {shard}", leader.node)];
-            return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: Vec::new() }));
+            return Ok(ClusterChangeOutcome::Planned(ClusterChangePlan {
+                steps,
+                warnings: Vec::new(),
+            }));
         }
         let deadline = deadline.min(runtime::now() + CHECKPOINT_TIMEOUT);
         self.run_on(&leader, MemberRequest::Checkpoint { shard }, deadline).await
@@ -158,31 +172,36 @@ impl Coordinator {
         to: &MemberSpec,
         request: MemberRequest,
         deadline: Instant,
-    ) -> Result<OrderOutcome, OrderError> {
+    ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
         // The request runs in its own task, so the caller's timeout cannot interrupt a handover.
         let (this, to) = (Arc::clone(self), to.clone());
         let work = runtime::spawn(async move { this.send_request(&to, request, deadline).await });
         let Ok(Ok(response)) = runtime::timeout_at(deadline, work).await else {
             let message = "the action started but did not finish in time".to_owned();
-            return Err(OrderError::Unknown(message));
+            return Err(ClusterChangeError::Unknown(message));
         };
-        let MemberResponse::Done(result) = response.map_err(OrderError::Unavailable)? else {
-            return Err(OrderError::Unknown("the node sent an unexpected response".to_owned()));
+        let MemberResponse::Done(result) = response.map_err(ClusterChangeError::Unavailable)?
+        else {
+            return Err(ClusterChangeError::Unknown(
+                "the node sent an unexpected response".to_owned(),
+            ));
         };
-        result.map(OrderOutcome::Done).map_err(|why| OrderError::rule("leader-can-change", why))
+        result
+            .map(ClusterChangeOutcome::Done)
+            .map_err(|why| ClusterChangeError::rule("leader-can-change", why))
     }
 
     /// Returns the member that leads a shard, as far as this node knows.
-    fn leading(&self, shard: ShardId) -> Result<MemberSpec, OrderError> {
+    fn leading(&self, shard: ShardId) -> Result<MemberSpec, ClusterChangeError> {
         let Some(handle) = self.router.shard(shard) else {
             let message =
                 format!("there is no shard {shard}: 0 to {}", self.router.shard_count() - 1);
-            return Err(OrderError::rule("shard-is-known", message));
+            return Err(ClusterChangeError::rule("shard-is-known", message));
         };
         // A leader that is silent or has lost its quorum may already be deposed.
         let is_fresh = !handle.fence.is_stale();
         self.router.live_leader(shard).filter(|_| is_fresh).ok_or_else(|| {
-            OrderError::Unavailable(format!("shard {shard} has no leader now: try again"))
+            ClusterChangeError::Unavailable(format!("shard {shard} has no leader now: try again"))
         })
     }
 }
@@ -194,18 +213,18 @@ fn handover_outcome(
     to: Option<NodeId>,
     leader: NodeId,
     preferred: Option<NodeId>,
-) -> Result<OrderOutcome, OrderError> {
+) -> Result<ClusterChangeOutcome, ClusterChangeError> {
     if let Some(to) = to.filter(|to| *to != leader) {
         let message = format!(
             "node {leader} leads shard {shard} now, and not node {to}: an election intervened. Try \
              again"
         );
-        return Err(OrderError::rule("leader-is-the-one-named", message));
+        return Err(ClusterChangeError::rule("leader-is-the-one-named", message));
     }
     if leader == from {
         let message =
             format!("node {leader} leads shard {shard} again: an election intervened. Try again");
-        return Err(OrderError::rule("leader-is-another-node", message));
+        return Err(ClusterChangeError::rule("leader-is-another-node", message));
     }
     let back = match preferred.filter(|preferred| *preferred != leader) {
         Some(home) => format!(
@@ -214,7 +233,7 @@ fn handover_outcome(
         ),
         None => String::new(),
     };
-    Ok(OrderOutcome::Done(format!("node {leader} leads shard {shard} now{back}")))
+    Ok(ClusterChangeOutcome::Done(format!("node {leader} leads shard {shard} now{back}")))
 }
 
 #[cfg(test)]
@@ -233,14 +252,20 @@ mod tests {
                 Some(NodeId(home)),
             )
         };
-        let done = |message: &str| Ok(OrderOutcome::Done(message.to_owned()));
+        let done = |message: &str| Ok(ClusterChangeOutcome::Done(message.to_owned()));
         assert_eq!(took(Some(3), 3, 3), done("node 3 leads shard 1 now"));
         assert_eq!(took(None, 2, 2), done("node 2 leads shard 1 now"));
-        let Ok(OrderOutcome::Done(message)) = took(Some(3), 3, 2) else { panic!("it leads") };
+        let Ok(ClusterChangeOutcome::Done(message)) = took(Some(3), 3, 2) else {
+            panic!("it leads")
+        };
         assert!(message.contains("meant for node 2"), "{message}");
-        let Err(OrderError::Rule(rule)) = took(Some(3), 1, 2) else { panic!("another leads") };
+        let Err(ClusterChangeError::Rule(rule)) = took(Some(3), 1, 2) else {
+            panic!("another leads")
+        };
         assert!(rule.words.contains("node 1 leads shard 1 now, and not node 3"), "{rule:?}");
-        let Err(OrderError::Rule(rule)) = took(None, 1, 2) else { panic!("nothing has moved") };
+        let Err(ClusterChangeError::Rule(rule)) = took(None, 1, 2) else {
+            panic!("nothing has moved")
+        };
         assert!(rule.words.contains("node 1 leads shard 1 again"), "{rule:?}");
     }
 }

@@ -1,14 +1,14 @@
 //! Changes which nodes belong to the cluster.
 //!
-//! An operator's `order` passes the `preflight` checks and becomes an `operation` in the roster,
+//! An operator's `cluster_change` passes the `preflight` checks and becomes an `operation` in the roster,
 //! which shard 0 stores. The `reconciler` of each shard then makes its Raft group match the roster.
 
 mod admission;
+mod cluster_change;
 mod coordinator;
 mod execution;
 mod member_rpc;
 mod operation;
-mod order;
 mod preemption;
 mod preflight;
 mod progress;
@@ -20,10 +20,13 @@ mod upgrade;
 mod view;
 
 pub use admission::{Admission, JoinClaim};
+pub use cluster_change::{
+    ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, RuleViolation,
+    StartedOperation,
+};
 pub(crate) use coordinator::Coordinator;
 pub use member_rpc::member_spec;
 pub(crate) use member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
-pub use order::{Order, OrderError, OrderOutcome, OrderPlan, RuleViolation, StartedOperation};
 pub use preflight::{operation_name, plan};
 pub use progress::{
     StepView, describe_step, enter_step, next_step, progress, step_status, steps_of,

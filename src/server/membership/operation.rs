@@ -1,6 +1,6 @@
 //! Starts and cancels operations in a roster.
 
-use super::order::{Order, OrderError};
+use super::cluster_change::{ClusterChange, ClusterChangeError};
 use super::preemption::preempt;
 use super::progress::{enter_step, steps_of};
 use super::report::ClusterView;
@@ -37,7 +37,7 @@ pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
 /// Adds an operation to `roster`, a copy of the view's roster, and returns its id.
 pub(crate) fn begin(
     roster: &mut Roster,
-    order: &Order,
+    change: &ClusterChange,
     view: &ClusterView,
     now: UnixMs,
     secret: &[u8; 16],
@@ -45,18 +45,18 @@ pub(crate) fn begin(
 ) -> u64 {
     let id = roster.next_operation;
     roster.next_operation = id.saturating_add(1);
-    let kind = order.kind().unwrap_or(OperationKind::Undrain);
-    let superseded = roster.running().filter(|(_, running)| order.supersedes(running, view));
+    let kind = change.kind().unwrap_or(OperationKind::Undrain);
+    let superseded = roster.running().filter(|(_, running)| change.supersedes(running, view));
     let superseded = superseded.map(|(other, _)| other);
     if let Some(other) = superseded {
         preempt(roster, other, id, view, now);
     }
-    let (node, replaces, valid) = if let Order::Add { valid, region, .. } = order {
+    let (node, replaces, valid) = if let ClusterChange::Add { valid, region, .. } = change {
         (invite(roster, region.as_deref(), now), None, Some(*valid))
-    } else if let Order::Replace { node, valid } = order {
+    } else if let ClusterChange::Replace { node, valid } = change {
         (invite(roster, None, now), Some(*node), Some(*valid))
     } else {
-        (order.subject().unwrap_or_default(), None, None)
+        (change.subject().unwrap_or_default(), None, None)
     };
     let ticket = valid.map(|valid| Ticket {
         print: token_fingerprint(tag_key, id, secret),
@@ -107,9 +107,12 @@ fn invite(roster: &mut Roster, region: Option<&str>, now: UnixMs) -> NodeId {
 }
 
 /// Cancels an operation whose machine has not joined yet.
-pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), OrderError> {
+pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), ClusterChangeError> {
     let Some(operation) = roster.operations.get_mut(&id) else {
-        return Err(OrderError::rule("operation-is-known", format!("there is no operation {id}")));
+        return Err(ClusterChangeError::rule(
+            "operation-is-known",
+            format!("there is no operation {id}"),
+        ));
     };
     match operation.state {
         OperationState::Waiting => {}
@@ -118,10 +121,13 @@ pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), Or
                 "operation {id} has begun and cannot be cancelled. To end it, run `holdfast node \
                  remove` on the node that it adds, or on a dead node that blocks it"
             );
-            return Err(OrderError::rule("operation-waits", message));
+            return Err(ClusterChangeError::rule("operation-waits", message));
         }
         OperationState::Done | OperationState::Cancelled => {
-            return Err(OrderError::rule("operation-waits", format!("operation {id} has ended")));
+            return Err(ClusterChangeError::rule(
+                "operation-waits",
+                format!("operation {id} has ended"),
+            ));
         }
     }
     operation.state = OperationState::Cancelled;

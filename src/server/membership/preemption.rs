@@ -3,26 +3,27 @@
 //! Only one operation runs at a time, so an operation that waits for a dead node would block all
 //! membership changes. Removing that node ends the operation and rolls it back where possible. The
 //! node that was losing its vote keeps it if it still votes in every shard, or is alive and can
-//! catch up. Otherwise it is removed too, after the preempting order completes.
+//! catch up. Otherwise it is removed too, after the preempting change completes.
 //!
 //! This module changes only the roster. Before a shard's leader changes its Raft group, it checks
 //! that a quorum of the new voters is alive.
 
-use super::order::{Order, RuleViolation, require};
+use super::cluster_change::{ClusterChange, RuleViolation, require};
 use super::progress::{enter_step, votes};
 use super::report::{ClusterView, quorum};
 use crate::server::ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterRole, UnixMs,
 };
 
-impl Order {
-    /// Returns whether this order preempts the running operation. It does if it removes the node
+impl ClusterChange {
+    /// Returns whether this change preempts the running operation. It does if it removes the node
     /// that the operation adds or waits for, or undrains the node that is being drained.
     pub fn supersedes(&self, running: &NodeOperation, view: &ClusterView) -> bool {
-        if let Order::Remove { node, .. } = *self {
+        if let ClusterChange::Remove { node, .. } = *self {
             return (brings_in(running) && node == running.node) || waits_for(running, node, view);
         }
-        running.kind == OperationKind::Drain && *self == Order::Undrain { node: running.node }
+        running.kind == OperationKind::Drain
+            && *self == ClusterChange::Undrain { node: running.node }
     }
 }
 
@@ -103,10 +104,10 @@ pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView,
     }
 }
 
-/// Returns the view after `order` preempts the running operation, or `None` if it does not.
-pub(crate) fn after_preemption(order: &Order, view: &ClusterView) -> Option<ClusterView> {
+/// Returns the view after `change` preempts the running operation, or `None` if it does not.
+pub(crate) fn after_preemption(change: &ClusterChange, view: &ClusterView) -> Option<ClusterView> {
     let (id, running) = view.roster.running()?;
-    if !order.supersedes(running, view) {
+    if !change.supersedes(running, view) {
         return None;
     }
     let mut after = view.clone();
@@ -132,7 +133,7 @@ pub(crate) fn collateral_removal(
 }
 
 impl RuleViolation {
-    /// Appends the order's side effect to the message.
+    /// Appends the change's side effect to the message.
     pub(crate) fn with_side_effect(self, side_effect: Option<&str>) -> RuleViolation {
         let Some(side_effect) = side_effect else { return self };
         RuleViolation { words: format!("{}. Also, {side_effect}", self.words), ..self }
@@ -219,15 +220,15 @@ mod tests {
         ClusterView { roster, shards: count, told, ..ClusterView::default() }
     }
 
-    fn remove(node: u64, fewer: bool) -> Order {
-        Order::Remove { node: NodeId(node), fewer }
+    fn remove(node: u64, fewer: bool) -> ClusterChange {
+        ClusterChange::Remove { node: NodeId(node), fewer }
     }
 
-    /// Starts an order that passes the preflight checks.
-    fn take(order: &Order, view: &ClusterView) -> Roster {
-        plan(order, view).expect("it may");
+    /// Starts a change that passes the preflight checks.
+    fn take(change: &ClusterChange, view: &ClusterView) -> Roster {
+        plan(change, view).expect("it may");
         let mut roster = view.roster.clone();
-        let id = begin(&mut roster, order, view, UnixMs(9), &[0; 16], &[0; 16]);
+        let id = begin(&mut roster, change, view, UnixMs(9), &[0; 16], &[0; 16]);
         let (running, operation) = roster.running().expect("it runs");
         assert_eq!((running, operation.step), (id, OperationStep::Forget), "a dead node");
         roster
@@ -270,7 +271,8 @@ mod tests {
     /// A replacement would stay queued behind the operation that waits for the dead node.
     #[test]
     fn node_that_is_being_brought_in_and_died_is_removed_and_not_replaced() {
-        let replace = Order::Replace { node: NodeId(4), valid: std::time::Duration::from_secs(60) };
+        let replace =
+            ClusterChange::Replace { node: NodeId(4), valid: std::time::Duration::from_secs(60) };
         let mut seats = REMOVAL.to_vec();
         seats.push((4, RosterRole::Voter));
         let runs = (OperationKind::Replace, OperationStep::Promote, 4, Some(3));
@@ -306,7 +308,7 @@ mod tests {
         let seen = view(&seats, runs, &[before, changed], &[1, 2]);
         let refused = plan(&remove(4, false), &seen).expect_err("two are left");
         assert_eq!(refused.name, "three-voters", "{refused:?}");
-        // The operator must learn that this order removes node 3 too.
+        // The operator must learn that this change removes node 3 too.
         let side_effect = "node 3, which operation 4 replaces, does not answer";
         assert!(refused.words.contains(side_effect), "{refused:?}");
         let planned = plan(&remove(4, true), &seen).expect("it was insisted on");

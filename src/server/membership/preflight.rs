@@ -1,11 +1,11 @@
-//! Checks whether an order is safe, and plans its steps.
+//! Checks whether a change is safe, and plans its steps.
 //!
-//! The checks are pure functions of the order, the roster and the nodes' reports. They refuse an
-//! order that would lose a quorum, or leave too few voters to survive a failure.
+//! The checks are pure functions of the change, the roster and the nodes' reports. They refuse an
+//! change that would lose a quorum, or leave too few voters to survive a failure.
 
 use std::collections::BTreeSet;
 
-use super::order::{Order, OrderPlan, RuleViolation, require, violation};
+use super::cluster_change::{ClusterChange, ClusterChangePlan, RuleViolation, require, violation};
 use super::preemption::{after_preemption, collateral_removal, may_be_replaced};
 use super::progress::{describe_step, steps_of};
 use super::report::{ClusterView, quorum};
@@ -18,41 +18,44 @@ const VOTERS_MIN: usize = 3;
 
 type RuleCheck = Result<(), RuleViolation>;
 
-/// Checks an order and returns its plan.
+/// Checks a change and returns its plan.
 ///
 /// # Errors
 ///
-/// Returns the rule that the order would break.
-pub fn plan(order: &Order, view: &ClusterView) -> Result<OrderPlan, RuleViolation> {
-    let Some(kind) = order.kind() else { return Ok(OrderPlan::default()) };
-    no_other_operation(order, view)?;
+/// Returns the rule that the change would break.
+pub fn plan(
+    change: &ClusterChange,
+    view: &ClusterView,
+) -> Result<ClusterChangePlan, RuleViolation> {
+    let Some(kind) = change.kind() else { return Ok(ClusterChangePlan::default()) };
+    no_other_operation(change, view)?;
     every_shard_is_led(view)?;
-    let after = after_preemption(order, view);
+    let after = after_preemption(change, view);
     let side_effect = collateral_removal(view, after.as_ref());
     let view = after.as_ref().unwrap_or(view);
     let mut warnings = Vec::new();
-    match order {
-        Order::Add { region, learner, .. } => {
+    match change {
+        ClusterChange::Add { region, learner, .. } => {
             add(region.as_deref(), *learner, view, &mut warnings)?
         }
-        Order::Promote { node } => promote(*node, view, &mut warnings)?,
-        Order::Demote { node, fewer } => {
+        ClusterChange::Promote { node } => promote(*node, view, &mut warnings)?,
+        ClusterChange::Demote { node, fewer } => {
             warnings.push(check_vote_loss("demoting", *node, *fewer, view)?)
         }
-        Order::Drain { node } => drain(*node, view)?,
-        Order::Undrain { node } => undrain(*node, view)?,
-        Order::Remove { node, fewer } => remove(*node, *fewer, view, &mut warnings)
+        ClusterChange::Drain { node } => drain(*node, view)?,
+        ClusterChange::Undrain { node } => undrain(*node, view)?,
+        ClusterChange::Remove { node, fewer } => remove(*node, *fewer, view, &mut warnings)
             .map_err(|rule| rule.with_side_effect(side_effect.as_deref()))?,
-        Order::Replace { node, .. } => replace(*node, view, &mut warnings)?,
-        Order::Cancel { .. }
-        | Order::Transfer { .. }
-        | Order::Checkpoint { .. }
-        | Order::Upgrade => {}
+        ClusterChange::Replace { node, .. } => replace(*node, view, &mut warnings)?,
+        ClusterChange::Cancel { .. }
+        | ClusterChange::Transfer { .. }
+        | ClusterChange::Checkpoint { .. }
+        | ClusterChange::Upgrade => {}
     }
-    let name = order.subject().map_or("the new node".to_owned(), |node| format!("node {node}"));
+    let name = change.subject().map_or("the new node".to_owned(), |node| format!("node {node}"));
     warnings.extend(side_effect);
     let steps = steps_of(kind).iter().map(|step| format!("{name}: {}", describe_step(*step)));
-    Ok(OrderPlan { steps: steps.collect(), warnings })
+    Ok(ClusterChangePlan { steps: steps.collect(), warnings })
 }
 
 /// Requires a leader with a fresh quorum on every shard, so a minority can change nothing.
@@ -66,18 +69,18 @@ pub(crate) fn every_shard_is_led(view: &ClusterView) -> RuleCheck {
     violation("every-shard-has-a-leader", message)
 }
 
-/// Allows one operation at a time, unless the order preempts the running one.
-fn no_other_operation(order: &Order, view: &ClusterView) -> RuleCheck {
+/// Allows one operation at a time, unless the change preempts the running one.
+fn no_other_operation(change: &ClusterChange, view: &ClusterView) -> RuleCheck {
     let Some((id, running)) = view.roster.running() else { return Ok(()) };
     // Invitations are queued.
-    let is_invitation = matches!(order, Order::Add { .. } | Order::Replace { .. });
+    let is_invitation = matches!(change, ClusterChange::Add { .. } | ClusterChange::Replace { .. });
     let message = format!(
         "operation {id} ({} of node {}) is running: wait for it (`holdfast node wait {id}`), or \
          remove the node that blocks it",
         operation_name(running.kind),
         running.node
     );
-    require(is_invitation || order.supersedes(running, view), "one-operation-at-a-time", message)
+    require(is_invitation || change.supersedes(running, view), "one-operation-at-a-time", message)
 }
 
 /// Returns the API name of an operation kind.
@@ -338,12 +341,12 @@ mod tests {
         (5, RosterRole::Voter),
     ];
 
-    fn remove(node: u64) -> Order {
-        Order::Remove { node: NodeId(node), fewer: false }
+    fn remove(node: u64) -> ClusterChange {
+        ClusterChange::Remove { node: NodeId(node), fewer: false }
     }
 
-    fn remove_all_the_same(node: u64) -> Order {
-        Order::Remove { node: NodeId(node), fewer: true }
+    fn remove_all_the_same(node: u64) -> ClusterChange {
+        ClusterChange::Remove { node: NodeId(node), fewer: true }
     }
 
     /// Removals and demotions must not leave only drained voters.
@@ -365,11 +368,11 @@ mod tests {
         };
         let three = &VOTERS[..3];
         let valid = Duration::from_secs(60);
-        let promote = || Order::Promote { node: NodeId(6) };
-        let replace = |node| Order::Replace { node: NodeId(node), valid };
-        let drain = |node| Order::Drain { node: NodeId(node) };
+        let promote = || ClusterChange::Promote { node: NodeId(6) };
+        let replace = |node| ClusterChange::Replace { node: NodeId(node), valid };
+        let drain = |node| ClusterChange::Drain { node: NodeId(node) };
         type Expected = Result<usize, (&'static str, &'static str)>;
-        let cases: Vec<(&str, Order, ClusterView, Expected)> = vec![
+        let cases: Vec<(&str, ClusterChange, ClusterView, Expected)> = vec![
             ("five to four", remove(5), view(&VOTERS, &[1, 2, 3, 4, 5]), Ok(3)),
             ("a dead one of five", remove(5), view(&VOTERS, &[1, 2, 3, 4]), Ok(3)),
             ("four voters of which three live", remove(4), view(&VOTERS[..4], &[1, 2, 3]), Ok(3)),
@@ -422,8 +425,8 @@ mod tests {
             ),
             ("unknown", remove(7), view(three, &[1, 2, 3]), Err(("node-is-known", "1, 2, 3"))),
         ];
-        for (named, order, view, expected) in cases {
-            match (plan(&order, &view), expected) {
+        for (named, change, view, expected) in cases {
+            match (plan(&change, &view), expected) {
                 (Ok(plan), Ok(steps)) => assert_eq!(plan.steps.len(), steps, "{named}: {plan:?}"),
                 (Err(rule), Err((name, message))) => {
                     assert_eq!(rule.name, name, "{named}: {rule:?}");
@@ -450,7 +453,7 @@ mod tests {
         assert!(message(2, &seen).contains("does not stand"));
         seen.roster.nodes.get_mut(&NodeId(2)).expect("it has a seat").drained = true;
         assert!(message(2, &seen).contains("is drained: `holdfast node undrain 2`"));
-        let undrain = |node| plan(&Order::Undrain { node: NodeId(node) }, &seen);
+        let undrain = |node| plan(&ClusterChange::Undrain { node: NodeId(node) }, &seen);
         assert!(undrain(2).is_ok());
         let twice = undrain(1).expect_err("nobody drained it");
         assert_eq!(
@@ -479,9 +482,9 @@ mod tests {
         assert!(refused.words.contains("operation 4 (add of node 5)"), "{refused:?}");
         assert!(plan(&remove(5), &seen).is_ok(), "the node that does not come");
         let valid = Duration::from_secs(60);
-        let add = Order::Add { learner: false, valid, region: None };
+        let add = ClusterChange::Add { learner: false, valid, region: None };
         assert!(plan(&add, &seen).is_ok(), "an invitation waits for its turn");
-        let learner = Order::Add { learner: true, valid, region: None };
+        let learner = ClusterChange::Add { learner: true, valid, region: None };
         assert_eq!(plan(&learner, &seen).expect("a plan").warnings, [""; 0], "it has no vote");
     }
 }

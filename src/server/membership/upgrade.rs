@@ -1,12 +1,15 @@
 //! Upgrades the schema version that the cluster writes.
 //!
-//! An upgrade needs an operator's order, and every member of every shard must report that it reads
+//! An upgrade needs an operator's change, and every member of every shard must report that it reads
 //! the next version. Nodes that join later are checked at admission.
 
 use std::collections::BTreeSet;
 
+use super::cluster_change::{
+    ATTEMPTS_MAX, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, RuleViolation,
+    violation,
+};
 use super::coordinator::Coordinator;
-use super::order::{ATTEMPTS_MAX, OrderError, OrderOutcome, OrderPlan, RuleViolation, violation};
 use super::preflight::every_shard_is_led;
 use super::report::ClusterView;
 use crate::server::collect::CollectTree;
@@ -54,7 +57,7 @@ impl Coordinator {
         &self,
         dry_run: bool,
         deadline: Instant,
-    ) -> Result<OrderOutcome, OrderError> {
+    ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
         for _ in 0..ATTEMPTS_MAX {
             let (next, view, _) = self.check(deadline, next_version).await?;
             let active = view.schema;
@@ -68,7 +71,7 @@ impl Coordinator {
                         SchemaVersion::NEWEST
                     );
                 }
-                return Ok(OrderOutcome::Done(message));
+                return Ok(ClusterChangeOutcome::Done(message));
             };
             if dry_run {
                 let steps = vec![format!("the schema version goes from {active} to {to}")];
@@ -76,7 +79,10 @@ impl Coordinator {
                     "there is no way back: a build that reads only up to version {active} will no \
                      longer start in this cluster"
                 );
-                return Ok(OrderOutcome::Planned(OrderPlan { steps, warnings: vec![warning] }));
+                return Ok(ClusterChangeOutcome::Planned(ClusterChangePlan {
+                    steps,
+                    warnings: vec![warning],
+                }));
             }
             let after = ClusterView { schema: to, ..view };
             let further = match next_version(&after) {
@@ -88,10 +94,10 @@ impl Coordinator {
             let set = Command::SetSchema(Box::new(SetSchema { to, members }));
             if self.set(set, deadline).await? {
                 let message = format!("the schema version is {to} now, and was {active}{further}");
-                return Ok(OrderOutcome::Done(message));
+                return Ok(ClusterChangeOutcome::Done(message));
             }
         }
-        Err(OrderError::contended())
+        Err(ClusterChangeError::contended())
     }
 }
 

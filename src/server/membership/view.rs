@@ -1,12 +1,12 @@
-//! Gathers the state that an order is checked against, and waits out elections.
+//! Gathers the state that a change is checked against, and waits out elections.
 
 use std::time::Duration;
 
 use futures_util::future::join;
 
+use super::cluster_change::{ClusterChangeError, RuleViolation};
 use super::coordinator::{Coordinator, describe};
 use super::member_rpc::REPORT_TIMEOUT;
-use super::order::{OrderError, RuleViolation};
 use super::report::ClusterView;
 use crate::server::ledger::{Answer, Command, ROSTER_SHARD, UnixMs};
 use crate::server::runtime::{self, Instant};
@@ -23,21 +23,21 @@ impl Coordinator {
     pub(crate) async fn view(
         &self,
         deadline: Instant,
-    ) -> Result<(ClusterView, UnixMs), OrderError> {
+    ) -> Result<(ClusterView, UnixMs), ClusterChangeError> {
         let read = self.read_roster(deadline).await;
-        let (roster, now) = read.map_err(OrderError::Unavailable)?;
+        let (roster, now) = read.map_err(ClusterChangeError::Unavailable)?;
         let schema = self.schema_of(&roster, deadline).await?;
         let (seen, reads) = join(self.poll_nodes(roster.clone()), self.poll_schemas(&roster)).await;
         Ok((ClusterView { schema, reads, ..seen }, now))
     }
 
     /// Runs a check on the current view. Transient violations are retried briefly, so an election
-    /// does not fail an order.
+    /// does not fail a change.
     pub(crate) async fn check<T>(
         &self,
         deadline: Instant,
         check: impl Fn(&ClusterView) -> Result<T, RuleViolation>,
-    ) -> Result<(T, ClusterView, UnixMs), OrderError> {
+    ) -> Result<(T, ClusterView, UnixMs), ClusterChangeError> {
         let until = retry_until(deadline);
         loop {
             let (view, now) = self.view(deadline).await?;
@@ -52,7 +52,7 @@ impl Coordinator {
     }
 
     /// Advances the ledger time of shard 0, from which token deadlines are computed.
-    pub(crate) async fn advance_roster(&self, deadline: Instant) -> Result<(), OrderError> {
+    pub(crate) async fn advance_roster(&self, deadline: Instant) -> Result<(), ClusterChangeError> {
         let until = retry_until(deadline);
         loop {
             let statement = Statement::from(Command::Advance);
@@ -68,7 +68,7 @@ impl Coordinator {
             }
             let why = describe(&outcome);
             let message = format!("shard {ROSTER_SHARD} does not answer now ({why}): try again");
-            return Err(OrderError::Unavailable(message));
+            return Err(ClusterChangeError::Unavailable(message));
         }
     }
 }

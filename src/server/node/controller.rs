@@ -23,7 +23,7 @@ use super::startup::NodeStartup;
 use crate::server::access::AccessControl;
 use crate::server::config::NodeConfig;
 use crate::server::ledger::{HomeRule, Homes, SchemaVersion, ShardId};
-use crate::server::membership::OrderError;
+use crate::server::membership::ClusterChangeError;
 use crate::server::peer::Spawner;
 use crate::server::routing::MemberSpec;
 use crate::server::runtime::{self, Instant};
@@ -407,9 +407,9 @@ impl NodeController {
         }
     }
 
-    /// Returns the running components, or the refusal of an order.
-    pub(super) fn require_running(&self) -> Result<Arc<RunningNode>, OrderError> {
-        self.running().ok_or_else(|| OrderError::Unavailable(self.unavailable_reason()))
+    /// Returns the running components, or the refusal of a change.
+    pub(super) fn require_running(&self) -> Result<Arc<RunningNode>, ClusterChangeError> {
+        self.running().ok_or_else(|| ClusterChangeError::Unavailable(self.unavailable_reason()))
     }
 
     pub(super) fn not_serving(&self) -> Reply {

@@ -19,7 +19,9 @@ use crate::server::feed::EventFeed;
 use crate::server::ledger::{
     CommitPoint, HomeRule, Homes, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs,
 };
-use crate::server::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome};
+use crate::server::membership::{
+    ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
+};
 use crate::server::raft::AppliedIndex;
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::runtime::{self, Instant};
@@ -268,7 +270,10 @@ impl NodeApi for NodeHandle {
         self.run_to_completion(|node| node.accept_admission(response))
     }
 
-    fn sight(&self, deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
+    fn sight(
+        &self,
+        deadline: Instant,
+    ) -> BoxFuture<'static, Result<ClusterView, ClusterChangeError>> {
         let running = self.0.require_running();
         Box::pin(async move {
             let service = Arc::clone(&running?.service);
@@ -278,25 +283,27 @@ impl NodeApi for NodeHandle {
 
     fn order(
         &self,
-        order: Order,
+        change: ClusterChange,
         rehearsal: bool,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
+    ) -> BoxFuture<'static, Result<ClusterChangeOutcome, ClusterChangeError>> {
         let running = self.0.require_running();
         let secret = (self.0.parts.random)();
         Box::pin(async move {
             let (service, feed) = running.map(|node| (node.service.clone(), node.feed.clone()))?;
             let mut warning = None;
-            if let Order::Remove { node, .. } | Order::Replace { node, .. } = order {
-                // The order keeps most of its time, even if a member does not answer.
+            if let ClusterChange::Remove { node, .. } | ClusterChange::Replace { node, .. } = change
+            {
+                // The change keeps most of its time, even if a member does not answer.
                 let now = runtime::now();
                 warning = feed.loss_warning(node, (deadline.max(now) - now) / 8).await;
             }
-            let mut outcome = service.coordinator.order(order, rehearsal, secret, deadline).await?;
+            let mut outcome =
+                service.coordinator.order(change, rehearsal, secret, deadline).await?;
             match &mut outcome {
-                OrderOutcome::Planned(plan) => plan.warnings.extend(warning),
-                OrderOutcome::Begun(started) => started.plan.warnings.extend(warning),
-                OrderOutcome::Done(_) => {}
+                ClusterChangeOutcome::Planned(plan) => plan.warnings.extend(warning),
+                ClusterChangeOutcome::Begun(started) => started.plan.warnings.extend(warning),
+                ClusterChangeOutcome::Done(_) => {}
             }
             Ok(outcome)
         })
@@ -306,7 +313,7 @@ impl NodeApi for NodeHandle {
         &self,
         claim: JoinClaim,
         deadline: Instant,
-    ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
+    ) -> BoxFuture<'static, Result<JoinGrant, ClusterChangeError>> {
         let running = self.0.require_running();
         Box::pin(async move {
             let running = running?;

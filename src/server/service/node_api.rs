@@ -17,7 +17,7 @@ use crate::server::ledger::{
     CommitPoint, HomeRule, Homes, Ledger, LogIndex, NodeId, SchemaVersion, ShardId,
 };
 use crate::server::membership::{
-    Admission, ClusterView, JoinClaim, Order, OrderError, OrderOutcome,
+    Admission, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
 };
 use crate::server::routing::MemberSpec;
 use crate::server::runtime::{self, Instant};
@@ -158,18 +158,21 @@ pub trait NodeApi: Send + Sync + 'static {
     fn begin(&self, members: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>>;
 
     /// Reads the roster and collects every node's report.
-    fn sight(&self, _deadline: Instant) -> BoxFuture<'static, Result<ClusterView, OrderError>> {
-        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
+    fn sight(
+        &self,
+        _deadline: Instant,
+    ) -> BoxFuture<'static, Result<ClusterView, ClusterChangeError>> {
+        Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
     }
 
-    /// Checks an order and, unless this is a dry run, carries it out.
+    /// Checks a change and, unless this is a dry run, carries it out.
     fn order(
         &self,
-        _order: Order,
+        _change: ClusterChange,
         _rehearsal: bool,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<OrderOutcome, OrderError>> {
-        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
+    ) -> BoxFuture<'static, Result<ClusterChangeOutcome, ClusterChangeError>> {
+        Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
     }
 
     /// Admits a new machine that presents a valid token.
@@ -177,8 +180,8 @@ pub trait NodeApi: Send + Sync + 'static {
         &self,
         _claim: JoinClaim,
         _deadline: Instant,
-    ) -> BoxFuture<'static, Result<JoinGrant, OrderError>> {
-        Box::pin(async { Err(OrderError::Unavailable(NO_NODES.to_owned())) })
+    ) -> BoxFuture<'static, Result<JoinGrant, ClusterChangeError>> {
+        Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
     }
 
     /// Returns the request with which this node would join. Fails unless the node is empty.

@@ -23,21 +23,22 @@ use crate::server::ledger::{
     ShardId,
 };
 use crate::server::membership::{
-    ClusterView, Order, OrderError, OrderOutcome, OrderPlan, describe_step, progress,
+    ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, ClusterView,
+    describe_step, progress,
 };
 use crate::server::runtime;
 
-impl From<OrderError> for HttpError {
-    fn from(rejected: OrderError) -> HttpError {
+impl From<ClusterChangeError> for HttpError {
+    fn from(rejected: ClusterChangeError) -> HttpError {
         const NOT_FOUND: [&str; 3] = ["node-is-known", "operation-is-known", "shard-is-known"];
         match rejected {
-            OrderError::Rule(rule) => {
+            ClusterChangeError::Rule(rule) => {
                 let kind =
                     if NOT_FOUND.contains(&rule.name) { K::NotFound } else { K::ClusterRefused };
                 HttpError::new(kind, rule.words).with_reason(rule.name)
             }
-            OrderError::Unavailable(detail) => HttpError::new(K::NotServing, detail),
-            OrderError::Unknown(detail) => HttpError::new(K::OutcomeUnknown, detail),
+            ClusterChangeError::Unavailable(detail) => HttpError::new(K::NotServing, detail),
+            ClusterChangeError::Unknown(detail) => HttpError::new(K::OutcomeUnknown, detail),
         }
     }
 }
@@ -116,8 +117,8 @@ pub(crate) async fn add(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let learner = fields.flag("learner");
     let valid = token_lifetime(&mut fields);
     let region = fields.id("region");
-    let order = fields.finish_with(Some(Order::Add { learner, valid, region }))?;
-    submit(state, call, order, parameters.flag("dry_run")?).await
+    let change = fields.finish_with(Some(ClusterChange::Add { learner, valid, region }))?;
+    submit(state, call, change, parameters.flag("dry_run")?).await
 }
 
 pub(crate) fn add_doc() -> RouteDoc {
@@ -130,7 +131,7 @@ pub(crate) async fn replace(state: &HttpState, call: &HttpCall) -> HandlerResult
     let parameters = call.query(&["dry_run"])?;
     let node = NodeId(number(call, "node")?);
     let valid = call.optional_fields()?.parse(|fields| Some(token_lifetime(fields)))?;
-    submit(state, call, Order::Replace { node, valid }, parameters.flag("dry_run")?).await
+    submit(state, call, ClusterChange::Replace { node, valid }, parameters.flag("dry_run")?).await
 }
 
 pub(crate) fn replace_doc() -> RouteDoc {
@@ -149,17 +150,17 @@ pub(crate) async fn change(
     let known: &[&'static str] = if shrinks { &["dry_run", "allow_fewer"] } else { &["dry_run"] };
     let parameters = call.query(known)?;
     let fewer = parameters.flag("allow_fewer")?;
-    let order = match kind {
-        OperationKind::Promote => Order::Promote { node },
-        OperationKind::Demote => Order::Demote { node, fewer },
-        OperationKind::Drain => Order::Drain { node },
-        OperationKind::Undrain => Order::Undrain { node },
+    let change = match kind {
+        OperationKind::Promote => ClusterChange::Promote { node },
+        OperationKind::Demote => ClusterChange::Demote { node, fewer },
+        OperationKind::Drain => ClusterChange::Drain { node },
+        OperationKind::Undrain => ClusterChange::Undrain { node },
         OperationKind::Add
         | OperationKind::AddLearner
         | OperationKind::Replace
-        | OperationKind::Remove => Order::Remove { node, fewer },
+        | OperationKind::Remove => ClusterChange::Remove { node, fewer },
     };
-    submit(state, call, order, parameters.flag("dry_run")?).await
+    submit(state, call, change, parameters.flag("dry_run")?).await
 }
 
 pub(crate) fn remove_doc() -> RouteDoc {
@@ -191,7 +192,7 @@ fn allow_fewer() -> Parameter {
 pub(crate) async fn cancel(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let operation = number(call, "operation")?;
-    submit(state, call, Order::Cancel { operation }, false).await
+    submit(state, call, ClusterChange::Cancel { operation }, false).await
 }
 
 pub(crate) fn cancel_doc() -> RouteDoc {
@@ -222,7 +223,7 @@ pub(crate) async fn move_leader(state: &HttpState, call: &HttpCall) -> HandlerRe
     let parameters = call.query(&["dry_run"])?;
     let shard = ShardId(number(call, "shard")?);
     let to = call.optional_fields()?.parse(|fields| Some(fields.units("node").map(NodeId)))?;
-    submit(state, call, Order::Transfer { shard, to }, parameters.flag("dry_run")?).await
+    submit(state, call, ClusterChange::Transfer { shard, to }, parameters.flag("dry_run")?).await
 }
 
 pub(crate) fn move_leader_doc() -> RouteDoc {
@@ -233,8 +234,8 @@ pub(crate) fn move_leader_doc() -> RouteDoc {
 /// `POST /admin/v1/shards/{shard}/checkpoint`
 pub(crate) async fn checkpoint(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    let order = Order::Checkpoint { shard: ShardId(number(call, "shard")?) };
-    submit(state, call, order, parameters.flag("dry_run")?).await
+    let change = ClusterChange::Checkpoint { shard: ShardId(number(call, "shard")?) };
+    submit(state, call, change, parameters.flag("dry_run")?).await
 }
 
 pub(crate) fn checkpoint_doc() -> RouteDoc {
@@ -244,26 +245,31 @@ pub(crate) fn checkpoint_doc() -> RouteDoc {
 /// `POST /admin/v1/cluster/upgrade`
 pub(crate) async fn upgrade(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["dry_run"])?;
-    submit(state, call, Order::Upgrade, parameters.flag("dry_run")?).await
+    submit(state, call, ClusterChange::Upgrade, parameters.flag("dry_run")?).await
 }
 
 pub(crate) fn upgrade_doc() -> RouteDoc {
     immediate_change_doc("Upgrades the cluster to the next schema version")
 }
 
-async fn submit(state: &HttpState, call: &HttpCall, order: Order, dry_run: bool) -> HandlerResult {
+async fn submit(
+    state: &HttpState,
+    call: &HttpCall,
+    change: ClusterChange,
+    dry_run: bool,
+) -> HandlerResult {
     let deadline = call.deadline()?;
-    let ordered = runtime::timeout_at(deadline, state.node.order(order, dry_run, deadline)).await;
+    let ordered = runtime::timeout_at(deadline, state.node.order(change, dry_run, deadline)).await;
     let ordered = ordered.map_err(|runtime::Elapsed| {
         let detail = "The change may have been accepted. Check /admin/v1/operations.";
         HttpError::new(K::OutcomeUnknown, detail)
     })?;
     match ordered? {
-        OrderOutcome::Planned(OrderPlan { steps, warnings }) => {
+        ClusterChangeOutcome::Planned(ClusterChangePlan { steps, warnings }) => {
             response::ok(&api::NodePlan { steps, warnings })
         }
-        OrderOutcome::Done(done) => response::ok(&api::NodeDone { done }),
-        OrderOutcome::Begun(ruling) => {
+        ClusterChangeOutcome::Done(done) => response::ok(&api::NodeDone { done }),
+        ClusterChangeOutcome::Begun(ruling) => {
             let operation = ruling.sight.roster.operations.get(&ruling.id);
             let operation = operation.map(|one| operation_of(ruling.id, one, &ruling.sight));
             let change = api::NodeChange {

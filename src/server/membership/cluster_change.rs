@@ -1,4 +1,4 @@
-//! Operators' orders, their outcomes and their errors.
+//! Operators' changes, their outcomes and their errors.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub(super) const ATTEMPTS_MAX: usize = 8;
 /// An operator's request to change the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 // Released: its public shape is fixed.
-pub enum Order {
+pub enum ClusterChange {
     /// Issues a join token for a new machine.
     Add {
         /// Whether the node remains a learner.
@@ -78,43 +78,43 @@ pub enum Order {
     Upgrade,
 }
 
-impl Order {
-    /// Returns the kind of operation that the order starts, or `None` if it completes at once.
+impl ClusterChange {
+    /// Returns the kind of operation that the change starts, or `None` if it completes at once.
     pub fn kind(&self) -> Option<OperationKind> {
         match self {
-            Order::Add { learner: false, .. } => Some(OperationKind::Add),
-            Order::Add { learner: true, .. } => Some(OperationKind::AddLearner),
-            Order::Promote { .. } => Some(OperationKind::Promote),
-            Order::Demote { .. } => Some(OperationKind::Demote),
-            Order::Drain { .. } => Some(OperationKind::Drain),
-            Order::Undrain { .. } => Some(OperationKind::Undrain),
-            Order::Remove { .. } => Some(OperationKind::Remove),
-            Order::Replace { .. } => Some(OperationKind::Replace),
-            Order::Cancel { .. }
-            | Order::Transfer { .. }
-            | Order::Checkpoint { .. }
-            | Order::Upgrade => None,
+            ClusterChange::Add { learner: false, .. } => Some(OperationKind::Add),
+            ClusterChange::Add { learner: true, .. } => Some(OperationKind::AddLearner),
+            ClusterChange::Promote { .. } => Some(OperationKind::Promote),
+            ClusterChange::Demote { .. } => Some(OperationKind::Demote),
+            ClusterChange::Drain { .. } => Some(OperationKind::Drain),
+            ClusterChange::Undrain { .. } => Some(OperationKind::Undrain),
+            ClusterChange::Remove { .. } => Some(OperationKind::Remove),
+            ClusterChange::Replace { .. } => Some(OperationKind::Replace),
+            ClusterChange::Cancel { .. }
+            | ClusterChange::Transfer { .. }
+            | ClusterChange::Checkpoint { .. }
+            | ClusterChange::Upgrade => None,
         }
     }
 
-    /// Returns the existing node that the order's operation acts on.
+    /// Returns the existing node that the change's operation acts on.
     pub(super) fn subject(&self) -> Option<NodeId> {
         match self {
-            Order::Promote { node }
-            | Order::Demote { node, .. }
-            | Order::Drain { node }
-            | Order::Undrain { node }
-            | Order::Remove { node, .. }
-            | Order::Replace { node, .. } => Some(*node),
-            Order::Add { .. }
-            | Order::Cancel { .. }
-            | Order::Transfer { .. }
-            | Order::Checkpoint { .. }
-            | Order::Upgrade => None,
+            ClusterChange::Promote { node }
+            | ClusterChange::Demote { node, .. }
+            | ClusterChange::Drain { node }
+            | ClusterChange::Undrain { node }
+            | ClusterChange::Remove { node, .. }
+            | ClusterChange::Replace { node, .. } => Some(*node),
+            ClusterChange::Add { .. }
+            | ClusterChange::Cancel { .. }
+            | ClusterChange::Transfer { .. }
+            | ClusterChange::Checkpoint { .. }
+            | ClusterChange::Upgrade => None,
         }
     }
 
-    /// Returns whether this order repeats a running operation.
+    /// Returns whether this change repeats a running operation.
     pub(super) fn repeats(&self, running: &NodeOperation) -> bool {
         // Every replacement issues its own token, so none is a repeat.
         running.kind != OperationKind::Replace
@@ -123,15 +123,15 @@ impl Order {
     }
 }
 
-/// The result of an accepted order.
+/// The result of an accepted change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 // Released: its public shape is fixed.
-pub enum OrderOutcome {
+pub enum ClusterChangeOutcome {
     /// The plan of a dry run.
-    Planned(OrderPlan),
-    /// The order started an operation.
+    Planned(ClusterChangePlan),
+    /// The change started an operation.
     Begun(Box<StartedOperation>),
-    /// The order is complete. The message describes the result.
+    /// The change is complete. The message describes the result.
     Done(String),
 }
 
@@ -142,51 +142,53 @@ pub struct StartedOperation {
     /// The operation.
     pub id: u64,
     /// The steps and warnings.
-    pub plan: OrderPlan,
+    pub plan: ClusterChangePlan,
     /// The join token, if the operation waits for a new machine.
     pub token: Option<String>,
-    /// The state of the cluster when the order was accepted.
+    /// The state of the cluster when the change was accepted.
     pub sight: ClusterView,
 }
 
-/// The failure of an order.
+/// The failure of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 // Released: its public shape is fixed.
-pub enum OrderError {
-    /// The order would break a rule. Nothing was changed.
+pub enum ClusterChangeError {
+    /// The change would break a rule. Nothing was changed.
     Rule(RuleViolation),
     /// The cluster could not act. Nothing was changed.
     Unavailable(String),
-    /// The order may or may not have taken effect.
+    /// The change may or may not have taken effect.
     Unknown(String),
 }
 
-impl std::fmt::Display for OrderError {
+impl std::fmt::Display for ClusterChangeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            OrderError::Rule(rule) => write!(f, "{}: {}", rule.name, rule.words),
-            OrderError::Unavailable(message) | OrderError::Unknown(message) => f.write_str(message),
+            ClusterChangeError::Rule(rule) => write!(f, "{}: {}", rule.name, rule.words),
+            ClusterChangeError::Unavailable(message) | ClusterChangeError::Unknown(message) => {
+                f.write_str(message)
+            }
         }
     }
 }
 
-impl From<RuleViolation> for OrderError {
-    fn from(rule: RuleViolation) -> OrderError {
-        OrderError::Rule(rule)
+impl From<RuleViolation> for ClusterChangeError {
+    fn from(rule: RuleViolation) -> ClusterChangeError {
+        ClusterChangeError::Rule(rule)
     }
 }
 
-/// The expected effects of an order.
+/// The expected effects of a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 // Released: its public shape is fixed.
-pub struct OrderPlan {
+pub struct ClusterChangePlan {
     /// A description of each step.
     pub steps: Vec<String>,
     /// Warnings for the operator.
     pub warnings: Vec<String>,
 }
 
-/// A rule that an order would break.
+/// A rule that a change would break.
 #[derive(Debug, Clone, PartialEq, Eq)]
 // Released: its public shape is fixed.
 pub struct RuleViolation {
@@ -226,13 +228,15 @@ pub(super) fn require(
     if holds { Ok(()) } else { violation(name, message) }
 }
 
-impl OrderError {
-    pub(super) fn rule(name: &'static str, message: impl Into<String>) -> OrderError {
-        OrderError::Rule(RuleViolation { name, words: message.into() })
+impl ClusterChangeError {
+    pub(super) fn rule(name: &'static str, message: impl Into<String>) -> ClusterChangeError {
+        ClusterChangeError::Rule(RuleViolation { name, words: message.into() })
     }
 
     /// The error after [`ATTEMPTS_MAX`] conflicts with concurrent roster changes.
-    pub(super) fn contended() -> OrderError {
-        OrderError::Unavailable("other membership changes are in progress: try again".to_owned())
+    pub(super) fn contended() -> ClusterChangeError {
+        ClusterChangeError::Unavailable(
+            "other membership changes are in progress: try again".to_owned(),
+        )
     }
 }
