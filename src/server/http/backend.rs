@@ -8,9 +8,7 @@ use super::problem::{HttpError, Origin, map_answer, map_found, map_reply};
 use super::request::HttpCall;
 use super::state::HttpState;
 use crate::api::ProblemKind;
-use crate::server::ledger::{
-    Answer, Command, Found, ItemName, ItemView, OrderBook, Query, ShardId,
-};
+use crate::server::ledger::{Answer, Command, Found, ItemName, ItemView, Query, ShardId};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::Instant;
 use crate::server::service::ItemSteps;
@@ -209,5 +207,5 @@ impl HttpState {
 fn voided_book(command: &PackedCommand) -> Option<&str> {
     let PackedCommand::Other(other) = command else { return None };
     let (void, _) = other.voiding()?;
-    OrderBook::is_named(&void.scope.name.item).then_some(&void.scope.name.tenant)
+    void.scope.name.stock_item().is_none().then_some(&void.scope.name.tenant)
 }

@@ -51,7 +51,7 @@ impl Ledger {
 
     /// Returns the number that the limit applies to. Order books do not count.
     fn counted_items(&self) -> u64 {
-        self.items.len().saturating_sub(self.names.books()) as u64
+        self.items.len().saturating_sub(self.names.order_books()) as u64
     }
 
     /// Refuses a new item on a full shard.

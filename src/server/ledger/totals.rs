@@ -56,7 +56,7 @@ impl TotalsShare {
 fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 7] {
     let (available, counts) = (stock.available.saturating_sub(bucket.excess()), holds.counts);
     let [available, held, sold] =
-        if bucket.is_book { [0; 3] } else { [available, stock.held, stock.sold] };
+        if bucket.has_stock() { [available, stock.held, stock.sold] } else { [0; 3] };
     [available, held, sold, counts.held, counts.sold, counts.ended, counts.retained]
 }
 
@@ -80,7 +80,7 @@ impl RunningTotals {
     pub(super) fn count_change(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
         let [_, counted_sold, ..] = bucket.holds.totals_share.counters;
         let sold = bucket.stock.sold.saturating_sub(counted_sold);
-        if sold > 0 && !bucket.is_book {
+        if sold > 0 && bucket.has_stock() {
             self.sales.record((bucket.key.home, bucket.key.item), tenant, sold, now);
         }
         self.count_bucket(bucket, tenant, now);

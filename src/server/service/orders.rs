@@ -37,9 +37,10 @@ impl Gateway {
             && self.read_local(self.home_of(OrderBook::of(tenant)), is_open) != Some(true)
     }
 
-    /// Returns the first `limit` tenants whose books this node's replicas show as paused.
-    pub(crate) fn paused_books(&self, limit: usize) -> Vec<String> {
-        let read = |it: &Ledger| Vec::from_iter(it.paused_books().take(limit).map(str::to_owned));
+    /// Returns the first `limit` tenants whose order books this node's replicas show as paused.
+    pub(crate) fn paused_order_books(&self, limit: usize) -> Vec<String> {
+        let read =
+            |it: &Ledger| Vec::from_iter(it.paused_order_books().take(limit).map(str::to_owned));
         let shards = self.node.shards().into_iter();
         let mut tenants =
             Vec::from_iter(shards.filter_map(|at| self.read_local(at, read)).flatten());

@@ -10,9 +10,7 @@ use super::fence::Fence;
 use super::request::{Outcome, Reply};
 use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
 use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
-use crate::server::ledger::{
-    Answer, LeaderId, Ledger, NameRef, OrderBook, PlaceRef, Precheck, Refusal,
-};
+use crate::server::ledger::{Answer, LeaderId, Ledger, NameRef, PlaceRef, Precheck, Refusal};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
 
@@ -86,7 +84,7 @@ impl AttemptedItems {
     pub(super) fn after(place: PlaceRef<'_>, precheck: &Precheck) -> Option<AttemptedItems> {
         match precheck {
             // The repeat of a held order only begins its payment.
-            Precheck::Admit(demand) if place.is_order() && demand.quantity == 0 => None,
+            Precheck::Admit(demand) if place.order().is_some() && demand.quantity == 0 => None,
             Precheck::Admit(_) => Some(AttemptedItems::All),
             Precheck::Answer(answer) => AttemptedItems::refused_by(answer),
         }
@@ -103,8 +101,7 @@ impl AttemptedItems {
     fn of(self, place: PlaceRef<'_>) -> impl Iterator<Item = (Option<usize>, &str)> {
         let lines = place.whole_lines().iter().enumerate();
         let lines = lines.flat_map(|(at, line)| line.items().map(move |item| (Some(at), item)));
-        let all = std::iter::once((None, place.name.item)).chain(lines);
-        let all = all.filter(|(_, item)| !OrderBook::is_named(item));
+        let all = place.name.stock_item().map(|item| (None, item)).into_iter().chain(lines);
         all.clone().filter(move |&(line, item)| match self {
             AttemptedItems::Own => line.is_none(),
             AttemptedItems::Line(at) => line == Some(at),

@@ -27,9 +27,7 @@ pub(super) async fn conclude(
     mut order: CartOrder,
     deadline: Instant,
 ) -> Result<Conclusion, HttpError> {
-    if order.is_order() {
-        orders::prepare(state, &order, deadline).await?;
-    }
+    orders::prepare(state, &order, deadline).await?;
     let decided = if order.cart.options.paid {
         Box::pin(sales::prepare(state, &mut order, deadline)).await?;
         Box::pin(state.gateway.record_sale(&mut order, deadline)).await

@@ -50,8 +50,10 @@ pub(super) async fn of_refused_line(
         failure.problem.detail.to_mut().push_str(note);
     }
     if counts_cart {
-        let note =
-            format!(" The {}'s other units of this item count towards the limit.", noun(order));
+        let note = format!(
+            " The {}'s other units of this item count towards the limit.",
+            order.limits().noun
+        );
         failure.problem.detail.to_mut().push_str(&note);
     }
     if !is_cart_released {
@@ -69,7 +71,8 @@ pub(super) async fn of_refused_line(
     }
     let mut failure = of_ordered(failure, at, line);
     let problem = &mut *failure.problem;
-    let advice = format!("The {} was released; a new attempt needs a fresh key.", noun(order));
+    let advice =
+        format!("The {} was released; a new attempt needs a fresh key.", order.limits().noun);
     problem.detail = format!("{} {advice}", problem.detail).into();
     (problem.retryable, problem.retry_same_key) = (false, false);
     failure
@@ -138,13 +141,12 @@ async fn reviewed(
                 "Its wishes need the same seats, even if every hold ends.".to_owned()
             }
         };
-        let detail =
-            format!("The {} cannot be completed because of `{}`. {why}", noun(order), name.item);
+        let detail = format!(
+            "The {} cannot be completed because of `{}`. {why}",
+            order.limits().noun,
+            name.item
+        );
         (failure.problem.retryable, failure.problem.detail) = (false, detail.into());
     }
     failure
-}
-
-fn noun(order: &CartOrder) -> &'static str {
-    if order.is_order() { "order" } else { "cart" }
 }

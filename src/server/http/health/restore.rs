@@ -6,8 +6,8 @@ use utoipa::ToSchema;
 use crate::api::Timestamp;
 use crate::server::http::{HttpState, response};
 
-/// The most paused books in a node's view.
-const BOOKS_SHOWN_MAX: usize = 100;
+/// The most paused order books in a node's view.
+const ORDER_BOOKS_SHOWN_MAX: usize = 100;
 
 /// The restore or recovery that has made a cluster.
 #[derive(Serialize, ToSchema)]
@@ -44,6 +44,6 @@ pub(crate) fn survey(state: &HttpState, cluster_id: &str) -> Option<RestoreHealt
     Some(RestoreHealth {
         age_ms: state.access.now().0.saturating_sub(at.0),
         webhooks: hooks.collect(),
-        books: state.gateway.paused_books(BOOKS_SHOWN_MAX),
+        books: state.gateway.paused_order_books(ORDER_BOOKS_SHOWN_MAX),
     })
 }

@@ -231,7 +231,7 @@ impl HoldBody {
             HoldState::Expired => (HoldStateName::Expired, 0),
             HoldState::Returned => (HoldStateName::Returned, 0),
         };
-        let order = view.is_order();
+        let order = !view.has_own_units();
         let of_confirm = view.note.filter(|_| view.state != HoldState::Released);
         let reference = view.reference.or(of_confirm);
         HoldBody {

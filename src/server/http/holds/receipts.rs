@@ -190,7 +190,7 @@ pub(crate) async fn refund(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let (tenant, key, deadline) = (call.tenant()?, call.id_in_path(2, "key")?, call.deadline()?);
     let mut scope = call.fields()?.parse(|fields| void_scope(fields, tenant.to_owned(), key))?;
     state.require_schema("recording a refund", SchemaVersion::EIGHTH, deadline).await?;
-    if OrderBook::is_named(&scope.name.item) {
+    if scope.name.stock_item().is_none() {
         orders::require_book(state, tenant, deadline).await?;
         let sale = Box::pin(state.gateway.separate_sale_of(&scope, deadline)).await;
         scope = sale.map_err(|_| HttpError::late_read())?.unwrap_or(scope);

@@ -75,7 +75,7 @@ impl Subject {
 }
 
 fn shows_order(reply: &Reply) -> bool {
-    matches!(&reply.outcome, Outcome::Answered(Answer::Hold { hold, .. }) if hold.is_order())
+    matches!(&reply.outcome, Outcome::Answered(Answer::Hold { hold, .. }) if !hold.has_own_units())
 }
 
 /// Returns the cart of a part whose own return the reply refuses.

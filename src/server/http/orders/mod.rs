@@ -105,13 +105,15 @@ fn read_items(line: &mut Fields<'_>) -> (String, Option<Box<[String]>>) {
     (items.remove(0), (!items.is_empty()).then(|| items.into()))
 }
 
-/// Refuses an order that this cluster cannot place, and opens the tenant's book.
+/// Refuses an order that this cluster cannot place, and opens the tenant's book. A cart passes.
 pub(super) async fn prepare(
     state: &HttpState,
     order: &CartOrder,
     deadline: Instant,
 ) -> Result<(), HttpError> {
-    if let Some(ability) = order.sole_command_for() {
+    if !order.is_order() {
+        return Ok(());
+    } else if let Some(ability) = order.sole_command_for() {
         let options = &order.cart.options;
         let instead = if options.replaces.is_some() {
             "Here, release the old order and place a new one, or add a further order."

@@ -52,9 +52,7 @@ pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
 };
 
 pub(super) fn shipped(hold: HoldView) -> HttpError {
-    if hold.is_order() {
-        let detail = "The order has shipped. When all of it has come back, return it with \
-                      `\"after_shipment\": true`. For a part, send that for its lines.";
+    if let Some(detail) = super::orders::shipped(&hold) {
         return ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into();
     }
     let (sold, shipped) = (hold.sold, hold.sold.saturating_sub(hold.unshipped()));

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::body::ProblemBody;
-use super::{HttpError, draws, holds, not_found, validation, waiting};
+use super::{HttpError, draws, holds, not_found, orders, validation, waiting};
 use crate::api::{self, ProblemKind as K};
 use crate::server::http::holds::replacements::not_replaceable;
 use crate::server::http::items::links::OTHER_STOCK;
@@ -264,27 +264,12 @@ fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> ProblemBody 
 /// Returns the problem for a hold that is in the wrong state for a request.
 pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
     let expired_at = response::time(hold.expires_at);
-    let detail = match hold.state {
+    let detail = orders::state_of(kind, &hold).unwrap_or_else(|| match hold.state {
         HoldState::Expired if hold.lacks_offer() => {
             format!("The wait ended at {expired_at} without units. A new hold needs a fresh key.")
         }
         HoldState::Released if hold.lacks_offer() => {
             "The hold has left the waiting list. Place a new hold with a fresh key.".to_owned()
-        }
-        HoldState::Expired if hold.is_order() => format!(
-            "The order expired at {expired_at}. If it is paid, repeat its placement with \
-             `\"reacquire\": true`, and confirm the id in that answer. Release the order before \
-             you refund, because its key can still buy until then."
-        ),
-        HoldState::Released if hold.is_order() && hold.replaced_by().is_some() => {
-            "The order was edited, and `replaced_by` names its successor. Confirm that only if the \
-             payment covers its lines."
-                .to_owned()
-        }
-        HoldState::Returned if hold.is_order() && kind == K::HoldConfirmed => {
-            "The order was returned, but some lines had shipped or were exchanged, and stay sold. \
-             Read the order. When its parcel is back, return it with `after_shipment`."
-                .to_owned()
         }
         HoldState::Expired if hold.cart().is_some() => format!(
             "The cart expired at {expired_at} and cannot be reacquired. Release it with \
@@ -317,14 +302,13 @@ pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
              to see them. `\"lines\": true` returns their unshipped units."
                 .to_owned()
         }
-        HoldState::Returned if hold.is_order() => "The order was returned already.".to_owned(),
         HoldState::Released | HoldState::Returned => {
             "The hold's units were given back. Place a new hold with a fresh key.".to_owned()
         }
         HoldState::Held | HoldState::Waiting => {
             "The hold is held, not sold: there is nothing to return. POST to …/release.".to_owned()
         }
-    };
+    });
     let expired_at = (kind == K::HoldExpired).then_some(expired_at);
     ProblemBody { expired_at, ..ProblemBody::new(kind, detail) }.with_hold(*hold)
 }

@@ -48,7 +48,7 @@ impl RetainRule {
     /// Returns whether a record that would now be forgotten must be retained.
     pub(super) fn covers(self, bucket: &Bucket, record: &HoldRecord<'_>) -> bool {
         let is_ordered = |LinePart { cart, .. }| self.book == Some((cart.home, cart.item));
-        bucket.is_book
+        bucket.keeps_every_key()
             || match record.confirmed {
                 0 => record.parts.has::<KeptUntil>(),
                 1.. => record.parts.get().is_some_and(is_ordered),

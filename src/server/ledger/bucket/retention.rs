@@ -135,7 +135,9 @@ impl Ledger {
         let until = self.now().0.saturating_add(kept_ms);
         // A book keeps every key, and a sale with this part would keep its whole hour.
         let is_late = self.end_of_key(item, record.placed_at) < until;
-        if !hold.bucket.is_book || (is_late && (record.confirmed == 0 || record.is_retained())) {
+        if !hold.bucket.keeps_every_key()
+            || (is_late && (record.confirmed == 0 || record.is_retained()))
+        {
             self.set_parts(at, Some(&record.parts.with(&KeptUntil(until))));
         }
     }

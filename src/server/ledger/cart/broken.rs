@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{CartPart, KEY_SEPARATOR, LinePart, LineRef, RecordAddress};
 use crate::server::ledger::paid::Shards;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
-use crate::server::ledger::{BucketRef, HoldId, HoldState, HoldView, Ledger, OrderBook, UnixMs};
+use crate::server::ledger::{BucketRef, HoldId, HoldState, HoldView, Ledger, UnixMs};
 
 /// A cart of which some holds are sold and others are not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -62,7 +62,7 @@ pub(super) fn broken_carts(ledgers: &[Ledger]) -> Vec<BrokenCart> {
                     broken.extend(inspect(ledgers, &cart).map(|found| (cart.id, found)));
                 }
             } else if let Some(lost) =
-                lost_hold(ledgers, None, (tenant, bucket_of(&part.cart)), part.latest)
+                lost_hold(ledgers, None, (tenant, part.cart.address().0), part.latest)
             {
                 let number = record.key.split_once(KEY_SEPARATOR).and_then(|it| it.1.parse().ok());
                 let orphans =
@@ -126,17 +126,9 @@ fn lost_hold(
 ) -> Option<CartHold> {
     is_lost(Shards::Offline(ledgers), (tenant, bucket), latest).then(|| {
         let item = ledgers.iter().find_map(|ledger| ledger.items.get(&(bucket.home, bucket.item)));
-        let item = item.map(|item| shown(&item.record.name.item));
+        let item = item.map(|item| item.record.name.stock_item().unwrap_or_default().to_owned());
         CartHold { line, item, state: "lost", id: None, quantity: None }
     })
-}
-
-fn shown(item: &str) -> String {
-    if OrderBook::is_named(item) { String::new() } else { item.to_owned() }
-}
-
-fn bucket_of(hold: &HoldId) -> BucketRef {
-    BucketRef { home: hold.home, item: hold.item, bucket: hold.bucket }
 }
 
 impl BrokenCart {
@@ -157,7 +149,7 @@ impl BrokenCart {
         let holds = if is_sold { &mut self.sold } else { &mut self.missing };
         holds.push(CartHold {
             line,
-            item: Some(shown(&hold.name.item)),
+            item: Some(hold.name.stock_item().unwrap_or_default().to_owned()),
             state: hold.state.word(),
             id: Some(hold.id.to_string()),
             quantity: Some(hold.quantity),

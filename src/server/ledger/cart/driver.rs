@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{BundleRole, CartRole, CartTerms, LinePart, LineSite, WholeLine, line_key};
 use crate::server::collect::CollectTree;
-use crate::server::ledger::order::OrderHash;
+use crate::server::ledger::order::placement::{CartLimits, OrderHash};
 use crate::server::ledger::page::value;
 use crate::server::ledger::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::server::ledger::{
@@ -61,7 +61,11 @@ impl CartOrder {
     }
 
     pub(crate) fn is_order(&self) -> bool {
-        self.cart.borrowed().is_order()
+        self.cart.borrowed().order().is_some()
+    }
+
+    pub(crate) fn limits(&self) -> &'static CartLimits {
+        self.cart.name.borrowed().cart_limits()
     }
 
     /// Names the ability for which an order cannot take the steps.

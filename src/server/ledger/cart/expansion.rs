@@ -58,8 +58,7 @@ impl CartOrder {
         mut includes: impl FnMut(Option<u8>, &Place) -> Vec<BundlePart>,
     ) {
         self.lines.retain(|line| !line.is_part());
-        let room =
-            self.cart.borrowed().lines_max().saturating_add(1).saturating_sub(self.lines.len());
+        let room = self.limits().lines_max.saturating_add(1).saturating_sub(self.lines.len());
         let (mut added, mut expansion, mut own) = (Vec::new(), Expansion::default(), None);
         let lines = (0..=u8::MAX).map(Some).zip(&mut self.lines);
         for (of, place) in std::iter::once((None, &mut self.cart)).chain(lines) {
@@ -135,12 +134,7 @@ impl CartOrder {
         if self.lines.len() <= LINES_MAX {
             return None;
         }
-        let rule = if self.is_order() {
-            "cannot be in this order: with the parts of its bundles, it has over 32 lines. Split \
-             it; only a cluster founded with `--shop` takes 100"
-        } else {
-            "cannot be in this cart: with the parts of its bundles, it has over 32 lines"
-        };
+        let rule = self.limits().steps_rule;
         Some((self.lines.iter().rposition(|it| !it.is_part())?, Refusal::invalid("item", rule)))
     }
 }

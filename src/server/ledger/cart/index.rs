@@ -11,11 +11,19 @@ use super::settle::SETTLED_LINES_MAX;
 use super::{CartProgress, LinePart};
 use crate::server::ledger::bucket::HOUR_MS;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
-use crate::server::ledger::{BucketRef, HoldView, Ledger, NameRef, UnixMs};
+use crate::server::ledger::{BucketRef, HoldId, HoldView, Ledger, NameRef, UnixMs};
 use crate::server::planted::{Fault, planted};
 
 /// A record's bucket, slot and sequence.
 pub(crate) type RecordAddress = (BucketRef, u16, u64);
+
+impl HoldId {
+    /// Returns the place of the hold's record, whether or not the id is genuine.
+    pub(in crate::server::ledger) fn address(self) -> RecordAddress {
+        let HoldId { home, item, bucket, slot, sequence, .. } = self;
+        (BucketRef { home, item, bucket }, slot, sequence)
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct CartIndex {

@@ -4,6 +4,7 @@
 //! draw; and several wishes for one hall all name their seats. The ledger decides that when it
 //! applies the entry, after the key and the cart's own item.
 
+use super::new_lines::NewLines;
 use super::{CartOrder, CartTerms, LINES_MAX, LineSite};
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::seats::UnitChoice;
@@ -78,6 +79,32 @@ impl LocalItems<'_> {
         self.life_ms = self.life_ms.min(item.rules.hold.lifetime_ms_max);
         Ok(bucket.key)
     }
+
+    /// Adds the items of lines. `ability` is the reason why they cannot take the steps.
+    pub(in crate::server::ledger) fn terms_of(
+        mut self,
+        new: NewLines<'_>,
+        ability: Option<&str>,
+    ) -> Checked<CartTerms> {
+        let (shard, mut sites) = (self.ledger.context.shard, Vec::with_capacity(new.lines.len()));
+        for (number, line) in new.lines.iter().enumerate() {
+            for (at, item) in line.items().enumerate() {
+                let name = NameRef { tenant: new.tenant, item };
+                match (self.add(name, line.choice.as_ref(), true), ability) {
+                    (Ok(bucket), _) => {
+                        sites.extend((at == 0).then_some(LineSite { shard, bucket }))
+                    }
+                    (Err(_), None) => return refuse(Refusal::NotLocal),
+                    (Err(why), Some(ability)) => {
+                        let field = if line.has_from() { "from" } else { "item" };
+                        let why = why.refusal((field, item), ability);
+                        return Err(Answer::Refused(why).of_line(number, item));
+                    }
+                }
+            }
+        }
+        Ok(CartTerms { life_ms: self.life_ms, sites, ..CartTerms::default() })
+    }
 }
 
 impl Ledger {
@@ -90,7 +117,7 @@ impl Ledger {
             && order.contested_items().contains(&order.cart.name);
         self.has_v7_rules()
             && !may_be_seated
-            && (!order.cart.options.paid || order.is_order())
+            && (!order.cart.options.paid || order.cart.borrowed().order().is_some())
             && (1..=LINES_MAX).contains(&order.lines.len())
             && order.parts().all(|(line, it)| {
                 items.add(it.name.borrowed(), it.options.choice.as_ref(), line.is_some()).is_ok()
@@ -102,40 +129,23 @@ impl Ledger {
         let lines = cart.whole_lines();
         let has_from = lines.iter().any(|line| line.has_from());
         let ability = cart.sole_command_for(lines.len(), has_from);
-        require(!has_from || cart.is_order(), "from", "can only be used in a line of an order")?;
+        let order = cart.order();
+        require(!has_from || order.is_some(), "from", "can only be used in a line of an order")?;
         require(
             ability.is_none() || self.keeps_tenants_whole(),
             "lines",
             "need a cluster founded with --shop",
         )?;
-        let (mut items, mut sites) = (LocalItems::of(self), Vec::with_capacity(lines.len()));
+        let mut items = LocalItems::of(self);
         if items.add(cart.name, cart.options.choice.as_ref(), false).is_err()
-            || (cart.options.paid && !cart.is_order())
+            || (cart.options.paid && order.is_none())
         {
             return refuse(Refusal::NotLocal);
         }
         // An edit continues the life that the book's earlier rules have allowed.
-        if cart.is_order() {
+        if order.is_some() {
             items.life_ms = u64::MAX;
         }
-        for (number, line) in lines.iter().enumerate() {
-            for (at, item) in line.items().enumerate() {
-                match (
-                    items.add(NameRef { item, ..cart.name }, line.choice.as_ref(), true),
-                    ability,
-                ) {
-                    (Ok(bucket), _) => sites.extend(
-                        (at == 0).then_some(LineSite { shard: self.context.shard, bucket }),
-                    ),
-                    (Err(_), None) => return refuse(Refusal::NotLocal),
-                    (Err(why), Some(ability)) => {
-                        let field = if line.has_from() { "from" } else { "item" };
-                        return Err(Answer::Refused(why.refusal((field, item), ability))
-                            .of_line(number, item));
-                    }
-                }
-            }
-        }
-        Ok(CartTerms { request, life_ms: items.life_ms, sites })
+        Ok(CartTerms { request, ..items.terms_of(cart.new_lines(), ability)? })
     }
 }

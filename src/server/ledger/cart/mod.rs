@@ -22,9 +22,11 @@ mod bundle;
 mod driver;
 mod expansion;
 pub(super) mod index;
+pub(super) mod line_check;
 mod line_set;
 mod local;
 mod lost_returns;
+pub(super) mod new_lines;
 mod recovery;
 mod returns;
 mod rules;
@@ -40,11 +42,11 @@ pub(crate) use self::driver::{
 pub(crate) use self::index::RecordAddress;
 pub(crate) use self::line_set::LineSet;
 pub(crate) use self::lost_returns::{LostReturn, reconcile_returns};
+pub(crate) use self::new_lines::WholeLine;
 pub(crate) use self::recovery::{RECOVERY_NOTE, reconcile_carts};
 #[cfg(test)]
 pub(crate) use self::returns::LineReceipt;
 pub(crate) use self::returns::{OwedReturns, ReturnDebt, ReturnDelivery, ReturnTotals};
-pub(crate) use self::whole::WholeLine;
 
 use std::fmt::Write;
 
@@ -106,7 +108,7 @@ pub enum CartRole {
 
 impl CartRole {
     /// Returns the hash of a cart's request. A line has none.
-    fn request(&self) -> Option<u64> {
+    pub(super) fn request(&self) -> Option<u64> {
         match self {
             CartRole::Probe { request }
             | CartRole::Whole { request, .. }

@@ -63,7 +63,7 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ca
     let are_held = lines.iter().all(|line| line.state == HoldState::Held);
     if are_held && is_gathered && is_complete {
         return None;
-    } else if are_held && cart.is_order() && own.has_v8_rules() {
+    } else if are_held && own.head_at(at).is_some() && own.has_v8_rules() {
         return Some(CartEnding::Expiry);
     }
     let is_sold = |hold: &HoldView| matches!(hold.state, HoldState::Sold | HoldState::Returned);

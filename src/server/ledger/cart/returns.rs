@@ -218,7 +218,7 @@ impl HoldView {
             let mut requested = self.lines();
             requested.truncate(self.requested_lines());
             let mut parcels = PartParcels::default();
-            if self.is_order() {
+            if !self.has_own_units() {
                 parcels.came_back = came_back.scaled(u64::MAX, u64::saturating_mul);
             }
             let message = |line| ReturnLine { line, totals, parcels };

@@ -1,13 +1,12 @@
 //! The rules that carts and lines add to placements and to operations on holds.
 
 use super::{
-    CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LinePart, LineRef, LineSite, RecordAddress,
-    is_line_key,
+    CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LineRef, LineSite, RecordAddress, is_line_key,
 };
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::StoredItem;
-use crate::server::ledger::order::OrderHash;
+use crate::server::ledger::order::typed::HoldKind;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
 use crate::server::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
@@ -29,24 +28,6 @@ impl HoldRecord<'_> {
             return refuse(Refusal::Unexpanded { includes: Vec::new() });
         }
         check_retry((requested != known).then_some("lines"))
-    }
-
-    /// As [`HoldRecord::check_same_lines`] for an order, whose lines may come in any sequence.
-    pub(in crate::server::ledger) fn check_same_order(
-        &self,
-        role: Option<&CartRole>,
-        now: u64,
-    ) -> Checked<()> {
-        let known = self.parts.get::<CartPart>().map(|cart| cart.terms.request);
-        let hashes = role.and_then(CartRole::request).zip(known);
-        match hashes.filter(|(sent, known)| OrderHash(*sent).has_lines_of(OrderHash(*known))) {
-            None => check_retry(Some("lines")),
-            // The remaining steps number the lines as the first attempt did.
-            Some((sent, known)) if sent != known && self.is_gathering(now) => {
-                refuse(Refusal::Gathering)
-            }
-            Some(_) => Ok(()),
-        }
     }
 }
 
@@ -94,7 +75,9 @@ impl Ledger {
         match role {
             CartRole::Probe { .. } => return answer_now(Answer::Noted),
             CartRole::Whole { request, .. } => return self.plan_whole(place, *request, item, plan),
-            CartRole::Cart(terms) if !(1..=place.lines_max()).contains(&terms.sites.len()) => {
+            CartRole::Cart(terms)
+                if !(1..=place.name.cart_limits().lines_max).contains(&terms.sites.len()) =>
+            {
                 return invalid("lines", "must have 1 to 32 elements");
             }
             CartRole::Cart(terms) => {
@@ -141,7 +124,7 @@ impl Ledger {
         }
         let life_ms = terms.life_ms.min(rules.lifetime_ms_max);
         // A book needs no set-up, so its default must suit every item.
-        let default_ms = if cart.is_order() { rules.ttl_ms.min(life_ms) } else { rules.ttl_ms };
+        let default_ms = cart.order().map_or(rules.ttl_ms, |_| rules.ttl_ms.min(life_ms));
         let ttl_ms = cart.ttl_ms.unwrap_or(default_ms);
         (if cart.options.renews.is_some() { ttl_ms.min(life_ms) } else { ttl_ms }, life_ms)
     }
@@ -165,17 +148,18 @@ impl Ledger {
         if record.parts.is_empty() || matches!(arguments, HoldOperation::Return { .. }) {
             return Ok(());
         }
-        if let Some(LinePart { cart, .. }) = record.parts.get() {
-            return refuse(Refusal::PartOfCart { cart });
-        }
-        if !record.parts.has::<CartPart>() || matches!(arguments, HoldOperation::Release { .. }) {
+        let may_reacquire = match hold.kind() {
+            HoldKind::Single => return Ok(()),
+            HoldKind::Line(cart) => return refuse(Refusal::PartOfCart { cart }),
+            HoldKind::Cart => planted(Fault::CartReacquired),
+            HoldKind::Order(_) => self.keeps_tenants_whole(),
+        };
+        if matches!(arguments, HoldOperation::Release { .. }) {
             return Ok(());
         }
         if record.is_gathering(now) && !planted(Fault::ConfirmsGathering) {
             return refuse(Refusal::Gathering);
         }
-        let may_reacquire =
-            (hold.bucket.is_book && self.keeps_tenants_whole()) || planted(Fault::CartReacquired);
         if record.status_at(now) == RecordStatus::Expired && !may_reacquire {
             return self.ended(hold);
         }

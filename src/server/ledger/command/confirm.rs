@@ -61,7 +61,7 @@ impl Handler for Confirm {
     }
 
     fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        if plan.grant.is_some() && ledger.buckets.get(&plan.at.0).is_some_and(|it| it.is_book) {
+        if plan.grant.is_some() && ledger.head_at(plan.at).is_some() {
             return ledger.confirm_late(confirm, plan).unwrap_or_else(|answer| *answer);
         }
         ledger.transition(plan, confirm.reference.as_deref())
@@ -86,7 +86,7 @@ impl Confirm {
         let (hold, operation) =
             ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, arguments)?;
         let rule = "must be left out for an order, which is sold whole: edit it to sell less";
-        require(!hold.bucket.is_book || confirm.quantity.is_none(), "quantity", rule)?;
+        require(hold.order().is_none() || confirm.quantity.is_none(), "quantity", rule)?;
         let record = hold.record;
         let mut status = record.status_at(ledger.context.now.0);
         if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {
@@ -116,8 +116,8 @@ impl Confirm {
                 (sell_units()?, None)
             }
             RecordStatus::Expired => {
-                if hold.bucket.is_book {
-                    ledger.plan_late_lines(&hold)?;
+                if let Some(order) = hold.order() {
+                    ledger.plan_late_lines(order)?;
                 }
                 ledger.check_on_sale(hold.item, hold.location.region)?;
                 if !planted(Fault::ReacquireSkipsWindow) {

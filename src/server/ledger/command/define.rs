@@ -106,7 +106,7 @@ impl Ledger {
             let Some(total) = define.total else {
                 return invalid("total", "is needed to create an item");
             };
-            if !OrderBook::is_named(&define.name.item) {
+            if define.name.stock_item().is_some() {
                 self.check_room_for_item()?;
             }
             let regions = regions(total)?;

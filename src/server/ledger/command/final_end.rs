@@ -17,7 +17,7 @@ pub(crate) trait KeyEnd: Handler + Sized {
     fn unkept(&self, ledger: &Ledger) -> Option<RecordAddress> {
         let hold = self.record(ledger)?;
         let has_ended = matches!(hold.record.status, RecordStatus::Released | RecordStatus::Voided);
-        (has_ended && !hold.bucket.is_book && !hold.record.parts.has::<KeptUntil>())
+        (has_ended && !hold.bucket.keeps_every_key() && !hold.record.parts.has::<KeptUntil>())
             .then(|| hold.address())
     }
 }

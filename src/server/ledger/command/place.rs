@@ -127,6 +127,16 @@ impl PlacePlan {
             repeat: None,
         }
     }
+
+    /// Gives the hold its named units.
+    #[inline]
+    pub(in crate::server::ledger) fn take(&mut self, units: UnitPlan) {
+        match units {
+            UnitPlan::Counted => {}
+            UnitPlan::Chosen(units) => self.parts.set(&units),
+            UnitPlan::SweepFirst => self.sweeps_first = true,
+        }
+    }
 }
 
 impl Handler for Place {
@@ -171,7 +181,7 @@ impl Ledger {
         let PlaceOptions {
             choice,
             wait_ms: _,
-            cart: _,
+            cart,
             replaces: _,
             returns,
             bundle: _,
@@ -194,70 +204,85 @@ impl Ledger {
             return invalid("ttl_ms", "must be at least 1");
         }
         let buyer = place.buyer;
-        let (location, item, bucket) = self.locate(hashes, place.key_scope())?;
+        let found @ (location, item, bucket) = self.locate(hashes, place.key_scope())?;
         if planted(Fault::LimitBeforeKey) {
             self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         }
         if planted(Fault::SeatsBeforeKey) {
             bucket.plan_units(choice.as_ref(), place.quantity, &self.context)?;
         }
-        if let Some(sequence) = location.sequence
-            && let Some(record) = bucket.record(location.slot, sequence)
-        {
-            return self.replay(place, &HoldRef { location, sequence, item, bucket, record });
+        if let Some(order) = place.order() {
+            return self.plan_order(order, found);
+        } else if let Some(hold) = &HoldRef::at(found) {
+            self.check_comparable(place, hold)?;
+            self.check_same_request(place, hold, hold.record.check_same_lines(cart.as_deref()))?;
+            return self.replay(hold);
         }
-        self.plan_new(place, (location, item, bucket))
+        self.check_terms(place, location, item)?;
+        match place.options.predecessor() {
+            Some(predecessor) => self.plan_replacement(place, predecessor, found),
+            None => self.plan_grant(place, found),
+        }
     }
 
-    /// Plans a well-formed placement under an unused key.
+    /// Checks the role, the lifetime and the buyer of a placement under an unused key.
     #[inline]
-    pub(in crate::server::ledger) fn plan_new(
+    pub(in crate::server::ledger) fn check_terms(
         &self,
         place: PlaceRef<'_>,
-        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
-    ) -> Checked<PlacePlan> {
-        let (PlaceOptions { choice, wait_ms, cart, .. }, buyer) = (place.options, place.buyer);
+        location: KeyLocation,
+        item: &StoredItem,
+    ) -> Checked<()> {
         self.check_cart_role(place, location, item)?;
         let ttl_ms_max = item.rules.hold.ttl_ms_max;
         // A renewal must repeat the lifetime that earlier rules have allowed.
         if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) && place.options.renews.is_none() {
             return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
         }
-        check_buyer(item, buyer)?;
-        if bucket.is_book {
-            place.check_order()?;
-        } else if let Some(predecessor) = place.options.predecessor() {
-            return self.plan_replacement(place, predecessor, (location, item, bucket));
-        }
+        check_buyer(item, place.buyer)
+    }
+
+    /// Plans the units of a new hold that takes over none.
+    #[inline]
+    pub(in crate::server::ledger) fn plan_grant(
+        &self,
+        place: PlaceRef<'_>,
+        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+    ) -> Checked<PlacePlan> {
+        let (PlaceOptions { wait_ms, cart, .. }, buyer) = (place.options, place.buyer);
         item.check_expanded(place, bucket)?;
         self.check_on_sale(item, location.region)?;
         self.check_sale_window(item)?;
         if wait_ms.is_some() {
             self.check_counted(location.item)?;
         }
-        let choose = || bucket.plan_units(choice.as_ref(), place.quantity, &self.context);
-        let units = self.former_seats(place, bucket).unwrap_or_else(choose)?;
+        let units = self.choose_units(place, bucket)?;
         if let Some(wait_ms) = *wait_ms {
             return self.plan_wait(place, wait_ms, (location, item, bucket));
         }
         let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         let mut plan = PlacePlan::new(location, demand);
-        match units {
-            UnitPlan::Counted => {}
-            UnitPlan::Chosen(units) => plan.parts.set(&units),
-            UnitPlan::SweepFirst => plan.sweeps_first = true,
-        }
+        plan.take(units);
         if let Some(role) = cart {
             self.plan_cart_role(place, role, item, &mut plan)?;
         }
         Ok(plan)
     }
 
-    /// Answers a known key with the current state of its hold, unless it changes an order.
-    fn replay(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
+    /// Answers a retry with the current state of its hold.
+    pub(in crate::server::ledger) fn replay(&self, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
+        let is_live = hold.record.status_at(self.context.now.0).is_live();
+        if is_live { self.already_done(hold) } else { self.ended(hold) }
+    }
+
+    /// Answers the retry of a key whose record does not show the first request.
+    pub(in crate::server::ledger) fn check_comparable(
+        &self,
+        place: PlaceRef<'_>,
+        hold: &HoldRef<'_>,
+    ) -> Checked<()> {
         let record = &hold.record;
-        let status = record.status_at(self.context.now.0);
-        if status == RecordStatus::Voided {
+        if record.status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
         }
         // A recorded sale has lost the fields of its placement, so none can be compared.
@@ -267,21 +292,21 @@ impl Ledger {
             self.check_return_recorded(place, &[*hold, sale])?;
             return self.ended(&sale);
         }
-        let compared = self.check_same_request(place, hold);
-        let is_undecided = matches!(status, RecordStatus::Held | RecordStatus::Expired);
-        if hold.bucket.is_book && is_undecided && self.has_v8_rules() {
-            return self.plan_repeat(place, hold, compared);
-        }
-        compared?;
-        if status.is_live() { self.already_done(hold) } else { self.ended(hold) }
+        Ok(())
     }
 
-    /// Refuses a retry that differs from the request which has placed `hold`.
-    fn check_same_request(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<()> {
+    /// Refuses a retry that differs from the request which has placed `hold`. `lines` is the
+    /// comparison of their lines.
+    pub(in crate::server::ledger) fn check_same_request(
+        &self,
+        place: PlaceRef<'_>,
+        hold: &HoldRef<'_>,
+        lines: Checked<()>,
+    ) -> Checked<()> {
         let PlaceOptions {
             choice,
             wait_ms,
-            cart,
+            cart: _,
             replaces: _,
             returns: _,
             bundle: _,
@@ -296,16 +321,9 @@ impl Ledger {
         record.check_same_predecessor(place.options)?;
         hold.check_same_choice(choice.as_ref())?;
         check_retry((place.quantity != record.quantity).then_some("quantity"))?;
-        if hold.bucket.is_book {
-            record.check_same_order(cart.as_deref(), self.now().0)?;
-        } else {
-            record.check_same_lines(cart.as_deref())?;
-        }
+        lines?;
         check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
-        // An order without a reference has that of its predecessor.
-        let inherits = hold.bucket.is_book && place.options.predecessor().is_some();
-        let reference = place.reference.or(record.reference.filter(|_| inherits));
-        check_retry((reference != record.reference).then_some("reference"))?;
+        check_retry((place.reference != record.reference).then_some("reference"))?;
         let known_wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
         check_retry((*wait_ms != known_wait_ms).then_some("wait_ms"))
     }

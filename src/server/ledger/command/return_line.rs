@@ -167,10 +167,11 @@ impl ReturnLine {
 impl Ledger {
     pub(in crate::server::ledger) fn line_hold(&self, line: &LineRef) -> Option<HoldRef<'_>> {
         let location = self.locate_line(line)?;
-        let (item, bucket) = (self.items.get(&location.item)?, self.buckets.get(&location.bucket)?);
-        let sequence = location.sequence?;
-        let record = bucket.record(location.slot, sequence)?;
-        Some(HoldRef { location, sequence, item, bucket, record })
+        HoldRef::at((
+            location,
+            self.items.get(&location.item)?,
+            self.buckets.get(&location.bucket)?,
+        ))
     }
 
     /// Returns sold units without leaving a receipt.

@@ -67,7 +67,7 @@ impl Handler for Return {
 
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let Return { hold, tenant, key, quantity, units, options, .. } = returned;
-        if ledger.hold(hold, tenant).is_ok_and(|hold| hold.bucket.is_book) {
+        if ledger.hold(hold, tenant).is_ok_and(|hold| hold.order().is_some()) {
             return returned.plan_order(ledger);
         }
         let rule = "cannot be combined with `quantity` or `units`: it returns the whole cart";
@@ -102,7 +102,8 @@ impl Return {
             options.after_shipment && record.has_kept_lines() && record.came_back() == 0;
         if record.status != RecordStatus::Sold && !has_parcel {
             return ledger.ended(&order);
-        } else if !options.after_shipment && ledger.has_order_shipped(&order) {
+        } else if !options.after_shipment && order.order().is_some_and(|it| it.has_shipped(ledger))
+        {
             return refuse(Refusal::HoldShipped { hold: ledger.view_of(&order) });
         }
         // The lines may have shipped one by one, which the order does not know.

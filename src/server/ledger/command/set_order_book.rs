@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 
-/// The most books of one shard. They do not count as items, and a seller may create one.
-const BOOKS_MAX: usize = 65_536;
+/// The most order books of one shard. They do not count as items, and a seller may create one.
+const ORDER_BOOKS_MAX: usize = 65_536;
 
 /// Creates the book if it is missing. An absent field keeps its value, so a first order cannot undo
 /// an operator's change. Answers with the book as an item.
@@ -44,7 +44,7 @@ impl Handler for SetOrderBook {
         let name = OrderBook::of(&set.tenant);
         let known = ledger.named(name).map(|(_, book)| book);
         let rule = "cannot have orders: 65,536 other tenants of its shard have";
-        require(known.is_some() || ledger.names.books() < BOOKS_MAX, "tenant", rule)?;
+        require(known.is_some() || ledger.names.order_books() < ORDER_BOOKS_MAX, "tenant", rule)?;
         let mut define = Define { name: name.owned(), ..Define::default() };
         define.total = known.is_none().then_some(QUANTITY_MAX);
         define.definition.rules = set.rules.or(known.map(|it| it.rules.hold)).unwrap_or_default();

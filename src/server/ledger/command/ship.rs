@@ -40,7 +40,7 @@ impl Handler for Ship {
         }
         let rule =
             "must be left out for an order: to ship a part, send it for the lines, in a batch";
-        require(!hold.bucket.is_book || ship.shipped.is_none(), "shipped", rule)?;
+        require(hold.order().is_none() || ship.shipped.is_none(), "shipped", rule)?;
         let all = record.shippable();
         let shipped = ship.shipped.unwrap_or(all);
         if shipped > all {

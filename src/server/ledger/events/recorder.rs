@@ -16,7 +16,7 @@ use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
 use crate::server::ledger::shelf::signed;
-use crate::server::ledger::{BucketRef, Ledger, OrderBook, ReturnOptions};
+use crate::server::ledger::{BucketRef, Ledger, ReturnOptions};
 
 /// Stands in for the idempotency key, without which a record does not decode.
 const NO_KEY: &str = "-";
@@ -288,7 +288,7 @@ impl Ledger {
             put_bytes(out, text.as_bytes());
         }
         let ((before, balance), now) = (before.unzip(), figures(bucket));
-        let has_stock = !item.record.retired && !bucket.is_book;
+        let has_stock = !item.record.retired && bucket.has_stock();
         let is_explained = has_causes && has_stock;
         let causes = if is_explained { events.causes.settle(bucket, balance) } else { Vec::new() };
         // Adjustments that cancel each other still make an event.
@@ -308,7 +308,7 @@ impl Ledger {
         let Some(item) = self.items.get(&key) else { return };
         let now = ItemMark::of(&item.record);
         if before.is_some_and(|before| before == now || before.retired)
-            || OrderBook::is_named(&item.record.name.item)
+            || item.record.name.stock_item().is_none()
         {
             return;
         }

@@ -96,7 +96,7 @@ impl Ledger {
         facts.replaces = record.parts.get::<Predecessor>().map(|it| it.hold);
         facts.came_back = record.came_back();
         facts.replaced_by = record.parts.get().map(|Successor(id)| id);
-        if bucket.is_book {
+        if facts.cart.is_some() {
             facts.pay_by = record.parts.get().map(|PayBy(at)| UnixMs(at));
             facts.renews = record.parts.get().map(|Renews(id)| id);
         }

@@ -21,10 +21,11 @@ use super::grant::KeyLocation;
 use super::replace::{Predecessor, ReturnedUnits, Successor};
 use super::transitions::{HoldEffect, HoldRef};
 use crate::server::ledger::bucket::Bucket;
+use crate::server::ledger::cart::line_check::{Exemptions, LineClaim};
 use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
-use crate::server::ledger::seats::{UnitChoice, UnitPlan};
+use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::server::ledger::{
     Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
@@ -111,7 +112,7 @@ impl Ledger {
             };
             // The shop finds the sale by its reference.
             let own_key = std::mem::replace(&mut place.key, key);
-            let known = hold.record.reference.filter(|_| hold.bucket.is_book);
+            let known = hold.order().and(hold.record.reference);
             place.reference.get_or_insert(known.map_or(own_key, str::to_owned));
             if hold.record.parts.has::<Predecessor>() {
                 // The lapsed hold has made that replacement.
@@ -122,7 +123,7 @@ impl Ledger {
         let options = &mut place.options;
         (options.wait_ms, options.confirm) = (None, false);
         let old = options.predecessor().and_then(|id| self.hold(&id, request.name.tenant).ok());
-        if request.is_order() && place.reference.is_none() {
+        if request.order().is_some() && place.reference.is_none() {
             place.reference = old.and_then(|old| old.record.reference).map(str::to_owned);
         }
         let gives_way = |old: HoldRef<'_>| {
@@ -157,7 +158,7 @@ impl Ledger {
         }
         let is_sold = record.confirmed > 0;
         if record.parts.has::<CartPart>() || record.parts.has::<LinePart>() {
-            if !is_sold && record.note != Some(PAID_NOTE) && !hold.bucket.is_book {
+            if !is_sold && record.note != Some(PAID_NOTE) && hold.order().is_none() {
                 check_paused(hold.item)?;
             }
             if record.is_gathering(now) {
@@ -192,23 +193,22 @@ impl Ledger {
         let found @ (location, item, bucket) =
             self.locate(self.hashes(place.buyer, place.key), place.key_scope())?;
         self.check_cart_role(place, location, item)?;
-        if bucket.is_book { place.check_order() } else { check_paused(item) }?;
-        let choice = place.options.choice.as_ref();
-        let is_named = bucket.hall.is_none() || matches!(choice, Some(UnitChoice::Named(_)));
-        require(is_named, "units", PAID_SEATS)?;
-        if let Some(predecessor) = place.options.predecessor().filter(|_| !bucket.is_book) {
-            return self.plan_replacement(place, predecessor, found);
+        if let Some(order) = place.order() {
+            order.check_form()?;
+            item.check_expanded(place, bucket)?;
+            let mut plan = PlacePlan::new(location, self.paid_demand(found, place.quantity)?);
+            if let Some(role) = &place.options.cart {
+                self.plan_cart_role(place, role, item, &mut plan)?;
+            }
+            return Ok(plan);
         }
-        item.check_expanded(place, bucket)?;
-        let units = bucket.plan_units(choice, place.quantity, &self.context)?;
-        let mut plan = PlacePlan::new(location, self.paid_demand(found, place.quantity)?);
-        if let UnitPlan::Chosen(units) = units {
-            plan.parts.set(&units);
+        check_paused(item)?;
+        let is_named = matches!(place.options.choice, Some(UnitChoice::Named(_)));
+        require(is_named || bucket.hall.is_none(), "units", PAID_SEATS)?;
+        match place.options.predecessor() {
+            Some(predecessor) => self.plan_replacement(place, predecessor, found),
+            None => self.check_line(LineClaim::New(place), 0, None, Exemptions::RecordedSale),
         }
-        if let Some(role) = &place.options.cart {
-            self.plan_cart_role(place, role, item, &mut plan)?;
-        }
-        Ok(plan)
     }
 
     /// Checks that a bucket can give units to a paid sale, if need be as a deficit.
@@ -294,7 +294,7 @@ impl Ledger {
     /// Answers a new whole order with a sale that a restore has made of one of its lines.
     /// `service/carts/paid_orders.rs` does the same for the steps.
     pub(in crate::server::ledger) fn check_not_split(&self, order: PlaceRef<'_>) -> Checked<()> {
-        if !self.is_recovered() || !order.is_order() || order.options.paid {
+        if !self.is_recovered() || order.order().is_none() || order.options.paid {
             return Ok(());
         }
         let sales = order.whole_lines().iter().flat_map(|line| line.items()).filter_map(|item| {

@@ -10,7 +10,7 @@ use crate::server::ledger::page::PageId;
 use crate::server::ledger::page::value::encode_value_page;
 use crate::server::ledger::{
     Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, ItemSummary, Ledger, LogIndex,
-    OrderBook, PlaceOptions, SchemaVersion, UnixMs,
+    PlaceOptions, SchemaVersion, UnixMs,
 };
 
 /// The least that a recovery adds to item numbers and revisions.
@@ -112,7 +112,7 @@ impl Ledger {
 
     /// Iterates over the shard's items without the order books.
     pub(crate) fn stock_items(&self) -> impl Iterator<Item = ItemSummary> + use<> {
-        self.roll().into_iter().filter(|entry| !OrderBook::is_named(&entry.name.item))
+        self.roll().into_iter().filter(|entry| entry.name.stock_item().is_some())
     }
 
     /// Returns whether a counted item of one bucket has `units` only if some of its holds end.
@@ -148,7 +148,7 @@ impl Ledger {
     pub(crate) fn sales_by_bucket(
         &self,
     ) -> impl Iterator<Item = (BucketRef, u64, impl Iterator<Item = Box<HoldView>>)> {
-        self.buckets.values().filter(|bucket| !bucket.is_book).map(|bucket| {
+        self.buckets.values().filter(|bucket| bucket.has_stock()).map(|bucket| {
             let sold = bucket.records().filter(|(_, record)| record.sold > 0);
             (bucket.key, bucket.stock.sold_forgotten, sold.filter_map(|(at, _)| self.view_at(at)))
         })

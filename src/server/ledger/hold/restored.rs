@@ -83,7 +83,7 @@ impl<'a> RestoredShard<'a> {
     /// cannot know which of them the recovery has made.
     fn is_freed(&self, id: &HoldId, tenant: &str) -> bool {
         self.ledger.hold(id, tenant).is_ok_and(|HoldRef { record, bucket, .. }| {
-            !bucket.is_book && record.status_at(self.now.0) == RecordStatus::Released
+            !bucket.keeps_every_key() && record.status_at(self.now.0) == RecordStatus::Released
         })
     }
 
@@ -114,7 +114,7 @@ impl<'a> RestoredShard<'a> {
     fn hold_waits(&self, hold: &HoldRef<'_>, reacquires: bool) -> bool {
         let HoldRef { record, item, bucket, .. } = hold;
         let is_undecided = match record.status_at(self.now.0) {
-            RecordStatus::Held | RecordStatus::Waiting => bucket.is_book || reacquires,
+            RecordStatus::Held | RecordStatus::Waiting => bucket.keeps_every_key() || reacquires,
             RecordStatus::Expired => true,
             RecordStatus::Released => record.has_recovery_note(),
             RecordStatus::Sold | RecordStatus::Returned | RecordStatus::Voided => false,
@@ -158,8 +158,8 @@ impl Ledger {
         self.named(OrderBook::of(tenant)).is_some_and(|(_, book)| is_paused(book))
     }
 
-    /// Iterates over the tenants whose books on this shard are paused.
-    pub(crate) fn paused_books(&self) -> impl Iterator<Item = &str> {
+    /// Iterates over the tenants whose order books on this shard are paused.
+    pub(crate) fn paused_order_books(&self) -> impl Iterator<Item = &str> {
         self.names.all_tenants().filter(|tenant| self.is_book_paused(tenant))
     }
 }

@@ -68,11 +68,7 @@ impl Ledger {
         &self,
         scope: ScopeRef<'_>,
     ) -> Checked<Option<HoldRef<'_>>> {
-        let (location, item, bucket) = self.locate(self.hashes(scope.buyer, scope.key), scope)?;
-        Ok(location.sequence.and_then(|sequence| {
-            let record = bucket.record(location.slot, sequence)?;
-            Some(HoldRef { location, sequence, item, bucket, record })
-        }))
+        self.locate(self.hashes(scope.buyer, scope.key), scope).map(HoldRef::at)
     }
 
     /// Finds the substitute of a placement, unless that has lapsed too or the key needs none.

@@ -31,7 +31,17 @@ pub(crate) struct HoldRef<'a> {
     pub(crate) record: HoldRecord<'a>,
 }
 
-impl HoldRef<'_> {
+impl<'a> HoldRef<'a> {
+    /// Returns the record that a located key has, which may be a void.
+    #[inline]
+    pub(crate) fn at(
+        (location, item, bucket): (KeyLocation, &'a StoredItem, &'a Bucket),
+    ) -> Option<HoldRef<'a>> {
+        let sequence = location.sequence?;
+        let record = bucket.record(location.slot, sequence)?;
+        Some(HoldRef { location, sequence, item, bucket, record })
+    }
+
     pub(crate) fn address(&self) -> RecordAddress {
         (self.location.bucket, self.location.slot, self.sequence)
     }

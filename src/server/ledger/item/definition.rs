@@ -9,9 +9,7 @@ use super::{ItemKey, ItemRecord, StoredItem};
 use crate::server::ledger::bucket::{Bucket, StockCounters};
 use crate::server::ledger::compact::SmallMap;
 use crate::server::ledger::page::{PageId, PageKind};
-use crate::server::ledger::{
-    BucketRef, ItemNumber, ItemSettings, Ledger, OrderBook, SchemaVersion, UnixMs,
-};
+use crate::server::ledger::{BucketRef, ItemNumber, ItemSettings, Ledger, SchemaVersion, UnixMs};
 
 /// The region of an item that names none.
 pub(crate) const DEFAULT_REGION: &str = "default";
@@ -200,8 +198,9 @@ impl Ledger {
         let page = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
         self.context.pages.touch(page, || None);
         let mut bucket = Bucket::new(key, stock);
-        let item = self.items.get(&(key.home, key.item));
-        bucket.is_book = item.is_some_and(|item| OrderBook::is_named(&item.record.name.item));
+        if let Some(item) = self.items.get(&(key.home, key.item)) {
+            bucket.belongs_to(&item.record.name);
+        }
         bucket.touched = true;
         self.context.touched_buckets.push(key);
         self.buckets.insert(bucket);

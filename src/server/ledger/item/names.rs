@@ -19,7 +19,7 @@ pub(crate) struct ItemNames {
     /// Derived from the cluster's secret, so callers cannot force collisions.
     seed: u64,
     /// The number of order books among the names.
-    books: usize,
+    order_books: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,16 +45,16 @@ impl TableEntry for HashedName {
 impl ItemNames {
     pub(crate) fn new(settings: &Settings) -> ItemNames {
         let seed = SipHasher13::new_with_key(&settings.tag_key).hash(b"names\0");
-        ItemNames { tenants: BTreeMap::new(), hashed: ProbeTable::default(), seed, books: 0 }
+        ItemNames { tenants: BTreeMap::new(), hashed: ProbeTable::default(), seed, order_books: 0 }
     }
 
     /// Returns the number of items other than order books.
     pub(crate) fn len(&self) -> usize {
-        self.hashed.len().saturating_sub(self.books)
+        self.hashed.len().saturating_sub(self.order_books)
     }
 
-    pub(crate) fn books(&self) -> usize {
-        self.books
+    pub(crate) fn order_books(&self) -> usize {
+        self.order_books
     }
 
     /// Looks a name up in the ordered index. `Ledger::named` is faster.
@@ -87,7 +87,7 @@ impl ItemNames {
             self.remove_hashed(name, previous);
         }
         self.hashed.insert(self.entry(name, key));
-        self.books = self.books.saturating_add(OrderBook::is_named(&name.item).into());
+        self.order_books = self.order_books.saturating_add(OrderBook::is_named(&name.item).into());
     }
 
     pub(crate) fn remove(&mut self, name: &ItemName) {
@@ -145,7 +145,8 @@ impl ItemNames {
         let entry = self.entry(name, key);
         if let Some(position) = self.hashed.find(entry.hash, |other| *other == entry) {
             self.hashed.remove(position);
-            self.books = self.books.saturating_sub(OrderBook::is_named(&name.item).into());
+            self.order_books =
+                self.order_books.saturating_sub(OrderBook::is_named(&name.item).into());
         }
     }
 }

@@ -13,33 +13,21 @@
 
 use std::collections::BTreeMap;
 
+use crate::server::ledger::cart::line_check::BucketCredit;
 use crate::server::ledger::cart::{BundleLine, LinePart, ReturnTotals};
 use crate::server::ledger::hold::grant::KeyLocation;
-use crate::server::ledger::hold::paid::check_paused;
 use crate::server::ledger::hold::replace::{Predecessor, Succession};
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
-use crate::server::ledger::seats::holds::HoldUnits;
-use crate::server::ledger::validate::{self, Checked, invalid, refuse, require};
+use crate::server::ledger::validate::{Checked, invalid, refuse, require};
 use crate::server::ledger::{
-    Answer, BucketRef, Demand, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, Refusal, ReturnedUnits,
+    Answer, BucketRef, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, Refusal, ReturnedUnits,
 };
 
 const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart or a single hold. \
                            An exchange needs `returns`";
 const OF_ONE_BUCKET: &str =
     "must be on an item of one bucket: return it, and place the order without it";
-
-/// The share of one bucket in what a predecessor gives back.
-#[derive(Debug, Default)]
-pub(in crate::server::ledger) struct BucketCredit {
-    /// The units that become free.
-    pub(in crate::server::ledger) units: u64,
-    /// The units that stop counting against the limit of the order's buyer.
-    allowance: u64,
-    /// The named units that the order may keep, for each hold that has some.
-    seats: Vec<HoldUnits>,
-}
 
 /// The life that an order continues. Times are ledger times.
 #[derive(Debug, Clone, Copy)]
@@ -140,7 +128,7 @@ impl Ledger {
         handover: &mut OrderHandover,
     ) -> Checked<Succession> {
         let (record, now) = (&old.record, self.now().0);
-        require(old.bucket.is_book, "replaces", OF_AN_ORDER)?;
+        let Some(edited) = old.order() else { return invalid("replaces", OF_AN_ORDER) };
         require(order.buyer == record.buyer, "buyer", "must be that of the order in `replaces`")?;
         if record.is_gathering(now) {
             return refuse(Refusal::Gathering);
@@ -157,11 +145,9 @@ impl Ledger {
             }
             handover.life = Some(life);
         }
-        for line in self.full_view(old).lines() {
-            if let Some(line) = self.line_hold(&line).filter(|it| it.record.open() > 0) {
-                let back = ReturnTotals::of(line.record.quantity, false);
-                handover.add(&line, back, order.buyer).seats.extend(line.handed_over(None));
-            }
+        for line in edited.holds(self).filter(|it| it.record.open() > 0) {
+            let back = ReturnTotals::of(line.record.quantity, false);
+            handover.add(&line, back, order.buyer).seats.extend(line.handed_over(None));
         }
         Ok(succession)
     }
@@ -193,7 +179,7 @@ impl Ledger {
         handover: &mut OrderHandover,
     ) -> Checked<Succession> {
         let rule = "must be the `id` of one of the order's `lines`, not of the order";
-        require(!old.bucket.is_book, "returns.hold", rule)?;
+        require(old.order().is_none(), "returns.hold", rule)?;
         require(old.item.record.layout.len() == 1, "returns.hold", OF_ONE_BUCKET)?;
         let parts = old.record.parts;
         if let (Some(BundleLine::Part(_)), Some(LinePart { cart, .. })) = (parts.get(), parts.get())
@@ -216,51 +202,6 @@ impl Ledger {
             }
         }
         Ok(succession)
-    }
-
-    /// Checks a line that brings the order's units of an item with a credit to `wanted`.
-    pub(in crate::server::ledger) fn plan_credited_line(
-        &self,
-        line: PlaceRef<'_>,
-        wanted: u64,
-        credit: &BucketCredit,
-    ) -> Checked<PlacePlan> {
-        validate::quantity("quantity", line.quantity)?;
-        validate::reference("reference", line.reference)?;
-        let (location, item, bucket) =
-            self.locate(self.hashes(line.buyer, line.key), line.key_scope())?;
-        item.check_expanded(line, bucket)?;
-        let seats = bucket.units_of_line(line, &credit.seats)?;
-        let extra = wanted.saturating_sub(credit.units);
-        let takes_more = seats.as_ref().map_or(extra > 0, |seats| seats.takes_others());
-        let paid = line.options.paid;
-        if paid {
-            check_paused(item)
-        } else {
-            self.check_successor_mode(item, location, takes_more)
-        }?;
-        let mut plan =
-            PlacePlan::new(location, Demand { quantity: line.quantity, ..Demand::default() });
-        if let Some(seats) = seats {
-            plan.parts = seats.into_parts(bucket, self.now().0)?;
-        }
-        let counted = wanted.saturating_sub(credit.allowance);
-        self.check_allowance(
-            location,
-            bucket,
-            line.buyer,
-            item.rules.limit.filter(|_| !paid),
-            counted,
-        )?;
-        if extra > 0 && paid {
-            self.paid_demand((location, item, bucket), extra)?;
-        } else if extra > 0 {
-            self.check_extra_stock(location, bucket, extra)?;
-        }
-        if let Some(role) = &line.options.cart {
-            self.plan_cart_role(line, role, item, &mut plan)?;
-        }
-        Ok(plan)
     }
 
     /// Ends an order's predecessor. `insert` adds the order as the next record of its slot.

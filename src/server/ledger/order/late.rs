@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use super::typed::OrderRef;
+use crate::server::ledger::cart::line_check::{Exemptions, LineClaim};
 use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
 use crate::server::ledger::hold::transitions::{HoldRef, Transition};
-use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::seats::holds::HoldUnits;
@@ -32,8 +33,7 @@ impl Ledger {
         let order = || {
             let LinePart { cart, .. } =
                 self.buckets.get(&bucket)?.record(slot, sequence)?.parts.get()?;
-            let book = self.buckets.get(&first_bucket((cart.home, cart.item)));
-            book.filter(|it| it.is_book)?.record(cart.slot, cart.sequence)
+            self.head_at(cart.address()).map(|head| head.record)
         };
         self.keeps_tenants_whole()
             && order().is_some_and(|it| it.status_at(self.now().0) == RecordStatus::Expired)
@@ -42,17 +42,19 @@ impl Ledger {
     /// Checks that an expired order can sell all its lines.
     pub(in crate::server::ledger) fn plan_late_lines(
         &self,
-        order: &HoldRef<'_>,
+        order: OrderRef<'_>,
     ) -> Checked<LateLines> {
-        let Some(lines) = self.unchanged_lines(order) else { return self.ended(order) };
+        let Some(lines) = self.unchanged_lines(order) else { return self.ended(order.head) };
         let mut late = LateLines::default();
         for (number, line) in lines.iter().enumerate() {
             let mut seats = None;
             if line.record.status == RecordStatus::Expired {
                 let units = late.units.entry(line.bucket.key).or_default();
+                let checked =
+                    self.check_line(LineClaim::Expired(line), *units, None, Exemptions::None);
+                let plan = checked.map_err(|it| it.of_line(number, &line.item.record.name.item))?;
+                seats = Some(plan.parts).filter(|parts| !parts.borrowed().is_empty());
                 *units = units.saturating_add(line.record.quantity);
-                let checked = self.check_late_line(line, *units);
-                seats = checked.map_err(|it| it.of_line(number, &line.item.record.name.item))?;
             }
             late.lines.push((line.address(), seats));
         }
@@ -60,26 +62,16 @@ impl Ledger {
     }
 
     /// Returns an order's lines if all exist, and their items would make the same local order.
-    pub(super) fn unchanged_lines(&self, order: &HoldRef<'_>) -> Option<Vec<HoldRef<'_>>> {
-        order.record.parts.get::<CartPart>().filter(|cart| cart.is_gathered)?;
+    pub(super) fn unchanged_lines(&self, order: OrderRef<'_>) -> Option<Vec<HoldRef<'_>>> {
+        order.head.record.parts.get::<CartPart>().filter(|cart| cart.is_gathered)?;
         let is_unchanged = |HoldRef { item, bucket, record, .. }: &HoldRef<'_>| {
             matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
                 && item.record.layout.len() == 1
                 && item.draw_rules().is_none()
                 && bucket.hall.is_some() == record.parts.has::<HoldUnits>()
         };
-        let lines = self.full_view(order).lines();
-        let lines = lines.iter().map(|line| self.line_hold(line).filter(is_unchanged));
-        lines.collect::<Option<Vec<_>>>().filter(|lines| order.is_expanded_like(lines))
-    }
-
-    /// Checks a line that brings the order's units of its item to `units`.
-    fn check_late_line(&self, line: &HoldRef<'_>, units: u64) -> Checked<Option<OwnedParts>> {
-        let HoldRef { location, item, bucket, record, .. } = *line;
-        self.check_on_sale(item, location.region)?;
-        self.check_sale_window(item)?;
-        let seats = line.sell_units(record.quantity, None, self.now().0)?;
-        self.grant(location, bucket, record.buyer, item.rules.limit, units).map(|_| seats)
+        let lines = order.line_refs(self).map(|line| self.line_hold(&line).filter(is_unchanged));
+        lines.collect::<Option<Vec<_>>>().filter(|lines| order.head.is_expanded_like(lines))
     }
 
     /// Applies the checked confirm of an expired order.
@@ -89,7 +81,9 @@ impl Ledger {
         confirm: &Confirm,
         change: Transition,
     ) -> Checked<Answer> {
-        let plan = |it: &Ledger| it.plan_late_lines(&it.hold(&confirm.hold, &confirm.tenant)?);
+        let plan = |it: &Ledger| {
+            it.plan_late_lines(OrderRef { head: &it.hold(&confirm.hold, &confirm.tenant)? })
+        };
         let mut late = plan(self)?;
         if self.sweep_for(std::mem::take(&mut late.units)) {
             late = plan(self)?;

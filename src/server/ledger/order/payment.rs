@@ -6,8 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::typed::OrderRef;
 use crate::server::ledger::cart::{CartPart, LinePart, RecordAddress};
-use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::server::ledger::validate::{Checked, require};
@@ -29,9 +29,9 @@ impl PlaceRef<'_> {
     #[inline]
     pub(in crate::server::ledger) fn check_payment(&self) -> Checked<()> {
         let rule = "can only be used in an order";
-        require(!self.options.reacquire || self.is_order(), "reacquire", rule)?;
+        require(!self.options.reacquire || self.order().is_some(), "reacquire", rule)?;
         let Some(ms) = self.options.pay_within_ms else { return Ok(()) };
-        require(self.is_order(), "pay_within_ms", rule)?;
+        require(self.order().is_some(), "pay_within_ms", rule)?;
         require(ms <= PAYMENT_MS_MAX, "pay_within_ms", "must be at most 60 days")
     }
 
@@ -62,9 +62,10 @@ impl Ledger {
         let Some(PayBy(pay_by)) = parts.borrowed().get() else {
             return self.change_at(at, Some(parts), change);
         };
-        let allowed_ms = self.hold_at(at).and_then(|HoldRef { item, record, .. }| {
-            let order = HoldRecord { parts: parts.borrowed(), ..record };
-            item.settings().hold_for_payment_ms.filter(|_| self.keeps_order_whole(&order))
+        let allowed_ms = self.head_at(at).and_then(|mut head| {
+            head.record.parts = parts.borrowed();
+            let is_local = |_: &u64| OrderRef { head: &head }.is_local(self);
+            head.item.settings().hold_for_payment_ms.filter(is_local)
         });
         let answer = self.change_at(at, Some(parts), |record| {
             change(record);

@@ -95,12 +95,12 @@ impl ReferenceIndex {
 }
 
 impl Ledger {
-    /// Marks the books of a freshly loaded ledger, and indexes their orders.
-    pub(in crate::server::ledger) fn load_books(&mut self) {
+    /// Marks the order books of a freshly loaded ledger, and indexes their orders.
+    pub(in crate::server::ledger) fn load_order_books(&mut self) {
         let Ledger { items, buckets, context, .. } = self;
-        for (key, _) in items.iter().filter(|(_, it)| OrderBook::is_named(&it.record.name.item)) {
+        for (key, item) in items.iter().filter(|(_, it)| it.record.name.stock_item().is_none()) {
             let Some(book) = buckets.get_mut(&first_bucket(key)) else { continue };
-            book.is_book = true;
+            book.belongs_to(&item.record.name);
             let shares =
                 book.records().map(|(at, it)| ReferenceShare::of(at, &it, &context.hasher));
             let keys = BlockSet::from_iter(shares.flat_map(|share| share.0).flatten());

@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 
 use super::handover::OrderHandover;
 use super::payment::PayBy;
+use super::placement::OrderPlacement;
+use super::typed::OrderRef;
 use crate::server::ledger::cart::{CartPart, RecordAddress};
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::hold::replace::{Predecessor, Successor};
@@ -78,10 +80,10 @@ impl Ledger {
     /// Plans a placement whose key has a held or expired order. `compared` is the result of its
     /// comparison with the first request.
     #[inline(never)]
-    pub(in crate::server::ledger) fn plan_repeat(
+    pub(super) fn plan_repeat(
         &self,
         place: PlaceRef<'_>,
-        order: &HoldRef<'_>,
+        known @ OrderRef { head: order }: OrderRef<'_>,
         compared: Checked<()>,
     ) -> Checked<PlacePlan> {
         let (record, now) = (&order.record, self.now());
@@ -110,7 +112,7 @@ impl Ledger {
                 self.plan_instead_of(place, order).map_err(|answer| {
                     let shows_order =
                         matches!(*answer, Answer::Refused(Refusal::NotRenewed { .. }));
-                    if shows_order && self.unchanged_lines(order).is_some() {
+                    if shows_order && self.unchanged_lines(known).is_some() {
                         reused
                     } else {
                         answer
@@ -165,7 +167,9 @@ impl Ledger {
             return refuse(Refusal::LinesEnding);
         }
         let location = KeyLocation { sequence: None, ..old.location };
-        let answer = match self.plan_new(place, (location, old.item, old.bucket)) {
+        let answer = match self
+            .plan_new_order(OrderPlacement { head: place }, (location, old.item, old.bucket))
+        {
             Ok(plan) => {
                 return Ok(PlacePlan { repeat: Some(OrderRepeat::Renews(old.address())), ..plan });
             }

@@ -10,6 +10,7 @@
 //! | an exchange | the sale that it has returned |
 //! | any other retained record, such as a line whose order is gone | |
 
+use super::typed::OrderRef;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{LinePart, LineRef, RecordAddress};
 use crate::server::ledger::hold::replace::{Predecessor, Successor};
@@ -49,17 +50,17 @@ impl Ledger {
         let first = self.hold_at(at).filter(|it| self.is_past_retention(it, self.now()))?;
         let (record, tenant) = (&first.record, &first.item.record.name.tenant);
         let exists = |id| self.hold(&id, tenant).is_ok();
-        if !first.bucket.is_book {
+        let Some(order) = first.order() else {
             let has_order = record.parts.get().is_some_and(|LinePart { cart, .. }| exists(cart));
             return (record.is_retained() && !has_order).then(|| vec![at]);
-        }
+        };
         let returned = record.parts.get::<Predecessor>().filter(|_| record.has_returned_units());
         let successor = record.parts.get().map(|Successor(id)| id);
         if returned.map(|it| it.hold).into_iter().chain(successor).any(exists) {
             return None;
         }
         let mut row = vec![at];
-        for line in self.sold_lines(&first).iter().filter_map(|line| self.line_hold(line)) {
+        for line in self.sold_lines(order).iter().filter_map(|line| self.line_hold(line)) {
             if !self.is_past_retention(&line, self.now()) {
                 return None;
             }
@@ -68,14 +69,15 @@ impl Ledger {
         Some(row)
     }
 
-    fn sold_lines(&self, order: &HoldRef<'_>) -> Vec<LineRef> {
-        if order.record.confirmed > 0 { self.full_view(order).lines() } else { Vec::new() }
+    fn sold_lines(&self, order: OrderRef<'_>) -> Vec<LineRef> {
+        order.line_refs(self).take_while(|_| order.head.record.confirmed > 0).collect()
     }
 
     /// Returns the lines that a row has on other shards. No entry can see them, so the leader
     /// proposes the row only when no shard [`Ledger::keeps_line`].
     pub(crate) fn lines_elsewhere(&self, row: RecordAddress) -> Vec<LineRef> {
-        let mut lines = self.hold_at(row).map(|it| self.sold_lines(&it)).unwrap_or_default();
+        let mut lines =
+            self.hold_at(row).and_then(|it| Some(self.sold_lines(it.order()?))).unwrap_or_default();
         lines.retain(|line| line.site.shard != self.context.shard);
         lines
     }
@@ -115,7 +117,7 @@ impl Ledger {
         from: RecordAddress,
         search: &mut RowSearch,
     ) -> Option<RecordAddress> {
-        if !bucket.is_book && bucket.holds.counts.retained == 0 {
+        if !bucket.keeps_every_key() && bucket.holds.counts.retained == 0 {
             return None;
         }
         let item = (bucket.key.home, bucket.key.item);
@@ -143,7 +145,7 @@ impl Ledger {
         let earlier = |at| {
             let HoldRef { item, record, .. } = self.hold_at(at)?;
             let Predecessor { hold, .. } = record.parts.get()?;
-            self.hold(&hold, &item.record.name.tenant).ok().filter(|it| it.bucket.is_book)
+            self.hold(&hold, &item.record.name.tenant).ok().filter(|it| it.order().is_some())
         };
         while let Some(version) = earlier(at).filter(|_| search.spend(1)) {
             at = version.address();

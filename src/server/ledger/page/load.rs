@@ -340,7 +340,7 @@ impl PageLoader {
             ledger.schedule_loaded_lists();
         }
         ledger.context.swept = 0;
-        ledger.load_books();
+        ledger.load_order_books();
         ledger.load_totals();
         ledger.expect_next_entry();
         Ok(self.ledger)

@@ -201,7 +201,7 @@ impl<'a> SalesMatch<'a> {
                 }
             } else if row.is_none()
                 && facts.is_lost(member)
-                && !member.hold.as_ref().is_some_and(HoldView::is_order)
+                && member.hold.as_ref().is_none_or(HoldView::has_own_units)
             {
                 let number = member.line.unwrap_or_default();
                 match (&member.hold, facts.replaced_by_sale(member)) {

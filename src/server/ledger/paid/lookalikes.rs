@@ -238,14 +238,14 @@ pub(super) fn repetitions(
 
 fn looks_like(key: &str, hold: &HoldView) -> String {
     let buyer = hold.buyer.as_ref().map_or("no buyer".to_owned(), |it| format!("buyer {it:?}"));
-    let HoldView { id, name: ItemName { tenant, item }, region, .. } = hold;
-    if hold.is_order() {
+    let HoldView { id, name: ItemName { tenant, .. }, region, .. } = hold;
+    let Some(item) = hold.name.stock_item() else {
         return format!(
             "it looks like a line of order {id} of tenant {tenant}, with key {key:?} and {buyer}. \
              Give the row exactly these, and that line's region. If this is a further sale, give \
              it another key"
         );
-    }
+    };
     format!(
         "it looks like hold {id} or a line of it, on {item:?} of tenant {tenant} with key {key:?}, \
          {buyer} and region {region:?}. Give that hold a row with exactly these. If this is a \

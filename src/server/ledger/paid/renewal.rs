@@ -11,7 +11,7 @@ use super::orders::CartMember;
 use super::shards::{is_cancelled, seats_of, unit_ids};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::order::OrderHash;
+use crate::server::ledger::order::placement::OrderHash;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{HoldState, HoldView, Place};
 

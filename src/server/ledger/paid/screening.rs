@@ -88,7 +88,9 @@ impl<'a> SalesMatch<'a> {
         self.claimed.extend(holds.iter().map(|hold| hold.id));
         // An order stays sold when its lines come back one by one.
         let has_lines = carts.members.iter().all(|(member, ..)| member.hold.is_some());
-        if let Some(sold) = holds.iter().find(|it| it.sold > 0 && !(it.is_order() && has_lines)) {
+        if let Some(sold) =
+            holds.iter().find(|it| it.sold > 0 && (it.has_own_units() || !has_lines))
+        {
             let id = sold.facts.as_ref().and_then(|facts| facts.line).map_or(sold.id, |it| it.cart);
             let why = format!(
                 "it was refunded, but {id} is sold. Repeat the return of that sale, or correct \

@@ -56,7 +56,8 @@ impl SalePredecessor {
     /// Finds the counterpart of an expired order's line in the substitute of that order.
     fn instead_of_line(&self, ledgers: Shards<'_>, line: &HoldView) -> Option<Box<HoldView>> {
         let (_, order) = hold_by_id(ledgers, line.facts.as_ref()?.line?.cart, &line.name.tenant)?;
-        let substitute = order.replaced_by().filter(|_| order.is_order() && !is_sold(line))?;
+        let substitute =
+            order.replaced_by().filter(|_| !order.has_own_units() && !is_sold(line))?;
         self.line_of(ledgers, &hold_by_id(ledgers, substitute, &line.name.tenant)?.1, &line.name)
     }
 

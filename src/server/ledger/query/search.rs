@@ -78,7 +78,8 @@ impl Ledger {
             let start = (name == from.item).then_some((from.bucket, from.slot));
             for bucket in self.buckets_of(key) {
                 left = left.saturating_sub(BUCKET_COST);
-                if only_unshipped && (bucket.is_book || bucket.shipped() == bucket.stock.sold) {
+                if only_unshipped && (!bucket.has_stock() || bucket.shipped() == bucket.stock.sold)
+                {
                     continue;
                 }
                 let all = bucket.holds.slots.iter().take_while(|_| own.is_none());

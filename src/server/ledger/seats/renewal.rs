@@ -11,13 +11,21 @@ use crate::server::ledger::validate::Checked;
 use crate::server::ledger::{Ledger, PlaceRef};
 
 impl Ledger {
+    /// Chooses the named units of a new hold or line.
+    #[inline]
+    pub(in crate::server::ledger) fn choose_units(
+        &self,
+        place: PlaceRef<'_>,
+        bucket: &Bucket,
+    ) -> Checked<UnitPlan> {
+        let choice = place.options.choice.as_ref();
+        let choose = || bucket.plan_units(choice, place.quantity, &self.context);
+        self.former_seats(place, bucket).unwrap_or_else(choose)
+    }
+
     /// Plans the seats that a line had before its renewal. Returns `None` if it chooses anew.
     #[inline]
-    pub(in crate::server::ledger) fn former_seats(
-        &self,
-        line: PlaceRef<'_>,
-        bucket: &Bucket,
-    ) -> Option<Checked<UnitPlan>> {
+    fn former_seats(&self, line: PlaceRef<'_>, bucket: &Bucket) -> Option<Checked<UnitPlan>> {
         let (order, hall) = (line.options.renews.as_deref()?, bucket.hall.as_ref()?);
         let choice = line.options.choice.as_ref();
         if matches!(choice, Some(UnitChoice::Named(_))) {

@@ -349,7 +349,7 @@ impl ClusterRecovery {
         };
         if !self.found.has_own_ids {
             set_lost_ids_aside(&mut self.ledgers, identity.created_at);
-            pause::pause_books(&mut self.ledgers, &self.found.tenants);
+            pause::pause_order_books(&mut self.ledgers, &self.found.tenants);
         }
         roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
         let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;

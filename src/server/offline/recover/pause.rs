@@ -56,9 +56,9 @@ pub(super) fn pause_all(
     }
 }
 
-/// Pauses the books of `tenants`. Creates a missing one, because the lost log may have had orders.
+/// Pauses the order books of `tenants`. Creates a missing one, because the lost log may have had orders.
 /// Call this after the lost numbers are set aside, so that a new book takes none of them.
-pub(super) fn pause_books(ledgers: &mut [Ledger], tenants: &BTreeSet<String>) {
+pub(super) fn pause_order_books(ledgers: &mut [Ledger], tenants: &BTreeSet<String>) {
     for tenant in tenants {
         if let Some(home) = open_book(ledgers, tenant) {
             let name = OrderBook::of(tenant).owned();

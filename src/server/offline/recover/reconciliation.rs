@@ -46,7 +46,7 @@ pub struct RecoveryOptions {
 pub(super) struct Reconciliation {
     /// The items that were open.
     pub(super) paused: BTreeSet<ItemName>,
-    /// The tenants whose books are paused, once the cluster has its own ids.
+    /// The tenants whose order books are paused, once the cluster has its own ids.
     pub(super) tenants: BTreeSet<String>,
     pub(super) doubts: Vec<ItemWarning>,
     pub(super) broken_carts: Vec<BrokenCart>,
@@ -100,7 +100,7 @@ pub(super) fn reconcile_shards(
     let tenants = tenants.collect_tree();
     let (paused, has_own_ids) = (paused.into_iter().collect_tree(), options.sales.is_some());
     if has_own_ids {
-        pause::pause_books(ledgers, &tenants);
+        pause::pause_order_books(ledgers, &tenants);
     }
     Ok(Reconciliation { paused, tenants, doubts, broken_carts, sales, has_own_ids })
 }

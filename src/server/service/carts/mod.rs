@@ -258,8 +258,9 @@ fn has_right_of_way(order: &CartOrder, step: CartStep, answer: &Answer) -> bool 
     let (CartStep::Line(at), Answer::Refused(why)) = (step, answer) else { return false };
     let may_return =
         matches!(why, SoldOut { may_return: true } | InsufficientStock { .. }) || why.is_shortage();
-    let first_line = order.lines.iter().map(|line| &line.name).min().filter(|_| order.is_order());
-    may_return && *first_line.unwrap_or(&order.cart.name) < order.lines[at].name
+    let first_line = order.lines.iter().map(|line| line.name.item.as_str()).min();
+    may_return
+        && order.cart.name.stock_item().or(first_line) < Some(order.lines[at].name.item.as_str())
 }
 
 /// Waits before a retry. Returns false at once if the deadline leaves no time for one.

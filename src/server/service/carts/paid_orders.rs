@@ -112,6 +112,9 @@ impl Gateway {
         order: &mut CartOrder,
         deadline: Instant,
     ) -> Result<Option<CartDecision>, CartError> {
+        if !order.is_order() {
+            return Ok(None);
+        }
         let (own, sales) = self.traces_of(order, deadline).await?;
         let sale = Box::pin(self.substitute_of(own.as_ref(), deadline)).await?;
         let lines = self.requested_lines(sale.as_deref().or(own.as_ref()), deadline).await?;
@@ -172,6 +175,9 @@ impl Gateway {
         sale: &CartOrder,
         deadline: Instant,
     ) -> Result<Option<CartDecision>, CartError> {
+        if sale.is_order() {
+            return Ok(None);
+        }
         let scope = sale.cart.borrowed().key_scope().owned().in_book();
         let Some(order) = self.hold_of(scope, deadline).await? else { return Ok(None) };
         let lines = self.requested_lines(Some(&order), deadline).await?;

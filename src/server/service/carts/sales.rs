@@ -25,15 +25,12 @@ impl Gateway {
         order: &mut CartOrder,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
-        if order.is_order()
-            && let Some(decision) = Box::pin(self.prepare_paid_order(order, deadline)).await?
-        {
+        if let Some(decision) = Box::pin(self.prepare_paid_order(order, deadline)).await? {
             return Ok((decision, Origin::default()));
         }
         let mut known = self.holds_of_key(order, &order.cart.key, deadline).await?;
         let own = known.remove(0);
         if own.is_none()
-            && !order.is_order()
             && let Some(refusal) = Box::pin(self.check_not_ordered(order, deadline)).await?
         {
             return Ok((refusal, Origin::default()));
@@ -233,7 +230,7 @@ pub(super) fn missing_from(mut holds: Vec<&HoldView>, order: &CartOrder) -> Opti
         units < wanted.map(|(_, other)| other.quantity).sum()
             || units < (seats().count() + unknown) as u64
     };
-    Some(match order.parts().filter(|(_, it)| !it.borrowed().is_order()).find(is_missing)?.0 {
+    Some(match order.parts().filter(|(_, it)| it.name.stock_item().is_some()).find(is_missing)?.0 {
         None => CartDecision::Refused(Refusal::KeyReused { field: "quantity".to_owned() }),
         Some(at) => {
             let rule = "has units that the key's hold lacks: record them alone, with the same key \

@@ -28,7 +28,7 @@ pub(crate) enum ShipReach {
 impl ShipReach {
     /// An order has no units of its own, so its shipment is always whole.
     fn of(self, hold: &HoldView) -> ShipReach {
-        if hold.is_order() { ShipReach::Whole } else { self }
+        if hold.has_own_units() { self } else { ShipReach::Whole }
     }
 
     /// Returns whether a shipment of `hold` leaves out some of its lines or parts.

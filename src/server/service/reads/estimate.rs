@@ -100,7 +100,7 @@ impl Gateway {
         };
         let query = Query::Hold { id: confirm.hold, tenant: confirm.tenant.clone() };
         let Found::Hold(hold) = self.find_local(shard, &query)? else { return None };
-        if !hold.is_order() {
+        if hold.has_own_units() {
             return self.estimate_again(shard, &hold, confirm);
         }
         let lines = hold.lines().into_iter().filter_map(|line| self.local_line(&line));

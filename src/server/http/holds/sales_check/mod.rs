@@ -23,7 +23,7 @@ use crate::server::http::state::HttpState;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::paid::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
-use crate::server::ledger::{KeyScope, OrderBook, Place};
+use crate::server::ledger::{KeyScope, Place};
 use crate::server::shard::Consistency;
 
 /// The comparison of paid sales with the cluster.
@@ -156,16 +156,16 @@ fn row_body((row, found): (usize, CheckedRow), is_final: bool) -> CheckedRowBody
 fn call_body((rows, call): (BTreeSet<usize>, SaleCall)) -> SaleCallBody {
     let (path, key, body) = match call {
         SaleCall::Sale(order) => {
-            let path = match order.is_order() {
-                true => "/v1/sales".to_owned(),
-                false => format!("/v1/items/{}/sales", path_segment(&order.cart.name.item)),
+            let path = match order.cart.name.stock_item() {
+                None => "/v1/sales".to_owned(),
+                Some(item) => format!("/v1/items/{}/sales", path_segment(item)),
             };
             (path, Some(order.cart.key.clone()), sale_body(&order))
         }
         SaleCall::Refund(KeyScope { name, region, buyer, key }) => {
-            let body = match OrderBook::is_named(&name.item) {
-                true => json!({"order": true, "buyer": buyer}),
-                false => json!({"item": name.item, "buyer": buyer, "region": region}),
+            let body = match name.stock_item() {
+                None => json!({"order": true, "buyer": buyer}),
+                Some(item) => json!({"item": item, "buyer": buyer, "region": region}),
             };
             (format!("/v1/receipts/{}/refund", path_segment(&key)), None, body)
         }
@@ -176,7 +176,7 @@ fn call_body((rows, call): (BTreeSet<usize>, SaleCall)) -> SaleCallBody {
     SaleCallBody { rows: Vec::from_iter(rows), path, key, body: without_nulls(body) }
 }
 
-fn sale_body(order @ CartOrder { cart, lines }: &CartOrder) -> Value {
+fn sale_body(CartOrder { cart, lines }: &CartOrder) -> Value {
     let ids = |ids: &UnitIds| json!(Vec::from_iter(ids.iter()));
     let units = |place: &Place, item: Option<&str>| {
         let named = match &place.options.choice {
@@ -186,7 +186,7 @@ fn sale_body(order @ CartOrder { cart, lines }: &CartOrder) -> Value {
         let Place { quantity, region, .. } = place;
         without_nulls(json!({"item": item, "quantity": quantity, "units": named, "region": region}))
     };
-    let mut body = if order.is_order() { json!({}) } else { units(cart, None) };
+    let mut body = cart.name.stock_item().map_or(json!({}), |_| units(cart, None));
     (body["buyer"], body["reference"]) = (json!(cart.buyer), json!(cart.reference));
     body["replaces"] = json!(cart.options.replaces.map(|id| id.to_string()));
     if let Some(returned) = &cart.options.returns {

@@ -84,7 +84,8 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         scratch: _,
         // Set only offline.
     } = context;
-    let carts = (references, names.books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
+    let carts =
+        (references, names.order_books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
     let timers = (due, forget, window_events, sweeps_left);
     (Vec::from_iter(names.values()), meta_digest_share, carts, timers, unsettled, items_with_duties)
 }

@@ -82,7 +82,9 @@ impl Twins {
             (it.has_v8_rules(), it.retained_records(), it.due_sales(Default::default()))
         });
         self.agree("shortest retention", |it| it.shortest_retention_ms());
-        self.agree("paused books", |it| (it.paused_books().count(), it.is_book_paused("t")));
+        self.agree("paused order books", |it| {
+            (it.paused_order_books().count(), it.is_book_paused("t"))
+        });
         self.agree("last change", |it| it.last_change());
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
         self.agree("duties", |it| it.next_duties(DutyCursor::default(), 1));

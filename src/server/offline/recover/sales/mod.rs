@@ -27,8 +27,8 @@ use crate::server::ledger::paid::{
 };
 pub use crate::server::ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
 use crate::server::ledger::{
-    Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, OrderBook,
-    RecordRefund, Refusal, ShardId,
+    Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, RecordRefund,
+    Refusal, ShardId,
 };
 
 /// The longest chain of lost exchanges that each depend on a later row. The rest is listed.
@@ -139,7 +139,7 @@ impl SalesWork<'_> {
         for (scope, rows) in self.found.refunds() {
             let Err(why) = end_key(ledgers, scope) else { continue };
             let sales = rows.iter().map(|row| self.found.by_row[row]);
-            let needs_key = |it: &&PaidSale| it.as_order || !OrderBook::is_named(&scope.name.item);
+            let needs_key = |it: &&PaidSale| it.as_order || scope.name.stock_item().is_some();
             failed.extend(sales.filter(needs_key).map(|sale| (sale, why.clone())));
         }
         failed.into_iter().for_each(|(sale, why)| self.found.doubt(sale, why));
@@ -219,7 +219,7 @@ fn unshipped_of(sale: &PaidSale, holds: &[HoldId]) -> impl Iterator<Item = (Hold
 
 /// Releases or voids a refunded key. A sale whose units came back stays as it is.
 fn end_key(ledgers: &mut [Ledger], scope: &KeyScope) -> Result<(), String> {
-    if OrderBook::is_named(&scope.name.item) && receipt(Offline(ledgers), scope).is_none() {
+    if scope.name.stock_item().is_none() && receipt(Offline(ledgers), scope).is_none() {
         open_book(ledgers, &scope.name.tenant).ok_or(
             "the backup is older than the upgrade that allowed orders. Upgrade the new cluster, \
              and run `holdfast sales record`",

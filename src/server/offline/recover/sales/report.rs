@@ -9,7 +9,7 @@ use crate::server::ledger::paid::Shards::Offline;
 use crate::server::ledger::paid::{
     PaidSale, RowResult, hold_of, includes_of, members_of, order_of,
 };
-use crate::server::ledger::{ItemName, Ledger, OrderBook};
+use crate::server::ledger::{ItemName, Ledger};
 use crate::server::offline::recover::ItemWarning;
 
 /// The number of sales with each result.
@@ -77,7 +77,7 @@ impl SalesWork<'_> {
                     members_of(Offline(ledgers), hold).into_iter().filter_map(|it| it.name),
                 );
             }
-            for name in names.into_iter().filter(|name| !OrderBook::is_named(&name.item)) {
+            for name in names.into_iter().filter(|name| name.stock_item().is_some()) {
                 let parts = includes_of(Offline(ledgers), &name).into_iter();
                 let parts = parts.map(|it| ItemName { item: it.item, ..name.clone() });
                 for name in parts.chain([name.clone()]) {

@@ -1,0 +1,39 @@
+//! The details of problems that show an order.
+
+use crate::api::ProblemKind as K;
+use crate::server::http::response;
+use crate::server::ledger::{HoldState, HoldView};
+
+/// Explains the state of an order, where the words for a hold would give wrong advice.
+pub(super) fn state_of(kind: K, hold: &HoldView) -> Option<String> {
+    let expired_at = response::time(hold.expires_at);
+    Some(match hold.is_order().then_some(hold.state)? {
+        HoldState::Expired => format!(
+            "The order expired at {expired_at}. If it is paid, repeat its placement with \
+             `\"reacquire\": true`, and confirm the id in that answer. Release the order before \
+             you refund, because its key can still buy until then."
+        ),
+        HoldState::Released if hold.replaced_by().is_some() => {
+            "The order was edited, and `replaced_by` names its successor. Confirm that only if the \
+             payment covers its lines."
+                .to_owned()
+        }
+        HoldState::Returned if kind == K::HoldConfirmed => {
+            "The order was returned, but some lines had shipped or were exchanged, and stay sold. \
+             Read the order. When its parcel is back, return it with `after_shipment`."
+                .to_owned()
+        }
+        HoldState::Returned => "The order was returned already.".to_owned(),
+        HoldState::Held | HoldState::Waiting | HoldState::Sold | HoldState::Released => {
+            return None;
+        }
+    })
+}
+
+/// Explains why an order refuses a plain return.
+pub(super) fn shipped(hold: &HoldView) -> Option<&'static str> {
+    hold.is_order().then_some(
+        "The order has shipped. When all of it has come back, return it with \
+         `\"after_shipment\": true`. For a part, send that for its lines.",
+    )
+}

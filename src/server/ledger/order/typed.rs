@@ -1,0 +1,140 @@
+//! The kinds of holds, and an order with its lines. A rule of orders takes an [`OrderRef`], so it
+//! cannot be given another kind of hold.
+
+use crate::server::ledger::cart::{
+    BundleLine, CartPart, LinePart, LineRef, RecordAddress, line_key,
+};
+use crate::server::ledger::hold::transitions::HoldRef;
+use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::{HoldId, Ledger};
+
+/// The kind of a record.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server::ledger) enum HoldKind<'a> {
+    Single,
+    /// A hold with units of its own, and with lines.
+    Cart,
+    /// A line of this cart or order.
+    Line(HoldId),
+    /// Also the void of an order's key, which has no lines.
+    Order(OrderRef<'a>),
+}
+
+/// An order. Its lines are records of their own items.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server::ledger) struct OrderRef<'a> {
+    pub(in crate::server::ledger) head: &'a HoldRef<'a>,
+}
+
+/// A line that the shop has asked for, or a part whose bundle is gone.
+#[derive(Debug)]
+pub(in crate::server::ledger) struct OrderedLine<'a> {
+    pub(in crate::server::ledger) number: usize,
+    pub(in crate::server::ledger) hold: HoldRef<'a>,
+    /// The parts of a bundle, each with its units in one unit of the bundle.
+    pub(in crate::server::ledger) parts: Vec<(HoldRef<'a>, u64)>,
+}
+
+impl HoldRef<'_> {
+    pub(in crate::server::ledger) fn kind(&self) -> HoldKind<'_> {
+        if let Some(order) = self.order() {
+            HoldKind::Order(order)
+        } else if let Some(LinePart { cart, .. }) = self.record.parts.get() {
+            HoldKind::Line(cart)
+        } else if self.record.parts.has::<CartPart>() {
+            HoldKind::Cart
+        } else {
+            HoldKind::Single
+        }
+    }
+
+    /// Returns the order whose head this is.
+    #[inline]
+    pub(in crate::server::ledger) fn order(&self) -> Option<OrderRef<'_>> {
+        self.bucket.is_book.then_some(OrderRef { head: self })
+    }
+}
+
+impl<'a> OrderedLine<'a> {
+    /// Iterates over the line and its parts.
+    pub(in crate::server::ledger) fn holds(&self) -> impl Iterator<Item = &HoldRef<'a>> {
+        std::iter::once(&self.hold).chain(self.parts.iter().map(|(part, _)| part))
+    }
+}
+
+impl OrderRef<'_> {
+    pub(in crate::server::ledger) fn id(self, ledger: &Ledger) -> HoldId {
+        let HoldRef { bucket, location, sequence, record, .. } = self.head;
+        ledger.id_of(bucket, location.slot, *sequence, record.placed_at)
+    }
+
+    /// Identifies every line and part, in the sequence of their numbers.
+    pub(in crate::server::ledger) fn line_refs(
+        self,
+        ledger: &Ledger,
+    ) -> impl Iterator<Item = LineRef> {
+        let (id, record) = (self.id(ledger), &self.head.record);
+        let sites = record.parts.get::<CartPart>().into_iter().flat_map(|cart| cart.terms.sites);
+        sites.enumerate().map(move |(number, site)| LineRef {
+            site,
+            buyer: record.buyer.unwrap_or_default().to_owned(),
+            key: line_key(&id, number),
+        })
+    }
+
+    /// Iterates over the lines and parts that this shard has.
+    pub(in crate::server::ledger) fn holds(
+        self,
+        ledger: &Ledger,
+    ) -> impl Iterator<Item = HoldRef<'_>> {
+        self.line_refs(ledger).filter_map(|line| ledger.line_hold(&line))
+    }
+
+    /// Returns the lines that this shard has, each with its parts.
+    pub(in crate::server::ledger) fn lines(self, ledger: &Ledger) -> Vec<OrderedLine<'_>> {
+        let mut holds = Vec::from_iter(self.line_refs(ledger).map(|line| ledger.line_hold(&line)));
+        let line = |number: usize| {
+            let hold = holds[number].take()?;
+            let mut parts = Vec::new();
+            if let Some(BundleLine::Bundle(sites)) = hold.record.parts.get() {
+                // A bundle precedes its parts.
+                parts.extend(sites.iter().filter_map(|part| {
+                    Some((holds.get_mut(usize::from(part.line))?.take()?, part.each))
+                }));
+            }
+            Some(OrderedLine { number, hold, parts })
+        };
+        (0..self.line_count()).filter_map(line).collect()
+    }
+
+    /// Returns the number of lines and parts, including those that are gone.
+    pub(in crate::server::ledger) fn line_count(self) -> usize {
+        self.head.record.parts.get::<CartPart>().map_or(0, |cart| cart.terms.sites.len())
+    }
+
+    /// Returns whether this shard has all lines, and would have them for any buyer.
+    pub(in crate::server::ledger) fn is_local(self, ledger: &Ledger) -> bool {
+        let record = &self.head.record;
+        let is_here =
+            |it: &StoredItem| it.record.layout.iter().all(|it| it.shard == ledger.context.shard);
+        ledger.keeps_tenants_whole()
+            && record.parts.get().is_none_or(|cart| ledger.has_all_lines(&cart))
+            && ledger.items_of_local_lines(record).all(is_here)
+    }
+
+    /// Returns whether a sold order has shipped: as a whole or, if it is local, line by line.
+    pub(in crate::server::ledger) fn has_shipped(self, ledger: &Ledger) -> bool {
+        let lines = if self.is_local(ledger) { self.lines(ledger) } else { Vec::new() };
+        let lines = || lines.iter().flat_map(OrderedLine::holds).map(|it| it.record);
+        self.head.record.shipped() > 0
+            || (lines().all(|it| it.unshipped() == 0 && it.open() == 0)
+                && lines().any(|it| it.with_buyer() > 0))
+    }
+}
+
+impl Ledger {
+    /// Finds the head of an order. Reads no record of any other bucket.
+    pub(in crate::server::ledger) fn head_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
+        self.buckets.get(&at.0).filter(|bucket| bucket.is_book).and_then(|_| self.hold_at(at))
+    }
+}
