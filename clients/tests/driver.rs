@@ -62,7 +62,10 @@ struct Options {
     /// The lines of a placement, or the flag of a return or a shipment.
     lines: Value,
     replaces: Option<String>,
-    returns: Option<Returns>,
+    /// The sold units of an exchange, or the list of a change.
+    returns: Value,
+    hold: String,
+    line_count: Option<usize>,
     confirm: bool,
     restock: Option<bool>,
     after_shipment: bool,
@@ -94,33 +97,22 @@ struct Options {
 }
 
 #[derive(Deserialize)]
-struct Returns {
-    hold: String,
-    quantity: Option<u64>,
-    units: Option<Vec<String>>,
-    restock: Option<bool>,
-    #[serde(default)]
-    after_shipment: bool,
-}
-
-impl Returns {
-    fn sold_units(&self) -> SoldUnits {
-        let sold = match &self.units {
-            Some(units) => SoldUnits::named(&self.hold, units),
-            None => SoldUnits::any(&self.hold, self.quantity.expect("a quantity")),
-        };
-        let sold = if self.after_shipment { sold.after_shipment() } else { sold };
-        if self.restock == Some(false) { sold.without_restock() } else { sold }
-    }
-}
-
-#[derive(Deserialize)]
 struct Line {
     item: String,
     quantity: Option<u64>,
 }
 
 impl Options {
+    fn sold_units(&self) -> Option<SoldUnits> {
+        let given = Option::<Options>::deserialize(&self.returns).expect("sold units")?;
+        let sold = match given.units {
+            Some(units) => SoldUnits::named(given.hold, units),
+            None => SoldUnits::any(given.hold, given.quantity.expect("a quantity")),
+        };
+        let sold = if given.after_shipment { sold.after_shipment() } else { sold };
+        Some(if given.restock == Some(false) { sold.without_restock() } else { sold })
+    }
+
     fn returned(&self) -> ReturnOrder {
         let mut order = self.quantity.map_or_else(ReturnOrder::all, ReturnOrder::any);
         if self.restock == Some(false) {
@@ -138,7 +130,7 @@ impl Options {
 
     /// Returns the order, if the call has a quantity, is about seats or gives units back.
     fn order(&self) -> Option<HoldOrder> {
-        let returns = self.returns.as_ref().map(Returns::sold_units);
+        let returns = self.sold_units();
         let quantity = self.quantity.or(returns.as_ref().and_then(|sold| sold.quantity));
         let any = Selection::any(quantity.unwrap_or(1));
         let mut selection = match &self.units {

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use holdfast::client::{
     CallError, Checkout, CheckoutCause, CheckoutOutcome, Client, ConfirmOptions, HoldFilter,
-    JointAdjustment, OrderRules, Payment, Purchase, PurchaseLine, Reservation, ReservationState,
-    Selection,
+    JointAdjustment, LineReturn, OrderChange, OrderRules, Payment, Purchase, PurchaseLine,
+    Reservation, ReservationState, Selection,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::catalogue::{filter, typed};
-use super::{Call, Options, Returns, failed};
+use super::{Call, Options, failed};
 
 /// Makes the call. Returns `None` if it is none of these.
 pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
@@ -22,6 +22,8 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         Some(item) => purchase(Some(item), &options.lines, options),
         None => purchase(None, &call.target, options),
     };
+    // The cases watch for the routes of a checkout's confirm and of a change.
+    let alone = client.clone().with_batching(false);
     let done = |result| shown("done", result);
     let list = async |filter: HoldFilter| {
         let holds = client.list_reservations(&filter).collect().await;
@@ -34,8 +36,7 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "record_sale" | "record_order" => done(client.record_purchase(&wanted(), key, until).await),
         "receipt" => typed(client.receipt(&wanted(), key).await),
         "void" => typed(client.void_key(&wanted(), key, until).await),
-        // The cases watch for the route of a confirm.
-        "checkout" => checkout(client.clone().with_batching(false), call).await,
+        "checkout" => checkout(alone, call).await,
         "extend" => done(client.extend(name, options.ttl_ms, key, until).await),
         "confirm" => {
             let mut how = ConfirmOptions::default();
@@ -44,6 +45,11 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         }
         "release" => done(client.release(name, options.reason.as_deref(), key, until).await),
         "return" => done(client.take_back(name, &options.returned(), key, until).await),
+        "change" => done(alone.change_order(name, &change(options), key, until).await),
+        "orders_to_ship" => typed(client.orders_to_ship().collect().await),
+        "ship" if options.line_count.is_some() => {
+            done(client.ship_lines(name, options.line_count?, until).await)
+        }
         "ship" if options.lines == true => match options.shipped {
             Some(shipped) => done(client.ship_up_to(name, shipped, until).await),
             None => done(client.ship_all(name, until).await),
@@ -77,22 +83,45 @@ fn purchase(item: Option<&str>, lines: &Value, options: &Options) -> Purchase {
         None => Purchase::order(&options.buyer),
     };
     purchase.ttl_ms = options.ttl_ms;
-    let lines = Option::<Vec<Options>>::deserialize(lines).expect("a list of lines");
-    purchase.lines.extend(lines.iter().flatten().map(|line| match &line.item {
-        Some(item) => PurchaseLine::of(item, selection(line)),
-        None => PurchaseLine::first_of(&line.from, line.quantity.unwrap_or(1)),
-    }));
+    purchase.lines = entries(lines).map(line).collect();
     purchase = options.reference.iter().fold(purchase, Purchase::with_reference);
     purchase = options.replaces.iter().fold(purchase, Purchase::replacing);
-    purchase = options.returns.iter().map(Returns::sold_units).fold(purchase, Purchase::returning);
+    purchase = options.sold_units().into_iter().fold(purchase, Purchase::returning);
     purchase =
         options.wait_ms.into_iter().map(Duration::from_millis).fold(purchase, Purchase::or_wait);
     let purchase = if options.confirm { purchase.confirmed() } else { purchase };
     if options.again { purchase.again() } else { purchase }
 }
 
+fn entries(list: &Value) -> impl Iterator<Item = Options> {
+    Option::<Vec<Options>>::deserialize(list).expect("a list").into_iter().flatten()
+}
+
+fn line(given: Options) -> PurchaseLine {
+    let mut line = match &given.item {
+        Some(item) => PurchaseLine::of(item, selection(&given)),
+        None => PurchaseLine::first_of(&given.from, given.quantity.unwrap_or(1)),
+    };
+    line.reference = given.reference;
+    line
+}
+
+fn change(options: &Options) -> OrderChange {
+    let returns = entries(&options.returns).map(|given| {
+        let units = match &given.item {
+            Some(item) => LineReturn::of_item(item, selection(&given)),
+            None => LineReturn::of_line(&given.hold, selection(&given)),
+        };
+        let units = if given.after_shipment { units.after_shipment() } else { units };
+        if given.restock == Some(false) { units.without_restock() } else { units }
+    });
+    let mut change = returns.fold(OrderChange::default(), OrderChange::returning);
+    change.lines = entries(&options.lines).map(line).collect();
+    if options.again { change.again() } else { change }
+}
+
 fn selection(options: &Options) -> Selection {
-    let quantity = options.quantity.or(options.returns.as_ref().and_then(|sold| sold.quantity));
+    let quantity = options.quantity.or(options.sold_units().and_then(|sold| sold.quantity));
     let mut selection =
         options.units.as_ref().map_or(Selection::any(quantity.unwrap_or(1)), Selection::named);
     selection.adjacent = options.adjacent;

@@ -241,13 +241,14 @@ pub struct ItemList {
 }
 
 /// Whether an item can be reserved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum SaleState {
     /// Units can be reserved.
     OnSale,
     /// Nothing is left.
+    #[default]
     SoldOut,
     /// The sale has not begun.
     Scheduled,

@@ -1,14 +1,17 @@
 //! The figures that a stock-take reads first.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use super::item::SaleState;
+use super::item::{BucketStock, SaleState, Stock};
+use super::time::Timestamp;
 
-/// An item's figures, as one row of `GET /v1/stock`.
+/// An item's figures, as one row of `GET /v1/stock` or as its availability.
 ///
 /// A count needs the `shipped` and `revision` from before its units were counted. Store the row if
 /// the stock-take outlasts the process.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StockRow {
     /// The item.
@@ -39,4 +42,37 @@ pub struct StockRow {
     /// The part that limits a bundle's `available`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limited_by: Option<String>,
+    /// The cause of the pause.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub paused_reason: Option<String>,
+    /// Units that no placement could take: set aside for a lower total, blocked, or missing.
+    #[serde(default)]
+    pub earmarked: u64,
+    /// Units in transit between buckets.
+    #[serde(default)]
+    pub in_transit: u64,
+    /// Whether the item has sections.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub named_units: bool,
+    /// The part of `available` that a placement must ask for by name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_request: Option<u64>,
+    /// The units that waiting holds ask for; absent without a waiting list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
+    /// The number of waiting holds; present with `waiting`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting_holds: Option<u64>,
+    /// The mark of the item's draw.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mark: Option<u64>,
+    /// The ledger time of the last entry on the item's shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub as_of: Option<Timestamp>,
+    /// Each region's stock, in an availability with `?detail=buckets`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regions: Option<BTreeMap<String, Stock>>,
+    /// Each bucket's stock; present with `regions`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub buckets: Option<Vec<BucketStock>>,
 }

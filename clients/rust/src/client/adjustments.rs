@@ -144,23 +144,21 @@ impl Client {
     ) -> Result<Answered, CallError> {
         let mut outcome = self.retry(&request, deadline).await;
         outcome.unanswered |= again;
-        self.judge_adjustment(request, outcome, deadline).await
+        self.judge_with_final(request, outcome, deadline).await
     }
 
-    /// Returns an adjustment's result, which is `Unknown` while an unanswered attempt may take
-    /// effect. If stock refuses such a change, a `final` repeat stores that refusal under the key.
-    pub(super) async fn judge_adjustment(
+    /// Returns the result of an adjustment or of an order's change, which is `Unknown` while an
+    /// unanswered attempt may take effect. A `final` repeat then stores a refusal under the key.
+    pub(super) async fn judge_with_final(
         &self,
         request: ClientRequest,
         mut outcome: RetryOutcome,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
         let (key, is_in_doubt) = (request.key.clone(), outcome.unanswered);
-        // A revision never comes back.
-        let settles = |problem: &Problem| problem.settles() || problem.slug == "revision-mismatch";
         if let Err(CallError::Refused(problem)) = &outcome.result
             && is_in_doubt
-            && matches!(problem.status, 409 | 422)
+            && matches!(problem.status, 409 | 410 | 422)
             && !settles(problem)
         {
             let repeat = made_final(&request)?;
@@ -177,6 +175,13 @@ impl Client {
             result => result,
         }
     }
+}
+
+/// Returns whether a refusal rules out every attempt. A revision never comes back, but the state of
+/// an order can: a further line may get unshipped units, and a late payment may buy.
+fn settles(problem: &Problem) -> bool {
+    matches!(&*problem.slug, "key-voided" | "idempotency-key-reused" | "revision-mismatch")
+        || problem.members.get("final") == Some(&Value::Bool(true))
 }
 
 fn made_final(request: &ClientRequest) -> Result<ClientRequest, CallError> {

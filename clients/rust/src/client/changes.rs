@@ -133,6 +133,10 @@ impl<'a> ChangeCall<'a> {
         ChangeCall::new("ship", json!({"shipped": shipped, "lines": lines.then_some(true)}), None)
     }
 
+    pub fn of_first_lines(line_count: usize) -> ChangeCall<'a> {
+        ChangeCall::new("ship", json!({ "line_count": line_count }), None)
+    }
+
     /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
     /// still be sold, but only with `reacquire`.
     fn is_settled_by(&self, problem: &Problem) -> bool {
@@ -206,7 +210,8 @@ impl Client {
         self.run_change(hold, call, deadline).await.map_err(unchanged)
     }
 
-    pub(super) async fn run_change(
+    #[doc(hidden)]
+    pub async fn run_change(
         &self,
         hold: &str,
         call: ChangeCall<'_>,

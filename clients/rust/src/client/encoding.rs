@@ -47,6 +47,14 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
+pub(super) fn is_true(flag: &bool) -> bool {
+    *flag
+}
+
+pub(super) fn yes() -> bool {
+    true
+}
+
 pub(super) fn to_json<T: Serialize + ?Sized>(body: &T) -> Result<Bytes, CallError> {
     let json = finite::check(body).and_then(|()| serde_json::to_vec(body)).map(Bytes::from);
     json.map_err(|e| CallError::Invalid(format!("cannot be sent as JSON: {e}")))

@@ -84,8 +84,14 @@ impl EventQuery {
 pub struct Event {
     /// The id, which is the same on every node.
     pub id: String,
-    /// The type, such as `hold.confirmed` or `stock.changed`. Ignore the types that you do not
-    /// know.
+    /// The name of the cluster, within which `id` is unique.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub source: String,
+    /// The version of CloudEvents.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub specversion: String,
+    /// The type, such as `hold.confirmed`, `hold.changed` or `stock.changed`. Ignore the types that
+    /// you do not know.
     #[serde(rename = "type")]
     pub kind: String,
     /// The item, or the id of an order.

@@ -6,7 +6,7 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::encoding::{not_a, resource};
+use super::encoding::{is_true, not_a, resource, yes};
 use super::request::ClientRequest;
 use super::{CallError, Client, Listing, to_json};
 use crate::api::{HoldRules, ItemState, Layout, RegionSpec, SaleWindow, Timestamp};
@@ -58,9 +58,12 @@ pub struct ItemDefinition {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draw: Option<DrawSource>,
     /// How long the item's sales are remembered, in ms, if that is longer than the cluster's
-    /// retention. Unlike the other fields, it is kept when absent; 0 removes it.
+    /// retention. Unlike the fields above, it is kept when absent; 0 removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
+    /// False if the units never ship, as for a ticket. Kept when absent. Needs schema version 8.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ships: Option<bool>,
 }
 
 impl ItemDefinition {
@@ -152,6 +155,7 @@ pub struct ItemInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sale: Option<SaleWindow>,
     /// The caller's own data.
+    #[serde(default)]
     pub metadata: BTreeMap<String, String>,
     /// The parts, if the item is a bundle.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -165,6 +169,21 @@ pub struct ItemInfo {
     /// The item's own retention of sales, in ms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sold_retention_ms: Option<u64>,
+    /// False if the units never ship, as for a ticket.
+    #[serde(default = "yes", skip_serializing_if = "is_true")]
+    pub ships: bool,
+    /// After a tracked item's adjustment: the units on the shelf.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on_hand: Option<i64>,
+    /// With `on_hand`: the units that may be sold beyond the shelf.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allowance: Option<i64>,
+    /// With `on_hand`: the sold units that have left the shelf.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shipped: Option<u64>,
+    /// After an adjustment: the held and unshipped units that the item lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub short: Option<u64>,
     /// The locations of the item's buckets.
     pub layout: Layout,
     /// The time of creation.
@@ -187,6 +206,7 @@ impl ItemInfo {
             waiting: self.waiting.clone(),
             draw: self.draw.clone(),
             sold_retention_ms: self.sold_retention_ms,
+            ships: (!self.ships).then_some(false),
         }
     }
 
@@ -208,7 +228,8 @@ impl ItemInfo {
         serde_json::from_value(item)
     }
 
-    fn read(body: Value) -> Result<ItemInfo, CallError> {
+    #[doc(hidden)]
+    pub fn read(body: Value) -> Result<ItemInfo, CallError> {
         ItemInfo::parse(body).map_err(|e| not_a("an item", e))
     }
 }

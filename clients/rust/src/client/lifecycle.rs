@@ -76,12 +76,28 @@ impl Client {
     }
 
     /// Reports that a whole sale has shipped, with its lines and parts. It is safe to repeat.
+    /// An order that got further lines after a shipment needs [`Client::ship_lines`].
     ///
     /// # Errors
     ///
     /// As [`Client::send`].
     pub async fn ship_all(&self, id: &str, deadline: Instant) -> Result<Reservation, CallError> {
         self.apply(id, ChangeCall::of_shipment(None, true), deadline).await
+    }
+
+    /// Ships an order's first lines. Pass the [`Reservation::line_count`] from which the parcel was
+    /// packed, also in a repeat, so that no later line ships. Needs schema version 8.
+    ///
+    /// # Errors
+    ///
+    /// As [`Client::send`].
+    pub async fn ship_lines(
+        &self,
+        id: &str,
+        line_count: usize,
+        deadline: Instant,
+    ) -> Result<Reservation, CallError> {
+        self.apply(id, ChangeCall::of_first_lines(line_count), deadline).await
     }
 
     /// Raises the running total of a hold's or a line's shipped units, so it is safe to repeat. The

@@ -36,6 +36,7 @@ mod listing;
 mod lookup;
 mod movements;
 mod order_book;
+mod order_change;
 mod orders;
 mod paid;
 mod problem;
@@ -83,6 +84,9 @@ pub use listing::Listing;
 pub use lookup::{HoldFilter, ListedHold};
 pub use movements::{Movement, MovementPage, StockCause};
 pub use order_book::OrderRules;
+#[doc(hidden)]
+pub use order_book::PAGE_ORDERS_MAX;
+pub use order_change::{LineReturn, OrderChange};
 pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection, SoldUnits};
 pub use problem::{Problem, WAS_REMOVED};
 pub use purchase::{Purchase, PurchaseLine};

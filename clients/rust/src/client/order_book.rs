@@ -9,7 +9,7 @@ use crate::api::HoldRules;
 use crate::runtime::Instant;
 
 /// The most orders that a node puts on one page.
-const PAGE_ORDERS_MAX: u32 = 100;
+pub const PAGE_ORDERS_MAX: u32 = 100;
 
 /// The rules for all orders of a tenant. In a change, an absent member keeps its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,13 @@ impl Client {
     pub fn find_orders(&self, reference: &str) -> Listing<Reservation> {
         let path =
             format!("/v1/orders?limit={PAGE_ORDERS_MAX}&reference={}", path_segment(reference));
+        self.listing_at(path, "orders", serde_json::from_value)
+    }
+
+    /// Lists the paid orders with a line whose [`Reservation::to_ship`] is above 0, oldest first.
+    /// Needs a `--shop` cluster.
+    pub fn orders_to_ship(&self) -> Listing<Reservation> {
+        let path = format!("/v1/orders?limit={PAGE_ORDERS_MAX}&unshipped=true");
         self.listing_at(path, "orders", serde_json::from_value)
     }
 

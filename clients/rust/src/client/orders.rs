@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::encoding::is_default;
+use super::encoding::{is_default, is_true};
 use super::holds::{PlaceCall, RawHold};
 use super::{ChangeCall, Changed, Client, Hold, Placing, Step};
 use crate::api::Timestamp;
@@ -265,10 +265,27 @@ pub struct HoldDetails {
     /// Whether this call of [`Client::ship`] left the lines of a cart or a bundle alone.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lines_not_shipped: bool,
-}
-
-fn is_true(flag: &bool) -> bool {
-    *flag
+    /// Whether the hold is an order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub order: bool,
+    /// For an unpaid order, the end of the time for its payment.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pay_by: Option<Timestamp>,
+    /// The time until `pay_by`, in ms.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pay_in_ms: Option<u64>,
+    /// For a renewed order, the id that it had when it expired.
+    #[serde(skip_serializing_if = "is_default")]
+    pub renews: Option<String>,
+    /// The number of changes of a paid order.
+    #[serde(skip_serializing_if = "is_default")]
+    pub changes: u32,
+    /// For a line that a change has appended, the number of that change, from 1.
+    #[serde(skip_serializing_if = "is_default")]
+    pub change: Option<u32>,
+    /// False for a line that its order's shipment skips, and otherwise absent.
+    #[serde(skip_serializing_if = "is_default")]
+    pub ships: Option<bool>,
 }
 
 /// A line as its cart shows it.
@@ -295,6 +312,18 @@ pub struct LineDetails {
     /// The id of the latest hold that took units of this one in a replacement or an exchange.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
+    /// Whether this line has kept units after the return of the whole, such as shipped ones.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kept_units: bool,
+    /// For a line that a change has appended, the number of that change, from 1.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub change: Option<u32>,
+    /// False for a line that its order's shipment skips, and otherwise absent.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ships: Option<bool>,
+    /// Within the `lines` of a paid order, the units to send now.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub to_ship: Option<u64>,
 }
 
 impl Client {

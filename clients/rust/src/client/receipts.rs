@@ -16,6 +16,9 @@ pub struct KeyReceipt {
     /// The hold or order that the key made, without its lines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<Reservation>,
+    /// The meaning of the outcome, in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
 }
 
 impl Client {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::encoding::is_default;
+use super::encoding::{is_default, is_true, yes};
 use super::{CallError, RawHold};
 use crate::api::Timestamp;
 
@@ -71,6 +71,18 @@ pub struct Reservation {
     /// The number of lines of an order, a cart or a bundle, parts included.
     #[serde(default, skip_serializing_if = "is_default")]
     pub line_count: usize,
+    /// The number of changes of a paid order.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub changes: u32,
+    /// For a line that a change has appended, the number of that change, from 1.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub change: Option<u32>,
+    /// False for a line that its order's shipment skips, such as a ticket.
+    #[serde(default = "yes", skip_serializing_if = "is_true")]
+    pub ships: bool,
+    /// Within the `lines` of a paid order, the units to send now.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub to_ship: Option<u64>,
     /// For a line, the id of its order, cart or bundle.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cart: Option<String>,
@@ -89,7 +101,8 @@ pub struct Reservation {
     /// Whether this line has kept units after the return of the whole, such as shipped ones.
     #[serde(default, skip_serializing_if = "is_default")]
     pub kept_units: bool,
-    /// Whether this shipment left the lines of a cart or a bundle alone.
+    /// Whether this shipment left lines alone: those of a cart or a bundle, or an order's later
+    /// lines or exchange.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lines_not_shipped: bool,
     /// The id of the hold whose units this placement gave back.

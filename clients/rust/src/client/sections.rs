@@ -150,7 +150,8 @@ impl SectionRow {
         SectionRow { row: Some(row.into()), names, ..SectionRow::default() }
     }
 
-    fn places(&self) -> impl Iterator<Item = String> {
+    /// Returns the names of the places, in order.
+    pub fn places(&self) -> impl Iterator<Item = String> {
         let step = self.step.unwrap_or(1).max(1) as usize;
         let numbers = self.numbers.into_iter().flat_map(move |[first, last]| {
             let offsets = (0..=first.abs_diff(last)).step_by(step);

@@ -164,6 +164,6 @@ impl Client {
         };
         let problem = batch.problem.clone();
         let outcome = RetryOutcome { result: Err(error), unanswered, problem };
-        self.judge_adjustment(request, outcome, deadline).await
+        self.judge_with_final(request, outcome, deadline).await
     }
 }
