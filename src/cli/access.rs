@@ -81,12 +81,6 @@ struct AnonymousView {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct ActionListView {
-    actions: Vec<ActionView>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 struct ActionView {
     number: Option<u64>,
     at: String,
@@ -95,12 +89,6 @@ struct ActionView {
     call: String,
     status: u16,
     detail: String,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct AccessChangeView {
-    pending_nodes: Vec<u64>,
 }
 
 impl AccessVerb {
@@ -114,7 +102,7 @@ impl AccessVerb {
             AccessVerb::Log { limit, before } => {
                 let cursor = before.map(|number| format!("&cursor={number}")).unwrap_or_default();
                 let page = client.get(&format!("/admin/v1/actions?limit={limit}{cursor}")).await?;
-                let ActionListView { actions } = decode(&page.body)?;
+                let actions = decode(&page.body["actions"])?;
                 console.data(&page.body, || actions_table(actions));
                 return Ok(());
             }
@@ -195,8 +183,8 @@ fn show_status(console: Console, body: &Value) -> Result<(), CliError> {
 
 /// Prints the result of a change, with the nodes that have not confirmed it.
 pub(super) fn report_change(console: Console, body: &Value, done: &str) -> Result<(), CliError> {
-    let change: AccessChangeView = decode(body)?;
-    console.report(body, || match listed(&change.pending_nodes).as_str() {
+    let pending: Vec<u64> = decode(&body["pending_nodes"])?;
+    console.report(body, || match listed(&pending).as_str() {
         "" => format!("{done} on every node"),
         pending => format!(
             "{done} on a majority. Within 10 s, node {pending} will follow or refuse all changes \
@@ -224,7 +212,6 @@ mod tests {
     #[test]
     fn responses_are_read_by_their_documented_members() {
         assert_documented::<AccessView>("AccessStatus");
-        assert_documented::<ActionListView>("ActionList");
-        assert_documented::<AccessChangeView>("AccessChange");
+        assert_documented::<ActionView>("Action");
     }
 }

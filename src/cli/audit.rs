@@ -2,7 +2,6 @@
 
 use clap::Args;
 use comfy_table::Table;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::item::outline::ListedName;
@@ -11,6 +10,7 @@ use super::output::{Console, list_in, members, rows, table};
 use super::request::{for_each_listed, item_path};
 use super::response::decode;
 use super::{CliError, GlobalArgs};
+use crate::api::BucketAudit;
 use crate::client::Client;
 
 /// Items per page of the item list.
@@ -115,17 +115,9 @@ pub(super) fn yes_or_no(adds_up: bool) -> &'static str {
 
 /// Returns each region's bucket count and sums, in order of first appearance.
 fn by_region(buckets: &[Value]) -> Result<Vec<(String, usize, [u64; 4])>, CliError> {
-    #[derive(Deserialize)]
-    struct AuditedUnits {
-        region: String,
-        available: u64,
-        held: u64,
-        sold: u64,
-        written_off: u64,
-    }
     let mut regions: Vec<(String, usize, [u64; 4])> = Vec::new();
     for bucket in buckets {
-        let AuditedUnits { region: name, available, held, sold, written_off } = decode(bucket)?;
+        let BucketAudit { region: name, available, held, sold, written_off, .. } = decode(bucket)?;
         let units = [available, held, sold, written_off];
         match regions.iter_mut().find(|(region, ..)| *region == name) {
             Some((_, count, sums)) => {
@@ -241,7 +233,8 @@ mod tests {
     fn an_audit_is_shown_as_its_sums_its_regions_a_row_a_bucket_and_what_moved() {
         let bucket = |id: u64, region: &str| {
             json!({"id": id, "shard": 0, "region": region, "available": 4, "held": 1, "sold": 2,
-                "written_off": 0, "received": 7, "accepted": 0, "sent": 0, "due": 0, "holds": true})
+                "written_off": 0, "received": 7, "accepted": 0, "sent": 0, "due": 0, "holds": true,
+                "applied": 9, "held_counted": 1, "sold_counted": 2})
         };
         let audit = json!({"item": "seat", "conserved": true, "total": 21,
             "buckets": [bucket(0, "eu"), bucket(1, "us"), bucket(2, "eu")],

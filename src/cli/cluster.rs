@@ -375,8 +375,8 @@ async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<(), CliError> {
 /// because the cluster has no data from an older build.
 async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     let Some((_, first)) = clients.first() else { return Ok(()) };
-    let schema = NodeView::fetch(first).await?.schema;
-    let (active, newest) = (schema.active.unwrap_or(1), schema.reads.newest.unwrap_or(1));
+    let view = NodeView::fetch(first).await?;
+    let (active, newest) = (view.active_schema(), view.newest_schema());
     if active >= newest {
         return Ok(());
     }
@@ -390,7 +390,7 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     // A node uses the new version only after it has applied the upgrade.
     let until = now() + LEADERS_TIMEOUT;
     for (url, client) in clients {
-        while NodeView::fetch(client).await?.schema.active.unwrap_or(1) < newest {
+        while NodeView::fetch(client).await?.active_schema() < newest {
             if now() >= until {
                 let message = format!("{url} has not reached schema version {newest}");
                 return Err(CliError::Unavailable(message));
@@ -430,7 +430,7 @@ fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, C
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::status::view::{MemberView, ShardView};
+    use crate::api::{Node, Shard};
 
     fn some(id: &str) -> Option<String> {
         Some(id.to_owned())
@@ -449,9 +449,9 @@ mod tests {
     fn a_cluster_that_is_there_is_only_taken_for_the_same_when_nodes_and_shards_are() {
         let view = |node: u64| -> NodeView {
             let nodes = (1..=3)
-                .map(|id| MemberView { id, http_addr: format!("h:{id}"), ..MemberView::default() })
+                .map(|id| Node { id, http_addr: format!("h:{id}"), ..Node::default() })
                 .collect();
-            NodeView { node, nodes, shards: vec![ShardView::default()], ..NodeView::default() }
+            NodeView { node, nodes, shards: vec![Shard::default()], ..NodeView::default() }
         };
         let (one, two, three) = (view(1), view(2), view(3));
         assert!(check_same_cluster(&[&three, &two, &one], Some(1), HomeRule::Item).is_ok());

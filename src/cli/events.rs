@@ -4,17 +4,16 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::item::includes::spelled;
 use super::order::view::{ORDER_LABEL, as_order, as_row};
-use super::output::{Console, cell};
+use super::output::{Console, cell, list_in};
 use super::request::note_unknown_item;
 use super::response::decode;
 use super::serve::stop_signal;
 use super::{CliError, GlobalArgs, members};
-use crate::client::{BundlePart, CallError, Client, StockCause, path_segment};
+use crate::client::{BundlePart, CallError, Client, EventPage, StockCause, path_segment};
 use crate::server::ledger::events::{EventCursor, EventKinds};
 use crate::server::runtime::sleep;
 
@@ -23,7 +22,7 @@ const WAIT_MS: u64 = 1_000;
 /// The pause after no node has answered.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// The members of an event that its line shows.
-const LINE_MEMBERS: [&str; 22] = [
+const LINE_MEMBERS: [&str; 25] = [
     "id",
     "state",
     "total",
@@ -46,6 +45,9 @@ const LINE_MEMBERS: [&str; 22] = [
     "cart",
     "replaces",
     "replaced_by",
+    "changes",
+    "change",
+    "ships",
 ];
 
 #[derive(Debug, Args)]
@@ -107,14 +109,15 @@ impl EventsArgs {
     ) -> Result<(), CliError> {
         let mut has_connected = false;
         loop {
-            let page = match client.get(&self.path(wait_ms)).await {
+            let body = match client.get(&self.path(wait_ms)).await {
                 Err(error @ CallError::Unavailable(_)) if self.follow && has_connected => {
                     console.message(&format!("note: {error}; still trying"));
                     sleep(RETRY_PAUSE).await;
                     continue;
                 }
-                page => decode::<PrintedEvents>(&page?.body)?,
+                page => page?.body,
             };
+            let page: EventPage = decode(&body)?;
             if let Some(item) = self.item.as_ref().filter(|_| !has_connected)
                 && page.events.is_empty()
             {
@@ -122,7 +125,7 @@ impl EventsArgs {
             }
             has_connected = true;
             let show = if console.is_json() { Value::to_string } else { line };
-            let lines: String = page.events.iter().map(|it| show(it) + "\n").collect();
+            let lines: String = list_in(&body["events"]).iter().map(|it| show(it) + "\n").collect();
             match std::io::stdout().lock().write_all(lines.as_bytes()) {
                 // A closed pipe (`| head`) ends the command.
                 Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return Ok(()),
@@ -145,23 +148,6 @@ impl EventsArgs {
     }
 }
 
-/// A page of the feed, with its events as the node sent them.
-#[derive(Deserialize)]
-struct PrintedEvents {
-    events: Vec<Value>,
-    next: String,
-    #[serde(default)]
-    more: bool,
-}
-
-/// The lists in an event's data. A newer node's event may give their names another shape.
-#[derive(Default, Deserialize)]
-struct PrintedLists {
-    includes: Option<Vec<BundlePart>>,
-    #[serde(default)]
-    adjustments: Vec<StockCause>,
-}
-
 fn line(event: &Value) -> String {
     let data = event["data"].get("definition").unwrap_or(&event["data"]);
     let [time, kind, item] = ["time", "type", "subject"].map(|name| cell(&event[name]));
@@ -171,7 +157,9 @@ fn line(event: &Value) -> String {
     let data = &as_row(data);
     let members =
         LINE_MEMBERS.iter().filter_map(|name| Some(format!(" {name}={}", cell(data.get(name)?))));
-    let PrintedLists { includes, adjustments } = decode(data).unwrap_or_default();
+    // A newer node's event may give these names another shape.
+    let includes = decode::<Vec<BundlePart>>(&data["includes"]).ok();
+    let adjustments: Vec<StockCause> = decode(&data["adjustments"]).unwrap_or_default();
     let parts = includes.map(|parts| format!(" includes={}", spelled(&parts).join(",")));
     let causes =
         adjustments.iter().map(|it| format!(" adjustment={}:{}", it.cause, json!(it.units)));

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::CliError;
 use super::output::escape_controls;
 use super::request::{fetch_as, item_path};
-use crate::client::{Client, Section, SectionRow, path_segment};
+use crate::client::{Client, Section, path_segment};
 
 /// The state of a unit, in the order of the map's two-bit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]
@@ -41,12 +41,6 @@ pub(super) struct ChartRow {
     pub(super) places: Vec<(String, SeatState)>,
 }
 
-/// An item's plan. A command that sends the sections back keeps them as JSON.
-#[derive(Deserialize)]
-pub(super) struct PlannedSections<S = Section> {
-    pub(super) sections: Vec<S>,
-}
-
 /// The states of the units, in base64 by section.
 #[derive(Deserialize)]
 struct ChartUpdate {
@@ -61,8 +55,8 @@ pub(super) fn section_path(item: &str, section: &str) -> String {
 impl HallChart {
     /// Reads the plan and the map from the item's leader.
     pub(super) async fn read(client: &Client, item: &str) -> Result<HallChart, CliError> {
-        let plan: PlannedSections = fetch_as(client, &item_path(item, "/sections")).await?;
-        let rows: Vec<_> = plan.sections.iter().flat_map(ChartRow::all_of).collect();
+        let sections = client.sections(item).await?;
+        let rows: Vec<_> = sections.iter().flat_map(ChartRow::all_of).collect();
         if rows.is_empty() {
             let message = "the item has no named units: see `holdfast item sections --help`";
             return Err(CliError::Usage(message.into()));
@@ -136,7 +130,7 @@ impl ChartRow {
             name: row.row.clone().unwrap_or_default(),
             category: row.category.as_ref().or(section.category.as_ref()).cloned(),
             is_on_request: row.on_request == Some(true) || section.on_request == Some(true),
-            places: places_of(row).into_iter().map(|place| (place, SeatState::Free)).collect(),
+            places: row.places().map(|place| (place, SeatState::Free)).collect(),
         })
     }
 
@@ -152,12 +146,6 @@ impl ChartRow {
     fn symbols(&self) -> String {
         self.places.iter().map(|(_, state)| LEGEND[*state as usize].0).collect()
     }
-}
-
-fn places_of(row: &SectionRow) -> Vec<String> {
-    let Some([first, last]) = row.numbers else { return row.names.clone().unwrap_or_default() };
-    let offsets = (0..=first.abs_diff(last)).step_by(row.step.unwrap_or(1).max(1) as usize);
-    offsets.map(|by| if first <= last { first + by } else { first - by }.to_string()).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! `holdfast hold`: places, changes and looks up holds.
 
 mod list;
-pub(super) mod outline;
 pub(super) mod place;
 mod receipt;
 
@@ -9,23 +8,24 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use http::Method;
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use serde_json::{Value, json};
 
 use super::json::read_input;
-use super::order::view::{as_order, print_hold};
+use super::order::view::{as_order, note_unshipped, print_hold};
 use super::output::advice::shell_quote;
 use super::output::{Console, cell, list_in, rows};
 use super::parse::{quantity, total_units, whole_ms};
 use super::request::{KeyArg, repeatable, with_key};
-use super::response::decode;
+use super::response::{ResultOutline, decode};
 use super::{CliError, GlobalArgs};
 use crate::client::{
-    CallError, ChangeCall, Changed, Client, Hold, Placing, Problem, ReturnOrder, Step, is_cart,
-    is_exchanged, path_segment,
+    CallError, ChangeCall, Client, Hold, Placing, Problem, RawHold, Reservation, ReservationState,
+    ReturnOrder, Step, is_cart, is_exchanged, path_segment,
 };
-use outline::{HoldOutline, HoldStanding};
 use receipt::ReceiptArgs;
+
+/// The note for a replay.
+pub(super) const ALREADY_DONE: &str = "(already done: nothing was changed now)";
 
 /// The note for a cart in the state `returned`.
 const CART_IS_PAID: &str =
@@ -272,32 +272,32 @@ impl HoldArgs {
         let key = self.key.or_fresh(client);
         let call = ChangeCall::of_step(&step, units.as_deref(), &key);
         let is_confirm = matches!(step, Step::Confirm { .. });
-        let (body, changed) = with_key(&key, send_change(client, &self.id, call)).await?;
-        if is_confirm && let Changed::Unresolved { key, last } = &changed {
+        let changed = with_key(&key, send_change(client, &self.id, call)).await?;
+        if is_confirm && let Err(CallError::Unknown { last, .. }) = &changed {
             let last = format!("{last}\nDo not refund until this confirmation has an answer.");
-            return Err(CliError::unknown(key, &last));
+            return Err(CliError::unknown(&key, &last));
         }
         if matches!(step, Step::Confirm { reacquire: true, .. })
-            && let Changed::Refused(refusal) = &changed
+            && let Err(CallError::Refused(refusal)) = &changed
             && refusal.status == 409
             && !refusal.members.contains_key("hold")
         {
             console
                 .message("note: release it before you refund, or a later callback can still buy");
         }
-        let (hold, replayed) = show_change(console, &body, changed)?;
-        if !replayed && !moved_deadline(&step, hold.expires_in_ms) {
+        let hold = show_change(console, changed)?;
+        if !hold.replayed && !moved_deadline(&step, hold.expires_in_ms) {
             console.message("(deadline unchanged: the hold already lasts longer)");
         }
-        let HoldOutline { state, confirm_reference, .. } = decode(&body)?;
         if let Step::Confirm { reference: Some(own), .. } = &step
-            && let Some(first) = confirm_reference.filter(|it| replayed && it != own)
+            && let Some(first) =
+                hold.confirm_reference.as_ref().filter(|it| hold.replayed && *it != own)
         {
             console
                 .message(&format!("note: it was sold as {first:?}. The buyer may have paid twice"));
         }
-        if is_confirm && state == HoldStanding::Returned {
-            console.message(&why_paid(&body));
+        if is_confirm && hold.state == ReservationState::Returned {
+            console.message(&why_paid(&json!(hold)));
         }
         Ok(())
     }
@@ -311,20 +311,18 @@ impl HoldArgs {
     ) -> Result<Option<String>, CliError> {
         let key = self.key.or_fresh(client);
         let returning = send_change(client, &self.id, ChangeCall::of_return(order, &key));
-        let (body, changed) = with_key(&key, returning).await?;
-        show_change(console, &body, changed)?;
-        let hold: HoldOutline = decode(&body)?;
+        let hold = show_change(console, with_key(&key, returning).await?)?;
         let was_for_all = order.quantity.is_none() && order.units.is_none();
         if hold.returning {
             let read = format!("holdfast hold get {}", hold.id);
             return Ok(Some(format!("the lines are still coming back. Before a refund: {read}")));
         }
         let is_partial = !hold.stayed_sold.is_empty() || (was_for_all && hold.sold > 0);
-        Ok(is_partial.then(|| "some units are still sold: refund only those that came back".into()))
+        Ok(is_partial.then(|| "some units are still sold: refund only the returned ones".into()))
     }
 }
 
-pub(super) async fn ship(
+async fn ship(
     client: &Client,
     console: Console,
     id: &str,
@@ -332,13 +330,11 @@ pub(super) async fn ship(
     lines: bool,
 ) -> Result<(), CliError> {
     let shipping = send_change(client, id, ChangeCall::of_shipment(shipped, lines));
-    let (body, changed) = repeatable(shipping).await?;
-    if let Changed::Unresolved { last, .. } = changed {
-        return Err(CallError::Unknown { key: None, last }.into());
-    }
-    show_change(console, &body, changed)?;
-    if let HoldOutline { id, lines_not_shipped: true, .. } = decode(&body)? {
-        let whole = format!("holdfast hold ship {id} --lines");
+    let hold = show_change(console, repeatable(shipping).await?)?;
+    if hold.order {
+        note_unshipped(console, &hold);
+    } else if hold.lines_not_shipped {
+        let whole = format!("holdfast hold ship {} --lines", hold.id);
         let advice = match shipped {
             None => format!("To ship them too: {whole}"),
             Some(_) if lines => "Ship each by its own id, or all without --shipped".to_owned(),
@@ -349,31 +345,31 @@ pub(super) async fn ship(
     Ok(())
 }
 
-/// Returns the hold as the node sent it, or null, and the outcome.
-async fn send_change(client: &Client, id: &str, call: ChangeCall<'_>) -> (Value, Changed) {
-    match Box::pin(client.change_raw(id, call, client.deadline())).await {
-        Ok(raw) => (raw.parse().unwrap_or_default(), raw.into_changed()),
-        Err(failed) => (Value::Null, *failed),
-    }
+pub(super) async fn send_change(
+    client: &Client,
+    id: &str,
+    call: ChangeCall<'_>,
+) -> Result<RawHold, CallError> {
+    Box::pin(client.run_change(id, call, client.deadline())).await
 }
 
-/// Prints a changed hold and returns it with its replay flag, or returns the failure.
-fn show_change(console: Console, body: &Value, changed: Changed) -> Result<(Hold, bool), CliError> {
-    match changed {
-        Changed::Done { hold, replayed } => {
-            print_hold(console, body);
-            if replayed {
-                console.message("(already done: nothing was changed now)");
-            }
-            Ok((hold, replayed))
-        }
-        Changed::Refused(problem) => Err(CliError::Refused(problem)),
-        Changed::Unavailable(last) => Err(CliError::Unavailable(format!(
+/// Prints a changed hold as the node sent it, or returns the failure.
+fn show_change(
+    console: Console,
+    changed: Result<RawHold, CallError>,
+) -> Result<Reservation, CliError> {
+    if let Err(CallError::Unavailable(last)) = changed {
+        return Err(CliError::Unavailable(format!(
             "no node could act in time, and nothing was changed: {last}\nRun it again"
-        ))),
-        Changed::Unresolved { key, last } => Err(CliError::unknown(&key, &last)),
-        Changed::Invalid(message) => Err(CliError::Usage(message)),
+        )));
     }
+    let raw = changed?;
+    let (body, hold) = (raw.parse().unwrap_or_default(), raw.into_reservation()?);
+    print_hold(console, &body);
+    if hold.replayed {
+        console.message(ALREADY_DONE);
+    }
+    Ok(hold)
 }
 
 /// Returns `false` if an extension asked for less time than the hold has left. An extension never
@@ -396,7 +392,7 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Cli
     let results = results.iter().map(decode).collect::<Result<Vec<ResultOutline>, _>>()?;
     let failed = results.iter().filter(|result| result.status >= 400);
     // After an unanswered attempt no refusal is definite: that attempt may still commit.
-    let unknown = failed.clone().filter(|result| in_doubt || result.is_undecided()).count();
+    let unknown = failed.clone().filter(|result| in_doubt || is_undecided(result)).count();
     let refused = failed.count() - unknown;
     if unknown > 0 {
         return Err(CliError::Unavailable(format!(
@@ -421,21 +417,9 @@ fn with_full_detail(result: &Value) -> Value {
     result
 }
 
-/// The result of one operation of a batch.
-#[derive(Deserialize)]
-struct ResultOutline {
-    status: u16,
-    #[serde(default)]
-    problem: Map<String, Value>,
-}
-
-impl ResultOutline {
-    /// Returns whether the result is a 5xx, other than the definite refusal of a paused item.
-    fn is_undecided(&self) -> bool {
-        self.status >= 500
-            && !Problem::from_members(self.status, self.problem.clone(), None)
-                .waits_for_an_operator()
-    }
+/// Returns whether a result is a 5xx, other than the definite refusal of a paused item.
+fn is_undecided(ResultOutline { status, problem, .. }: &ResultOutline) -> bool {
+    *status >= 500 && !Problem::from_members(*status, problem.clone(), None).waits_for_an_operator()
 }
 
 fn query(pairs: &[(&str, Option<String>)]) -> String {
@@ -481,10 +465,10 @@ mod tests {
 
     #[test]
     fn result_of_a_batch_names_every_field_that_breaks_a_rule() {
-        let errors = serde_json::json!([{"field": "key", "rule": "is required"},
+        let errors = json!([{"field": "key", "rule": "is required"},
             {"field": "quantity", "rule": "is an integer"}]);
-        let problem = serde_json::json!({"detail": "2 fields; see `errors`.", "errors": errors});
-        let body = with_full_detail(&serde_json::json!({"status": 422, "problem": problem}));
+        let problem = json!({"detail": "2 fields; see `errors`.", "errors": errors});
+        let body = with_full_detail(&json!({"status": 422, "problem": problem}));
         let detail = body["problem"]["detail"].as_str().unwrap();
         assert!(detail.contains("key: is required; quantity: is an integer"), "{body}");
     }

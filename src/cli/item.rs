@@ -30,6 +30,7 @@ use serde_json::{Map, Value};
 
 use super::output::advice::shell_quote;
 use super::request::{edit_answered, find, item_path};
+use super::tenant::TenantWithLimits;
 use super::{CliError, GlobalArgs};
 use crate::client::{Answered, Client};
 use ending::Ending;
@@ -83,7 +84,7 @@ pub(super) enum ItemVerb {
     /// Use --dry-run first and read its notes: they name rows that may put the wrong units on sale.
     ///
     /// Optional columns: limit_per_buyer, buyer_required, opens_at, closes_at, ttl_ms, max_ttl_ms,
-    /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms.
+    /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms, ships.
     ///
     /// For a shop's own file, name its columns with --column. The refusal of an export of Shopify,
     /// WooCommerce, Square or Magento prints the flags that it needs.
@@ -263,6 +264,7 @@ const DEFINITION: &[&str] = &[
     "draw",
     "includes",
     "sold_retention_ms",
+    "ships",
 ];
 
 /// The concurrent calls for the rows of a file. Concurrent writes share a log entry and its sync.
@@ -281,15 +283,7 @@ pub(super) fn concurrency_of(caller: Option<Answered>) -> usize {
 
 /// Returns the tenant's rate limit, if the response to `GET /v1/self` has one.
 fn calls_per_second(caller: Option<Answered>) -> Option<u64> {
-    #[derive(Deserialize)]
-    struct LimitedCaller {
-        limits: CallerRate,
-    }
-    #[derive(Deserialize)]
-    struct CallerRate {
-        calls_per_second: u64,
-    }
-    Some(LimitedCaller::deserialize(&caller?.body).ok()?.limits.calls_per_second)
+    TenantWithLimits::deserialize(&caller?.body).ok()?.limits.calls_per_second
 }
 
 impl ItemVerb {

@@ -373,7 +373,7 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
             node.region.clone(),
             listed(&node.leads),
             or_blank(node.lag),
-            schema_range(node.reads_schema.map(|it| (it.oldest.into(), it.newest.into()))),
+            schema_range(node.reads_schema),
         ]);
     }
     console.table(rows);

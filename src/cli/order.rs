@@ -1,15 +1,17 @@
 //! `holdfast order`: places, changes and finds orders, by their number or their id.
 
+mod change;
 mod lookup;
 mod place;
 mod rules;
+mod ship;
 pub(super) mod view;
 
 use clap::{Args, Subcommand};
 
-use super::hold::{self, HoldArgs};
+use super::hold::HoldArgs;
 use super::parse::whole_ms;
-use super::request::KeyArg;
+use super::request::{KeyArg, PageArgs};
 use super::{CliError, GlobalArgs};
 use crate::client::{ReturnOrder, Step, path_segment};
 use lookup::{OrderArg, OrderStage};
@@ -28,12 +30,19 @@ pub(super) enum OrderVerb {
     #[command(after_help = "Example:
   holdfast order edit o7 --line cap=1 --line mug=3")]
     Edit(Box<place::EditOrderArgs>),
+    /// Take units of a paid order back and add lines, all or none. Needs a --shop cluster.
+    ///
+    /// The order keeps its id. With the same --key, the command is safe to repeat.
+    #[command(after_help = "Examples:
+  holdfast order change o7 --return shirt/M=1 --line shirt/L=1 --key o7-c1
+  holdfast order change o7 --return shirt/L=1:after-shipment:no-restock --return mug=1")]
+    Change(Box<change::ChangeOrderArgs>),
     /// Take sold units back, and sell others as a new order. Needs a --shop cluster.
     #[command(after_help = "Examples:
   holdfast order exchange o7 --return shirt/M=1 --line shirt/L=1 --after-shipment
   holdfast order exchange o7 --return concert=104.12.8 --line concert=104.12.8 --buyer bob")]
     Exchange(Box<place::ExchangeArgs>),
-    /// Show one order with its lines.
+    /// Show one order with its lines. A number covers the same buyer's exchanges.
     #[command(
         visible_alias = "get",
         after_help = "Example:
@@ -46,6 +55,18 @@ pub(super) enum OrderVerb {
 
 For a buyer's orders, use `holdfast hold list --buyer`.")]
     Find(OrderArg),
+    /// List the lines to pack, the oldest order first. Needs a --shop cluster.
+    #[command(after_help = "Example:
+  holdfast order list --unshipped
+
+Then give `holdfast order ship` each order's id and its line_count.")]
+    List {
+        /// List the orders that have units to ship.
+        #[arg(long, required = true)]
+        unshipped: bool,
+        #[command(flatten)]
+        page: PageArgs,
+    },
     /// Extend an order's deadline, within the limits of `order rules` and of its items.
     #[command(after_help = "Example:
   holdfast order extend o7 --ttl-ms 300000")]
@@ -81,11 +102,14 @@ For a buyer's orders, use `holdfast hold list --buyer`.")]
         order: KeyedOrderArgs,
     },
     /// Report that all lines have left the shelf. This is safe to repeat.
-    #[command(after_help = "Example:
+    ///
+    /// A number covers the same buyer's paid exchanges.
+    #[command(after_help = "Examples:
   holdfast order ship o7
+  holdfast order ship o7 --line-count 4
 
 For a part, use `holdfast hold ship` with a line's id.")]
-    Ship(OrderArg),
+    Ship(ship::ShipOrderArgs),
     /// Take a whole paid order back; `hold return LINE_ID` takes a part.
     ///
     /// Exits 4 if some units are still sold or were exchanged.
@@ -98,7 +122,8 @@ For a part, use `holdfast hold return` with a line's id.")]
         /// Take back the shipped units too.
         #[arg(long)]
         after_shipment: bool,
-        /// Write the units off instead of selling them again. A seat is blocked.
+        /// Write the units off instead of selling them again. A seat is blocked. A line that never
+        /// ships is restocked all the same.
         #[arg(long)]
         no_restock: bool,
         #[command(flatten)]
@@ -131,10 +156,15 @@ impl OrderVerb {
             OrderVerb::Place(place) => Box::pin(place.run(client, console)).await,
             OrderVerb::Edit(edit) => Box::pin(edit.run(client, console)).await,
             OrderVerb::Exchange(exchange) => Box::pin(exchange.run(client, console)).await,
+            OrderVerb::Change(change) => Box::pin(change.run(client, console)).await,
+            OrderVerb::List { page, .. } => ship::list(client, console, page).await,
             OrderVerb::Show(order) => {
-                let id = order.one(client, OrderStage::Any).await?.id;
-                let path = format!("/v1/holds/{}", path_segment(&id));
-                view::print_hold(console, &client.get(&path).await?.body);
+                let mut bodies = Vec::new();
+                for order in order.with_exchanges(client, OrderStage::Any).await? {
+                    let path = format!("/v1/holds/{}", path_segment(&order.id));
+                    bodies.push(client.get(&path).await?.body);
+                }
+                view::print_with_exchanges(console, bodies);
                 Ok(())
             }
             OrderVerb::Find(order) => {
@@ -146,14 +176,7 @@ impl OrderVerb {
                 change(order, Step::Confirm { quantity: None, reacquire, reference }).await
             }
             OrderVerb::Release { reason, order } => change(order, Step::Release { reason }).await,
-            OrderVerb::Ship(order) => {
-                let order = order.one(client, OrderStage::Paid).await?;
-                if lookup::is_emptied(&order) && order.shipped == 0 {
-                    let cause = "there is nothing to ship: every line was returned or exchanged";
-                    return Err(CliError::Broken(cause.to_owned()));
-                }
-                hold::ship(client, console, &order.id, None, true).await
-            }
+            OrderVerb::Ship(ship) => Box::pin(ship.run(client, console)).await,
             OrderVerb::Return { after_shipment, no_restock, order } => {
                 let mut all = ReturnOrder::all();
                 (all.after_shipment, all.restock) = (after_shipment, !no_restock);
@@ -163,8 +186,7 @@ impl OrderVerb {
                 if let Ok(Some(after)) = client.reservation(&before.id).await
                     && !after.returning
                 {
-                    let units = view::returned_between(&before, &after);
-                    console.message(&format!("came back just now: {units}"));
+                    console.message(&view::returned_between(&before, &after, all.restock));
                 }
                 warning.map(CliError::Attention).map_or(Ok(()), Err)
             }

@@ -17,6 +17,7 @@ use comfy_table::{ContentArrangement, Table, presets};
 use serde_json::{Value, json};
 
 use super::CliError;
+use crate::api::SchemaRange;
 
 /// Whether stdout has been written to. A failure after data adds no second JSON object.
 static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
@@ -183,8 +184,8 @@ pub(super) fn table(header: &[&str]) -> Table {
 }
 
 /// Formats the schema versions that a node reads; empty if the node does not report them.
-pub(super) fn schema_range(range: Option<(u64, u64)>) -> String {
-    range.map(|(oldest, newest)| format!("{oldest}-{newest}")).unwrap_or_default()
+pub(super) fn schema_range(range: Option<SchemaRange>) -> String {
+    range.map(|SchemaRange { oldest, newest }| format!("{oldest}-{newest}")).unwrap_or_default()
 }
 
 /// Tabulates an object as names and values. Nested fields appear as `outer.inner`, and fields of

@@ -83,7 +83,7 @@ impl ReopenArgs {
             }
         }
         if self.orders {
-            Box::pin(resume_books(global)).await?;
+            Box::pin(resume_order_books(global)).await?;
         }
         let mut hooks = restore.webhooks;
         hooks.retain(|it| {
@@ -115,13 +115,13 @@ impl ReopenArgs {
     }
 }
 
-/// Resumes the book of `--tenant`, or else all paused ones. A view lists only the first of those.
-async fn resume_books(global: &GlobalArgs) -> Result<(), CliError> {
+/// Resumes the order book of `--tenant`, or else all paused ones. A view lists only the first few.
+async fn resume_order_books(global: &GlobalArgs) -> Result<(), CliError> {
     let (client, mut resumed) = (global.client()?, BTreeSet::new());
     loop {
         let mut tenants = match &global.tenant {
             Some(own) => vec![own.clone()],
-            None => NodeView::fetch(&client).await?.restore.unwrap_or_default().books,
+            None => NodeView::fetch(&client).await?.restore.unwrap_or_default().order_books,
         };
         tenants.retain(|tenant| resumed.insert(tenant.clone()));
         if tenants.is_empty() {

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::CliError;
+use super::json::without_nulls;
 use super::output::{Console, list_in};
 use super::response::decode;
 use crate::api::Layout;
@@ -168,6 +169,46 @@ pub(super) async fn for_each_listed(
         }
         let Some(next) = next_cursor(&page) else { return Ok(()) };
         cursor = format!("&cursor={}", path_segment(next));
+    }
+}
+
+/// The part of a list to show.
+#[derive(Debug, Args)]
+pub(super) struct PageArgs {
+    /// Maximum number of entries to list.
+    #[arg(long, default_value_t = 100)]
+    limit: u32,
+    /// Continue from the cursor that the previous page printed.
+    #[arg(long)]
+    cursor: Option<String>,
+}
+
+impl PageArgs {
+    /// Reads one page. `path` must have a query already.
+    pub(super) async fn read(self, client: &Client, path: &str) -> Result<Value, CallError> {
+        let mut path = format!("{path}&limit={}", self.limit);
+        path.extend(self.cursor.map(|cursor| format!("&cursor={}", path_segment(&cursor))));
+        Ok(client.get(&path).await?.body)
+    }
+
+    /// Joins the `member` of pages, which may be short or empty, up to the limit or the end.
+    pub(super) async fn joined(
+        self,
+        client: &Client,
+        path: &str,
+        member: &str,
+        page_max: u32,
+    ) -> Result<Value, CallError> {
+        let (mut entries, mut cursor) = (Vec::<Value>::new(), self.cursor);
+        loop {
+            let limit = page_max.min(self.limit - entries.len() as u32);
+            let page = PageArgs { limit, cursor }.read(client, path).await?;
+            entries.append(&mut decode(&page[member])?);
+            cursor = next_cursor(&page).map(str::to_owned);
+            if entries.len() >= self.limit as usize || cursor.is_none() {
+                return Ok(without_nulls(json!({member: entries, "next_cursor": cursor})));
+            }
+        }
     }
 }
 

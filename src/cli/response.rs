@@ -7,8 +7,9 @@
 #[cfg(test)]
 pub(super) mod contract;
 
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::client::CallError;
 
@@ -16,4 +17,13 @@ use crate::client::CallError;
 pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, CallError> {
     T::deserialize(body)
         .map_err(|e| CallError::Invalid(format!("the response is not a Holdfast node's: {e}")))
+}
+
+/// One result of a batch of holds or of adjustments. The default stands for a missing result.
+#[derive(Clone, Default, Deserialize)]
+pub(super) struct ResultOutline {
+    pub(super) status: u16,
+    #[serde(default)]
+    pub(super) problem: Map<String, Value>,
+    pub(super) item: Option<Value>,
 }

@@ -27,13 +27,14 @@ use super::json::without_nulls;
 use super::output::format::{alert_text, listed, span};
 use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
+use crate::api::{Node, NodeDisk, Shard};
 use crate::client::CallError;
 use crate::server::offline::recover::members_in;
 use crate::server::runtime::sleep;
 use alert::{AlertLevel, StatusAlert, silence, warning};
 use poll::{ClusterPoll, is_stale, stale_alert};
 use unknown_nodes::address_of;
-use view::{MemberView, NodeView, ShardView, UnknownNode};
+use view::{NodeView, UnknownNode};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -172,7 +173,8 @@ fn differing_settings(views: &[NodeView]) -> Option<StatusAlert> {
         let node = view.node;
         // Older versions do not report their timers.
         let timers = view.timers.iter().map(|(name, ms)| (format!("raft.{name}"), ms.clone()));
-        let bound = view.clock.offset_ms_max.map(|ms| ("clock.offset_ms_max".into(), json!(ms)));
+        let bound =
+            view.clock.iter().map(|it| ("clock.offset_ms_max".into(), json!(it.offset_ms_max)));
         for (name, ms) in timers.chain(bound) {
             let (first, has) = known.entry(name.clone()).or_insert((node, ms.clone()));
             if *has != ms {
@@ -249,7 +251,7 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
     }
     let (nodes, shards) = (cluster.nodes.len(), cluster.shards.len());
     let up = cluster.nodes.iter().filter(|node| view_of(views, node).is_some()).count();
-    let active = cluster.schema.active.unwrap_or(1);
+    let active = cluster.active_schema();
     let homes = if cluster.homes.is_implied() { "" } else { "   homes by tenant (--shop)" };
     let more = may_fail(cluster, views);
     let backup = match cluster.backup_age_ms {
@@ -267,26 +269,26 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
 /// with writable logs, including one node with enough disk space to lead.
 fn may_fail(cluster: &NodeView, views: &[NodeView]) -> usize {
     let writes = |view: &&NodeView| {
-        let is_blocked = view.disk.log_failed.is_some() || view.disk.waits_for_room_ms.is_some();
-        view.takes_part() && !is_stale(cluster, view) && !is_blocked
+        let is_blocked = |it: &NodeDisk| it.log_failed.is_some() || it.waits_for_room_ms.is_some();
+        view.takes_part() && !is_stale(cluster, view) && !view.disk.iter().any(is_blocked)
     };
-    let more = |shard: &ShardView| {
+    let more = |shard: &Shard| {
         let voters = &shard.voters;
         let seen = |id: &u64| views.iter().find(|view| view.node == *id);
         let writing: Vec<_> = voters.iter().filter_map(seen).filter(writes).collect();
-        let selling = writing.iter().filter(|view| !view.disk.full).count();
+        let selling = writing.iter().filter(|view| view.disk.iter().all(|it| !it.full)).count();
         writing.len().saturating_sub(voters.len() / 2 + 1).min(selling.saturating_sub(1))
     };
     cluster.shards.iter().map(more).min().unwrap_or_default()
 }
 
 /// Finds a member's own view.
-fn view_of<'a>(views: &'a [NodeView], node: &MemberView) -> Option<&'a NodeView> {
+fn view_of<'a>(views: &'a [NodeView], node: &Node) -> Option<&'a NodeView> {
     views.iter().find(|view| view.node == node.id)
 }
 
 /// Finds the empty or foreign node that responds at a member's address.
-fn unknown_node_at<'a>(cluster: &'a NodeView, node: &MemberView) -> Option<&'a UnknownNode> {
+fn unknown_node_at<'a>(cluster: &'a NodeView, node: &Node) -> Option<&'a UnknownNode> {
     cluster.unknown_nodes.iter().find(|unknown_node| unknown_node.in_place_of == Some(node.id))
 }
 
@@ -351,8 +353,9 @@ mod tests {
         let mut view = cluster();
         let text = nodes(&view, &[view.clone()]).to_string();
         assert!(text.contains("DOWN") && text.contains("1.0 GiB") && text.contains("0.31 ms"));
-        view.disk.waits_for_room_ms = Some(900);
-        view.disk.log_failed = Some("it broke".to_owned());
+        let disk = view.disk.as_mut().expect("a disk");
+        disk.waits_for_room_ms = Some(900);
+        disk.log_failed = Some("it broke".to_owned());
         let text = nodes(&view, &[view.clone()]).to_string();
         assert!(text.contains("NO ROOM") && text.contains("FAILED"), "{text}");
         let text = shards(&view, &[view.clone()]).to_string();

@@ -8,10 +8,10 @@ use serde_json::json;
 use super::access::report_change;
 use super::output::format::or_blank;
 use super::output::table;
-use super::request::send;
+use super::request::{fetch_as, send};
 use super::response::decode;
 use super::{CliError, GlobalArgs};
-use crate::client::path_segment;
+use crate::client::{CallError, Client, path_segment};
 
 const TENANTS: &str = "/admin/v1/tenants";
 const LIMITS: [&str; 4] =
@@ -53,26 +53,26 @@ pub(super) struct LimitArgs {
     hide_positions: Option<bool>,
 }
 
+/// A tenant, or the caller in `GET /v1/self`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct TenantListView {
-    tenants: Vec<TenantWithLimits>,
+pub(super) struct TenantWithLimits {
+    pub(super) tenant: String,
+    pub(super) limits: TenantLimitsView,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct TenantWithLimits {
-    tenant: String,
-    limits: TenantLimitsView,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct TenantLimitsView {
-    calls_per_second: Option<u64>,
+pub(super) struct TenantLimitsView {
+    pub(super) calls_per_second: Option<u64>,
     buyer_attempts_per_minute: Option<u64>,
     holds: Option<u64>,
     hide_positions: Option<bool>,
+}
+
+/// Returns the tenant that the credentials act for.
+pub(super) async fn tenant_of(client: &Client) -> Result<String, CallError> {
+    Ok(fetch_as::<TenantWithLimits>(client, "/v1/self").await?.tenant)
 }
 
 impl LimitArgs {
@@ -97,9 +97,7 @@ impl TenantVerb {
             TenantVerb::List => {
                 let response = client.get(TENANTS).await?.body;
                 let mut tenants = table(&[&["tenant"], &LIMITS[..]].concat());
-                for TenantWithLimits { tenant, limits } in
-                    decode::<TenantListView>(&response)?.tenants
-                {
+                for TenantWithLimits { tenant, limits } in decode::<Vec<_>>(&response["tenants"])? {
                     tenants.add_row([
                         tenant,
                         or_blank(limits.calls_per_second),
@@ -129,6 +127,7 @@ mod tests {
 
     #[test]
     fn responses_are_read_by_their_documented_members() {
-        assert_documented::<TenantListView>("TenantList");
+        assert_documented::<TenantWithLimits>("Tenant");
+        assert_documented::<TenantWithLimits>("Caller");
     }
 }

@@ -62,12 +62,6 @@ pub(super) struct WebhookArgs {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct WebhookListView {
-    webhooks: Vec<WebhookView>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 struct WebhookView {
     name: String,
     url: String,
@@ -80,20 +74,8 @@ struct WebhookView {
     cursor: String,
     lag_ms: u64,
     last_status: Option<u16>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct SavedWebhook {
-    name: String,
-    url: String,
+    /// Only the response to a change has it.
     secret: String,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct RemovedWebhookView {
-    name: String,
 }
 
 impl WebhookVerb {
@@ -121,7 +103,7 @@ impl WebhookVerb {
             WebhookVerb::List => list(&global).await,
             WebhookVerb::Remove { name, .. } => {
                 let gone = send(&global.client()?, Method::DELETE, &path_of(&name), None).await?;
-                let RemovedWebhookView { name } = decode(&gone)?;
+                let WebhookView { name, .. } = decode(&gone)?;
                 global.console().report(&gone, || format!("removed webhook {name}"));
                 Ok(())
             }
@@ -148,7 +130,7 @@ impl WebhookArgs {
                 console.message("check the secret's version in `webhook list` before you retry");
             }
         })?;
-        let hook: SavedWebhook = decode(&saved)?;
+        let hook: WebhookView = decode(&saved)?;
         console.report(&saved, || hook.secret.clone());
         stdout::warn_if_public(console, "the webhook's secret");
         console.message(&format!("webhook {} sends to {}", hook.name, hook.url));
@@ -172,7 +154,7 @@ pub(super) async fn restart(global: &GlobalArgs, tenant: &str, name: &str) -> Re
 
 async fn list(global: &GlobalArgs) -> Result<(), CliError> {
     let (console, response) = (global.console(), global.client()?.get(WEBHOOKS).await?.body);
-    let WebhookListView { webhooks } = decode(&response)?;
+    let webhooks: Vec<WebhookView> = decode(&response["webhooks"])?;
     let columns =
         ["name", "url", "item", "type", "secret_version", "state", "lag_ms", "last_status"];
     let mut rows = table(&columns);
@@ -208,8 +190,6 @@ mod tests {
 
     #[test]
     fn responses_are_read_by_their_documented_members() {
-        assert_documented::<WebhookListView>("WebhookList");
-        assert_documented::<SavedWebhook>("WebhookWithSecret");
-        assert_documented::<RemovedWebhookView>("RemovedWebhook");
+        assert_documented::<WebhookView>("WebhookWithSecret");
     }
 }

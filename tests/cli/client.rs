@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::scripted::{Scripted, Step, hold, json, problem};
 use holdfast::client::{
-    CallError, Changed, Client, ClientConfig, Joining, NewHold, Placing, Step as Change, Voiding,
+    CallError, Changed, Client, ClientConfig, Joining, NewHold, OrderChange, Placing, Selection,
+    Step as Change, Voiding,
 };
 use holdfast::server::runtime::now;
 use http::Method;
@@ -420,4 +421,26 @@ async fn retry_of_a_wait_for_events_waits_only_for_the_rest() {
     assert!(read.is_ok(), "{read:?}");
     let lines: Vec<_> = server.got().into_iter().map(|got| got.line).collect();
     assert_eq!(lines, ["GET /v1/events?wait_ms=200&limit=5", "GET /v1/events?wait_ms=0&limit=5"]);
+}
+
+#[tokio::test]
+async fn refused_change_is_made_final_only_if_an_earlier_attempt_may_still_act() {
+    let shipped = || problem(409, "hold-shipped");
+    let stored = || json(409, r#"{"type":"/problems/hold-shipped","final":true}"#);
+    for (again, steps, finals, is_refused) in [
+        (false, vec![shipped()], vec![false], true),
+        (false, vec![Step::Break, shipped(), stored()], vec![false, false, true], true),
+        (true, vec![problem(410, "hold-expired"), stored()], vec![false, true], true),
+        (true, vec![stored()], vec![false], true),
+        (true, vec![shipped(), shipped()], vec![false, true], false),
+    ] {
+        let server = Scripted::start(steps);
+        let mut change = OrderChange::default().with_line("x", Selection::any(1));
+        change.again = again;
+        let client = client_of(&[server.url()]);
+        let error = client.change_order("h", &change, "k", now() + SECONDS).await.err();
+        assert_eq!(matches!(error, Some(CallError::Refused(_))), is_refused, "{error:?}");
+        assert_eq!(matches!(error, Some(CallError::Unknown { .. })), !is_refused, "{error:?}");
+        assert_eq!(Vec::from_iter(server.got().iter().map(|it| it.body.contains("final"))), finals);
+    }
 }

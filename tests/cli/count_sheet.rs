@@ -7,7 +7,7 @@ use holdfast::client::{Client, ClientConfig};
 use serde_json::{Value, json};
 
 use crate::import::{import, notes};
-use crate::scripted::{Scripted, json as answer, problem};
+use crate::scripted::{self, Scripted, json as answer, problem};
 use crate::shop_files::{cause, sample, suggestions};
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
@@ -85,10 +85,12 @@ fn recount_that_confirms_the_item_makes_the_first_sheet_stale() {
 fn rows_travel_together_and_alone_only_if_their_batch_fails() {
     let shelf = |item| {
         json!({"item": item, "on_hand": 5, "shipped": 0, "revision": 2, "short": 0, "total": 5,
-            "available": 5, "held": 0, "sold": 0, "earmarked": 0, "in_transit": 0})
+            "available": 5, "held": 0, "sold": 0, "earmarked": 0, "in_transit": 0,
+            "state": "on-sale"})
     };
     let ok = |body: Value| answer(200, &body.to_string());
-    let written = json!({"status": 200, "item": shelf("a")});
+    // The figures of the shelf are optional in an accepted count.
+    let written = json!({"status": 200, "item": scripted::item(&json!({"item": "a"}))});
     let results = |list: Value| ok(json!({"results": list}));
     for (batches, alone) in [
         (vec![results(json!([written, written]))], 0),

@@ -85,7 +85,7 @@ fn item_that_stays_paused_is_not_resumed() {
 
 #[test]
 fn mistyped_filter_and_repeated_region_are_pointed_out() {
-    let empty = answer(200, r#"{"events":[],"next":"c"}"#);
+    let empty = answer(200, r#"{"events":[],"next":"c","more":false}"#);
     let server = Scripted::start(vec![empty, problem(404, "not-found")]);
     assert!(stderr(&server.url(), "events --item mgu", 0).contains("no item \"mgu\""));
     let twice = "item create x --total 9 --region eu=4 --region eu=9";

@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
-use crate::scripted::{Scripted, json};
+use crate::scripted::{Scripted, json, node_view};
 use crate::with_ledger::{json as run, sell, shop};
 use serde_json::{Value, json};
 
@@ -152,7 +152,7 @@ fn status_through_a_stale_node_shows_the_view_of_the_others() {
             Vec::from_iter((id == 1).then(|| json!({"what": "shard 0: no leader is known"})));
         let view = json!({"cluster_id": "c", "node": id, "name": format!("rack-{id}"),
             "nodes": nodes, "shards": [shard], "troubles": findings});
-        Scripted::start((0..2).map(|_| json(200, &view.to_string())).collect())
+        Scripted::start((0..2).map(|_| node_view(&view.to_string())).collect())
     };
     let third = node(3, json!({"shard": 0, "leader": 3}), None);
     let second = node(2, json!({"shard": 0, "leader": 3}), Some(&third));

@@ -9,14 +9,14 @@ use crate::stock::{row, text};
 use crate::with_ledger::json as run;
 
 /// A node with nine units each of `cap`, `M` and `L`.
-struct ShirtShop {
+pub(crate) struct ShirtShop {
     node: DevNode,
     dir: tempfile::TempDir,
-    url: String,
+    pub(crate) url: String,
 }
 
 impl ShirtShop {
-    fn open(founding: &str) -> ShirtShop {
+    pub(crate) fn open(founding: &str) -> ShirtShop {
         let dir = tempfile::tempdir().expect("a directory");
         let mut node = DevNode::start(dev(dir.path()).arg(founding));
         let url = node.line();
@@ -26,18 +26,18 @@ impl ShirtShop {
         ShirtShop { node, dir, url }
     }
 
-    fn order(&self, line: &str) -> Value {
+    pub(crate) fn order(&self, line: &str) -> Value {
         run(&self.url, &format!("order {line}"), 0)
     }
 
-    fn says(&self, line: &str, code: i32, words: &[&str]) -> String {
+    pub(crate) fn says(&self, line: &str, code: i32, words: &[&str]) -> String {
         let output = text(&self.url, line, code);
         assert!(words.iter().all(|word| output.contains(word)), "{words:?} in {line}: {output}");
         output
     }
 
     /// Exports the books, and returns the sorted rows of all files of the directory.
-    fn books(&self, name: &str, rows_max: usize) -> Vec<String> {
+    pub(crate) fn books(&self, name: &str, rows_max: usize) -> Vec<String> {
         let dir = self.dir.path().join(name);
         run(&self.url, &format!("sales export --to {} --rows-max {rows_max}", dir.display()), 0);
         let files = (1..).map(|number| dir.join(format!("sales-{number:06}.csv")));
@@ -49,9 +49,18 @@ impl ShirtShop {
         rows.sort();
         rows
     }
+
+    /// Restores a backup, and returns its opening balance.
+    pub(crate) fn opening_balance(self) -> String {
+        let dir = self.dir.path().display();
+        self.says(&format!("backup --to {dir}/backup"), 0, &[]);
+        drop(self.node);
+        text(&self.url, &format!("restore {dir}/backup --to {dir}/new --accept-loss"), 0);
+        std::fs::read_to_string(format!("{dir}/new.books.csv")).expect("a file")
+    }
 }
 
-fn id(hold: &Value) -> &str {
+pub(crate) fn id(hold: &Value) -> &str {
     hold["id"].as_str().expect("an id")
 }
 
@@ -144,11 +153,7 @@ fn late_confirm_numbers_the_order_in_the_books_and_in_a_restore() {
         json!([gift["reference"], gift["buyer"], gift["state"]]),
         json!(["o9", "bob", "held"])
     );
-    let dir = shop.dir.path().display();
-    shop.says(&format!("backup --to {dir}/backup"), 0, &[]);
-    drop(shop.node);
-    text(&shop.url, &format!("restore {dir}/backup --to {dir}/new --accept-loss"), 0);
-    let opening = std::fs::read_to_string(format!("{dir}/new.books.csv")).expect("a file");
+    let opening = shop.opening_balance();
     let cells = format!(r#""{order}","ann","o9","o9""#);
     assert!(opening.lines().count() == 2 && opening.contains(&cells), "{opening}");
 }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::scripted::{Scripted, json as answer};
+use crate::scripted::{Scripted, json as answer, node_view, sale};
 use crate::stock::{row, sell, text};
 use crate::with_ledger::{json as run, shop};
 
@@ -62,11 +62,11 @@ fn flags_that_would_be_ignored_are_refused() {
 
 #[test]
 fn list_of_unshipped_sales_passes_empty_pages_and_shows_the_units_left() {
-    let sale = json!({"id": "hld_1", "item": "mug", "sold": 4, "shipped": 3, "came_back": 1});
+    let sale = sale(&json!({"item": "mug", "sold": 4, "shipped": 3, "came_back": 1}));
     let pages = [json!({"holds": [], "next_cursor": "c"}), json!({"holds": [sale]})];
     let server = Scripted::start(pages.iter().map(|it| answer(200, &it.to_string())).collect());
     let list = text(&server.url(), "hold list mug --unshipped", 0);
-    assert_eq!(row(&list, "hld_1"), ["hld_1", "mug", "2", "4"]);
+    assert_eq!(row(&list, "hld_1"), ["hld_1", "mug", "2", "4", "ann"]);
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn status_notes_an_old_schema_and_still_exits_0() {
     for (active, noted) in [(6, [true, true]), (7, [false, true]), (8, [false, false])] {
         let view = json!({"cluster_id": "c", "node": 1, "schema": {"active": active},
             "shards": [{"shard": 0, "leader": 1}]});
-        let server = Scripted::start((0..4).map(|_| answer(200, &view.to_string())).collect());
+        let server = Scripted::start((0..4).map(|_| node_view(&view.to_string())).collect());
         let status = text(&server.url(), "status", 0);
         let risks = ["return can act twice", "callback can sell a refunded order"];
         assert_eq!(risks.map(|risk| status.contains(risk)), noted, "{status}");

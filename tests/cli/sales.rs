@@ -14,7 +14,8 @@ fn page(next: u64, events: &[Value]) -> Step {
 
 fn event(kind: &str, index: u64, sold: u64) -> Value {
     json!({"id": format!("0-{index}-0"), "type": kind, "time": "2027-01-08T10:00:01.204Z",
-           "data": {"id": "hld_1", "item": "x", "region": "default", "quantity": 3, "sold": sold}})
+           "subject": "x",
+           "data": scripted::sale(&json!({"buyer": null, "quantity": 3, "sold": sold}))})
 }
 
 /// Runs an export whose end is entry 10. Returns its exit code, stderr and last request.

@@ -231,7 +231,10 @@ fn sold_seat_is_exchanged_by_name() {
 
 #[test]
 fn line_of_an_event_has_the_figures_that_the_event_has() {
-    let event = |kind: &str, data| json!({"time": "T", "type": kind, "subject": "x", "data": data});
+    let event = |kind: &str, data| {
+        json!({"id": "0-1-0", "time": "2026-01-01T00:00:00Z", "type": kind, "subject": "x",
+            "data": data})
+    };
     let parts = json!([{"item": "sat", "quantity": 1}, {"item": "sun", "quantity": 2}]);
     let events = [
         event("stock.changed", json!({"sold": 2})),
@@ -293,4 +296,44 @@ fn item_of_a_newer_node_may_have_unknown_members_and_words() {
     let node = Scripted::start(pages.map(|page| answer(200, &page.to_string())).into());
     assert_eq!(run(&node.url(), "item list", 0), list);
     assert_eq!(run(&node.url(), "item create mug --total 5", 0), item);
+}
+
+#[test]
+fn stock_of_an_older_or_newer_node_is_exported_but_not_counted_without_its_figures() {
+    let url = shop();
+    let list = json!({"items": [run(&url, "item create mug --total 5", 0)]});
+    let mut stock = run(&url, "item availability mug", 0);
+    stock["state"] = json!("archived");
+    let figures = stock.as_object_mut().expect("an object");
+    figures.retain(|name, _| name != "shipped" && name != "revision");
+    let node = |last: &Value| {
+        Scripted::start([&list, &json!({}), last].map(|it| answer(200, &it.to_string())).into())
+    };
+    assert_eq!(run(&node(&stock).url(), "item export", 0)["items"][0]["available"], 5);
+    let refusal = text(&node(&json!({"items": [stock]})).url(), "item export --count", 2);
+    assert!(refusal.contains("upgrade it"), "{refusal}");
+}
+
+#[test]
+fn item_that_never_ships_is_set_shown_exported_and_imported() {
+    let (url, other) = (shop(), shop());
+    run(&url, "item create mug --total 5", 0);
+    let header = text(&url, "item export", 0).lines().next().expect("a header").to_owned();
+    for _ in 0..2 {
+        assert_eq!(run(&url, "item create card --total 5 --no-shipping", 0)["ships"], false);
+    }
+    assert!(text(&url, "item create card --total 5 --shipping", 1).contains("set card --shipping"));
+    assert_eq!(run(&url, "item set card --max-extends 3", 0)["ships"], false);
+    assert_eq!(row(&text(&url, "item list", 0), "card").last(), Some(&"false"));
+    let sheet = text(&url, "item export", 0);
+    assert!(sheet.starts_with(&format!("{header},ships\n")), "{sheet}");
+    import(&other, &[], &sheet, 0);
+    assert_eq!(text(&other, "item export", 0), sheet);
+    import(&other, &["--update"], "item,total,ships\ncard,4,\nmug,5,no", 0);
+    let ships = ["card", "mug"].map(|it| run(&other, &format!("item get {it}"), 0)["ships"].take());
+    assert_eq!(json!(ships), json!([null, false]));
+    assert_eq!(import(&other, &[], "item,ships\ncard,yes\nmug,no", 0)["unchanged"], 2);
+    sell(&other, "mug");
+    assert_eq!(run(&other, "item close mug", 0)["affects"]["unshipped"], 0);
+    assert_eq!(run(&url, "item set card --shipping", 0)["ships"], Value::Null);
 }

@@ -3,7 +3,7 @@
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::scripted::{Got, Scripted, Step, hold, json, problem};
+use crate::scripted::{Got, Scripted, Step, hold, item, json, node_view, problem};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -110,7 +110,7 @@ fn every_field_that_breaks_a_rule_is_reported() {
 
 #[test]
 fn creating_an_item_that_exists_changes_nothing() {
-    let item = r#"{"item":"x","total":50,"limit_per_buyer":4}"#;
+    let item = &item(&serde_json::json!({"total": 50, "limit_per_buyer": 4})).to_string();
     for (limit, expected, says) in [("4", 0, "as asked"), ("2", 1, "holdfast item set x")] {
         let server = Scripted::start(vec![json(200, item)]);
         let line = ["item", "create", "x", "--total", "50", "--limit-per-buyer", limit];
@@ -288,7 +288,7 @@ fn a_cluster_that_is_there_is_named_and_another_one_is_refused() {
     let view = r#"{"cluster_id":"c","node":1,"nodes":[{"id":1,"http_addr":"h:1"}],
         "shards":[{"shard":0,"leader":1}]}"#;
     let init = |shards: &str| {
-        let server = Scripted::start(vec![json(200, view), json(200, view)]);
+        let server = Scripted::start(vec![node_view(view), node_view(view)]);
         let url = server.url();
         let line = ["cluster", "init", "--nodes", &url, "--plan", "/nonexistent/p", shards];
         holdfast(&url, &line)
@@ -431,7 +431,7 @@ fn an_audit_reads_every_page() {
 fn status_exits_3_while_a_shard_is_paused() {
     let cluster = r#"{"cluster_id":"c","nodes":[],"shards":[
         {"shard":0,"leader":1},{"shard":1,"leader":2,"paused":"quorum-lost"}]}"#;
-    let server = Scripted::start(vec![json(200, cluster), json(200, cluster)]);
+    let server = Scripted::start(vec![node_view(cluster), node_view(cluster)]);
     let output = holdfast(&server.url(), &["status", "--json"]);
     assert_eq!(code(&output), 3);
     assert!(stderr(&output).contains("shard 1 is paused (quorum-lost)"), "{}", stderr(&output));
@@ -440,7 +440,7 @@ fn status_exits_3_while_a_shard_is_paused() {
 #[test]
 fn a_read_is_repeated_after_a_broken_connection() {
     let cluster = r#"{"cluster_id":"c","nodes":[],"shards":[{"shard":0,"leader":1}]}"#;
-    let server = Scripted::start(vec![Step::Break, json(200, cluster)]);
+    let server = Scripted::start(vec![Step::Break, node_view(cluster)]);
     let output = holdfast(&server.url(), &["status", "--json"]);
     assert_eq!(code(&output), 0, "{}", stderr(&output));
     assert_eq!(stdout_json(&output)["cluster_id"], "c");
@@ -452,7 +452,8 @@ fn cluster_init_adopts_all_before_any_begins() {
     let plan = dir.path().join("plan.json");
     let ready = r#"{"cluster_id":"c","nodes":[],"shards":[{"shard":0,"leader":1}]}"#;
     let writes = |active: u8| {
-        json(200, &format!(r#"{{"schema":{{"active":{active},"reads":{{"newest":2}}}}}}"#))
+        let reads = r#"{"oldest":1,"newest":2}"#;
+        json(200, &format!(r#"{{"schema":{{"active":{active},"reads":{reads}}}}}"#))
     };
     let node = |n: u8, after: Vec<Step>| {
         let mut script = vec![
@@ -465,7 +466,7 @@ fn cluster_init_adopts_all_before_any_begins() {
                 ),
             ),
             json(200, r#"{"members":2}"#),
-            json(200, ready),
+            node_view(ready),
         ];
         script.extend(after);
         Scripted::start(script)

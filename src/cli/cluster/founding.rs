@@ -27,9 +27,9 @@ pub(super) fn require_rule(
     nodes: &[String],
     views: &[Option<NodeView>],
 ) -> Result<(), CliError> {
-    let needed = u64::from(rule.since().0);
-    let reads = |view: &Option<NodeView>| view.as_ref()?.schema.reads.newest;
-    let older = nodes.iter().zip(views).find(|(_, view)| reads(view).unwrap_or(1) < needed);
+    let needed = rule.since().0;
+    let reads = |view: &Option<NodeView>| view.as_ref().map_or(1, NodeView::newest_schema);
+    let older = nodes.iter().zip(views).find(|(_, view)| reads(view) < needed);
     older.map_or(Ok(()), |(url, _)| {
         Err(CliError::Usage(format!(
             "--shop needs schema version {needed}, which {url} does not read. Install this build \

@@ -54,14 +54,13 @@ fn lost(at: &str, node: u64, url: &str) -> CliError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::status::view::MemberView;
+    use crate::api::Node;
 
     #[test]
     fn empty_node_among_members_is_named_with_the_command_that_brings_it_back() {
         let urls = ["http://h:1".to_owned(), "http://h:2/".to_owned()];
-        let nodes = [1, 2]
-            .map(|id| MemberView { id, http_addr: format!("h:{id}"), ..MemberView::default() })
-            .to_vec();
+        let nodes =
+            [1, 2].map(|id| Node { id, http_addr: format!("h:{id}"), ..Node::default() }).to_vec();
         let member =
             NodeView { cluster_id: Some("c".to_owned()), node: 1, nodes, ..NodeView::default() };
         for empty in [None, Some(NodeView::default())] {

@@ -2,19 +2,16 @@
 
 use clap::Args;
 use comfy_table::Table;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::outline::PageOfHolds;
 use super::query;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
-use crate::cli::json::without_nulls;
 use crate::cli::order::view::{as_order, as_row};
 use crate::cli::output::{Console, list_in, present, rows};
-use crate::cli::request::next_cursor;
+use crate::cli::request::{PageArgs, next_cursor};
 use crate::cli::response::decode;
-use crate::client::Client;
+use crate::client::{Client, Reservation};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct HoldListArgs {
@@ -36,27 +33,32 @@ pub(in crate::cli) struct HoldListArgs {
     /// List only the sales that have units to ship.
     #[arg(long, conflicts_with_all = ["state", "unit"])]
     unshipped: bool,
-    /// Maximum number of holds to list.
-    #[arg(long, default_value_t = 100)]
-    limit: u32,
-    /// Continue from the cursor that the previous page printed.
-    #[arg(long)]
-    cursor: Option<String>,
+    #[command(flatten)]
+    page: PageArgs,
 }
 
 impl HoldListArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut columns = vec!["id", "state", "quantity", "sold", "buyer", "region", "expires_at"];
+        let item = self.item.or(self.item_named);
+        let query = query(&[
+            ("item", item.clone()),
+            ("buyer", self.buyer),
+            ("unit", self.unit.clone()),
+            ("state", self.state),
+            ("unshipped", self.unshipped.then(|| "true".to_owned())),
+        ]);
+        let path = format!("/v1/holds?{query}");
         let body = if self.unshipped {
-            self.joined_pages(client).await?
-        } else if self.item.is_some() || self.item_named.is_some() {
-            self.page(client, self.limit, self.cursor.clone()).await?
+            self.page.joined(client, &path, "holds", LIST_LIMIT_MAX).await?
+        } else if item.is_some() {
+            self.page.read(client, &path).await?
         } else if self.unit.is_some() {
             return Err(CliError::Usage("--unit needs the item that has the unit".into()));
         } else {
             columns.retain(|column| *column != "buyer");
             columns.insert(1, "item");
-            self.joined_pages(client).await?
+            self.page.joined(client, &path, "holds", LIST_LIMIT_MAX).await?
         };
         let holds = list_in(&body);
         columns.extend(present(holds, &["shipped", "came_back", "units", "replaced_by"]));
@@ -74,54 +76,13 @@ impl HoldListArgs {
         }
         Ok(())
     }
-
-    /// Joins pages, which may be short or empty, until the limit or the end is reached.
-    async fn joined_pages(&self, client: &Client) -> Result<Value, CliError> {
-        let (mut holds, mut cursor, mut left) = (Vec::new(), self.cursor.clone(), self.limit);
-        loop {
-            let page = self.page(client, left.min(LIST_LIMIT_MAX), cursor).await?;
-            let page: PageOfHolds<Value> = decode(&page)?;
-            left = left.saturating_sub(page.holds.len() as u32);
-            holds.extend(page.holds);
-            cursor = page.next_cursor;
-            if left == 0 || cursor.is_none() {
-                return Ok(without_nulls(json!({"holds": holds, "next_cursor": cursor})));
-            }
-        }
-    }
-
-    async fn page(
-        &self,
-        client: &Client,
-        limit: u32,
-        cursor: Option<String>,
-    ) -> Result<Value, CliError> {
-        let query = query(&[
-            ("item", self.item.clone().or_else(|| self.item_named.clone())),
-            ("buyer", self.buyer.clone()),
-            ("unit", self.unit.clone()),
-            ("state", self.state.clone()),
-            ("unshipped", self.unshipped.then(|| "true".to_owned())),
-            ("limit", Some(limit.to_string())),
-            ("cursor", cursor),
-        ]);
-        Ok(client.get(&format!("/v1/holds?{query}")).await?.body)
-    }
 }
 
 /// Tabulates sales with the number of units that each has left to ship.
 fn packing_list(sales: &[Value]) -> Result<Table, CliError> {
-    #[derive(Deserialize)]
-    struct PackedUnits {
-        sold: u64,
-        #[serde(default)]
-        shipped: u64,
-        #[serde(default)]
-        came_back: u64,
-    }
     let mut sales = sales.to_vec();
     for sale in sales.iter_mut().filter(|sale| sale.is_object()) {
-        let PackedUnits { sold, shipped, came_back } = decode(sale)?;
+        let Reservation { sold, shipped, came_back, .. } = decode(sale)?;
         sale["unshipped"] = sold.saturating_add(came_back).saturating_sub(shipped).into();
     }
     let mut columns = vec!["id", "item", "unshipped", "sold", "buyer"];

@@ -3,7 +3,6 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::outline::{HoldOutline, HoldStanding};
 use super::{placed, why_paid};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
@@ -11,7 +10,9 @@ use crate::cli::output::Console;
 use crate::cli::parse::{quantity, span_ms, whole_ms};
 use crate::cli::request::{KeyArg, with_key};
 use crate::cli::response::decode;
-use crate::client::{Client, HoldOrder, OrderLine, PlaceCall, Selection, SoldUnits};
+use crate::client::{
+    Client, HoldOrder, OrderLine, PlaceCall, Reservation, ReservationState, Selection, SoldUnits,
+};
 
 /// The flags that exclude `--returns`. Beside one of them, clap would waive a `requires`.
 const NO_EXCHANGE: [&str; 3] = ["replaces", "wait", "lines"];
@@ -139,25 +140,21 @@ impl PlaceArgs {
             Err(failed) => return placed(*failed).map(drop),
         };
         let hold: Value = raw.parse().map_err(CliError::Usage)?;
-        let HoldOutline { id, state, .. } = decode(&hold)?;
-        let is_waiting = state == HoldStanding::Waiting;
-        if !is_waiting {
-            placed(raw.clone().into_placing())?;
-        }
+        let Reservation { id, state, .. } = decode(&hold)?;
         console.object(&hold);
         if raw.replayed {
             console.message("(replayed: this key already created this hold)");
         }
-        if state == HoldStanding::Returned {
+        if state == ReservationState::Returned {
             console.message(&why_paid(&hold));
         }
-        if order.returns.is_some() && state == HoldStanding::Held {
+        if order.returns.is_some() && state == ReservationState::Held {
             console.message(&format!(
                 "the units go on sale if this hold expires. To keep them: holdfast hold confirm {}",
                 id
             ));
         }
-        if is_waiting {
+        if state == ReservationState::Waiting {
             console
                 .message(&format!("no units are set aside yet. To check: holdfast hold get {id}"));
         }

@@ -1,15 +1,17 @@
 //! `holdfast hold receipt` and `void`: the outcome of a placement's key.
 
 use clap::Args;
-use serde_json::Value;
 
-use super::outline::{HoldOutline, HoldStanding, ReceiptOutline};
 use super::{CART_IS_PAID, RESTORED_IS_PAID, query, why_paid};
+use crate::api::ReceiptState;
 use crate::cli::CliError;
 use crate::cli::order::view::{as_order, print_hold};
 use crate::cli::output::{Console, cell};
 use crate::cli::response::decode;
-use crate::client::{Client, is_cart, is_exchanged, is_restored_alone, path_segment};
+use crate::client::{
+    Client, KeyReceipt, Reservation, ReservationState, is_cart, is_exchanged, is_restored_alone,
+    path_segment,
+};
 
 /// A placement's idempotency key and its scope.
 #[derive(Debug, Args)]
@@ -41,17 +43,13 @@ impl ReceiptArgs {
         ]);
         let path = format!("/v1/receipts/{}?{query}", path_segment(&self.key));
         let body = client.get(&path).await?.body;
-        let receipt: ReceiptOutline<Value> = decode(&body)?;
-        if let Some(hold) = &receipt.hold
-            && as_order(hold).is_some()
-            && !console.is_json()
-        {
-            console.line(&format!("state: {}", receipt.state));
-            print_hold(console, hold);
+        if as_order(&body["hold"]).is_some() && !console.is_json() {
+            console.line(&format!("state: {}", cell(&body["state"])));
+            print_hold(console, &body["hold"]);
         } else {
             console.object(&body);
         }
-        if receipt.is_unused() {
+        if matches!(decode(&body), Ok(KeyReceipt { state: ReceiptState::NotFound, .. })) {
             console.message(
                 "no result yet, but an attempt may still be in flight: use `holdfast hold void` to \
                  settle it",
@@ -71,27 +69,30 @@ impl ReceiptArgs {
             return Ok(());
         };
         print_hold(console, &hold);
-        let HoldOutline { id, state, order: is_order, .. } = decode(&hold)?;
+        let Reservation { id, state, order: is_order, .. } = decode(&hold)?;
         let noun = if is_order { "order" } else { "hold" };
         let kind = if is_cart(&hold) && !is_order { "cart" } else { noun };
         let release = format!("holdfast {noun} release {id}");
         console.message(&match state {
-            HoldStanding::Waiting => {
+            ReservationState::Waiting => {
                 format!("the key had already joined the list. To leave it: {release}")
             }
-            HoldStanding::Held => {
+            ReservationState::Held => {
                 format!("the key had already created this {noun}. To release it: {release}")
             }
-            HoldStanding::Returned if is_order || is_exchanged(&hold) => why_paid(&hold),
-            HoldStanding::Returned if is_cart(&hold) => {
+            ReservationState::Returned if is_order || is_exchanged(&hold) => why_paid(&hold),
+            ReservationState::Returned if is_cart(&hold) => {
                 format!("{CART_IS_PAID}. To see the lines: holdfast hold get {id}")
             }
-            HoldStanding::Returned if is_restored_alone(&hold) => RESTORED_IS_PAID.to_owned(),
-            HoldStanding::Expired => format!(
+            ReservationState::Returned if is_restored_alone(&hold) => RESTORED_IS_PAID.to_owned(),
+            ReservationState::Expired => format!(
                 "the key had already created this {kind}, which is expired. A late payment may \
                  still buy it, so before a refund: {release}"
             ),
-            HoldStanding::Sold | HoldStanding::Returned | HoldStanding::Other => {
+            ReservationState::Sold
+            | ReservationState::Returned
+            | ReservationState::Released
+            | _ => {
                 let state = cell(&hold["state"]);
                 format!("the key had already created this {kind}, which is {state}")
             }

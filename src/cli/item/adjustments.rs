@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::barcodes::note_barcode;
 use super::includes::unchanged_parts;
-use super::outline::ItemOutline;
+use super::outline::{decode_item, find_item, parts_of};
 use super::sheet::print_note;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
@@ -15,8 +15,7 @@ use crate::cli::json::without_nulls;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::parse::{signed_units, total_units};
-use crate::cli::request::{KeyArg, fetch_as, invalid_field, item_path, next_cursor, with_key};
-use crate::cli::response::decode;
+use crate::cli::request::{KeyArg, invalid_field, item_path, next_cursor, with_key};
 use crate::client::{CallError, Client, Problem};
 
 #[derive(Debug, Args)]
@@ -139,7 +138,7 @@ impl AdjustArgs {
             Err(CallError::Refused(problem)) => problem,
             answered => {
                 let body = answered?.body;
-                let parts = decode::<ItemOutline>(&body).unwrap_or_default().parts();
+                let parts = decode_item(&body).map(parts_of).unwrap_or_default();
                 if let Some(note) = unchanged_parts(&item, &parts) {
                     print_note(&note, console);
                 }
@@ -195,8 +194,7 @@ fn is_about_the_amount(problem: &Problem) -> bool {
 }
 
 async fn has_several_regions(client: &Client, item: &str) -> bool {
-    let found = fetch_as::<ItemOutline>(client, &item_path(item, "")).await;
-    found.is_ok_and(|item| item.regions.len() > 1)
+    matches!(find_item(client, item).await, Ok(Some(item)) if item.regions.len() > 1)
 }
 
 /// Adds advice to a refusal of a total that would no longer cover the regions' quotas.

@@ -7,25 +7,23 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use http::Method;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 use super::barcodes::note_barcode;
 use super::includes::spelled;
-use super::outline::ForcedPause;
+use super::outline::{ForcedPause, decode_item};
 use super::rules::RuleArgs;
 use super::{find, layout, mode};
+use crate::api::RegionSpec;
 use crate::cli::CliError;
-use crate::cli::hall::PlannedSections;
 use crate::cli::link::regions::links_of;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, cell};
 use crate::cli::parse::total_units;
-use crate::cli::request::{fetch_as, item_path, repeatable};
+use crate::cli::request::{item_path, repeatable};
 use crate::cli::response::decode;
-use crate::client::{BundlePart, CallError, Client};
+use crate::client::{CallError, Client, ItemDefinition, ItemInfo};
 
 /// The JSON pointer of each rule in a definition, and its flag.
 const RULES: [(&str, &str); 10] = [
@@ -92,20 +90,18 @@ async fn create(
             console.message(&format!("{item} is being deleted and will then be created again"));
         }
         Some(found) => {
-            let total_of = |item: &Value| decode(item).map(|it: ComparedItem| it.total);
-            let has_other_total = total_of(&requested)? != total_of(&found)?;
+            let mut total = decode_item(&found)?.total.cast_signed();
+            let has_other_total = requested["total"] != total;
             let is_distinct = has_other_total && has_sections(client, item).await?;
-            let mut compared = found.clone();
             // Making up for a transfer would put its units on sale in two clusters.
             if has_other_total && let Some(links) = links_of(client, item).await? {
-                let (total, quota) =
-                    (links.total, i64::try_from(links.quota()).unwrap_or(i64::MAX));
+                total = i64::try_from(links.quota()).unwrap_or(i64::MAX);
                 console.message(&format!(
-                    "{item} is linked: its total is {total}, or {quota} without its transfers"
+                    "{item} is linked: its total is {}, or {total} without its transfers",
+                    links.total
                 ));
-                compared["total"] = quota.into();
             }
-            if let Some(message) = difference(item, &requested, &compared, is_distinct)? {
+            if let Some(message) = difference(item, &requested, &found, total, is_distinct)? {
                 return Err(CliError::Broken(message));
             }
             console.message(&format!("{item} exists already, as asked: nothing was changed"));
@@ -127,40 +123,12 @@ async fn create(
 }
 
 async fn has_sections(client: &Client, item: &str) -> Result<bool, CallError> {
-    match fetch_as::<PlannedSections>(client, &item_path(item, "/sections")).await {
-        Ok(plan) => Ok(!plan.sections.is_empty()),
+    match client.sections(item).await {
+        Ok(sections) => Ok(!sections.is_empty()),
         // An older node does not have the route.
         Err(CallError::Refused(_)) => Ok(false),
         Err(error) => Err(error),
     }
-}
-
-/// The settings beside [`RULES`], of a request or of an existing item. A request has only those
-/// whose flags were given.
-#[derive(Deserialize)]
-struct ComparedItem {
-    total: Option<i64>,
-    buckets: Option<usize>,
-    layout: Option<ComparedLayout>,
-    buyer_required: Option<bool>,
-    waiting: Option<IgnoredAny>,
-    includes: Option<Vec<BundlePart>>,
-    sold_retention_ms: Option<u64>,
-    metadata: Option<Map<String, Value>>,
-    #[serde(default)]
-    regions: BTreeMap<String, ComparedRegion>,
-}
-
-#[derive(Deserialize)]
-struct ComparedLayout {
-    buckets: Vec<IgnoredAny>,
-}
-
-#[derive(Deserialize)]
-struct ComparedRegion {
-    quota: u64,
-    floor: Option<u64>,
-    buckets: Option<u64>,
 }
 
 /// The differences between an existing item and the request.
@@ -184,19 +152,20 @@ fn difference(
     item: &str,
     requested: &Value,
     found: &Value,
+    own_total: i64,
     is_distinct: bool,
 ) -> Result<Option<String>, CallError> {
     let item = &shell_quote(item);
     let mut all = Difference::default();
-    let (wanted, has): (ComparedItem, ComparedItem) = (decode(requested)?, decode(found)?);
+    let (wanted, has) = (decode::<ItemDefinition>(requested)?, decode_item(found)?);
     // A distinct item is created with a total of 0, which its sections then raise.
     let total = wanted.total.filter(|total| !is_distinct || *total > 0);
-    if let Some((requested, is)) = total.zip(has.total).filter(|(requested, is)| requested != is) {
-        all.add("--total", &requested.to_string(), Some(&json!(is)));
+    if let Some(requested) = total.map(u64::cast_signed).filter(|total| *total != own_total) {
+        all.add("--total", &requested.to_string(), Some(&json!(own_total)));
         all.remedies.push(if is_distinct {
             format!("holdfast item sections {item} --file …   # the sections set the total")
         } else {
-            format!("holdfast item adjust {item} --delta {}", requested - is)
+            format!("holdfast item adjust {item} --delta {}", requested - own_total)
         });
     }
     compare_buckets(item, &wanted, &has, &mut all);
@@ -208,8 +177,8 @@ fn difference(
             set.push_str(&format!(" {flag} {}", shell_quote(&cell(requested))));
         }
     }
-    let is_required = has.buyer_required == Some(true);
-    if let Some(requested) = wanted.buyer_required.filter(|requested| *requested != is_required) {
+    let is_required = has.buyer_required;
+    if let Some(requested) = requested.get("buyer_required").filter(|flag| **flag != is_required) {
         all.add("--buyer-required", &requested.to_string(), Some(&json!(is_required)));
         set.push_str(&format!(" --buyer-required={requested}"));
     }
@@ -219,13 +188,18 @@ fn difference(
         all.lines.push(format!("{flag}: it has {has} waiting list"));
         set.push_str(&format!(" {flag}"));
     }
-    set.extend(compare_parts(&wanted, &has, &mut all));
+    if wanted.ships.is_some_and(|ships| ships != has.ships) {
+        let (flag, does) = if has.ships { ("--no-shipping", "") } else { ("--shipping", "never ") };
+        all.lines.push(format!("{flag}: it {does}ships"));
+        set.push_str(&format!(" {flag}"));
+    }
+    set.extend(requested.get("includes").and_then(|_| compare_parts(&wanted, &has, &mut all)));
     set.extend(compare_retention(&wanted, &has, &mut all));
-    for (name, requested) in wanted.metadata.iter().flatten() {
-        let is = has.metadata.as_ref().and_then(|metadata| metadata.get(name));
+    for (name, requested) in &wanted.metadata {
+        let is = has.metadata.get(name);
         if is != Some(requested) {
-            all.add("--metadata", &format!("{name}={}", cell(requested)), is);
-            set.push_str(&format!(" --metadata '{name}={}'", cell(requested)));
+            all.add("--metadata", &format!("{name}={requested}"), Some(&json!(is)));
+            set.push_str(&format!(" --metadata '{name}={requested}'"));
         }
     }
     if !set.is_empty() {
@@ -242,14 +216,14 @@ fn difference(
     )))
 }
 
-/// Compares the parts in any order, if the request specifies them. Returns the flags that set them.
+/// Compares the parts in any order. Returns the flags that set them.
 fn compare_parts(
-    requested: &ComparedItem,
-    found: &ComparedItem,
+    requested: &ItemDefinition,
+    found: &ItemInfo,
     all: &mut Difference,
 ) -> Option<String> {
-    let wanted = spelled(requested.includes.as_ref()?);
-    let has = spelled(found.includes.as_deref().unwrap_or_default());
+    let wanted = spelled(&requested.includes);
+    let has = spelled(&found.includes);
     if wanted.len() == has.len() && has.iter().all(|part| wanted.contains(part)) {
         return None;
     }
@@ -266,8 +240,8 @@ fn compare_parts(
 
 /// Compares the retention of sales, if the request specifies it. Returns the flag that sets it.
 fn compare_retention(
-    requested: &ComparedItem,
-    found: &ComparedItem,
+    requested: &ItemDefinition,
+    found: &ItemInfo,
     all: &mut Difference,
 ) -> Option<String> {
     let has = found.sold_retention_ms;
@@ -278,16 +252,11 @@ fn compare_retention(
 }
 
 /// Compares buckets and regions, if the request specifies them.
-fn compare_buckets(
-    item: &str,
-    requested: &ComparedItem,
-    found: &ComparedItem,
-    all: &mut Difference,
-) {
+fn compare_buckets(item: &str, requested: &ItemDefinition, found: &ItemInfo, all: &mut Difference) {
     let regions = &found.regions;
     if let Some(wanted) = requested.buckets {
-        let has = found.layout.as_ref().map_or(0, |layout| layout.buckets.len());
-        if regions.len() != 1 || wanted != has {
+        let has = found.layout.buckets.len();
+        if regions.len() != 1 || usize::from(wanted) != has {
             let all_in = if regions.len() > 1 { " in several regions" } else { "" };
             let is = format!("{has}{all_in}, and cannot be changed");
             all.add("--buckets", &wanted.to_string(), Some(&json!(is)));
@@ -296,7 +265,7 @@ fn compare_buckets(
             ));
         }
     }
-    let names = |regions: &BTreeMap<String, ComparedRegion>| {
+    let names = |regions: &BTreeMap<String, RegionSpec>| {
         regions.iter().map(|(name, one)| format!("{name}={}", spread(one))).collect::<Vec<_>>()
     };
     let (wanted, has) = (names(&requested.regions), names(regions));
@@ -306,9 +275,9 @@ fn compare_buckets(
     }
 }
 
-/// Formats a region as `QUOTA:FLOOR:BUCKETS`, with defaults filled in.
-fn spread(ComparedRegion { quota, floor, buckets }: &ComparedRegion) -> String {
-    format!("{quota}:{}:{}", floor.unwrap_or(0), buckets.unwrap_or(1))
+/// Formats a region as `QUOTA:FLOOR:BUCKETS`.
+fn spread(RegionSpec { quota, floor, buckets }: &RegionSpec) -> String {
+    format!("{quota}:{floor}:{buckets}")
 }
 
 #[cfg(test)]
@@ -319,7 +288,9 @@ mod tests {
         json!({
             "total": 100, "limit_per_buyer": 2, "hold": {"ttl_ms": 5, "max_extends": 1},
             "regions": {"default": {"quota": 100, "floor": 0, "buckets": 1}},
-            "layout": {"buckets": [{"id": 0}]}, "metadata": {"a": "b"},
+            "layout": {"home_shard": 0, "buckets": [{"id": 0, "shard": 0, "region_ordinal": 0}]},
+            "metadata": {"a": "b"}, "item": "x", "number": 1, "state": "open", "revision": 1,
+            "default_region": "default", "created_at": "2026-01-01T00:00:00Z",
         })
     }
 
@@ -330,7 +301,11 @@ mod tests {
             json!({"total": 100, "limit_per_buyer": 2, "metadata": {"a": "b"}, "buckets": 1}),
             json!({"total": 100, "hold": {"ttl_ms": 5}, "regions": {"default": {"quota": 100}}}),
         ] {
-            assert_eq!(difference("x", &requested, &ticket(), false).unwrap(), None, "{requested}");
+            assert_eq!(
+                difference("x", &requested, &ticket(), 100, false).unwrap(),
+                None,
+                "{requested}"
+            );
         }
     }
 
@@ -353,7 +328,7 @@ mod tests {
             (json!({"regions": {"eu": {"quota": 100}}}), "--region eu=100:0:1", "item regions x"),
         ] {
             let response =
-                difference("x", &requested, &ticket(), false).unwrap().expect("it differs");
+                difference("x", &requested, &ticket(), 100, false).unwrap().expect("it differs");
             assert!(response.contains(line) && response.contains(help), "{requested}: {response}");
             assert!(response.contains("nothing was changed"), "{response}");
         }

@@ -62,11 +62,6 @@ pub(in crate::cli) struct DrawArgs {
 }
 
 #[derive(Deserialize)]
-struct RevealedDraw {
-    key: String,
-}
-
-#[derive(Deserialize)]
 struct DrawOutline {
     value: Option<String>,
     #[serde(default)]
@@ -78,7 +73,7 @@ impl DrawArgs {
         let path = item_path(&self.item, "/draw");
         if self.key {
             let draw = send(client, Method::POST, &format!("{path}/key"), None).await?;
-            let RevealedDraw { key } = decode(&draw)?;
+            let key: String = decode(&draw["key"])?;
             console.report(&draw, || key);
             stdout::warn_if_public(console, "the draw's key");
             return Ok(());

@@ -11,19 +11,16 @@ use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
 use super::mode;
-use super::outline::{ItemOutline, ListedName, StockOutline};
+use super::outline::{ListedName, decode_item, parts_of, read_stock};
 use crate::api::LIST_LIMIT_MAX;
-use crate::cli::hold::outline::{HoldOutline, PageOfHolds};
 use crate::cli::link::regions::links_of;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::{counted, listed};
 use crate::cli::output::{Console, escape_controls, prompt};
-use crate::cli::request::{
-    availability_path, fetch_as, for_each_listed, item_path, repeatable, send,
-};
+use crate::cli::request::{for_each_listed, item_path, next_cursor, repeatable, send};
 use crate::cli::response::decode;
 use crate::cli::{CliError, GlobalArgs, with_wait_notice};
-use crate::client::{CallError, Client, path_segment};
+use crate::client::{CallError, Client, ItemInfo, Reservation, path_segment};
 
 /// The most bundles and orders that a message names.
 const NAMED_MAX: usize = 10;
@@ -126,10 +123,9 @@ impl Ending {
 impl Dependents {
     /// Surveys an item. Says on stderr which parts could not be read.
     async fn of(client: &Client, item: &str, console: Console) -> Result<Dependents, CliError> {
-        let (stock_path, path) = (availability_path(item), item_path(item, ""));
         let (stock, definition, bundles, links, orders) = tokio::join!(
-            fetch_as::<StockOutline>(client, &stock_path),
-            fetch_as::<ItemOutline>(client, &path),
+            read_stock(client, item),
+            async { decode_item(&client.get(&item_path(item, "")).await?.body) },
             bundles_with(client, item),
             links_of(client, item),
             unshipped_orders(client, item),
@@ -138,22 +134,23 @@ impl Dependents {
             Err(CallError::Refused(problem)) if problem.status < 500 => {
                 return Err(CliError::Refused(problem));
             }
-            read => read.map_err(CliError::from),
+            read => read.map(Some).map_err(CliError::from),
         };
         let mut all = Dependents::default();
         let stock = all.checked("stock", stock.map_err(CliError::from), console);
         let definition = all.checked("rules", definition, console);
         let links = all.checked("links", links.map_err(CliError::from), console);
-        let parts = definition.includes.into_iter().map(|part| part.item);
+        let ships = definition.as_ref().is_none_or(|item| item.ships);
+        let orders = if ships { orders } else { Ok(Vec::new()) };
         Ok(Dependents {
             bundles: all.checked("bundles", bundles, console),
-            parts: parts.collect(),
             sold: stock.sold,
-            unshipped: stock.unshipped(),
+            unshipped: if ships { stock.sold.saturating_sub(stock.shipped) } else { 0 },
             unshipped_orders: all.checked("orders", orders.map_err(CliError::from), console),
             held: stock.held,
-            waiting_holds: stock.waiting_holds,
-            has_draw: definition.draw.is_some(),
+            waiting_holds: stock.waiting_holds.unwrap_or(0),
+            has_draw: definition.as_ref().is_some_and(|item| item.draw.is_some()),
+            parts: definition.map(parts_of).unwrap_or_default(),
             has_sections: stock.named_units,
             links: links.as_ref().map_or(0, |own| own.links.len()),
             linked_units: links.map_or(0, |own| own.free),
@@ -242,7 +239,7 @@ async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, C
     }
     let part: String = part.nfc().collect();
     for_each_listed(client, &format!("/v1/items?limit={LIST_LIMIT_MAX}"), async |item| {
-        let ItemOutline { item, includes, .. } = decode(item)?;
+        let ItemInfo { item, includes, .. } = decode_item(item)?;
         if includes.iter().any(|it| it.item == part) {
             names.insert(item);
         }
@@ -257,13 +254,14 @@ async fn unshipped_orders(client: &Client, item: &str) -> Result<Vec<UnshippedOr
     let path = format!("/v1/holds?item={}&state=sold&limit={LIST_LIMIT_MAX}", path_segment(item));
     let (mut orders, mut cursor) = (Vec::new(), String::new());
     for _ in 0..SALE_PAGES_MAX {
-        let page: PageOfHolds = fetch_as(client, &format!("{path}{cursor}")).await?;
-        for HoldOutline { id, sold, shipped, buyer, reference, .. } in page.holds {
+        let page = client.get(&format!("{path}{cursor}")).await?.body;
+        let sales: Vec<Reservation> = decode(&page["holds"])?;
+        for Reservation { id, sold, shipped, buyer, reference, .. } in sales {
             if sold > shipped {
                 orders.push(UnshippedOrder { id, unshipped: sold - shipped, buyer, reference });
             }
         }
-        match page.next_cursor.as_deref().filter(|_| orders.len() < NAMED_MAX) {
+        match next_cursor(&page).filter(|_| orders.len() < NAMED_MAX) {
             Some(next) => cursor = format!("&cursor={}", path_segment(next)),
             None => break,
         }

@@ -10,19 +10,18 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use serde_json::{Map, Value};
 
-use super::outline::{ItemOutline, StockOutline};
+use super::outline::{buckets_of, decode_item, decode_stock};
 use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
 use super::sheet::guard::UserCell;
 use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
-use crate::api::LIST_LIMIT_MAX;
+use crate::api::{ItemState, LIST_LIMIT_MAX};
 use crate::cli::CliError;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, progress};
 use crate::cli::request::{availability_path, for_each_listed};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, ItemInfo, StockRow};
 use crate::server::whole_file::write_whole;
 
 /// The columns of a count sheet.
@@ -63,19 +62,19 @@ impl ExportArgs {
     }
 }
 
-/// Returns the columns and the rows. [`DETAIL_COLUMNS`] and the last rule, the retention, are left
+/// Returns the columns and the rows. [`DETAIL_COLUMNS`] and each of the last two rules are left
 /// out if no item has a value in them.
 fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>) {
     let rules = COLUMNS[1..].iter().map(|column| column.name);
     let mut header: Vec<_> =
         ["item", "total"].into_iter().chain(STOCK_COLUMNS).chain(rules).collect();
-    let first = header.len() - 1;
+    let first = header.len() - 2;
     header.extend(DETAIL_COLUMNS);
-    // The retention moves to the end, so that it shifts no column that a script reads by position.
-    header[first..].rotate_left(1);
-    rows.iter_mut().for_each(|row| row[first..].rotate_left(1));
-    let last = header.len() - 1;
-    for optional in [last..header.len(), first..last] {
+    // These rules move to the end, so that they shift no column that a script reads by position.
+    header[first..].rotate_left(2);
+    rows.iter_mut().for_each(|row| row[first..].rotate_left(2));
+    let end = header.len();
+    for optional in [end - 1..end, end - 2..end - 1, first..end - 2] {
         if rows.iter().all(|row| row[optional.clone()].iter().all(Value::is_null)) {
             rows.iter_mut().for_each(|row| drop(row.drain(optional.clone())));
             header.drain(optional);
@@ -90,14 +89,14 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     let (mut bundles, mut stopped) = (0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        let outline: ItemOutline = decode(item)?;
-        let item = with_buckets(item.clone(), &outline);
-        has_regions |= outline.buckets().is_none() || outline.default_region != "default";
-        has_settings |= outline.waiting.is_some() || outline.draw.is_some();
-        bundles += usize::from(!outline.includes.is_empty());
-        stopped += usize::from(outline.state != "open");
+        let info = decode_item(item)?;
+        let item = with_buckets(item.clone(), &info);
+        has_regions |= buckets_of(&info).is_none() || info.default_region != "default";
+        has_settings |= info.waiting.is_some() || info.draw.is_some();
+        bundles += usize::from(!info.includes.is_empty());
+        stopped += usize::from(info.state != ItemState::Open);
         let rules: Vec<Value> = COLUMNS[1..].iter().map(|column| column.read(&item)).collect();
-        items.push((outline.item, rules));
+        items.push((info.item, rules));
         bar.inc_length(1);
         Ok(())
     })
@@ -150,7 +149,7 @@ async fn read_row(
     rules: Vec<Value>,
 ) -> Result<Option<(Vec<Value>, bool)>, CallError> {
     let Some(stock) = find(client, &availability_path(&item)).await? else { return Ok(None) };
-    let StockOutline { total, on_hand, earmarked, named_units, .. } = decode(&stock)?;
+    let StockRow { total, on_hand, earmarked, named_units, .. } = decode_stock(&stock)?;
     let figures = STOCK_COLUMNS.map(|name| stock[name].clone());
     let first = [Value::from(item), total.into()];
     let details = DETAIL_COLUMNS.map(|name| match name {
@@ -168,7 +167,7 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     let (mut items, mut left_out, mut bundles) = (Vec::new(), 0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        let ItemOutline { item, revision, includes, layout, .. } = decode(item)?;
+        let ItemInfo { item, revision, includes, layout, .. } = decode_item(item)?;
         bundles += usize::from(!includes.is_empty());
         match layout.buckets.len() {
             1 => items.push((item, revision)),

@@ -19,6 +19,7 @@ use tokio::sync::OnceCell;
 
 use super::concurrency;
 use super::lookalikes::Lookalikes;
+use super::outline::decode_item;
 use super::sheet::list::{SheetRow, read_list};
 use super::sheet::mapping::MappingArgs;
 use super::sheet::{SkippedRow, print_note};
@@ -26,7 +27,6 @@ use crate::cli::CliError;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls, progress};
 use crate::cli::request::repeatable;
-use crate::cli::response::decode;
 use crate::client::Client;
 use count::CountArgs;
 use largest::LargestChanges;
@@ -159,7 +159,7 @@ impl<'a> ImportRun<'a> {
     /// Records the signs that a row puts other units on sale than its author meant.
     async fn take_notes(&self, row: &SheetRow, item: Option<&Value>) -> Result<(), CliError> {
         let notes = match item {
-            Some(item) => figures::of_item(self.client, row, &decode(item)?).await?,
+            Some(item) => figures::of_item(self.client, row, &decode_item(item)?).await?,
             None => {
                 let read = || Box::pin(Lookalikes::read(self.client, self.rows));
                 let lookalike = self.lookalikes.get_or_try_init(read).await?.note(row);

@@ -3,12 +3,10 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::outline::ItemOutline;
+use super::outline::{decode_item, find_item, parts_of};
 use crate::cli::output::Console;
 use crate::cli::output::format::listed;
 use crate::cli::parse::quantity;
-use crate::cli::request::{fetch_as, item_path};
-use crate::cli::response::decode;
 use crate::client::{BundlePart, Client};
 
 #[derive(Debug, Default, Args)]
@@ -60,10 +58,8 @@ pub(super) fn unchanged_parts(item: &str, parts: &[String]) -> Option<String> {
 /// Warns of each part with several regions, because a bundle uses only one. The bundle is already
 /// defined, so a failed read is no error.
 pub(super) async fn warn_of_regions(client: &Client, bundle: &Value, console: Console) {
-    for part in decode::<ItemOutline>(bundle).unwrap_or_default().parts() {
-        let Ok(found) = fetch_as::<ItemOutline>(client, &item_path(&part, "")).await else {
-            return;
-        };
+    for part in decode_item(bundle).map(parts_of).unwrap_or_default() {
+        let Ok(Some(found)) = find_item(client, &part).await else { return };
         if found.regions.len() > 1 {
             console.message(&format!(
                 "warning: the bundle takes {part:?} from its default region {:?} for every buyer, \

@@ -1,96 +1,64 @@
-//! The members of an item and of its stock that commands decide by.
-//!
-//! The client's released types refuse a newer node's states and rules, and these do not. A member
-//! has a default only if a node may leave it out.
+//! Reads items and their stock into the client's types, also from an older or a newer node.
 
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::api::{Layout, Timestamp};
-use crate::cli::request::{availability_path, find_as};
-use crate::client::{BundlePart, CallError, Client};
+use crate::api::{ItemState, SaleState};
+use crate::cli::request::{availability_path, item_path};
+use crate::cli::response::decode;
+use crate::client::{CallError, Client, ItemInfo, StockRow};
 
-/// An item, as `GET /v1/items/{item}` shows it.
-#[derive(Default, Deserialize)]
-pub(in crate::cli) struct ItemOutline {
-    pub(super) item: String,
-    pub(super) state: String,
-    pub(super) total: u64,
-    pub(super) revision: u64,
-    pub(super) default_region: String,
-    pub(in crate::cli) regions: BTreeMap<String, IgnoredAny>,
-    pub(super) layout: Layout,
-    #[serde(default)]
-    pub(super) includes: Vec<BundlePart>,
-    pub(super) waiting: Option<IgnoredAny>,
-    pub(super) draw: Option<IgnoredAny>,
-    pub(super) sold_retention_ms: Option<u64>,
+pub(in crate::cli) fn decode_item(body: &Value) -> Result<ItemInfo, CallError> {
+    ItemInfo::read(with_known_state::<ItemState>(body))
 }
 
-impl ItemOutline {
-    /// Returns the names of a bundle's parts.
-    pub(super) fn parts(&self) -> Vec<String> {
-        self.includes.iter().map(|part| part.item.clone()).collect()
-    }
+pub(in crate::cli) async fn find_item(
+    client: &Client,
+    item: &str,
+) -> Result<Option<ItemInfo>, CallError> {
+    client.find(&item_path(item, "")).await?.as_ref().map(decode_item).transpose()
+}
 
-    /// Returns the number of buckets, unless the item has several regions.
-    pub(super) fn buckets(&self) -> Option<usize> {
-        (self.regions.len() == 1).then_some(self.layout.buckets.len())
+/// Reads an availability or a row of stock. An older node's lacks two figures, which read as 0.
+pub(super) fn decode_stock(body: &Value) -> Result<StockRow, CallError> {
+    let mut body = with_known_state::<SaleState>(body);
+    if let Some(figures) = body.as_object_mut() {
+        figures.entry("shipped").or_insert(0.into());
+        figures.entry("revision").or_insert(0.into());
     }
+    decode(&body)
+}
+
+/// Reads the current figures. An item that does not exist has no units.
+pub(in crate::cli) async fn read_stock(client: &Client, item: &str) -> Result<StockRow, CallError> {
+    let stock = client.find(&availability_path(item)).await?;
+    stock.as_ref().map_or(Ok(StockRow::default()), decode_stock)
+}
+
+/// The released enums cannot grow, so a newer node's state counts as paused.
+fn with_known_state<S: DeserializeOwned>(body: &Value) -> Value {
+    let mut body = body.clone();
+    if let Some(state) = body.get_mut("state").filter(|state| decode::<S>(state).is_err()) {
+        *state = "paused".into();
+    }
+    body
+}
+
+/// Returns the names of a bundle's parts.
+pub(super) fn parts_of(item: ItemInfo) -> Vec<String> {
+    item.includes.into_iter().map(|part| part.item).collect()
+}
+
+/// Returns the number of buckets, unless the item has several regions.
+pub(super) fn buckets_of(item: &ItemInfo) -> Option<usize> {
+    (item.regions.len() == 1).then_some(item.layout.buckets.len())
 }
 
 /// An entry of any list of items.
-#[derive(Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(in crate::cli) struct ListedName {
     pub(in crate::cli) item: String,
-}
-
-/// An item's availability, or its row in `GET /v1/stock`.
-#[derive(Default, Deserialize)]
-pub(in crate::cli) struct StockOutline {
-    pub(in crate::cli) item: String,
-    pub(in crate::cli) total: u64,
-    pub(in crate::cli) available: u64,
-    pub(in crate::cli) held: u64,
-    pub(in crate::cli) sold: u64,
-    pub(in crate::cli) earmarked: u64,
-    pub(in crate::cli) in_transit: u64,
-    /// `None` from an older node.
-    pub(in crate::cli) revision: Option<u64>,
-    /// `None` from an older node.
-    pub(in crate::cli) shipped: Option<u64>,
-    /// `None` for an item that is not tracked.
-    pub(in crate::cli) on_hand: Option<i64>,
-    #[serde(default)]
-    pub(in crate::cli) allowance: i64,
-    /// Present for a tracked item, and for any other while it has a deficit.
-    pub(in crate::cli) short: Option<u64>,
-    #[serde(default)]
-    pub(in crate::cli) waiting_holds: u64,
-    #[serde(default)]
-    pub(in crate::cli) named_units: bool,
-    pub(in crate::cli) limited_by: Option<String>,
-    /// Empty without `detail=buckets`.
-    #[serde(default)]
-    pub(in crate::cli) buckets: Vec<IgnoredAny>,
-}
-
-impl StockOutline {
-    /// Reads the current figures. An item that does not exist has no units.
-    pub(in crate::cli) async fn read(
-        client: &Client,
-        item: &str,
-    ) -> Result<StockOutline, CallError> {
-        Ok(find_as(client, &availability_path(item)).await?.unwrap_or_default())
-    }
-
-    /// Returns the units that are sold and not shipped.
-    pub(super) fn unshipped(&self) -> u64 {
-        self.sold.saturating_sub(self.shipped.unwrap_or(0))
-    }
 }
 
 /// The causes of a pause that `item resume` cannot end.
@@ -105,16 +73,4 @@ impl ForcedPause {
     pub(super) fn applies_to(self, item: &Value) -> bool {
         ForcedPause::deserialize(item).is_ok_and(|cause| cause == self)
     }
-}
-
-/// The sale window of an item that has one.
-#[derive(Deserialize)]
-pub(in crate::cli) struct ItemWindow {
-    pub(in crate::cli) sale: Option<WindowEnds>,
-}
-
-#[derive(Default, Deserialize)]
-pub(in crate::cli) struct WindowEnds {
-    pub(in crate::cli) opens_at: Option<Timestamp>,
-    pub(in crate::cli) closes_at: Option<Timestamp>,
 }

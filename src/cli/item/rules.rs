@@ -52,6 +52,13 @@ pub(in crate::cli) struct RuleArgs {
     /// set, older sales are forgotten for good.
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     sold_retention: Option<u64>,
+    /// Keep the item off pick lists, as for a ticket or a gift card. The return of a whole order
+    /// never writes it off. This applies to lines that are placed from now on.
+    #[arg(long)]
+    no_shipping: bool,
+    /// Undo --no-shipping.
+    #[arg(long, conflicts_with = "no_shipping")]
+    shipping: bool,
     /// Attach your own metadata (repeatable).
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     metadata: Vec<(String, String)>,
@@ -97,6 +104,9 @@ impl RuleArgs {
         if let Some(ms) = self.sold_retention {
             definition.insert("sold_retention_ms".to_owned(), json!(ms));
         }
+        if self.shipping || self.no_shipping {
+            definition.insert("ships".to_owned(), json!(self.shipping));
+        }
         if let Some(required) = self.buyer_required {
             definition.insert("buyer_required".to_owned(), json!(required));
         }
@@ -135,6 +145,8 @@ mod tests {
             closes_at: None,
             draw_source: None,
             sold_retention: None,
+            no_shipping: false,
+            shipping: false,
             metadata: vec![("a".into(), "b".into())],
         };
         let mut body = Map::new();

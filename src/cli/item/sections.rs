@@ -15,7 +15,7 @@ use unicode_normalization::UnicodeNormalization;
 use super::lookalikes::skeleton;
 use crate::api::{Problem, ProblemKind};
 use crate::cli::CliError;
-use crate::cli::hall::{ChartRow, PlannedSections, section_path};
+use crate::cli::hall::{ChartRow, section_path};
 use crate::cli::json::read_input;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::counted;
@@ -76,7 +76,7 @@ impl SectionsArgs {
             self.apply(client, console, file).await?;
         }
         let plan = client.get(&item_path(&self.item, "/sections")).await?.body;
-        let PlannedSections::<Value> { mut sections } = decode(&plan)?;
+        let mut sections: Vec<Value> = decode(&plan["sections"])?;
         let mut has_requests = false;
         for row in &mut sections {
             let (section, limits): (Section, SectionLimits) = (decode(row)?, decode(row)?);
@@ -101,7 +101,7 @@ impl SectionsArgs {
             console
                 .message(&format!("create the item first: holdfast item create {item} --total 0"));
         }
-        let PlannedSections { sections } = decode(&before?.body)?;
+        let sections: Vec<Value> = decode(&before?.body["sections"])?;
         let named = |live: Value| decode(&live).map(|it: Section| (it.section, live));
         let before = sections.into_iter().map(named).collect::<Result<Vec<_>, _>>()?;
         check(&wanted, &before, console)?;

@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde::Deserialize;
+use serde_json::Value;
 
 use super::concurrency;
-use super::outline::StockOutline;
+use super::outline::decode_stock;
 use crate::cli::CliError;
 use crate::cli::output::progress;
-use crate::cli::request::{availability_path, fetch_as, find_as};
+use crate::cli::request::availability_path;
+use crate::cli::response::decode;
 use crate::client::{Client, path_segment};
 use crate::server::http::NAMED_ITEMS_MAX;
 
@@ -35,22 +36,25 @@ pub(super) struct ShelfReading {
 }
 
 impl ShelfReading {
-    fn of(stock: &StockOutline) -> Result<ShelfReading, CliError> {
-        let (Some(shipped), Some(revision)) = (stock.shipped, stock.revision) else {
+    /// Returns the item's name and its figures.
+    fn of(body: &Value) -> Result<(String, ShelfReading), CliError> {
+        let stock = decode_stock(body)?;
+        if body.get("shipped").and(body.get("revision")).is_none() {
             let message = "the cluster does not report `shipped` and `revision`, so it cannot take \
                            counts: upgrade it";
             return Err(CliError::Usage(message.to_owned()));
-        };
-        Ok(ShelfReading {
+        }
+        let reading = ShelfReading {
             on_hand: stock.on_hand,
-            allowance: stock.allowance,
-            shipped,
-            revision,
+            allowance: stock.allowance.unwrap_or(0),
+            shipped: stock.shipped,
+            revision: stock.revision,
             total: stock.total,
             held: stock.held,
-            unshipped: stock.unshipped(),
-            is_countable: !stock.named_units && stock.buckets.len() <= 1,
-        })
+            unshipped: stock.sold.saturating_sub(stock.shipped),
+            is_countable: !stock.named_units && stock.buckets.is_none_or(|all| all.len() <= 1),
+        };
+        Ok((stock.item, reading))
     }
 }
 
@@ -59,8 +63,8 @@ pub(super) async fn read_current(
     client: &Client,
     item: &str,
 ) -> Result<Option<ShelfReading>, CliError> {
-    let stock = find_as(client, &(availability_path(item) + "&detail=buckets")).await?;
-    stock.as_ref().map(ShelfReading::of).transpose()
+    let stock = client.find(&(availability_path(item) + "&detail=buckets")).await?;
+    stock.map(|stock| Ok(ShelfReading::of(&stock)?.1)).transpose()
 }
 
 /// Reads the figures of each name from a node's replicas, which may lag or still lack the item.
@@ -95,11 +99,7 @@ async fn read_page(
     path: String,
     names: &[&str],
 ) -> Result<Vec<Option<ShelfReading>>, CliError> {
-    #[derive(Deserialize)]
-    struct PageOfStock {
-        items: Vec<StockOutline>,
-    }
-    let PageOfStock { items } = fetch_as(client, &path).await?;
-    let found: HashMap<_, _> = items.iter().map(|it| (it.item.as_str(), it)).collect();
-    names.iter().map(|name| found.get(name).copied().map(ShelfReading::of).transpose()).collect()
+    let items: Vec<Value> = decode(&client.get(&path).await?.body["items"])?;
+    let found = items.iter().map(ShelfReading::of).collect::<Result<HashMap<_, _>, _>>()?;
+    Ok(names.iter().map(|name| found.get(*name).copied()).collect())
 }

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use super::includes::spelled;
-use super::outline::{ItemOutline, ListedName};
+use super::outline::{ListedName, decode_item};
 use crate::cli::CliError;
 use crate::cli::output::format::exact_span;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::request::{item_path, next_cursor};
 use crate::cli::response::decode;
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, ItemInfo};
 
 /// Reads one item.
 pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
@@ -27,7 +27,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     }
     let mut items = list_in(&list).to_vec();
     for item in &mut items {
-        let ItemOutline { includes, sold_retention_ms, .. } = decode(item)?;
+        let ItemInfo { includes, sold_retention_ms, .. } = decode_item(item)?;
         if !includes.is_empty() {
             item["includes"] = json!(spelled(&includes));
         }
@@ -38,7 +38,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     console.data(&list, || {
         let mut columns = vec!["item", "state", "total", "limit_per_buyer", "revision"];
         columns.extend(present(&items, &["on_hand", "allowance", "short", "shipped", "includes"]));
-        columns.extend(present(&items, &["sold_retention"]));
+        columns.extend(present(&items, &["sold_retention", "ships"]));
         rows(&items, &columns)
     });
     if next_cursor(&list).is_some() {

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 
 use super::survey::failure_in;
 use crate::cli::credentials::CredentialArgs;
-use crate::cli::item::outline::ItemWindow;
+use crate::cli::item::outline::decode_item;
 use crate::cli::json::read_input;
 use crate::cli::output::format::listed;
 use crate::cli::output::{Console, escape_controls};
-use crate::cli::request::{fetch_as, item_path};
+use crate::cli::request::item_path;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{CallError, Client};
 use crate::server::clock::WallClock;
@@ -201,7 +201,7 @@ impl LinkedRegions {
 
     /// Returns whether an item's sale window has ended in one region, by this machine's clock.
     pub(super) async fn has_window_ended(&self, at: usize, item: &str) -> Result<bool, CallError> {
-        let ItemWindow { sale } = fetch_as(self.client(at), &item_path(item, "")).await?;
+        let sale = decode_item(&self.client(at).get(&item_path(item, "")).await?.body)?.sale;
         let end = sale.and_then(|window| window.closes_at);
         Ok(end.is_some_and(|end| end.0 <= WallClock::system().now().0))
     }

@@ -14,11 +14,10 @@ use super::survey::{self, LinkSurvey, failure_in};
 use super::{CONCURRENCY, LinkTarget};
 use crate::api::Timestamp;
 use crate::cli::item::definition_of;
-use crate::cli::item::outline::ItemWindow;
+use crate::cli::item::outline::decode_item;
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::counted;
 use crate::cli::request::{edit, item_path, repeatable};
-use crate::cli::response::decode;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::CallError;
 use crate::server::clock::WallClock;
@@ -151,7 +150,7 @@ impl<'a> RegionRetirement<'a> {
 
 /// Returns an item's definition with a sale window that has ended by `end`.
 fn with_sale_ended(item: &Value, end: Timestamp) -> Result<Value, CallError> {
-    let window = decode::<ItemWindow>(item)?.sale.unwrap_or_default();
+    let window = decode_item(item)?.sale.unwrap_or_default();
     let closes_at = window.closes_at.map_or(end.0, |at| at.0.min(end.0));
     let mut definition = Value::from(definition_of(item));
     definition["sale"] = json!({"closes_at": Timestamp(closes_at)});

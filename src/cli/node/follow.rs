@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use comfy_table::Table;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::api::OperationStep;
+use crate::api::{NodeOperation, OperationStep};
 use crate::cli::output::progress::spinner;
 use crate::cli::output::{Console, is_interactive, members, table};
 use crate::cli::response::decode;
@@ -22,17 +21,6 @@ use crate::server::runtime::{now, sleep};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long unreachable nodes are retried before the fallback is used.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct OperationView {
-    kind: String,
-    node: u64,
-    replaces: Option<u64>,
-    state: String,
-    steps: Vec<OperationStep>,
-    note: String,
-}
 
 /// Polls the state of an operation.
 pub(super) struct OperationWatcher {
@@ -111,7 +99,7 @@ impl OperationWatcher {
                 }
                 Err(error) => return Err(error.into()),
             };
-            let response: OperationView = decode(&body)?;
+            let response: NodeOperation = decode(&body)?;
             let steps = steps_of(&response);
             let done = steps.iter().take_while(|step| step.state == "done").count();
             for step in steps.iter().take(done).skip(printed) {
@@ -164,7 +152,7 @@ impl OperationWatcher {
 
 /// Returns whether the error `why` reports the removal of the node that the operation removes.
 fn confirms_removal(why: &str, last: &Value) -> bool {
-    let last: OperationView = decode(last).unwrap_or_default();
+    let last: NodeOperation = decode(last).unwrap_or_default();
     let leaver = match last.kind.as_str() {
         "remove" => Some(last.node),
         "replace" => last.replaces,
@@ -187,7 +175,7 @@ fn as_completed(last: &Value) -> Value {
 
 /// Returns an operation's steps. The note, if any, replaces the title of a finished `tell` step,
 /// because the removed node may not have received the notice.
-fn steps_of(response: &OperationView) -> Vec<OperationStep> {
+fn steps_of(response: &NodeOperation) -> Vec<OperationStep> {
     let mut steps = response.steps.clone();
     let note = response.note.as_str();
     let notify = steps.iter_mut().find(|step| step.step == "tell" && step.state == "done");
@@ -198,7 +186,7 @@ fn steps_of(response: &OperationView) -> Vec<OperationStep> {
 }
 
 /// Tabulates a finished operation's steps, or names the operation if it has none.
-fn steps_table(response: &OperationView, steps: &[OperationStep]) -> Table {
+fn steps_table(response: &NodeOperation, steps: &[OperationStep]) -> Table {
     if !steps.is_empty() {
         let mut rows = table(&["step", "state", "title"]);
         rows.add_rows(steps.iter().map(|step| [&step.step, &step.state, &step.title]));
@@ -211,13 +199,8 @@ fn steps_table(response: &OperationView, steps: &[OperationStep]) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::response::contract::assert_documented;
+    use crate::cli::response::contract::completed;
     use crate::server::ledger::NodeId;
-
-    #[test]
-    fn responses_are_read_by_their_documented_members() {
-        assert_documented::<OperationView>("NodeOperation");
-    }
 
     #[test]
     fn removed_node_confirms_only_its_own_removal() {
@@ -225,20 +208,22 @@ mod tests {
             "this node takes no part: {}",
             crate::server::membership::removal_message(NodeId(3))
         );
-        let says = |last: Value| confirms_removal(&why, &last);
+        let says = |last: Value| confirms_removal(&why, &completed::<NodeOperation>(&last));
         assert!(says(json!({"kind": "remove", "node": 3})));
         assert!(says(json!({"kind": "replace", "node": 4, "replaces": 3})));
         assert!(!says(json!({"kind": "remove", "node": 33})));
         assert!(!says(json!({"kind": "remove", "node": 2})));
         assert!(!says(json!({"kind": "drain", "node": 3})));
-        assert!(!says(Value::Null));
+        assert!(!confirms_removal(&why, &Value::Null));
     }
 
     #[test]
     fn silent_node_is_not_reported_as_notified() {
         let steps = json!([{"step": "forget", "state": "done", "title": "out"},
             {"step": "tell", "state": "done", "title": "the node is told that it was removed"}]);
-        let read = |body: Value| steps_of(&decode(&body).expect("an operation"));
+        let read = |body: Value| {
+            steps_of(&decode(&completed::<NodeOperation>(&body)).expect("an operation"))
+        };
         let titled = read(json!({"steps": steps, "note": "node 3 did not answer"}));
         assert_eq!(titled[1].title, "node 3 did not answer");
         assert_eq!(json!(read(json!({ "steps": steps }))), steps);
@@ -246,7 +231,7 @@ mod tests {
 
     #[test]
     fn an_operation_without_steps_is_shown_as_done_and_not_as_an_empty_table() {
-        let response = json!({"kind": "undrain", "node": 2, "steps": []});
+        let response = completed::<NodeOperation>(&json!({"kind": "undrain", "node": 2}));
         let text = steps_table(&decode(&response).expect("an operation"), &[]).to_string();
         assert!(text.contains("undrain of node 2"), "{text}");
     }

@@ -28,6 +28,9 @@ pub(super) enum OrderStage {
     /// All that were not released.
     Any,
     Paid,
+    /// As `Paid`, and keeps a changed order after its exchange. A change's key belongs to its
+    /// order, so a repeat would act again on the exchange.
+    Changeable,
 }
 
 impl OrderStage {
@@ -36,6 +39,7 @@ impl OrderStage {
         match self {
             OrderStage::Any => order.state != Released,
             OrderStage::Paid => matches!(order.state, Sold | Returned) && !is_exchanged(order),
+            OrderStage::Changeable => OrderStage::Paid.has(order) || order.changes > 0,
         }
     }
 
@@ -94,6 +98,21 @@ impl OrderArg {
         stage: OrderStage,
     ) -> Result<Reservation, CliError> {
         self.choose(&self.orders(client).await?, stage).cloned()
+    }
+
+    /// Returns one order and its exchanges for the same buyer, oldest first. An id means one order.
+    pub(super) async fn with_exchanges(
+        &self,
+        client: &Client,
+        stage: OrderStage,
+    ) -> Result<Vec<Reservation>, CliError> {
+        let found = self.orders(client).await?;
+        let orders = stage.candidates(&found);
+        let owners = orders.iter().map(|order| (&origin(order, &found).id, &order.buyer));
+        if BTreeSet::from_iter(owners).len() > 1 {
+            return Err(self.ambiguous("orders", order_table(orders)));
+        }
+        Ok(orders.into_iter().rev().cloned().collect())
     }
 
     pub(super) fn choose<'a>(

@@ -9,10 +9,10 @@ use super::view::print_hold;
 use crate::cli::CliError;
 use crate::cli::hold::place::{line, sold_units_of, units_of};
 use crate::cli::hold::{placed, why_paid};
-use crate::cli::item::outline::ItemOutline;
+use crate::cli::item::outline::find_item;
 use crate::cli::output::Console;
 use crate::cli::parse::whole_ms;
-use crate::cli::request::{KeyArg, find_as, item_path, with_key};
+use crate::cli::request::{KeyArg, with_key};
 use crate::client::{
     Client, OrderLine, PlaceCall, Purchase, PurchaseLine, Reservation, ReservationState,
 };
@@ -56,6 +56,9 @@ pub(in crate::cli) struct EditOrderArgs {
     old: OrderArg,
     #[command(flatten)]
     new: NewOrderArgs,
+    /// Pass the order to this buyer, such as a guest who has signed in. That buyer's limits apply.
+    #[arg(long)]
+    buyer: Option<String>,
 }
 
 #[derive(Debug, Args)]
@@ -82,7 +85,7 @@ pub(in crate::cli) struct ExchangeArgs {
     no_confirm: bool,
 }
 
-fn choice(text: &str) -> Result<PurchaseLine, String> {
+pub(super) fn choice(text: &str) -> Result<PurchaseLine, String> {
     let (items, selection) = units_of(text, "mug/berlin,mug/lyon=2")?;
     if !selection.units.is_empty() {
         return Err("must end with a whole quantity: name seats with --line".to_owned());
@@ -96,7 +99,7 @@ impl PlaceOrderArgs {
         order.ttl_ms = self.ttl_ms;
         for line in order.lines.iter_mut().filter(|_| self.region.is_some()) {
             let Some(item) = &line.item else { continue };
-            let item = find_as::<ItemOutline>(client, &item_path(item, "")).await?;
+            let item = find_item(client, item).await?;
             let has_regions = item.is_some_and(|item| item.regions.len() > 1);
             line.region = self.region.clone().filter(|_| has_regions);
         }
@@ -107,9 +110,10 @@ impl PlaceOrderArgs {
 impl EditOrderArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let found = self.old.orders(client).await?;
-        let earlier = earlier_choice(client, found.iter(), (self.new.key.key.as_deref(), None));
+        let buyer = self.buyer.as_deref();
+        let earlier = earlier_choice(client, found.iter(), (self.new.key.key.as_deref(), buyer));
         let old = earlier.await?.map_or_else(|| self.old.choose(&found, OrderStage::Any), Ok)?;
-        let mut order = self.new.order_of(old.buyer.as_deref().unwrap_or_default());
+        let mut order = self.new.order_of(buyer.or(old.buyer.as_deref()).unwrap_or_default());
         order.replaces = Some(old.id.clone());
         self.new.send(client, console, &order).await
     }

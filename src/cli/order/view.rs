@@ -52,6 +52,25 @@ pub(in crate::cli) fn print_hold(console: Console, hold: &Value) {
     }
 }
 
+/// Prints an order and its exchanges. With `--json`, those are the member `exchanges`.
+pub(super) fn print_with_exchanges(console: Console, mut orders: Vec<Value>) {
+    if console.is_json() && orders.len() > 1 {
+        orders[0]["exchanges"] = orders.split_off(1).into();
+    }
+    orders.iter().for_each(|order| print_hold(console, order));
+}
+
+/// Says so if an order's shipment has left units behind.
+pub(in crate::cli) fn note_unshipped(console: Console, order: &Reservation) {
+    if order.lines_not_shipped {
+        console.message(&format!(
+            "note: later lines or an exchange of {} have not shipped. `holdfast order list \
+             --unshipped` shows them",
+            order.id
+        ));
+    }
+}
+
 pub(super) fn print_list(console: Console, orders: &[Reservation]) {
     console.data(&json!({ "orders": orders }), || order_table(orders));
 }
@@ -73,24 +92,28 @@ pub(super) fn order_table<'a>(orders: impl IntoIterator<Item = &'a Reservation>)
 
 pub(super) fn line_table<'a>(lines: impl IntoIterator<Item = &'a Reservation>) -> Table {
     let lines = Vec::from_iter(lines.into_iter().map(line_row));
-    let optional = ["shipped", "came_back", "units", "included", "replaced_by"];
+    let optional =
+        ["shipped", "came_back", "to_ship", "ships", "units", "included", "change", "replaced_by"];
     let mut columns = vec!["id", "item", "state", "quantity", "sold"];
     columns.extend(present(&lines, &optional));
     rows(&lines, &columns)
 }
 
-fn line_row(line: &Reservation) -> Value {
+pub(super) fn line_row(line: &Reservation) -> Value {
     let if_any = |units: u64| (units > 0).then_some(units);
     json!({
         "id": line.id, "item": line.item, "state": line.state, "quantity": line.quantity,
         "sold": line.sold, "shipped": if_any(line.shipped), "came_back": if_any(line.came_back),
         "units": (!line.units.is_empty()).then_some(&line.units),
         "included": line.included.then_some("yes"), "replaced_by": line.replaced_by,
+        "to_ship": line.to_ship.and_then(if_any), "ships": (!line.ships).then_some("no"),
+        "change": line.change,
     })
 }
 
 fn summary(order: &Reservation) -> Value {
     let is_held = order.state == ReservationState::Held;
+    let is_changed = order.changes > 0;
     let has_deadline = is_held || order.state == ReservationState::Expired;
     without_nulls(json!({
         "id": order.id, "state": order.state, "buyer": order.buyer, "reference": order.reference,
@@ -98,24 +121,36 @@ fn summary(order: &Reservation) -> Value {
         "replaces": order.replaces, "replaced_by": order.replaced_by, "placed_at": order.placed_at,
         "expires_at": has_deadline.then_some(order.expires_at),
         "pay_by": order.pay_by, "renews": order.renews,
+        "changes": is_changed.then_some(order.changes),
+        "line_count": is_changed.then_some(order.line_count),
         "extends_left": is_held.then_some(order.extends_left),
         "gathering": order.gathering.then_some(true), "returning": order.returning.then_some(true),
     }))
 }
 
-/// Names the units that an order has given back between two reads.
-pub(super) fn returned_between(before: &Reservation, after: &Reservation) -> String {
-    let change = |old: &Reservation| {
-        let new = after.lines.iter().find(|line| line.id == old.id && line.sold < old.sold)?;
-        Some(format!("{}={}", old.item, old.sold - new.sold))
+/// Names the units that the return of a whole order has restocked or written off between two reads.
+pub(super) fn returned_between(before: &Reservation, after: &Reservation, restock: bool) -> String {
+    let change = |new: &Reservation| {
+        let old = before.lines.iter().find(|line| line.id == new.id);
+        let units = old.map_or(new.quantity, |old| old.sold).saturating_sub(new.sold);
+        let part = if new.included { " (in a bundle)" } else { "" };
+        (units > 0).then(|| format!("{}={units}{part}", new.item))
     };
-    let units = listed(before.lines.iter().filter(|line| !line.included).filter_map(change));
-    if units.is_empty() { "nothing".to_owned() } else { units }
+    let notes = [(true, "came back"), (false, "written off")].map(|(is_restocked, fate)| {
+        let lines = after.lines.iter().filter(|line| (restock || !line.ships) == is_restocked);
+        match listed(lines.filter_map(change)).as_str() {
+            "" => (is_restocked == restock).then(|| format!("{fate} just now: nothing")),
+            units => Some(format!("{fate} just now: {units}")),
+        }
+    });
+    Vec::from_iter(notes.into_iter().flatten()).join("\n")
 }
 
+/// Names the first lines as they were ordered, or as they are now if the order was changed.
 fn contents(order: &Reservation) -> String {
-    let ordered = order.lines.iter().filter(|line| !line.included);
-    let mut names = ordered.map(|line| format!("{}={}", line.item, line.quantity));
+    let units = |line: &Reservation| if order.changes > 0 { line.sold } else { line.quantity };
+    let ordered = order.lines.iter().filter(|line| !line.included && units(line) > 0);
+    let mut names = ordered.map(|line| format!("{}={}", line.item, units(line)));
     let first = listed(names.by_ref().take(NAMED_LINES_MAX));
     match names.count() {
         0 => first,

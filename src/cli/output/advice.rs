@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::cli::order::view::as_order;
+use crate::cli::request::invalid_field;
 use crate::client::{Problem, is_exchanged};
 
 /// Describes a refusal and its remedy.
@@ -81,6 +82,11 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              Check `holdfast audit` first."
                 .to_owned()
         }
+        "validation" if invalid_field(problem) == Some("line_count") => format!(
+            "{} Give `holdfast order ship` the order's id, and its --line-count from `holdfast \
+             order list --unshipped`.",
+            problem.detail
+        ),
         "validation" => {
             let rules = problem.broken_rules();
             if rules.len() < 2 {
@@ -113,8 +119,9 @@ fn order_detail(problem: &Problem) -> Option<String> {
              a day. Release the order before you refund it or place a new one.",
             order.expires_at
         ),
-        "hold-shipped" => "the order has shipped. If all of it came back, add --after-shipment. \
-             For a part, use `holdfast hold return` with a line's id."
+        "hold-shipped" => "the units have shipped. If all came back, add --after-shipment. For a \
+             part, use `holdfast order change` with --return ITEM=UNITS:after-shipment, or \
+             `holdfast hold return` with a line's id."
             .to_owned(),
         _ => return None,
     })
@@ -124,7 +131,7 @@ fn why_not_replaceable(reason: &str) -> Option<&'static str> {
     Some(match reason {
         "sold" => {
             "the old hold is sold. To exchange its units, use --returns HOLD=UNITS, or \
-             `holdfast order exchange` for an order."
+             `holdfast order change` or `holdfast order exchange` for an order."
         }
         "not-sold" => "the old hold is not sold. To change it, use --replaces HOLD.",
         "ended" => {

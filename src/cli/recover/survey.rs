@@ -7,12 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
+use crate::api::Shard;
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::listed;
 use crate::cli::status::discovery;
 use crate::cli::status::unknown_nodes::address_of;
+use crate::cli::status::view::NodeView;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Outgoing, Problem, Tcp, Transport};
 use crate::server::collect::CollectTree;
@@ -24,25 +26,6 @@ use crate::server::runtime::now;
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long an HTTP port may take to answer a second request, after the first has shown no cluster.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The parts of `GET /admin/v1/cluster` that decide about a recovery.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct NodeAnswer {
-    cluster_id: Option<String>,
-    lineage: Option<String>,
-    node: NodeId,
-    stopped: Option<String>,
-    shards: Vec<ShardAnswer>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct ShardAnswer {
-    leader: Option<NodeId>,
-    paused: Option<String>,
-    voters: BTreeSet<NodeId>,
-}
 
 /// The answers of the old cluster's addresses.
 #[derive(Debug, Default, Serialize)]
@@ -103,8 +86,7 @@ impl OldClusterSurvey {
         }
         let answered: BTreeSet<String> = http.answers.iter().map(|it| it.at.clone()).collect_tree();
         for one in http.answers {
-            let answer = serde_json::from_value(one.view.raw).unwrap_or_default();
-            survey.note(left, &recovery.lineage(), one.at, answer);
+            survey.note(left, &recovery.lineage(), one.at, one.view);
         }
         for (at, presence) in probes {
             let member = members.iter().find(|member| member.http_addr == at);
@@ -127,25 +109,25 @@ impl OldClusterSurvey {
         Ok(survey)
     }
 
-    fn note(&mut self, left: &RecoveryPlan, own: &str, address: String, answer: NodeAnswer) {
-        let NodeAnswer { cluster_id, lineage, node, stopped, shards } = answer;
+    fn note(&mut self, left: &RecoveryPlan, own: &str, address: String, answer: NodeView) {
+        let NodeView { cluster_id, lineage, node, stopped, shards, .. } = answer;
         let text = match (cluster_id, stopped) {
             (_, Some(why)) => format!("a node that takes no part: {why}"),
             (None, None) => "an empty node".to_owned(),
             (Some(id), None) if id == left.cluster_id => {
-                let grants =
-                    |shard: &&ShardAnswer| shard.leader.is_some() && shard.paused.is_none();
+                let grants = |shard: &&Shard| shard.leader.is_some() && shard.paused.is_none();
                 let (granting, all) = (shards.iter().filter(grants).count(), shards.len());
                 self.is_selling |= granting > 0;
-                self.running.insert(node);
-                let voters = shards.into_iter().map(|shard| shard.voters);
-                self.voters.extend(voters.filter(|voters| !voters.is_empty()));
+                self.running.insert(NodeId(node));
+                let voters =
+                    shards.into_iter().map(|it| it.voters.into_iter().map(NodeId).collect_tree());
+                self.voters.extend(voters.filter(|voters: &BTreeSet<_>| !voters.is_empty()));
                 format!("node {node} runs; {granting} of {all} shards grant")
             }
             (Some(id), None) => {
                 // An older build reports no lineage. A recovery keeps the shards and numbers its
                 // nodes above the old ones.
-                let is_later = |voter: &NodeId| left.members.iter().all(|old| *old < voter.0);
+                let is_later = |voter: &u64| left.members.iter().all(|old| old < voter);
                 let mut voters = shards.iter().flat_map(|shard| &shard.voters).chain([&node]);
                 let looks_related = shards.len() == left.shards.len() && voters.all(is_later);
                 if lineage.map_or(looks_related, |lineage| lineage == own) {
@@ -315,7 +297,7 @@ mod tests {
     #[test]
     fn single_answer_counts_only_when_it_shows_a_living_cluster() {
         let shard = |leader: Option<u64>, voters: &[u64]| {
-            vec![ShardAnswer { leader: leader.map(NodeId), paused: None, voters: nodes(voters) }]
+            vec![Shard { leader, voters: voters.to_vec(), ..Shard::default() }]
         };
         for (cluster, node, shards, refused) in [
             (Some("old"), 2, shard(Some(3), &[1, 2, 3, 4, 5]), true),
@@ -327,8 +309,7 @@ mod tests {
         ] {
             let (mut survey, cluster_id) =
                 (OldClusterSurvey::default(), cluster.map(str::to_owned));
-            let answer =
-                NodeAnswer { cluster_id, node: NodeId(node), shards, ..Default::default() };
+            let answer = NodeView { cluster_id, node, shards, ..Default::default() };
             survey.note(&left(), "ours", "h:2".to_owned(), answer);
             let objection = survey.objection(&left(), RecoverOverrides::default());
             assert_eq!(objection.is_some(), refused, "{survey:?}");

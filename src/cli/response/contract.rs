@@ -17,6 +17,12 @@ pub(in crate::cli) fn assert_documented<T: Serialize + DeserializeOwned>(name: &
     assert_within(&json!(read(&full)), &full, name);
 }
 
+/// Adds the members of `T` that a test's body leaves out.
+pub(in crate::cli) fn completed<T: Default + Serialize>(body: &Value) -> Value {
+    let objects = [json!(T::default()), body.clone()].map(|it| it.as_object().cloned());
+    Map::from_iter(objects.into_iter().flatten().flatten()).into()
+}
+
 /// Builds a value with every member of a schema, and one entry in each list.
 fn sample(schema: &Value, prefers_null: bool) -> Value {
     let inner = |schema: &Value| sample(schema, prefers_null);

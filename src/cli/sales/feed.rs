@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use serde::Deserialize;
-
-use super::row::{SaleEvent, SaleEventHold};
+use super::row::SaleEvent;
 use crate::cli::CliError;
-use crate::cli::request::fetch_as;
-use crate::client::{CallError, Client, path_segment};
+use crate::cli::tenant::tenant_of;
+use crate::client::{CallError, Client, EventPage, Reservation, path_segment};
 use crate::server::ledger::events::{EventCursor, EventPosition};
 use crate::server::runtime;
 
@@ -42,7 +40,7 @@ pub(super) struct SalesFeed {
 
 impl SalesFeed {
     pub(super) async fn connect(client: Client, timeout_ms: u64) -> Result<SalesFeed, CliError> {
-        let tenant = tenant_of(&client).await?.unwrap_or_default();
+        let tenant = tenant_of(&client).await?;
         let end = read_page(&client, "after=now").await?.next;
         Ok(SalesFeed { client, lag_max: Duration::from_millis(timeout_ms), tenant, end })
     }
@@ -87,10 +85,10 @@ impl SalesFeed {
     }
 
     /// Reads the cart or order of a line that was sold. Returns `None` if it is forgotten.
-    pub(super) async fn sold_cart(&self, id: &str) -> Result<Option<SaleEventHold>, CallError> {
+    pub(super) async fn sold_cart(&self, id: &str) -> Result<Option<Reservation>, CallError> {
         let read = async |query: &str| {
             let hold = self.client.find(&format!("/v1/holds/{}{query}", path_segment(id))).await?;
-            hold.map(serde_json::from_value::<SaleEventHold>).transpose().map_err(unreadable)
+            hold.map(serde_json::from_value::<Reservation>).transpose().map_err(unreadable)
         };
         // The node's replica needs no quorum, but it may lack the confirm.
         match read("?consistency=local").await? {
@@ -123,26 +121,13 @@ impl SalesFeed {
     }
 }
 
-/// Returns the tenant that the credentials act for.
-pub(super) async fn tenant_of(client: &Client) -> Result<Option<String>, CallError> {
-    #[derive(Deserialize)]
-    struct ActingTenant {
-        tenant: Option<String>,
-    }
-    fetch_as(client, "/v1/self").await.map(|ActingTenant { tenant }| tenant)
-}
-
 /// Reads a page strictly: a missing member must not become an empty cell or a zero.
 async fn read_page(client: &Client, query: &str) -> Result<SalesPage, CallError> {
-    #[derive(Deserialize)]
-    struct SalesPageBody {
-        next: String,
-        events: Vec<SaleEvent>,
-    }
     let text = client.get_text(&format!("{EVENTS}&{query}")).await?;
-    let body: SalesPageBody = serde_json::from_str(&text).map_err(unreadable)?;
+    let body: EventPage = serde_json::from_str(&text).map_err(unreadable)?;
     let next = body.next.parse().map_err(|()| unreadable("`next` is not a cursor"))?;
-    Ok(SalesPage { events: body.events, next })
+    let events: Result<_, _> = body.events.into_iter().map(SaleEvent::of).collect();
+    Ok(SalesPage { events: events.map_err(unreadable)?, next })
 }
 
 fn unreadable(cause: impl std::fmt::Display) -> CallError {

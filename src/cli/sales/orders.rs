@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt, stream};
 
 use super::feed::SalesFeed;
-use super::row::{SaleEvent, SaleEventHold};
+use super::row::SaleEvent;
 use crate::cli::CliError;
+use crate::client::Reservation;
 use crate::server::ledger::{HoldId, ItemNumber, ShardId};
 
 /// The most orders that are kept for later pages, which bounds the memory of a long run.
@@ -20,7 +21,8 @@ const READS_AT_ONCE: usize = 8;
 /// The orders that a run has met.
 #[derive(Default)]
 pub(super) struct SoldOrders {
-    by_id: BTreeMap<String, SaleEventHold>,
+    /// Each order's `reference`, `confirm_reference` and `replaces`.
+    by_id: BTreeMap<String, [Option<String>; 3]>,
     /// The items on which plain carts were placed. No hold of theirs is an order.
     cart_items: BTreeSet<(ShardId, ItemNumber)>,
 }
@@ -46,16 +48,20 @@ impl SoldOrders {
         }
         for SaleEvent { data: line, .. } in events {
             if let Some(order) = line.cart.as_ref().and_then(|id| self.by_id.get(id)) {
-                line.inherit(order);
+                let own = [&mut line.reference, &mut line.confirm_reference, &mut line.replaces];
+                for (own, shared) in own.into_iter().zip(order) {
+                    *own = own.take().or_else(|| shared.clone());
+                }
             }
         }
         Ok(())
     }
 
-    fn remember(&mut self, hold: &SaleEventHold) {
+    fn remember(&mut self, hold: &Reservation) {
         if hold.order {
-            self.by_id.insert(hold.id.clone(), hold.clone());
-        } else if hold.line_count.is_some() {
+            let shared = [&hold.reference, &hold.confirm_reference, &hold.replaces];
+            self.by_id.insert(hold.id.clone(), shared.map(Option::clone));
+        } else if hold.line_count > 0 {
             self.cart_items.extend(item_of(&hold.id));
         }
     }

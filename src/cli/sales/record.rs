@@ -12,16 +12,16 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::check::{check, check_failure};
-use super::feed::tenant_of;
 use super::recorder::{RowProgress, RowState, SalesRecorder, items_of};
 use crate::api::UNITS_MAX;
-use crate::cli::item::outline::StockOutline;
+use crate::cli::item::outline::read_stock;
 use crate::cli::json::without_nulls;
 use crate::cli::output::format::counted;
 use crate::cli::output::{Console, escape_controls};
 use crate::cli::recover::sales::{misspelt, read_sales, undated, unknown_predecessors};
 use crate::cli::request::{item_path, repeatable};
 use crate::cli::response::decode;
+use crate::cli::tenant::tenant_of;
 use crate::cli::{CliError, GlobalArgs};
 use crate::client::{Answered, Client};
 use crate::server::http::{CheckResult, CheckWarning};
@@ -104,8 +104,7 @@ impl RecordArgs {
             return warn_of_deficits(&client, items_of(&decode(&sold)?).collect(), console).await;
         };
         let own = tenant_of(&client).await?;
-        let tenant = global.tenant.as_deref().or(own.as_deref());
-        let sales = read_sales(file, tenant.unwrap_or("default"), console)?;
+        let sales = read_sales(file, global.tenant.as_deref().unwrap_or(&own), console)?;
         let mut rows = BTreeMap::new();
         let sent = repeatable(Box::pin(record_all(&sales, global, &mut rows))).await;
         let report = RecordReport::of(&sales, rows);
@@ -174,9 +173,9 @@ async fn warn_of_deficits(
     console: Console,
 ) -> Result<(), CliError> {
     for item in items {
-        let stock = StockOutline::read(client, &item).await?;
+        let stock = read_stock(client, &item).await?;
         let lacking = stock.short.unwrap_or(0);
-        if let short @ 1.. = lacking.saturating_sub_signed(stock.allowance.max(0)) {
+        if let short @ 1.. = lacking.saturating_sub_signed(stock.allowance.unwrap_or(0).max(0)) {
             console.message(&format!(
                 "warning: {item:?} is short of {short}, and has {} in unpaid holds. Before you \
                  resume it, add its stock or release those holds",

@@ -9,12 +9,11 @@ use http::Method;
 
 use super::check::{RowGroup, check, check_failure, groups};
 use crate::cli::CliError;
-use crate::cli::hold::outline::HoldOutline;
 use crate::cli::item::concurrency_of;
 use crate::cli::output::{advice, progress};
 use crate::cli::request::invalid_field;
 use crate::cli::response::decode;
-use crate::client::{Answered, CallError, Client, Problem};
+use crate::client::{Answered, CallError, Client, Problem, Reservation};
 use crate::server::http::{CheckResult, CheckWarning, CheckedRowBody, SaleCallBody};
 use crate::server::ledger::paid::{CHECKED_ROWS_MAX, PaidSale, purchases};
 
@@ -261,7 +260,7 @@ fn concerns_rows(call: &SaleCallBody, problem: &Problem) -> bool {
     }
 }
 
-pub(super) fn items_of(sold: &HoldOutline) -> impl Iterator<Item = String> {
+pub(super) fn items_of(sold: &Reservation) -> impl Iterator<Item = String> {
     let own = Some(sold).filter(|hold| !hold.order);
     own.into_iter().chain(&sold.lines).map(|hold| hold.item.clone())
 }

@@ -1,9 +1,12 @@
 //! A sale or return as a row of CSV. A cell that the event does not determine stays empty.
 
 use serde::Deserialize;
+use serde::de::Error;
 
+use crate::api::Timestamp;
 use crate::cli::item::sheet::cells::{Delimiter, quoted};
 use crate::cli::item::sheet::guard::UserCell;
+use crate::client::{Event, Reservation};
 use crate::server::ledger::events::EventPosition;
 
 /// New columns go last, because spreadsheets refer to columns by position.
@@ -27,59 +30,21 @@ pub(super) const COLUMNS: [&str; 16] = [
 ];
 
 /// The members of an event that a row needs.
-#[derive(Debug, Deserialize)]
+#[derive(Debug)]
 pub(super) struct SaleEvent {
     /// Shard, log index and step, as in `1-81250-3`.
     id: String,
-    #[serde(rename = "type")]
     kind: SaleEventKind,
-    time: String,
-    pub(super) data: SaleEventHold,
+    time: Timestamp,
+    /// The hold after the event. Once no seat is sold, it lists all that it was placed with.
+    pub(super) data: Reservation,
 }
 
-#[derive(Debug, Clone, Copy, Deserialize)]
+#[derive(Debug, Clone, Copy)]
 enum SaleEventKind {
-    #[serde(rename = "hold.confirmed")]
     Sale,
-    #[serde(rename = "hold.returned")]
-    Return,
-}
-
-/// The hold after the event.
-#[derive(Debug, Clone, Deserialize)]
-pub(super) struct SaleEventHold {
-    pub(super) id: String,
-    #[serde(default)]
-    pub(super) order: bool,
-    item: String,
-    region: String,
-    pub(super) sold: u64,
-    /// Absent if an older build recorded or serves a return.
-    returned: Option<u64>,
-    buyer: Option<String>,
-    reference: Option<String>,
-    confirm_reference: Option<String>,
-    pub(super) cart: Option<String>,
-    pub(super) line_count: Option<u64>,
-    replaces: Option<String>,
-    #[serde(default)]
-    included: bool,
-    /// The seats that are still sold. Once none is, all that the hold was placed with.
-    #[serde(default)]
-    units: Vec<String>,
-}
-
-impl SaleEventHold {
-    /// Fills a line's empty members from its order.
-    pub(super) fn inherit(&mut self, order: &SaleEventHold) {
-        for (own, shared) in [
-            (&mut self.reference, &order.reference),
-            (&mut self.confirm_reference, &order.confirm_reference),
-            (&mut self.replaces, &order.replaces),
-        ] {
-            *own = own.take().or_else(|| shared.clone());
-        }
-    }
+    /// The units are absent if an older build recorded or serves the return.
+    Return(Option<u64>),
 }
 
 /// Returns the first line. Without its byte order mark, Excel assumes the system's code page.
@@ -88,11 +53,20 @@ pub(super) fn header(delimiter: Delimiter) -> String {
 }
 
 impl SaleEvent {
+    pub(super) fn of(Event { id, kind, time, data, .. }: Event) -> serde_json::Result<SaleEvent> {
+        let kind = match kind.as_str() {
+            "hold.confirmed" => SaleEventKind::Sale,
+            "hold.returned" => SaleEventKind::Return(Option::deserialize(&data["returned"])?),
+            other => return Err(Error::custom(format!("{other:?} is no sale or return"))),
+        };
+        Ok(SaleEvent { id, kind, time, data: serde_json::from_value(data)? })
+    }
+
     /// Returns the change of the item's `sold`, if the event states it.
     pub(super) fn units(&self) -> Option<i128> {
         match self.kind {
             SaleEventKind::Sale => Some(self.data.sold.into()),
-            SaleEventKind::Return => self.data.returned.map(|units| -i128::from(units)),
+            SaleEventKind::Return(units) => units.map(|units| -i128::from(units)),
         }
     }
 
@@ -105,17 +79,17 @@ impl SaleEvent {
 
     pub(super) fn write_row(&self, cluster: u32, delimiter: Delimiter, out: &mut String) {
         let (hold, seats) = (&self.data, self.data.units.join(", "));
-        let is_whole = hold.sold == 0 && hold.returned == Some(hold.units.len() as u64);
+        let is_whole = |units| hold.sold == 0 && units == Some(hold.units.len() as u64);
         let (kind, changed_seats) = match self.kind {
             SaleEventKind::Sale => ("sale", seats.as_str()),
-            SaleEventKind::Return => ("return", if is_whole { seats.as_str() } else { "" }),
+            SaleEventKind::Return(units) => ("return", if is_whole(units) { &*seats } else { "" }),
         };
-        let cart = hold.cart.as_ref().or(hold.line_count.map(|_| &hold.id));
+        let cart = hold.cart.as_ref().or((hold.line_count > 0).then_some(&hold.id));
         let optional = |text: Option<&String>| {
             text.map_or_else(String::new, |it| UserCell::Text(it).guarded())
         };
         let cells: [String; COLUMNS.len()] = [
-            quoted(&self.time),
+            quoted(&self.time.to_string()),
             // Ids repeat after a restore, and a spreadsheet would read `1-12-3` as a date.
             UserCell::Text(&format!("evt_{cluster:08x}_{}", self.id)).guarded(),
             quoted(kind),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::view::MemberView;
+use crate::api::Node;
 use crate::server::http::AlertKind;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ impl StatusAlert {
         }
     }
 
-    pub(super) fn is_silence_of(&self, node: &MemberView) -> bool {
+    pub(super) fn is_silence_of(&self, node: &Node) -> bool {
         match self.kind {
             Some(kind) => kind == AlertKind::SilentNode && self.silent_node == Some(node.id),
             None => self.what.starts_with(&silence(node)),
@@ -64,7 +64,7 @@ impl StatusAlert {
 }
 
 /// Returns the symptom of a member that does not answer.
-pub(super) fn silence(node: &MemberView) -> String {
+pub(super) fn silence(node: &Node) -> String {
     format!("node {} ({}) does not answer", node.id, node.http_addr)
 }
 
@@ -82,7 +82,7 @@ mod tests {
         assert!(read(json!({"what": what})).is_about_quorum());
         assert!(!read(json!({"what": what, "kind": "new", "severity": "new"})).is_about_quorum());
         let silent = read(json!({"kind": "silent-node", "silent_node": 2}));
-        let member = |id| MemberView { id, ..MemberView::default() };
+        let member = |id| Node { id, ..Node::default() };
         assert!(silent.is_silence_of(&member(2)) && !silent.is_silence_of(&member(3)));
     }
 }

@@ -5,7 +5,7 @@ use super::alert::{StatusAlert, as_note, warning};
 use super::view::NodeView;
 use crate::cli::output::format::listed;
 
-/// The notes end a week after the restore, except that of paused books.
+/// The notes end a week after the restore, except that of paused order books.
 const AGE_MS_MAX: u64 = 7 * 86_400_000;
 
 /// Returns whether a recent restore or recovery has made the cluster.
@@ -14,7 +14,7 @@ pub(super) fn is_recent(cluster: &NodeView) -> bool {
 }
 
 pub(super) fn notes(cluster: &NodeView, views: &[NodeView]) -> Vec<StatusAlert> {
-    let mut open = Vec::from_iter(paused_books(cluster));
+    let mut open = Vec::from_iter(paused_order_books(cluster));
     if !is_recent(cluster) {
         return open;
     }
@@ -40,8 +40,8 @@ pub(super) fn notes(cluster: &NodeView, views: &[NodeView]) -> Vec<StatusAlert> 
     open.into_iter().map(as_note).collect()
 }
 
-fn paused_books(cluster: &NodeView) -> Option<StatusAlert> {
-    let tenants = &cluster.restore.as_ref().filter(|it| !it.books.is_empty())?.books;
+fn paused_order_books(cluster: &NodeView) -> Option<StatusAlert> {
+    let tenants = &cluster.restore.as_ref().filter(|it| !it.order_books.is_empty())?.order_books;
     Some(as_note(warning(
         &format!("the orders of these tenants are paused: {}", listed(tenants.iter())),
         "after a restore, no order is placed, sold or ended until an item of its tenant resumes",

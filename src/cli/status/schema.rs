@@ -6,7 +6,7 @@ use super::view::NodeView;
 
 /// A way to lose stock or money that a schema version ends.
 struct SchemaRisk {
-    ended_by: u64,
+    ended_by: u16,
     what: &'static str,
     why: &'static str,
     meanwhile: &'static str,
@@ -31,7 +31,7 @@ const RISKS: [SchemaRisk; 2] = [
 
 pub(super) fn notes(cluster: &NodeView) -> impl Iterator<Item = StatusAlert> {
     RISKS.into_iter().filter_map(|SchemaRisk { ended_by, what, why, meanwhile }| {
-        let active = cluster.schema.active.filter(|active| *active < ended_by)?;
+        let active = cluster.schema.filter(|schema| schema.active < ended_by)?.active;
         let act = format!(
             "upgrade every node, then run `holdfast cluster upgrade` to reach version \
              {ended_by}. Until then, {meanwhile}"

@@ -12,11 +12,13 @@ use super::view::{NodeView, TenantView};
 use super::{VIEW_TIMEOUT, VIEW_TIMEOUT_MS};
 use crate::api::UNITS_MAX;
 use crate::cli::GlobalArgs;
+use crate::cli::item::outline::ListedName;
 use crate::cli::members::serving_only;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::escape_controls;
 use crate::cli::output::format::{counted, listed};
 use crate::cli::response::decode;
+use crate::cli::tenant::TenantWithLimits;
 use crate::client::CallError;
 use crate::server::http::TENANTS_SHOWN_MAX;
 
@@ -24,13 +26,6 @@ use crate::server::http::TENANTS_SHOWN_MAX;
 const NAMED_MAX: usize = 5;
 /// The tenants whose items are counted at the same time.
 const CONCURRENCY: usize = 8;
-
-/// The response to `GET /v1/self`.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct CallerView {
-    tenant: String,
-}
 
 /// The response to `GET /v1/catalog`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -52,13 +47,7 @@ struct CatalogMatches {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct CatalogItemView {
-    stock: StockName,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-struct StockName {
-    item: String,
+    stock: ListedName,
 }
 
 /// One tenant's sale.
@@ -88,7 +77,7 @@ pub(super) async fn findings(
     global.url.sort_by_key(|url| !url.trim_end_matches('/').ends_with(cluster.http_addr.as_str()));
     let own = match &global.tenant {
         Some(name) => name.clone(),
-        None => read::<CallerView>(&global, "/v1/self").await.unwrap_or_default().tenant,
+        None => read::<TenantWithLimits>(&global, "/v1/self").await.unwrap_or_default().tenant,
     };
     let mut tenants = cluster.tenants.clone();
     if !own.is_empty() && tenants.iter().all(|one| one.tenant != own) {
@@ -202,7 +191,6 @@ mod tests {
 
     #[test]
     fn responses_are_read_by_their_documented_members() {
-        assert_documented::<CallerView>("Caller");
         assert_documented::<CatalogView>("Catalog");
     }
 }

@@ -3,8 +3,9 @@
 use comfy_table::Table;
 
 use super::poll::is_stale;
-use super::view::{DiskView, MemberView, NodeView};
+use super::view::{NodeView, outage};
 use super::{unknown_node_at, view_of};
+use crate::api::{Node, NodeDisk};
 use crate::cli::output::format::{bar, or_blank, size, span};
 use crate::cli::output::{schema_range, table};
 
@@ -47,31 +48,29 @@ pub(super) fn nodes(cluster: &NodeView, views: &[NodeView]) -> Table {
             view.name.clone(),
             state.to_owned(),
             view.version.clone(),
-            schema_range(view.schema.reads.oldest.zip(view.schema.reads.newest)),
+            schema_range(view.schema.map(|schema| schema.reads)),
             node.http_addr.clone(),
             node.region.clone(),
             leads.join(" "),
             or_blank(lag),
             clock(cluster, node),
-            free(&view.disk),
-            sync(&view.disk),
+            or_blank(view.disk.as_ref().map(free)),
+            or_blank(view.disk.as_ref().map(sync)),
         ]);
     }
     rows
 }
 
 /// Formats a node's clock offset from the node whose view is shown.
-fn clock(cluster: &NodeView, node: &MemberView) -> String {
-    let bound = cluster.clock.offset_ms_max.unwrap_or(2_000);
+fn clock(cluster: &NodeView, node: &Node) -> String {
+    let bound = cluster.clock.as_ref().map_or(2_000, |clock| clock.offset_ms_max);
     let Some(ms) = node.clock_offset_ms else { return String::new() };
     format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR_WIDTH / 2))
 }
 
 /// Formats a disk's usage and free space.
-fn free(disk: &DiskView) -> String {
-    let (Some(free), Some(total)) = (disk.free_bytes, disk.total_bytes) else {
-        return String::new();
-    };
+fn free(disk: &NodeDisk) -> String {
+    let (free, total) = (disk.free_bytes, disk.total_bytes);
     let suffix = match (disk.waits_for_room_ms, disk.full) {
         (Some(_), _) => " NO ROOM",
         (None, true) => " FULL",
@@ -81,15 +80,14 @@ fn free(disk: &DiskView) -> String {
 }
 
 /// Formats the log's median sync time, or its stall or failure.
-fn sync(disk: &DiskView) -> String {
+fn sync(disk: &NodeDisk) -> String {
     if disk.log_failed.is_some() {
         return "FAILED".to_owned();
     }
     let waiting = disk.oldest_unsynced_ms.filter(|ms| *ms >= 100);
     match (waiting, disk.sync_p50_us) {
         (Some(ms), _) => format!("waits {}", span(ms)),
-        (None, Some(us)) => format!("{}.{:02} ms", us / 1_000, us % 1_000 / 10),
-        (None, None) => String::new(),
+        (None, us) => format!("{}.{:02} ms", us / 1_000, us % 1_000 / 10),
     }
 }
 
@@ -113,9 +111,9 @@ pub(super) fn shards(cluster: &NodeView, views: &[NodeView]) -> Table {
             leader.map_or_else(|| "NONE".to_owned(), |leader| leader.to_string()),
             preferred(leader, seen.preferred),
             age.unwrap_or_default(),
-            or_blank(seen.applied),
+            seen.applied.to_string(),
             checkpoint.unwrap_or_default(),
-            shard.outage().unwrap_or_else(|| "grants".to_owned()),
+            outage(shard).unwrap_or_else(|| "grants".to_owned()),
         ]);
     }
     rows

@@ -12,7 +12,8 @@ use clap::Parser;
 use super::VIEW_TIMEOUT_MS;
 use super::alert::{AlertLevel, StatusAlert, warning};
 use super::discovery::local_siblings;
-use super::view::{MemberView, NodeView, UnknownNode};
+use super::view::{NodeView, UnknownNode};
+use crate::api::Node;
 use crate::cli::{CommandLine, GlobalArgs};
 use crate::client::CallError;
 use crate::server::collect::CollectTree;
@@ -67,7 +68,7 @@ impl NodeReply {
         let own = self.view.http_addr.as_str();
         // A remote node's loopback address does not identify it.
         let own = Some(own).filter(|own| is_local(&self.at) || !is_local(own));
-        let has_it = |node: &&MemberView| {
+        let has_it = |node: &&Node| {
             let address = node.http_addr.as_str();
             !address.is_empty() && (address == self.at || Some(address) == own)
         };

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::alert::StatusAlert;
+use crate::api::{Node, NodeClock, NodeDisk, Schema, Shard};
 use crate::cli::response::decode;
 use crate::client::{CallError, Client};
 use crate::server::ledger::HomeRule;
@@ -17,6 +18,7 @@ use crate::server::ledger::HomeRule;
 #[serde(default)]
 pub(in crate::cli) struct NodeView {
     pub(in crate::cli) cluster_id: Option<String>,
+    pub(in crate::cli) lineage: Option<String>,
     /// 0 if the node is empty.
     pub(in crate::cli) node: u64,
     pub(in crate::cli) name: String,
@@ -24,12 +26,13 @@ pub(in crate::cli) struct NodeView {
     pub(in crate::cli) data_dir: Option<String>,
     pub(in crate::cli) version: String,
     pub(in crate::cli) stopped: Option<String>,
-    pub(in crate::cli) nodes: Vec<MemberView>,
-    pub(in crate::cli) shards: Vec<ShardView>,
+    pub(in crate::cli) nodes: Vec<Node>,
+    pub(in crate::cli) shards: Vec<Shard>,
     pub(in crate::cli) homes: HomeRule,
-    pub(in crate::cli) schema: SchemaView,
-    pub(in crate::cli) disk: DiskView,
-    pub(in crate::cli) clock: ClockView,
+    /// An older node reports none of these three.
+    pub(in crate::cli) schema: Option<Schema>,
+    pub(in crate::cli) disk: Option<NodeDisk>,
+    pub(in crate::cli) clock: Option<NodeClock>,
     /// By name, so that the timers of newer nodes are compared too.
     pub(in crate::cli) timers: BTreeMap<String, Value>,
     pub(in crate::cli) troubles: Vec<StatusAlert>,
@@ -59,81 +62,31 @@ impl NodeView {
         Ok(NodeView { raw, ..view })
     }
 
+    pub(in crate::cli) fn active_schema(&self) -> u16 {
+        self.schema.map_or(1, |schema| schema.active)
+    }
+
+    pub(in crate::cli) fn newest_schema(&self) -> u16 {
+        self.schema.map_or(1, |schema| schema.reads.newest)
+    }
+
     pub(in crate::cli) fn takes_part(&self) -> bool {
         self.cluster_id.is_some() && self.stopped.is_none()
     }
 
     /// Describes each shard that cannot grant.
     pub(in crate::cli) fn unavailable_shards(&self) -> Vec<String> {
-        let message = |it: &ShardView| Some(format!("shard {} {}", it.shard, it.outage()?));
+        let message = |it: &Shard| Some(format!("shard {} {}", it.shard, outage(it)?));
         self.shards.iter().filter_map(message).collect()
     }
 }
 
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::cli) struct MemberView {
-    pub(in crate::cli) id: u64,
-    pub(in crate::cli) http_addr: String,
-    pub(in crate::cli) region: String,
-    pub(in crate::cli) leads: Vec<u16>,
-    pub(in crate::cli) lag: Option<u64>,
-    pub(in crate::cli) clock_offset_ms: Option<i64>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::cli) struct ShardView {
-    pub(in crate::cli) shard: u16,
-    pub(in crate::cli) leader: Option<u64>,
-    pub(in crate::cli) preferred: Option<u64>,
-    pub(in crate::cli) voters: Vec<u64>,
-    pub(in crate::cli) applied: Option<u64>,
-    pub(in crate::cli) quorum_age_ms: Option<u64>,
-    pub(in crate::cli) checkpoint_age_ms: Option<u64>,
-    pub(in crate::cli) paused: Option<String>,
-}
-
-impl ShardView {
-    /// Returns the reason why the shard cannot grant, if any.
-    pub(super) fn outage(&self) -> Option<String> {
-        match self.leader {
-            None => Some("has no leader".to_owned()),
-            Some(_) => self.paused.as_ref().map(|reason| format!("is paused ({reason})")),
-        }
+/// Returns the reason why the shard cannot grant, if any.
+pub(super) fn outage(shard: &Shard) -> Option<String> {
+    match shard.leader {
+        None => Some("has no leader".to_owned()),
+        Some(_) => shard.paused.as_ref().map(|reason| format!("is paused ({reason})")),
     }
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::cli) struct SchemaView {
-    pub(in crate::cli) active: Option<u64>,
-    pub(in crate::cli) reads: ReadableSchemas,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::cli) struct ReadableSchemas {
-    pub(in crate::cli) oldest: Option<u64>,
-    pub(in crate::cli) newest: Option<u64>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::cli) struct DiskView {
-    pub(in crate::cli) free_bytes: Option<u64>,
-    pub(in crate::cli) total_bytes: Option<u64>,
-    pub(in crate::cli) full: bool,
-    pub(in crate::cli) waits_for_room_ms: Option<u64>,
-    pub(in crate::cli) log_failed: Option<String>,
-    pub(in crate::cli) oldest_unsynced_ms: Option<u64>,
-    pub(in crate::cli) sync_p50_us: Option<u64>,
-}
-
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(in crate::cli) struct ClockView {
-    pub(in crate::cli) offset_ms_max: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -151,7 +104,8 @@ pub(in crate::cli) struct RestoreView {
     /// The webhooks whose cursor belongs to the lost cluster.
     pub(in crate::cli) webhooks: Vec<TenantWebhook>,
     /// The first tenants whose order books are paused.
-    pub(in crate::cli) books: Vec<String>,
+    #[serde(rename = "books")]
+    pub(in crate::cli) order_books: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -173,7 +127,17 @@ pub(in crate::cli) struct UnknownNode {
 }
 
 #[cfg(test)]
-pub(super) fn parsed(body: Value) -> NodeView {
+pub(super) fn parsed(mut body: Value) -> NodeView {
+    use crate::cli::response::contract::completed;
+    let mut complete = |name: &str, whole: fn(&Value) -> Value| match body.get_mut(name) {
+        Some(Value::Array(list)) => list.iter_mut().for_each(|entry| *entry = whole(entry)),
+        Some(member) => *member = whole(member),
+        None => {}
+    };
+    complete("nodes", completed::<Node>);
+    complete("shards", completed::<Shard>);
+    complete("disk", completed::<NodeDisk>);
+    complete("clock", completed::<NodeClock>);
     NodeView::read(body).expect("a view")
 }
 

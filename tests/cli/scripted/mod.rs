@@ -7,6 +7,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 
+use holdfast::api::{Node, Schema, Shard};
+use serde_json::Value;
+
 /// The server's reaction to one request.
 pub(crate) enum Step {
     /// Answers with a status, headers and a body.
@@ -140,4 +143,41 @@ pub(crate) fn hold(id: &str, state: &str) -> String {
         "expires_at":"2026-01-01T00:10:00.000Z","expires_in_ms":600000,"extends_left":1,
         "revision":7}}"#
     )
+}
+
+/// Writes the members of `given` over those of `whole`.
+fn completed(whole: impl serde::Serialize, given: &Value) -> Value {
+    let mut whole = serde_json::json!(whole);
+    for (name, value) in given.as_object().expect("an object") {
+        whole[name] = value.clone();
+    }
+    whole
+}
+
+/// A sold hold with these members.
+pub(crate) fn sale(members: &Value) -> Value {
+    completed(hold("hld_1", "sold").parse::<Value>().expect("JSON"), members)
+}
+
+/// An item with these members, and otherwise only those that every build sends.
+pub(crate) fn item(members: &Value) -> Value {
+    let least = serde_json::json!({"item": "x", "number": 1, "state": "open", "total": 5,
+        "revision": 2, "default_region": "default", "regions": {}, "hold": {}, "metadata": {},
+        "layout": {"home_shard": 0, "buckets": []}, "created_at": "2026-01-01T00:00:00.000Z"});
+    completed(least, members)
+}
+
+/// Answers with a node's view, whose parts get the members that every build sends.
+pub(crate) fn node_view(view: &str) -> Step {
+    let mut view: Value = view.parse().expect("JSON");
+    for node in view.get_mut("nodes").and_then(Value::as_array_mut).into_iter().flatten() {
+        *node = completed(Node::default(), node);
+    }
+    for shard in view.get_mut("shards").and_then(Value::as_array_mut).into_iter().flatten() {
+        *shard = completed(Shard::default(), shard);
+    }
+    if let Some(schema) = view.get_mut("schema") {
+        *schema = completed(Schema::default(), schema);
+    }
+    json(200, &view.to_string())
 }

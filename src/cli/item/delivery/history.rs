@@ -7,11 +7,10 @@ use crate::api::Timestamp;
 use crate::cli::CliError;
 use crate::cli::item::concurrency;
 use crate::cli::item::includes::unchanged_parts;
-use crate::cli::item::outline::ItemOutline;
+use crate::cli::item::outline::{find_item, parts_of};
 use crate::cli::item::sheet::delivery::DeliveryRow;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::progress;
-use crate::cli::request::{find_as, item_path};
 use crate::client::{CallError, Client};
 
 /// The adjustments of an item that outlive their keys.
@@ -157,10 +156,10 @@ impl<'a> DeliveryHistory<'a> {
 }
 
 async fn trace_of(client: &Client, item: &str, reason: &str) -> Result<DeliveryTrace, CallError> {
-    let Some(outline) = find_as::<ItemOutline>(client, &item_path(item, "")).await? else {
+    let Some(found) = find_item(client, item).await? else {
         return Ok(DeliveryTrace::default());
     };
-    let mut trace = DeliveryTrace { exists: true, parts: outline.parts(), ..Default::default() };
+    let mut trace = DeliveryTrace { exists: true, parts: parts_of(found), ..Default::default() };
     let mut history = client.list_adjustments(item);
     for _ in 0..HISTORY_MAX {
         let Some(earlier) = history.next().await? else {

@@ -4,20 +4,20 @@
 //! sentence without its subject.
 
 use crate::api::{AdjustmentList, LIST_LIMIT_MAX};
-use crate::cli::item::outline::{ItemOutline, StockOutline};
+use crate::cli::item::outline::read_stock;
 use crate::cli::item::sheet::cells::excerpt;
 use crate::cli::item::sheet::columns::STOCK_COLUMNS;
 use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::output::format::counted;
 use crate::cli::request::{find_as, item_path};
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, ItemInfo, StockRow};
 
 /// Returns the notes for a row whose item does not exist.
 pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
     let Some(total) = row.total() else { return Vec::new() };
     let [available, held, sold] = row.stock;
     let (held, sold) = (held.unwrap_or(0), sold.unwrap_or(0));
-    let mut notes = Vec::from_iter(disagreement(row, total, &StockOutline::default()));
+    let mut notes = Vec::from_iter(disagreement(row, total, &StockRow::default()));
     if held + sold > 0 && total > available.unwrap_or(0) {
         notes.push(format!(
             "has {sold} sold and {held} held, but a new item has no holds: all {total} units go on \
@@ -40,7 +40,7 @@ pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
 pub(super) async fn of_item(
     client: &Client,
     row: &SheetRow,
-    item: &ItemOutline,
+    item: &ItemInfo,
 ) -> Result<Vec<String>, CallError> {
     let current = item.total;
     let total = row.total().unwrap_or(current);
@@ -48,12 +48,12 @@ pub(super) async fn of_item(
     let mut notes = Vec::new();
     // A spread item is never tracked, and reading its stock would need all its shards.
     let may_change_shelf = total != current && item.layout.buckets.len() == 1;
-    if disagreement(row, total, &StockOutline::default()).is_some()
+    if disagreement(row, total, &StockRow::default()).is_some()
         || (total >= current && sold > 0)
         || may_change_shelf
         || row.shelf[..2].iter().any(Option::is_some)
     {
-        let live = StockOutline::read(client, &row.item).await?;
+        let live = read_stock(client, &row.item).await?;
         // A bundle's parts may allow less than its own figures do.
         let is_limited =
             !item.includes.is_empty() && sum(row, &live).is_some_and(|sum| sum <= total);
@@ -74,11 +74,13 @@ pub(super) async fn of_item(
 }
 
 /// Returns a note if the kind of item gives a row's figures another effect than they seem to have.
-fn effect_on_kind(row: &SheetRow, total: u64, live: &StockOutline) -> Option<String> {
+fn effect_on_kind(row: &SheetRow, total: u64, live: &StockRow) -> Option<String> {
     let change = total.cast_signed() - live.total.cast_signed();
     match live.on_hand {
         // Other tracked items refuse a new total.
-        Some(on_hand) if change != 0 && live.allowance == 0 && live.short.unwrap_or(0) == 0 => {
+        Some(on_hand)
+            if change != 0 && live.allowance.unwrap_or(0) == 0 && live.short.unwrap_or(0) == 0 =>
+        {
             Some(format!(
                 "is tracked, so a total of {total} takes its on_hand from {on_hand} to {}. To \
                  enter the units on the shelf, use `holdfast item export --count`",
@@ -98,13 +100,13 @@ fn effect_on_kind(row: &SheetRow, total: u64, live: &StockOutline) -> Option<Str
 }
 
 /// Adds up the row's figures if it has `available`. `live` supplies those that it lacks.
-fn sum(row: &SheetRow, live: &StockOutline) -> Option<u64> {
+fn sum(row: &SheetRow, live: &StockRow) -> Option<u64> {
     let figures = row.stock.iter().zip([live.available, live.held, live.sold]);
     row.stock[0].map(|_| figures.map(|(figure, live)| figure.unwrap_or(live)).sum())
 }
 
 /// Returns a note unless the row's figures add up to `total`. `live` is the item's availability.
-fn disagreement(row: &SheetRow, total: u64, live: &StockOutline) -> Option<String> {
+fn disagreement(row: &SheetRow, total: u64, live: &StockRow) -> Option<String> {
     let given: u64 = row.stock.iter().flatten().sum();
     // An export has no column for blocked units, nor for those between buckets.
     let unlisted = live.earmarked + live.in_transit;
@@ -130,7 +132,7 @@ async fn staleness(
 ) -> Result<Option<String>, CallError> {
     let path = item_path(&row.item, &format!("/adjustments?limit={LIST_LIMIT_MAX}"));
     let history: AdjustmentList = find_as(client, &path).await?.unwrap_or_default();
-    let exported = sum(row, &StockOutline::default());
+    let exported = sum(row, &StockRow::default());
     let change = counted(total.abs_diff(current) as usize, "unit");
     let effect = if total > current { "adds" } else { "removes" };
     let effect = format!(

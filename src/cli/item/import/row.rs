@@ -9,15 +9,14 @@ use serde_json::{Value, json};
 
 use super::ImportRun;
 use crate::cli::CliError;
-use crate::cli::item::outline::{ForcedPause, ItemOutline, StockOutline};
+use crate::cli::item::outline::{ForcedPause, buckets_of, decode_item, read_stock};
 use crate::cli::item::sheet::columns;
 use crate::cli::item::sheet::list::SheetRow;
 use crate::cli::item::{definition_of, find};
 use crate::cli::json::without_nulls;
 use crate::cli::link::regions::links_of;
 use crate::cli::request::{item_path, revision_of};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, ItemInfo, StockRow};
 use crate::server::planted::{Fault, planted};
 
 /// The most attempts at a row whose item changes concurrently or whose write gets no response.
@@ -125,14 +124,14 @@ async fn plan(
     if found.is_none() && row.total().is_none() {
         return refuse("there is no such item, and a new one needs the column `total`".into());
     }
-    let outline: Option<ItemOutline> = found.as_ref().map(decode).transpose()?;
-    let current = found.zip(outline.as_ref());
+    let info = found.as_ref().map(decode_item).transpose()?;
+    let current = found.zip(info.as_ref());
     let current = current.map_or(Value::Null, |(item, it)| columns::with_buckets(item, it));
     let wanted = match columns::overlay(current.clone(), &row.cells) {
         Ok(wanted) => wanted,
         Err((field, rule)) => return refuse(format!("{field} {rule}: give both a column")),
     };
-    let Some(outline) = outline else { return Ok((RowOutcome::Created, wanted)) };
+    let Some(info) = info else { return Ok((RowOutcome::Created, wanted)) };
     if let Some(reason) = shelf_conflict(client, row).await? {
         return refuse(reason);
     }
@@ -148,7 +147,7 @@ async fn plan(
     if !may_update {
         return Ok((RowOutcome::Different { changes }, wanted));
     }
-    match obstacle(client, &outline, row, &changes).await? {
+    match obstacle(client, &info, row, &changes).await? {
         Some(reason) => refuse(reason),
         None => Ok((RowOutcome::Updated { changes }, wanted)),
     }
@@ -160,15 +159,15 @@ async fn shelf_conflict(client: &Client, row: &SheetRow) -> Result<Option<String
     let ([Some(on_hand), allowance, shipped], Some(_)) = (row.shelf, row.total()) else {
         return Ok(None);
     };
-    let stock = StockOutline::read(client, &row.item).await?;
+    let stock = read_stock(client, &row.item).await?;
     let Some(shelf) = stock.on_hand else { return Ok(None) };
     let listed = (on_hand + shipped.unwrap_or(0), allowance.unwrap_or(0));
-    let present = (shelf.saturating_add_unsigned(stock.shipped.unwrap_or(0)), stock.allowance);
+    let present = (shelf.saturating_add_unsigned(stock.shipped), stock.allowance.unwrap_or(0));
     Ok((listed != present).then(|| {
         format!(
             "its on_hand is {} and its allowance {}, so the row was edited or is old. A stock \
              list changes neither: {SHELF_ADVICE}. To change only rules, delete the column `total`",
-            shelf, stock.allowance
+            shelf, present.1
         )
     }))
 }
@@ -176,7 +175,7 @@ async fn shelf_conflict(client: &Client, row: &SheetRow) -> Result<Option<String
 /// Returns the reason why an update cannot succeed, so that a dry run shows it too.
 async fn obstacle(
     client: &Client,
-    current: &ItemOutline,
+    current: &ItemInfo,
     row: &SheetRow,
     changes: &[FieldChange],
 ) -> Result<Option<String>, CallError> {
@@ -184,14 +183,14 @@ async fn obstacle(
         return Ok(Some("buckets cannot change after creation: leave the cell empty".into()));
     }
     let (from, to) = (current.total, row.total().unwrap_or(current.total));
-    if from != to && current.buckets().is_none() {
+    if from != to && buckets_of(current).is_none() {
         return Ok(Some("it has several regions: use `holdfast item adjust --region`".into()));
     }
     // A spread item is never tracked, and reading its stock would need all its shards.
-    if to == from || (to > from && current.buckets() != Some(1)) {
+    if to == from || (to > from && buckets_of(current) != Some(1)) {
         return Ok(None);
     }
-    let stock = StockOutline::read(client, &current.item).await?;
+    let stock = read_stock(client, &current.item).await?;
     if stock.named_units {
         return Ok(Some(
             "its sections set its total: use `holdfast item sections` or `holdfast unit block`"
@@ -211,7 +210,7 @@ async fn obstacle(
              --delta`"
         )));
     }
-    if let StockOutline { on_hand: Some(on_hand), allowance, .. } = stock
+    if let StockRow { on_hand: Some(on_hand), allowance: Some(allowance), .. } = stock
         && allowance != 0
     {
         return Ok(Some(format!(
@@ -236,8 +235,8 @@ async fn is_linked_total(
 }
 
 /// Returns whether promises keep a tracked item's total above what its shelf allows.
-fn has_excess(stock: &StockOutline) -> bool {
-    let beside = i128::from(stock.shipped.unwrap_or(0)) + i128::from(stock.allowance);
+fn has_excess(stock: &StockRow) -> bool {
+    let beside = i128::from(stock.shipped) + i128::from(stock.allowance.unwrap_or(0));
     stock.on_hand.is_some_and(|shelf| i128::from(stock.total) > i128::from(shelf) + beside)
 }
 
@@ -264,7 +263,7 @@ async fn update(
         (total.to.as_u64() > total.from.as_u64() && !planted(Fault::ImportRaisesFirst))
             || planted(Fault::ImportLowersLast)
     });
-    let ItemOutline { mut revision, layout, .. } = decode(wanted)?;
+    let ItemInfo { mut revision, layout, .. } = decode_item(wanted)?;
     let mut definition = definition_of(wanted);
     if is_raise == Some(false) {
         // Lowering can take several entries, between which others may change the rules.

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::cells;
 use super::table::TableRow;
 use crate::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
-use crate::cli::item::outline::ItemOutline;
+use crate::cli::item::outline::buckets_of;
+use crate::client::ItemInfo;
 use crate::server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
 use crate::server::ledger::HoldRules;
 use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
@@ -22,7 +23,7 @@ pub(in crate::cli) const DETAIL_COLUMNS: [&str; 5] =
 const BUCKETS_MAX: u64 = 64;
 
 /// Every column that an import reads besides `item`, in the order of an export.
-pub(in crate::cli) static COLUMNS: [SheetColumn; 12] = [
+pub(in crate::cli) static COLUMNS: [SheetColumn; 13] = [
     column(None, "total", CellKind::Number(0, UNITS_MAX)),
     column(None, "limit_per_buyer", CellKind::Number(1, UNITS_MAX)),
     column(None, "buyer_required", CellKind::Flag),
@@ -35,6 +36,7 @@ pub(in crate::cli) static COLUMNS: [SheetColumn; 12] = [
     column(None, "buckets", CellKind::Number(1, BUCKETS_MAX)),
     column(None, "metadata", CellKind::Metadata),
     column(None, "sold_retention_ms", CellKind::Retention),
+    column(None, "ships", CellKind::OptOut),
 ];
 
 #[derive(Debug)]
@@ -54,6 +56,8 @@ enum CellKind {
     Metadata,
     /// A time in ms. `PUT` keeps it if it is absent, and removes it for 0.
     Retention,
+    /// A flag that is true unless it is set. `PUT` keeps it if it is absent.
+    OptOut,
 }
 
 const fn column(parent: Option<&'static str>, name: &'static str, kind: CellKind) -> SheetColumn {
@@ -76,6 +80,7 @@ impl SheetColumn {
                 (ms > 0).then_some(ms).into()
             }
             CellKind::Flag => cells::flag(text)?.into(),
+            CellKind::OptOut => (!cells::flag(text)?).then_some(false).into(),
             CellKind::Time => Timestamp::read(text)?.to_string().into(),
             CellKind::Metadata => metadata(text)?,
         })
@@ -86,6 +91,7 @@ impl SheetColumn {
         let value = &self.parent.map_or(item, |parent| &item[parent])[self.name];
         match self.kind {
             CellKind::Flag => (*value == true).into(),
+            CellKind::OptOut => (*value == false).then_some(false).into(),
             CellKind::Metadata if *value == json!({}) => Value::Null,
             CellKind::Retention if *value == 0 => Value::Null,
             CellKind::Number(..) | CellKind::Retention | CellKind::Time | CellKind::Metadata => {
@@ -104,6 +110,8 @@ impl SheetColumn {
             parent[self.name] = value.clone();
         } else if self.kind == CellKind::Retention && !parent[self.name].is_null() {
             parent[self.name] = 0.into();
+        } else if self.kind == CellKind::OptOut && !parent[self.name].is_null() {
+            parent[self.name] = true.into();
         } else if let Some(fields) = parent.as_object_mut() {
             fields.remove(self.name);
         }
@@ -121,8 +129,8 @@ fn metadata(text: &str) -> Result<Value, String> {
 }
 
 /// Adds the field `buckets` to an item from the server, unless the item has several regions.
-pub(in crate::cli::item) fn with_buckets(mut item: Value, outline: &ItemOutline) -> Value {
-    if let Some(buckets) = outline.buckets() {
+pub(in crate::cli::item) fn with_buckets(mut item: Value, info: &ItemInfo) -> Value {
+    if let Some(buckets) = buckets_of(info) {
         item["buckets"] = buckets.into();
     }
     item

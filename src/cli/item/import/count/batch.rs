@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use http::Method;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::body_of;
 use super::report::CountOutcome;
 use crate::cli::CliError;
 use crate::cli::item::calls_per_second;
+use crate::cli::item::outline::decode_item;
 use crate::cli::item::sheet::count::{CountBasis, CountRow};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client};
+use crate::cli::response::{ResultOutline, decode};
+use crate::client::{CallError, Client, ItemInfo};
 use crate::server::runtime::{now, sleep};
 
 const PATH: &str = "/v1/adjustments:batch";
@@ -34,26 +34,6 @@ pub(super) struct PlannedCount<'a> {
     /// The item's shipped units on that replica.
     pub(super) shipped: u64,
     pub(super) outcome: CountOutcome,
-}
-
-#[derive(Deserialize)]
-struct CountResults {
-    results: Vec<CountResult>,
-}
-
-/// The node's result for one row. The default stands for a row without a result.
-#[derive(Clone, Copy, Default, Deserialize)]
-struct CountResult {
-    status: u16,
-    item: Option<WrittenShelf>,
-}
-
-/// Both members are optional in the API.
-#[derive(Clone, Copy, Default, Deserialize)]
-#[serde(default)]
-struct WrittenShelf {
-    shipped: u64,
-    short: u64,
 }
 
 /// The reason why no further batch is sent.
@@ -87,8 +67,8 @@ pub(super) async fn send_all<'a>(
         let (answer, is_older) = (answer?, obstacle.get() == Some(BatchObstacle::OlderNode));
         for (at, count) in batch.into_iter().enumerate() {
             let row = count.row;
-            let outcome = match answer[at].item {
-                Some(item) => count.outcome_with(item),
+            let outcome = match &answer[at].item {
+                Some(item) => count.outcome_with(&decode_item(item)?),
                 None => Some(count.outcome)
                     .filter(|it| is_older && matches!(it, CountOutcome::Unchanged)),
             };
@@ -113,18 +93,18 @@ async fn send(
     client: &Client,
     batch: &[PlannedCount<'_>],
     obstacle: &Cell<Option<BatchObstacle>>,
-) -> Result<Vec<CountResult>, CallError> {
+) -> Result<Vec<ResultOutline>, CallError> {
     // A key's scope is its item, and a sheet names each item once.
     let (key, until) = (client.fresh_key(), client.deadline());
     let (mut results, mut open) =
-        (vec![CountResult::default(); batch.len()], Vec::from_iter(0..batch.len()));
+        (vec![ResultOutline::default(); batch.len()], Vec::from_iter(0..batch.len()));
     while obstacle.get().is_none() {
         let adjustments: Value = open.iter().map(|at| batch[*at].adjustment(&key)).collect();
         let body = Value::from_iter([("adjustments", adjustments)]);
         match client.send(Method::POST, PATH, Some(&body), None, client.deadline()).await {
             Ok(answer) => {
-                let answer: CountResults = decode(&answer.body)?;
-                for (at, result) in open.iter().zip(answer.results) {
+                let answer: Vec<ResultOutline> = decode(&answer.body["results"])?;
+                for (at, result) in open.iter().zip(answer) {
                     results[*at] = result;
                 }
             }
@@ -155,26 +135,15 @@ impl PlannedCount<'_> {
 
     /// Returns the outcome with the figures of the written item. Returns `None` if the row needs
     /// the present `shipped`, and the replica's was outdated.
-    fn outcome_with(mut self, item: WrittenShelf) -> Option<CountOutcome> {
-        let missed = item.shipped.saturating_sub(self.shipped);
+    fn outcome_with(mut self, item: &ItemInfo) -> Option<CountOutcome> {
+        let missed = item.shipped.unwrap_or(0).saturating_sub(self.shipped);
         if let CountOutcome::Counted { changes, shipped_since, short, .. } = &mut self.outcome {
-            (*shipped_since, *short) = (*shipped_since + missed, item.short);
+            (*shipped_since, *short) = (*shipped_since + missed, item.short.unwrap_or(0));
             let shelves = changes.iter_mut().filter(|change| change.field == "on_hand");
             for units in shelves.flat_map(|change| [&mut change.from, &mut change.to]) {
                 *units = units.as_i64().map(|units| units.saturating_sub_unsigned(missed)).into();
             }
         }
         (missed == 0 || self.row.basis.is_some()).then_some(self.outcome)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn accepted_count_needs_no_shelf_figures() {
-        let result = json!({"status": 200, "item": {"item": "mug"}});
-        assert!(decode::<CountResult>(&result).expect("a result").item.is_some());
     }
 }

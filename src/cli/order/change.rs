@@ -1,0 +1,86 @@
+//! `holdfast order change`: returns units of a paid order and appends lines.
+//!
+//! The body depends only on the flags, so a repeat sends the same one.
+
+use clap::Args;
+use serde_json::json;
+
+use super::KeyedOrderArgs;
+use super::lookup::OrderStage;
+use super::place::choice;
+use super::view::print_hold;
+use crate::cli::CliError;
+use crate::cli::hold::ALREADY_DONE;
+use crate::cli::hold::place::{line, units_of};
+use crate::cli::output::Console;
+use crate::cli::request::with_key;
+use crate::client::{CallError, Client, LineReturn, OrderChange, OrderLine, PurchaseLine};
+use crate::server::ledger::HoldId;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ChangeOrderArgs {
+    /// Units to take back, by item or by the line's id, like mug=1 or concert=104.12.8
+    /// (repeatable). Append :after-shipment or :no-restock for that flag on this return alone.
+    #[arg(long = "return", value_name = "ITEM=UNITS", value_parser = returned,
+        required_unless_present_any = ["lines", "choices"])]
+    returns: Vec<LineReturn>,
+    /// An item to add, with its quantity or seats, like cap=2 (repeatable).
+    #[arg(long = "line", value_name = "ITEM=UNITS", value_parser = line)]
+    lines: Vec<OrderLine>,
+    /// A line from the first of up to 8 items that has its quantity, like mug/berlin,mug/lyon=2
+    /// (repeatable).
+    #[arg(long = "from", value_name = "ITEMS=UNITS", value_parser = choice)]
+    choices: Vec<PurchaseLine>,
+    /// Take back shipped units instead of unshipped ones.
+    #[arg(long, requires = "returns")]
+    after_shipment: bool,
+    /// Write the returned units off instead of selling them again.
+    #[arg(long, requires = "returns")]
+    no_restock: bool,
+    #[command(flatten)]
+    order: KeyedOrderArgs,
+    /// Repeat a run whose outcome was unknown. A refusal then rules out that run too, and uses up
+    /// the key.
+    #[arg(long, requires = "key")]
+    again: bool,
+}
+
+fn returned(text: &str) -> Result<LineReturn, String> {
+    if let Some(rest) = text.strip_suffix(":after-shipment") {
+        return returned(rest).map(LineReturn::after_shipment);
+    } else if let Some(rest) = text.strip_suffix(":no-restock") {
+        return returned(rest).map(LineReturn::without_restock);
+    }
+    let (name, units) = units_of(text, "mug=1")
+        .map_err(|rule| format!("{rule}. Only :after-shipment and :no-restock may follow"))?;
+    Ok(match name.parse::<HoldId>() {
+        Ok(_) => LineReturn::of_line(name, units),
+        Err(_) => LineReturn::of_item(name, units),
+    })
+}
+
+impl ChangeOrderArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let mut change = OrderChange::default();
+        (change.returns, change.again) = (self.returns, self.again);
+        for units in &mut change.returns {
+            units.after_shipment |= self.after_shipment;
+            units.restock &= !self.no_restock;
+        }
+        let lines = self.lines.into_iter().map(|line| PurchaseLine::of(line.item, line.selection));
+        change.lines = lines.chain(self.choices).collect();
+        let id = self.order.named.one(client, OrderStage::Changeable).await?.id;
+        let key = self.order.key.or_fresh(client);
+        let with_flag = |unknown: CliError| CliError::Unavailable(format!("{unknown} --again"));
+        let changing = client.change_order(&id, &change, &key, client.deadline());
+        let order = match with_key(&key, changing).await.map_err(with_flag)? {
+            Err(unknown @ CallError::Unknown { .. }) => return Err(with_flag(unknown.into())),
+            changed => changed?,
+        };
+        print_hold(console, &json!(order));
+        if order.replayed {
+            console.message(ALREADY_DONE);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! `holdfast order list --unshipped` and `ship`: the pick list, and the report of a parcel.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::lookup::{OrderArg, OrderStage, is_emptied};
+use super::view::{line_row, note_unshipped, print_with_exchanges};
+use crate::cli::CliError;
+use crate::cli::hold::{ALREADY_DONE, send_change};
+use crate::cli::output::{Console, present, rows};
+use crate::cli::request::{PageArgs, next_cursor, repeatable};
+use crate::cli::response::decode;
+use crate::client::{ChangeCall, Client, PAGE_ORDERS_MAX, Reservation, ReservationState};
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ShipOrderArgs {
+    #[command(flatten)]
+    named: OrderArg,
+    /// Ship only the first N lines of one order: its line_count when you packed it. An order that
+    /// got further lines after a shipment needs this.
+    #[arg(long, value_name = "N")]
+    line_count: Option<usize>,
+}
+
+impl ShipOrderArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let mut orders = match self.line_count {
+            Some(_) => vec![self.named.one(client, OrderStage::Paid).await?],
+            None => self.named.with_exchanges(client, OrderStage::Paid).await?,
+        };
+        orders.retain(|order| !is_emptied(order) || order.shipped > 0);
+        if orders.iter().any(|order| order.state == ReservationState::Sold) {
+            orders.retain(|order| order.state == ReservationState::Sold);
+        } else if orders.is_empty() {
+            let cause = "there is nothing to ship: every line was returned or exchanged";
+            return Err(CliError::Broken(cause.to_owned()));
+        }
+        let ship = async |order: &Reservation| {
+            let whole = ChangeCall::of_shipment(None, true);
+            let call = self.line_count.map_or(whole, ChangeCall::of_first_lines);
+            Ok::<_, CliError>(repeatable(send_change(client, &order.id, call)).await??)
+        };
+        let mut answers = Vec::new();
+        for order in &orders {
+            answers.push(ship(order).await?);
+            if orders.len() > 1 {
+                console.message(&format!("{} has shipped", order.id));
+            }
+        }
+        if answers.iter().all(|answer| answer.replayed) {
+            console.message(ALREADY_DONE);
+        }
+        // The earlier answers still say that an exchange has not shipped.
+        for (order, answer) in orders.iter().zip(&mut answers).rev().skip(1) {
+            *answer = ship(order).await?;
+        }
+        let mut bodies = Vec::new();
+        for answer in answers {
+            bodies.push(answer.parse().map_err(CliError::Usage)?);
+            note_unshipped(console, &answer.into_reservation()?);
+        }
+        print_with_exchanges(console, bodies);
+        Ok(())
+    }
+}
+
+pub(super) async fn list(
+    client: &Client,
+    console: Console,
+    page: PageArgs,
+) -> Result<(), CliError> {
+    let body = page.joined(client, "/v1/orders?unshipped=true", "orders", PAGE_ORDERS_MAX).await?;
+    let orders: Vec<Reservation> = decode(&body["orders"])?;
+    let picks = Vec::from_iter(orders.iter().flat_map(pick_rows));
+    let mut columns = vec!["id", "reference", "buyer", "line_count", "item", "to_ship"];
+    columns.extend(present(&picks, &["units", "included"]));
+    console.data(&body, || rows(&picks, &columns));
+    if let Some(next) = next_cursor(&body) {
+        console.message(&format!("more: --cursor {next}"));
+    }
+    Ok(())
+}
+
+/// Returns a row for each line to pack. An order with a line on another shard may have none, and
+/// still needs its `ship`.
+fn pick_rows(order: &Reservation) -> Vec<Value> {
+    let lines = order.lines.iter().filter(|line| line.to_ship > Some(0));
+    let mut picks = Vec::from_iter(lines.map(line_row));
+    picks.resize(picks.len().max(1), Value::Null);
+    for pick in &mut picks {
+        (pick["id"], pick["reference"]) = (json!(order.id), json!(order.reference));
+        (pick["buyer"], pick["line_count"]) = (json!(order.buyer), json!(order.line_count));
+    }
+    picks
+}
