@@ -56,7 +56,17 @@ impl Coverage {
         let checks = fewest.map(|got| {
             Floor::at_least("checks of each stock-keeping law", wanted.stock_checks, got)
         });
-        let floors = offers.into_iter().chain(checks).chain(self.order_floors(history, wanted));
+        let has_changes =
+            self.workloads.contains(&Workload::Orders) && self.orders.has(OrderFeature::Change);
+        let fewest = Property::OF_CHANGES.iter().map(|it| report.properties[it].checked).min();
+        let changes = fewest
+            .filter(|_| has_changes)
+            .map(|got| Floor::at_least("checks of each law of changes", wanted.stock_checks, got));
+        let floors = offers
+            .into_iter()
+            .chain(checks)
+            .chain(changes)
+            .chain(self.order_floors(history, wanted));
         // One fault probes a tenant and a bucket on every shard.
         let probes = self.parted_shards.map(|shards| {
             let got = report.properties[&Property::ShardPausesAlone].checked;

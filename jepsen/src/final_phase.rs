@@ -58,6 +58,10 @@ async fn settle_and_read(
     for shop in shops(items) {
         Box::pin(list_orders(worker, shop)).await;
     }
+    // Only a cluster with the list of orders to ship gets such an item.
+    if items.iter().any(|item| item.ships.is_some()) {
+        Box::pin(read_pages(worker, Action::OrdersToShip, orders::page_to_ship(100, None))).await;
+    }
     for (at, item) in items.iter().enumerate() {
         set_activity(&format!("final reads, {} of {}", at + 1, items.len()));
         let input = read_request(item, "linearizable");
@@ -113,12 +117,20 @@ fn shops(items: &[Value]) -> Vec<&Value> {
     BTreeMap::from_iter(items.map(|item| (&item.buyer, item))).into_values().collect()
 }
 
-/// Lists the orders of an item's shop, page by page.
+/// Lists the orders of both buyers of an item's shop.
 async fn list_orders(worker: &mut Worker, item: &Value) -> Option<Vec<HoldRow>> {
     let mut input = Value { consistency: Some("linearizable".to_owned()), ..orders::on_shop(item) };
+    let mut rows = Box::pin(read_pages(worker, Action::Holds, input.clone())).await?;
+    input.buyer = input.buyer.as_deref().map(orders::second_buyer);
+    rows.extend(Box::pin(read_pages(worker, Action::Holds, input)).await?);
+    Some(rows)
+}
+
+/// Follows a list of orders to its end.
+async fn read_pages(worker: &mut Worker, action: Action, mut input: Value) -> Option<Vec<HoldRow>> {
     let mut orders = Vec::new();
     loop {
-        let page = read(worker, Action::Holds, &input).await?;
+        let page = read(worker, action, &input).await?;
         orders.extend(page.rows?);
         input.cursor = page.note;
         if input.cursor.is_none() {

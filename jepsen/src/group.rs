@@ -32,6 +32,8 @@ struct State {
     used: u64,
     known: Vec<SharedHold>,
     sold_out: u64,
+    /// The cursor from which the clients read the orders to ship. It outlives the item.
+    bookmark: Option<String>,
 }
 
 /// The shared state of a workload's clients.
@@ -39,7 +41,7 @@ struct State {
 pub(crate) struct ClientGroup {
     pub(crate) workload: Workload,
     /// The group's number within its workload.
-    number: u64,
+    pub(crate) number: u64,
     pub(crate) pace: Pace,
     pub(crate) shards: u64,
     pub(crate) orders: OrderSupport,
@@ -93,6 +95,7 @@ impl ClientGroup {
             item: Some(created.clone()),
             generation: state.generation,
             used: 1,
+            bookmark: state.bookmark.take(),
             ..State::default()
         };
         Some(created)
@@ -101,9 +104,12 @@ impl ClientGroup {
     /// Creates an item and its companions, and registers them for the final reads.
     async fn create(&self, worker: &mut Worker, plan: Value) -> Option<Value> {
         let mut items = Vec::new();
-        let mut companions = self.workload.companions(&plan);
-        companions.extend(orders::ticket(self, &plan));
-        for plan in companions.into_iter().chain([plan]) {
+        let plans = if self.workload == Workload::Orders {
+            orders::items(self, plan)
+        } else {
+            self.workload.companions(&plan).into_iter().chain([plan]).collect()
+        };
+        for plan in plans {
             items.push(Box::pin(worker.create(fit_buckets(plan, self.shards))).await?);
         }
         self.created.lock().expect("the lock is not poisoned").extend_from_slice(&items);
@@ -137,6 +143,14 @@ impl ClientGroup {
         }
         let at = worker.rng.index(state.known.len());
         Some(state.known.swap_remove(at))
+    }
+
+    pub(crate) fn bookmark(&self) -> Option<String> {
+        self.state().bookmark.clone()
+    }
+
+    pub(crate) fn set_bookmark(&self, cursor: String) {
+        self.state().bookmark = Some(cursor);
     }
 
     /// Makes the next turn create a new item.

@@ -4,11 +4,15 @@
 //! had no effect) or `info` (unknown; the client continues as a new process). The file also holds
 //! observations, faults and final reads, so it suffices for checking.
 
+mod rows;
+
 use std::collections::HashMap;
 use std::io::BufRead;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+
+pub(crate) use self::rows::{HoldFacts, HoldRow, LineRow};
 
 /// One millisecond in the history's unit, ns.
 pub(crate) const MS: u64 = 1_000_000;
@@ -44,6 +48,8 @@ pub(crate) enum Action {
     Release,
     Return,
     Ship,
+    /// Changes a paid order.
+    Change,
     Void,
     /// Records an order as paid.
     RecordSale,
@@ -75,6 +81,8 @@ pub(crate) enum Action {
     Audit,
     /// Lists all holds of an item, or a buyer's orders.
     Holds,
+    /// Lists one page of the tenant's orders to ship.
+    OrdersToShip,
     /// The observer saw a replica's digest.
     Digest,
     /// The observer saw another leader.
@@ -119,6 +127,7 @@ impl Action {
             | Action::Release
             | Action::Return
             | Action::Ship
+            | Action::Change
             | Action::Void
             | Action::RecordSale
             | Action::RecordRefund
@@ -137,6 +146,7 @@ impl Action {
             | Action::Hold
             | Action::Audit
             | Action::Holds
+            | Action::OrdersToShip
             | Action::Digest
             | Action::Leader
             | Action::FaultStart
@@ -159,7 +169,7 @@ impl Action {
                 self,
                 Action::Receipt | Action::Stock | Action::Hold | Action::Audit | Action::Holds
             )
-            || matches!(self, Action::Layout | Action::Map)
+            || matches!(self, Action::Layout | Action::Map | Action::OrdersToShip)
     }
 }
 
@@ -216,71 +226,6 @@ impl Commit {
     }
 }
 
-/// A hold as a list or an answer shows it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct HoldRow {
-    pub(crate) id: String,
-    pub(crate) state: HoldState,
-    pub(crate) quantity: u64,
-    pub(crate) sold: u64,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) buyer: Option<String>,
-    pub(crate) region: String,
-    /// The placing key: the suite sends it as the reference of each hold.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) reference: Option<String>,
-    /// Ledger time, in ms.
-    pub(crate) placed_at: u64,
-    pub(crate) expires_at: u64,
-    /// The log index of its last change.
-    pub(crate) revision: u64,
-    #[serde(flatten)]
-    pub(crate) facts: HoldFacts,
-}
-
-/// The members of a hold that only seats, carts, orders, waits, shipments and successors have.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct HoldFacts {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) units: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) lines: Vec<LineRow>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) order: bool,
-    /// The cart or order of a line.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cart: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) wait_ms: Option<u64>,
-    /// The hold's `offered_at`, in ms.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) offered_ms: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) ahead: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) shipped: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) replaces: Option<String>,
-    /// The earlier id of a renewed order.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) renews: Option<String>,
-    /// Whether a return has yet to reach some line.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) returning: bool,
-}
-
-/// A line as its cart shows it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct LineRow {
-    pub(crate) id: Option<String>,
-    pub(crate) item: String,
-    pub(crate) state: Option<HoldState>,
-    pub(crate) quantity: u64,
-    pub(crate) sold: u64,
-}
-
 macro_rules! value {
     ($( $(#[$doc:meta])* $name:ident: $kind:ty; )*) => {
         /// An operation's input and, in its completion, its output. Absent fields do not apply.
@@ -323,7 +268,15 @@ value! {
     after_shipment: bool;
     /// The option `final`.
     is_final: bool;
+    /// Whether a refusal is stored under its key: the `final` of a problem.
+    is_stored: bool;
+    /// The `returns` of a change.
+    taken_back: Vec<Value>;
+    line_count: usize;
+    /// Whether the response is one result of a batch.
+    is_batched: bool;
     cursor: String;
+    page_size: u64;
     /// The unsold hold that a placement releases.
     replaces: String;
     /// The sold hold of which a placement returns `returned` units.
@@ -338,6 +291,7 @@ value! {
     total: u64;
     limit: u64;
     waiting_max: u64;
+    ships: bool;
     seats: u64;
     buckets: u64;
     regions: serde_json::Value;

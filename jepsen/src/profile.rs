@@ -24,7 +24,7 @@ pub(crate) struct Floors {
     pub(crate) member_changes: u64,
     /// Holds that got their units after waiting, if the workload `waiting` runs.
     pub(crate) offers: u64,
-    /// Checks of each property of stock keeping whose workload runs.
+    /// Checks of each property of stock keeping, or of changes, whose workload runs.
     pub(crate) stock_checks: u64,
     /// Successful uses of each feature of orders that the cluster has.
     pub(crate) order_uses: u64,

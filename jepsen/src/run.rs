@@ -33,6 +33,7 @@ use crate::timeline;
 use crate::verdict::{self, FaultCount, RunReport};
 use crate::worker::{Context, Unsettled, Worker};
 use crate::workload::orders::features::OrderSupport;
+use crate::workload::orders::group_of;
 use crate::workload::{Workload, fit_buckets};
 
 /// The deadline of a client's request.
@@ -379,11 +380,15 @@ fn spawn_clients(
 ) {
     let mut number = 0;
     for (workload, clients) in groups {
-        let created = Arc::clone(&running.created);
-        let group = Arc::new(ClientGroup::new(*workload, 1, &run_plan.profile, orders, created));
+        let mut by_number = BTreeMap::new();
         for client in 0..*clients {
+            let Some(own) = group_of(*workload, client, orders) else { continue };
+            let group = by_number.entry(own).or_insert_with(|| {
+                let created = Arc::clone(&running.created);
+                Arc::new(ClientGroup::new(*workload, own, &run_plan.profile, orders, created))
+            });
             let handing_over = Arc::clone(&running.handing_over);
-            let (group, stop) = (Arc::clone(&group), Arc::clone(&running.stop));
+            let (group, stop) = (Arc::clone(group), Arc::clone(&running.stop));
             let mut worker = worker(number, DEADLINE_MS);
             number += 1;
             running.clients.push(tokio::spawn(async move {

@@ -59,6 +59,8 @@ fn route(action: Action, input: &Value) -> Request {
         Action::RecordSale => orders::placement("/v1/sales", input),
         Action::Adjust if input.is_order() => orders::joint_adjustment("/v1/adjustments", input),
         Action::Holds if input.is_order() => orders::list(input),
+        Action::Change => orders::change(format!("/v1/holds/{}/change", hold()), input),
+        Action::OrdersToShip => orders::list_to_ship(input),
         Action::Create => put(format!("/v1/items/{}", item()), definition(input)),
         Action::Section => {
             let body = hall::section(input.seats.expect("is a hall"));
@@ -95,7 +97,10 @@ fn route(action: Action, input: &Value) -> Request {
             )
         }
         Action::Ship => {
-            let body = present([("shipped", json!(input.shipped))]);
+            let body = present([
+                ("shipped", json!(input.shipped)),
+                ("line_count", json!(input.line_count)),
+            ]);
             post(format!("/v1/holds/{}/ship", hold()), None, Json::Object(body))
         }
         Action::Void => end_of_key(format!("/v1/receipts/{}/void", encode(&key())), input),
@@ -132,6 +137,19 @@ fn route(action: Action, input: &Value) -> Request {
         | Action::Machine
         | Action::Note => unreachable!("{action:?} is not a client request"),
     }
+}
+
+/// Builds one operation of a batch: the body of its single call, with its target and key.
+pub(crate) fn batched(action: Action, input: &Value) -> Json {
+    let Request { key, body, .. } = route(action, input);
+    let mut body = body.expect("a write has a body");
+    let target = match &input.hold {
+        Some(hold) => ("hold", json!(hold)),
+        None => ("item", json!(input.item)),
+    };
+    let members = present([("op", json!(action)), ("key", json!(key)), target]);
+    body.as_object_mut().expect("an object").extend(members);
+    body
 }
 
 fn post(path: String, key: Option<String>, body: Json) -> Request {
@@ -176,7 +194,7 @@ fn definition(input: &Value) -> Json {
     if let Some(regions) = &input.regions {
         members.insert("regions".to_owned(), regions.clone());
     }
-    members.extend(present([("includes", json!(input.includes))]));
+    members.extend(present([("includes", json!(input.includes)), ("ships", json!(input.ships))]));
     body
 }
 
@@ -201,7 +219,7 @@ fn scope(input: &Value) -> Map<String, Json> {
 }
 
 /// The body of a placement. The key goes along as the reference, so that lists show it.
-pub(crate) fn placement_body(input: &Value) -> Json {
+fn placement_body(input: &Value) -> Json {
     let mut body = scope(input);
     body.insert("quantity".to_owned(), json!(input.quantity));
     body.insert("reference".to_owned(), json!(input.key));
@@ -298,6 +316,7 @@ pub(crate) fn interpret(
         400..=499 | 501 | 503 => {
             // A refused replacement may show its predecessor, which is not the hold of its key.
             value.row = row(&body["hold"]).filter(|row| input.predecessor() != Some(&row.id));
+            value.is_stored = body["final"].as_bool().filter(|is_stored| *is_stored);
             let error = slug.map_or_else(|| format!("status {status}"), str::to_owned);
             Completion { kind: Kind::Fail, value, commit, error: Some(error) }
         }
@@ -323,6 +342,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         | Action::Release
         | Action::Return
         | Action::Ship
+        | Action::Change
         | Action::RecordSale
         | Action::Hold => {
             value.row = Some(row(body).ok_or("no hold")?);
@@ -363,8 +383,9 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
                 value.short = body["short"].as_u64();
             }
         }
-        Action::Holds => {
-            let list = body["holds"].as_array().ok_or("no list")?;
+        Action::Holds | Action::OrdersToShip => {
+            let member = if action == Action::Holds { "holds" } else { "orders" };
+            let list = body[member].as_array().ok_or("no list")?;
             // The lists of the items have the lines of a buyer's orders.
             let list = list.iter().filter(|hold| !value.is_order() || hold["order"] == true);
             let rows: Option<Vec<HoldRow>> = list.map(row).collect();
@@ -410,10 +431,10 @@ pub(crate) fn row(body: &Json) -> Option<HoldRow> {
         placed_at: unix_ms(&body["placed_at"])?,
         expires_at: unix_ms(&body["expires_at"])?,
         revision: body["revision"].as_u64()?,
-        facts: HoldFacts {
+        facts: Box::new(HoldFacts {
             offered_ms: unix_ms(&body["offered_at"]),
             ..HoldFacts::deserialize(body).ok()?
-        },
+        }),
     })
 }
 

@@ -220,30 +220,31 @@ impl Worker {
         completions
     }
 
-    /// Sends up to [`LANES`] placements in one request. They are concurrent, so each has its own
+    /// Sends up to [`LANES`] operations in one request. They are concurrent, so each has its own
     /// process.
-    pub(crate) async fn batch(&mut self, input: &[Value]) -> Vec<Completion> {
+    pub(crate) async fn batch(&mut self, calls: &[(Action, Value)]) -> Vec<Completion> {
         let node = self.any_node();
-        let operations: Vec<serde_json::Value> = input.iter().map(batched).collect();
+        let operations: Vec<_> =
+            calls.iter().map(|(action, input)| wire::batched(*action, input)).collect();
         let request = crate::client::Request {
             method: "POST",
             path: "/v1/holds:batch".to_owned(),
             body: Some(serde_json::json!({ "operations": operations })),
             ..crate::client::Request::default()
         };
-        for (at, input) in input.iter().enumerate() {
-            self.in_lane(at, |worker| worker.begin(node, Action::Place, input));
+        for (at, (action, input)) in calls.iter().enumerate() {
+            self.in_lane(at, |worker| worker.begin(node, *action, input));
         }
         let received = self.http.send(node, &request, self.timeouts).await;
-        let mut completions = Vec::with_capacity(input.len());
-        for (at, input) in input.iter().enumerate() {
+        let mut completions = Vec::with_capacity(calls.len());
+        for (at, (action, input)) in calls.iter().enumerate() {
             let completion = match &received {
                 Ok(response) if response.status == 200 => {
-                    batch_completion(input, &response.body["results"][at])
+                    batch_completion(*action, input, &response.body["results"][at])
                 }
-                Ok(_) | Err(_) => wire::completion(Action::Place, input, received.clone()),
+                Ok(_) | Err(_) => wire::completion(*action, input, received.clone()),
             };
-            self.in_lane(at, |worker| worker.end(node, Action::Place, &completion));
+            self.in_lane(at, |worker| worker.end(node, *action, &completion));
             completions.push(completion);
         }
         completions
@@ -330,16 +331,12 @@ pub(crate) fn scope_of(input: &Value) -> Value {
     }
 }
 
-fn batched(input: &Value) -> serde_json::Value {
-    let mut body = wire::placement_body(input);
-    let members = body.as_object_mut().expect("an object");
-    members.insert("op".to_owned(), "place".into());
-    members.insert("key".to_owned(), input.key.clone().into());
-    members.insert("item".to_owned(), input.item.clone().into());
-    body
+/// Returns the calls of a batch of placements.
+pub(crate) fn placements(inputs: &[Value]) -> Vec<(Action, Value)> {
+    inputs.iter().map(|input| (Action::Place, input.clone())).collect()
 }
 
-fn batch_completion(input: &Value, result: &serde_json::Value) -> Completion {
+fn batch_completion(action: Action, input: &Value, result: &serde_json::Value) -> Completion {
     let Some(status) = result["status"].as_u64().and_then(|status| u16::try_from(status).ok())
     else {
         let error = Some("a batch without a result for this operation".to_owned());
@@ -348,5 +345,6 @@ fn batch_completion(input: &Value, result: &serde_json::Value) -> Completion {
     let body = if (200..300).contains(&status) { &result["hold"] } else { &result["problem"] };
     let commit = result["commit"].as_str().and_then(crate::history::Commit::parse);
     let replayed = result["replayed"].as_bool().unwrap_or(false);
-    wire::interpret(Action::Place, input, status, body, replayed, commit)
+    let input = Value { is_batched: Some(true), ..input.clone() };
+    wire::interpret(action, &input, status, body, replayed, commit)
 }

@@ -37,7 +37,9 @@ pub(crate) struct ItemHistory<'a> {
     pub(crate) has_shelf: bool,
     /// Whether its holds may be replaced.
     pub(crate) has_chains: bool,
-    /// The buyer of all its holds, if they are lines of orders.
+    /// Whether it has `ships: false`.
+    pub(crate) never_ships: bool,
+    /// The shop that sells it by orders.
     pub(crate) shop: Option<&'a str>,
     /// The parts of a bundle.
     pub(crate) includes: &'a [Value],
@@ -136,6 +138,7 @@ impl<'a> HistoryIndex<'a> {
         item.has_chains = Workload::Chains.owns(input);
         item.includes = input.includes.as_deref().unwrap_or_default();
         item.shop = input.buyer.as_deref().filter(|_| Workload::Orders.owns(input));
+        item.never_ships = input.ships == Some(false);
         item.limit = input.limit;
         item.has_list = input.waiting_max.is_some();
         item.ttl_ms = input.ttl_ms.unwrap_or(LONG_MS);

@@ -96,11 +96,17 @@ pub(crate) enum Property {
     OneVerdictPerKey,
     OrdersConserveUnits,
     StoppedGrantsNoLine,
+    ChangeActsOnce,
+    ChangeWaitsItsTurn,
+    CallsExplainOrder,
+    LateShipSparesLines,
+    VoucherNeverShips,
+    ListMatchesLines,
     ShardPausesAlone,
 }
 
 impl Property {
-    pub(crate) const ALL: [Property; 54] = [
+    pub(crate) const ALL: [Property; 60] = [
         Property::OneKeyOneHold,
         Property::RefusedLeftNothing,
         Property::VoidIsFinal,
@@ -154,6 +160,12 @@ impl Property {
         Property::OneVerdictPerKey,
         Property::OrdersConserveUnits,
         Property::StoppedGrantsNoLine,
+        Property::ChangeActsOnce,
+        Property::ChangeWaitsItsTurn,
+        Property::CallsExplainOrder,
+        Property::LateShipSparesLines,
+        Property::VoucherNeverShips,
+        Property::ListMatchesLines,
         Property::ShardPausesAlone,
     ];
 
@@ -187,6 +199,16 @@ impl Property {
         Property::NoUnitIdles,
         Property::AheadIsExact,
         Property::OneKeyOneWait,
+    ];
+
+    /// Properties that only runs with changes of paid orders exercise.
+    pub(crate) const OF_CHANGES: [Property; 6] = [
+        Property::ChangeActsOnce,
+        Property::ChangeWaitsItsTurn,
+        Property::CallsExplainOrder,
+        Property::LateShipSparesLines,
+        Property::VoucherNeverShips,
+        Property::ListMatchesLines,
     ];
 
     /// The properties of stock keeping, each with the only workload that exercises it.
@@ -277,6 +299,18 @@ impl Property {
             Property::OneVerdictPerKey => "no order's key is both sold and ended",
             Property::OrdersConserveUnits => "exchanges, returns and moves conserve units",
             Property::StoppedGrantsNoLine => "a stopped item grants units only to recorded sales",
+            Property::ChangeActsOnce => "a change acts wholly and once, or never",
+            Property::ChangeWaitsItsTurn => {
+                "a change keeps its own units, and passes no waiting hold"
+            }
+            Property::CallsExplainOrder => {
+                "a sequence of its calls explains every state of a paid order"
+            }
+            Property::LateShipSparesLines => "a late ship never ships an appended line",
+            Property::VoucherNeverShips => {
+                "no order ships or writes off a line with `ships: false`"
+            }
+            Property::ListMatchesLines => "the list of orders to ship agrees with their lines",
             Property::ShardPausesAlone => "a shard pauses only its own tenants and buckets",
             Property::Linearizable => "an order of the operations explains every answer",
         }

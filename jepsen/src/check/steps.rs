@@ -124,6 +124,8 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::Ship
         | Action::RecordSale
         | Action::RecordRefund
+        | Action::Change
+        | Action::OrdersToShip
         | Action::Adjust
         | Action::Count
         | Action::Relayout
@@ -224,6 +226,8 @@ impl<'a> FinalState<'a> {
             | Action::Ship
             | Action::RecordSale
             | Action::RecordRefund
+            | Action::Change
+            | Action::OrdersToShip
             | Action::Receipt
             | Action::Adjust
             | Action::Count

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{OPERATIONS, orders, pauses, stock_keeping, waiting, world};
+use super::{OPERATIONS, changes, orders, pauses, stock_keeping, waiting, world};
 use crate::coverage::{self, Coverage};
 use crate::history::{Action, History};
 use crate::nemesis::{Fault, FaultTally};
@@ -104,4 +104,22 @@ fn orders_count_as_tested_only_after_a_check_of_each_law() {
     assert!(missed(&history, &[Workload::Orders]).is_empty());
     history.events.retain(|event| !matches!(event.f, Action::Pause | Action::Close));
     assert_eq!(missed(&history, &[Workload::Orders]), ["checks of each stock-keeping law"]);
+}
+
+#[test]
+fn changes_count_as_tested_only_after_a_check_of_each_law_on_a_cluster_that_has_them() {
+    let wanted = profile::named("thin").expect("a profile").floors;
+    let is_met = |history: &History, shards| {
+        let orders = OrderSupport { shards, is_shop: false, schema: 8 };
+        let coverage =
+            Coverage { workloads: vec![Workload::Orders], orders, ..Coverage::default() };
+        let floors = coverage.floors(history, &check::judge(history), &wanted);
+        floors.iter().find(|it| it.name == "checks of each law of changes").map(|it| it.met)
+    };
+    assert_eq!(is_met(&changes::history(), 1), Some(true));
+    for action in [Action::Change, Action::Ship, Action::OrdersToShip] {
+        let mut history = changes::history();
+        history.events.retain(|event| event.f != action);
+        assert_eq!([1, 4].map(|shards| is_met(&history, shards)), [Some(false), None]);
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests of the checkers: they must accept histories that are valid by construction, and each
 //! property must reject the mutations that break it.
 
+mod changes;
 mod coverage;
 mod detection;
 mod mutations;
@@ -37,8 +38,15 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
         let mut history = world::history(seed, OPERATIONS);
         verbs::append(&mut history, &mut Rng::new(seed, "verbs"));
         let list = waiting::history(&mut Rng::new(seed, "waiting"), None);
-        [history, list, stock_keeping::history(), orders::history(), pauses::history()]
-            .map(|history| (seed, history))
+        [
+            history,
+            list,
+            stock_keeping::history(),
+            orders::history(),
+            changes::history(),
+            pauses::history(),
+        ]
+        .map(|history| (seed, history))
     });
     for (seed, history) in histories {
         let report = check::judge(&history);
@@ -139,6 +147,12 @@ mutation_tests! {
     second_verdict_of_a_key_is_found OneVerdictPerKey;
     half_of_an_exchange_or_a_move_is_found OrdersConserveUnits;
     line_of_a_stopped_item_is_found StoppedGrantsNoLine;
+    change_in_parts_or_after_its_refusal_is_found ChangeActsOnce;
+    change_that_passes_the_list_is_found ChangeWaitsItsTurn;
+    paid_order_without_an_explanation_is_found CallsExplainOrder;
+    late_ship_of_an_appended_line_is_found LateShipSparesLines;
+    shipped_or_destroyed_voucher_is_found VoucherNeverShips;
+    wrong_list_of_orders_to_ship_is_found ListMatchesLines;
     pause_of_the_wrong_shard_is_found ShardPausesAlone;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;

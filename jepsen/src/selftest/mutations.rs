@@ -15,7 +15,7 @@ use nodes::{
 use order::{answered, from_the_past, leaders_back, time_back, time_leaps, two_leaders};
 use units::oversold_for_a_moment;
 
-use super::{orders, stock_keeping};
+use super::{changes, orders, stock_keeping};
 use crate::check::Property;
 use crate::check::index::FINAL;
 use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
@@ -72,8 +72,14 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::OrderIsWhole => orders::WHOLE_MUTATIONS.to_vec(),
         Property::OneVersionSells => orders::VERSION_MUTATIONS.to_vec(),
         Property::OneVerdictPerKey => orders::VERDICT_MUTATIONS.to_vec(),
-        Property::OrdersConserveUnits => orders::UNIT_MUTATIONS.to_vec(),
+        Property::OrdersConserveUnits => [orders::UNIT_MUTATIONS, changes::UNIT_MUTATIONS].concat(),
         Property::StoppedGrantsNoLine => orders::STOP_MUTATIONS.to_vec(),
+        Property::ChangeActsOnce => changes::ONCE_MUTATIONS.to_vec(),
+        Property::ChangeWaitsItsTurn => changes::TURN_MUTATIONS.to_vec(),
+        Property::CallsExplainOrder => changes::SEQUENCE_MUTATIONS.to_vec(),
+        Property::LateShipSparesLines => changes::SHIP_MUTATIONS.to_vec(),
+        Property::VoucherNeverShips => changes::VOUCHER_MUTATIONS.to_vec(),
+        Property::ListMatchesLines => changes::LIST_MUTATIONS.to_vec(),
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {

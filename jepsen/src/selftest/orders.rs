@@ -42,6 +42,8 @@ pub(super) const WHOLE_MUTATIONS: &[Mutation] = lies! {
     "a line is missing": edit(EAST, |e| e.value.rows.iter_mut().for_each(|it| drop(it.pop())));
     "a line is too small": edit_hold(CAP, "first", |row| row.quantity = 1);
     "`from` takes both items": edit(WEST, |e| e.value.rows = Some(vec![line(WEST, ORDERS[0])]));
+    "an edit has another buyer": edit_hold(BOOK, "edit", |row| row.buyer = key_of("guest"));
+    "a line has another buyer": edit_hold(CAP, "edit", |row| row.buyer = key_of("guest"));
     "a sale leaves a line out": edit_hold(EAST, "late", |row| row.state = Expired);
     "an ended order keeps a line": edit_hold(CAP, "refunded", |row| row.state = Held);
     "the lines of a renewed id sell": edit_hold(CAP, "late/old", |row| row.state = Sold);
@@ -114,7 +116,7 @@ fn id(item: &str, name: &str) -> Option<String> {
 
 fn order(name: &str, state: HoldState) -> HoldRow {
     let mut row = HoldRow { state, reference: key_of(name), ..invented(BOOK, name) };
-    row.facts.order = true;
+    (row.buyer, row.facts.order) = (shop().buyer, true);
     row
 }
 
@@ -122,7 +124,7 @@ fn line(item: &str, (name, state, caps): (&str, HoldState, u64)) -> HoldRow {
     let (quantity, sold) = if item == CAP { (2, caps) } else { (1, u64::from(state == Sold)) };
     let mut row =
         HoldRow { state, quantity, sold, reference: key_of(name), ..invented(item, name) };
-    row.facts.cart = id(BOOK, name);
+    (row.buyer, row.facts.cart) = (shop().buyer, id(BOOK, name));
     row
 }
 
@@ -249,15 +251,20 @@ fn lost_order_is_found() {
     assert_eq!(check::judge(&history).broken(), [Property::NothingLost]);
 }
 
-#[test]
-fn verdict_without_its_event_is_found() {
-    let mut history = history();
+/// Appends the tables of a consumer that has missed no event. The table of orders comes last.
+pub(super) fn consumed(mut history: History) -> History {
     let lists = history.events.iter().filter(|event| event.f == Action::Holds && event.kind == Ok);
     for mut table in lists.rev().cloned().collect::<Vec<_>>() {
         (table.f, table.value.note) = (Action::Note, Some(TABLE.to_owned()));
-        table.value.item = table.value.item.or(shop().buyer);
+        table.value.item = table.value.item.or(table.value.buyer.take());
         history.events.push(table);
     }
+    history
+}
+
+#[test]
+fn verdict_without_its_event_is_found() {
+    let mut history = consumed(history());
     assert_eq!(check::judge(&history).broken(), []);
     let orders = history.events.last_mut().and_then(|table| table.value.rows.as_mut());
     orders.expect("the table of orders")[0].state = Held;

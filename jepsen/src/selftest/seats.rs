@@ -77,7 +77,7 @@ fn seats(numbers: std::ops::Range<u64>) -> Vec<String> {
 
 pub(super) fn held(item: &str, buyer: &str, units: Vec<String>, revision: u64) -> HoldRow {
     let (quantity, facts) =
-        (units.len().max(1) as u64, HoldFacts { units, ..HoldFacts::default() });
+        (units.len().max(1) as u64, Box::new(HoldFacts { units, ..HoldFacts::default() }));
     HoldRow { buyer: Some(buyer.to_owned()), quantity, revision, facts, ..invented(item, buyer) }
 }
 
@@ -140,7 +140,8 @@ fn cart_script() -> Vec<(&'static str, Action, Kind, Value)> {
     };
     let (dee, eve, fay) = (cart("dee", 10), cart("eve", 20), cart("fay", 30));
     let line = |buyer| {
-        let facts = HoldFacts { cart: Some(invented("show", buyer).id), ..HoldFacts::default() };
+        let facts =
+            Box::new(HoldFacts { cart: Some(invented("show", buyer).id), ..HoldFacts::default() });
         HoldRow { facts, ..held("lot", buyer, Vec::new(), 1) }
     };
     let asked = vec![Value { quantity: Some(1), ..on("lot") }];

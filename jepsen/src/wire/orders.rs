@@ -26,6 +26,18 @@ pub(super) fn placement(path: &str, input: &Value) -> Request {
     post(path.to_owned(), input.key.clone(), Json::Object(body))
 }
 
+/// Changes a paid order. The key goes along as the reference of each new line.
+pub(super) fn change(path: String, input: &Value) -> Request {
+    let line =
+        |it: &Value| json!({"item": it.item, "quantity": it.quantity, "reference": input.key});
+    let body = present([
+        ("returns", json!(input.taken_back)),
+        ("lines", input.lines.iter().flatten().map(line).collect()),
+        ("final", json!(input.is_final)),
+    ]);
+    post(path, input.key.clone(), Json::Object(body))
+}
+
 pub(super) fn joint_adjustment(path: &str, input: &Value) -> Request {
     let body = present([
         ("changes", json!(input.lines)),
@@ -38,7 +50,16 @@ pub(super) fn joint_adjustment(path: &str, input: &Value) -> Request {
 /// Lists one page of a buyer's holds.
 pub(super) fn list(input: &Value) -> Request {
     let buyer = encode(input.buyer.as_deref().expect("names a buyer"));
+    page(&format!("/v1/holds?buyer={buyer}&limit=1000"), input)
+}
+
+pub(super) fn list_to_ship(input: &Value) -> Request {
+    let limit = input.page_size.expect("has a page size");
+    page(&format!("/v1/orders?unshipped=true&limit={limit}"), input)
+}
+
+fn page(path: &str, input: &Value) -> Request {
     let cursor = input.cursor.as_deref().map(|cursor| format!("cursor={}&", encode(cursor)));
     let cursor = cursor.unwrap_or_default();
-    read_request(format!("/v1/holds?buyer={buyer}&limit=1000&{cursor}"), input)
+    read_request(format!("{path}&{cursor}"), input)
 }

@@ -3,7 +3,7 @@
 use super::{new_placement, note_refusal, on_hold_request, read_stock, shared_hold};
 use crate::group::ClientGroup;
 use crate::history::{Action, Value};
-use crate::worker::{LANES, Placed, Worker};
+use crate::worker::{LANES, Placed, Worker, placements};
 
 pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     match worker.rng.below(100) {
@@ -14,7 +14,8 @@ pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value)
                 let quantity = worker.rng.between(1, 2);
                 input.push(new_placement(worker, item, quantity));
             }
-            for (input, completion) in input.clone().into_iter().zip(worker.batch(&input).await) {
+            let firsts = worker.batch(&placements(&input)).await;
+            for (input, completion) in input.into_iter().zip(firsts) {
                 match worker.settle(input, completion).await {
                     Placed::Hold(row) => group.share_hold(item, shared_hold(&row)),
                     Placed::Nothing(completion) => note_refusal(group, item, &completion),

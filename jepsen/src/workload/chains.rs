@@ -7,7 +7,7 @@ use super::{granted, new_placement, on_hold_request, place, read_request};
 use super::{read_stock, shared_hold};
 use crate::group::ClientGroup;
 use crate::history::{Action, HoldRow, HoldState, Value};
-use crate::worker::{Worker, scope_of};
+use crate::worker::{Worker, placements, scope_of};
 
 /// Returns the definition of an item: plain, with holds that expire, or spread.
 pub(super) fn definition(plain: Value, generation: u64) -> Value {
@@ -63,7 +63,7 @@ async fn replace(group: &ClientGroup, worker: &mut Worker, item: &Value, old: &H
     let only_places = calls.iter().all(|(action, _)| *action == Action::Place);
     let completions = if only_places && worker.rng.percent(50) {
         let inputs = Vec::from_iter(calls.iter().map(|(_, input)| input.clone()));
-        worker.batch(&inputs).await
+        worker.batch(&placements(&inputs)).await
     } else {
         worker.race(&calls).await
     };

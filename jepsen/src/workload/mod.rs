@@ -26,7 +26,7 @@ use crate::group::{ClientGroup, SharedHold};
 use crate::hall;
 use crate::history::{Action, HoldRow, Value};
 use crate::wire::Completion;
-use crate::worker::{Placed, Worker};
+use crate::worker::{Placed, Worker, placements};
 
 /// The lifetime of holds that must not expire during a run.
 pub(crate) const LONG_MS: u64 = 24 * 3_600_000;
@@ -129,7 +129,9 @@ impl Workload {
             Workload::Warehouse => "sales, ships, deliveries, counts, an allowance and write-offs",
             Workload::Chains => "replacements race a confirm, a release, a void or one another",
             Workload::Bundles => "day passes, weekend passes and carts are sold and refunded",
-            Workload::Orders => "orders are edited, paid late, recorded, exchanged and returned",
+            Workload::Orders => {
+                "orders are edited, paid late, recorded, changed, shipped and returned"
+            }
         }
     }
 
@@ -141,8 +143,8 @@ impl Workload {
             | Workload::Retries
             | Workload::Storm
             | Workload::Freshness
-            | Workload::Waiting
-            | Workload::Orders => 3,
+            | Workload::Waiting => 3,
+            Workload::Orders => orders::CHECKOUT_CLIENTS + orders::CHANGE_CLIENTS,
             Workload::ReCreate => 1,
             Workload::Batches
             | Workload::Buckets
@@ -368,7 +370,7 @@ async fn place_or_batch(
     if worker.rng.percent(75) {
         return Box::pin(place(group, worker, item, input)).await;
     }
-    let first = worker.batch(std::slice::from_ref(&input)).await.pop()?;
+    let first = worker.batch(&placements(std::slice::from_ref(&input))).await.pop()?;
     granted(group, item, Box::pin(worker.settle(input, first)).await)
 }
 

@@ -6,7 +6,7 @@
 use super::{new_placement, on_hold_request, on_item, read_request, read_stock, shared_hold};
 use crate::group::{ClientGroup, SharedHold};
 use crate::history::{Action, HoldRow, HoldState, Value};
-use crate::worker::{Placed, Worker, scope_of};
+use crate::worker::{Placed, Worker, placements, scope_of};
 
 /// The usual wait. It outlasts the short faults, so lists survive elections and restarts.
 const WAIT_MS: u64 = 10_000;
@@ -26,7 +26,7 @@ pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value)
         }
         16..19 => {
             let inputs = [new_wait(worker, item), new_wait(worker, item)];
-            let firsts = worker.batch(&inputs).await;
+            let firsts = worker.batch(&placements(&inputs)).await;
             for (input, first) in inputs.into_iter().zip(firsts) {
                 share(group, item, worker.settle(input, first).await);
             }

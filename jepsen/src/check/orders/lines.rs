@@ -1,11 +1,11 @@
-//! An order has all its lines or none.
+//! An order has all its lines or none, and all belong to its buyer. `changes` checks appended ones.
 //!
 //! On several shards, an order that was never granted may have gathered some lines. They must have
 //! ended unsold, like those of an order that a renewal has removed.
 
 use std::collections::BTreeMap;
 
-use super::{ShopHistory, may_take};
+use super::{ShopHistory, are_as_wanted};
 use crate::check::carts::was_sold;
 use crate::check::{Property, Report};
 use crate::history::{Action, HoldState};
@@ -19,13 +19,13 @@ pub(super) fn check(shop: &ShopHistory<'_>, report: &mut Report) {
     let granted: BTreeMap<_, _> = granted.map(|(order, _)| (&order.id, order)).collect();
     for (id, order) in granted {
         let wanted = shop.terms_of(order).and_then(|terms| terms.lines.as_deref());
-        let (wanted, lines) = (wanted.unwrap_or_default(), shop.lines_of(id));
-        let has_all = wanted.iter().all(|line| {
-            lines
-                .iter()
-                .any(|(item, it)| may_take(line, item) && line.quantity == Some(it.quantity))
-        });
-        outcome.expect(has_all && lines.len() == wanted.len(), || {
+        let (wanted, mut lines) = (wanted.unwrap_or_default(), shop.lines_of(id).to_vec());
+        let buyer = shop.terms_of(order).and_then(|terms| terms.buyer.as_ref());
+        let is_own =
+            order.buyer.as_ref() == buyer && lines.iter().all(|it| it.1.buyer == order.buyer);
+        outcome.expect(is_own, || format!("{buyer:?} does not own {order:?} with {lines:?}"));
+        lines.retain(|(_, line)| line.facts.change.is_none());
+        outcome.expect(are_as_wanted(&lines, wanted), || {
             format!("order {id} asked for {} and has {lines:?}", serde_json::json!(wanted))
         });
     }

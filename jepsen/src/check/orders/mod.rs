@@ -2,17 +2,25 @@
 //!
 //! No check here uses a deadline or a log position. A request with an unknown outcome may take
 //! effect at any later time, or never. An order and its lines show their key as their reference.
+//! An appended line shows the key of its change.
 
+mod changes;
 mod lines;
+mod listing;
+mod model;
+mod sequence;
+mod shipping;
 mod stops;
 mod units;
 mod verdicts;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Report;
+use super::carts::was_sold;
 use super::index::{HistoryIndex, ItemHistory};
 use crate::history::{Action, HoldRow, Op, Value};
+use crate::workload::orders::{second_buyer, shop_of};
 
 /// The operations and the final state of one shop.
 #[derive(Default)]
@@ -28,8 +36,8 @@ struct ShopHistory<'a> {
     orders: BTreeMap<&'a str, &'a HoldRow>,
     /// The final lines, each with its item, by the id of their order.
     lines: BTreeMap<&'a str, Vec<(&'a str, &'a HoldRow)>>,
-    /// Whether the final list of orders was read to its end.
-    is_listed: bool,
+    /// The buyers whose final list of orders was read to its end.
+    listed: BTreeSet<&'a str>,
 }
 
 pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
@@ -40,30 +48,41 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
         }
     }
     for op in indexed.ops.iter().filter(|op| op.input().is_order()) {
-        let shop = shops.entry(op.input().buyer.as_deref().unwrap_or_default()).or_default();
+        let shop = shops.entry(shop_of(buyer_of_call(*op))).or_default();
         shop.add_op(*op, indexed.final_from);
     }
+    let pages = listing::pages(indexed, report);
     let consumed = super::replicas::consumer_tables(indexed);
     for (name, shop) in shops.iter().filter(|(_, shop)| !shop.ops.is_empty()) {
         verdicts::check(shop, report);
-        if !shop.is_listed || shop.items.values().any(|item| item.last.is_none()) {
+        let is_listed = shop.ops.iter().all(|op| shop.listed.contains(buyer_of_call(*op)));
+        if !is_listed || shop.items.values().any(|item| item.last.is_none()) {
             report.unread.push(format!("the orders of {name}"));
             continue;
         }
         verdicts::survive(shop, report);
         if !consumed.is_empty() {
-            verdicts::reach_consumer(shop, consumed.get(name).copied().unwrap_or_default(), report);
+            let tables = [*name, &second_buyer(name)]
+                .map(|it| consumed.get(it).copied().unwrap_or_default());
+            verdicts::reach_consumer(shop, &tables.concat(), report);
         }
         lines::check(shop, report);
-        units::check(indexed, shop, report);
-        stops::check(indexed, shop, report);
+        listing::check(indexed, shop, &pages, report);
+        if shop.has_changes() {
+            changes::check(indexed, shop, report);
+            shipping::check(shop, report);
+            sequence::check(indexed, shop, report);
+        } else {
+            units::check(indexed, shop, report);
+            stops::check(indexed, shop, report);
+        }
     }
 }
 
 impl<'a> ShopHistory<'a> {
     fn add_item(&mut self, name: &'a str, item: &'a ItemHistory<'a>) {
         self.items.insert(name, item);
-        for line in item.last.unwrap_or_default() {
+        for line in item.last.into_iter().flatten().filter(|it| it.facts.wait_ms.is_none()) {
             let order = line.facts.cart.as_deref().unwrap_or_default();
             self.lines.entry(order).or_default().push((name, line));
         }
@@ -79,8 +98,25 @@ impl<'a> ShopHistory<'a> {
         self.sightings.extend(orders.clone().map(|order| (order, op)));
         if rows.is_some() && op.invoke.time >= final_from {
             self.orders.extend(orders.map(|order| (order.id.as_str(), order)));
-            self.is_listed |= note.is_none();
+            self.listed.extend(note.is_none().then(|| buyer_of_call(op)));
         }
+    }
+
+    /// Returns whether this is a shop whose paid orders are changed. Only those sell vouchers.
+    fn has_changes(&self) -> bool {
+        self.items.values().any(|item| item.never_ships)
+    }
+
+    /// Returns the successful answers that show a paid order with its lines.
+    fn paid_views(&self) -> impl Iterator<Item = (&'a HoldRow, Op<'a>)> {
+        let views = self.sightings.iter().copied();
+        views.filter(|(order, op)| op.is_ok() && was_sold(order) && !order.facts.lines.is_empty())
+    }
+
+    /// Returns the attempts of one kind on an order or a line.
+    fn calls_on(&self, id: &str, action: Action) -> impl Iterator<Item = Op<'a>> {
+        let calls = self.ops.iter().copied();
+        calls.filter(move |op| op.f() == action && op.input().hold.as_deref() == Some(id))
     }
 
     fn attempts_of(&self, key: &str) -> &[Op<'a>] {
@@ -108,6 +144,18 @@ fn key_of(row: &HoldRow) -> &str {
 
 fn key_of_call(op: Op<'_>) -> &str {
     op.input().key.as_deref().unwrap_or_default()
+}
+
+fn buyer_of_call(op: Op<'_>) -> &str {
+    op.input().buyer.as_deref().unwrap_or_default()
+}
+
+/// Returns whether `lines` are exactly the requested ones.
+fn are_as_wanted(lines: &[(&str, &HoldRow)], wanted: &[Value]) -> bool {
+    let is_served = |line: &Value| {
+        lines.iter().any(|(item, it)| may_take(line, item) && line.quantity == Some(it.quantity))
+    };
+    lines.len() == wanted.len() && wanted.iter().all(is_served)
 }
 
 /// Returns whether a requested line may take units of an item.

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ShopHistory, key_of_call};
 use crate::check::carts::was_sold;
-use crate::check::index::HistoryIndex;
+use crate::check::index::{HistoryIndex, ItemHistory};
 use crate::check::replay::signed;
 use crate::check::{Outcome, Property, Report};
-use crate::history::{Action, HoldRow, Kind, Op};
+use crate::history::{Action, HoldRow, Kind, Op, Value};
 
 /// The attempts of each key.
 type Calls<'a> = BTreeMap<&'a str, Vec<Op<'a>>>;
@@ -83,6 +83,14 @@ fn possible_supplies(
     supplies
 }
 
+pub(super) fn final_audit<'a>(
+    indexed: &HistoryIndex<'a>,
+    item: &ItemHistory<'_>,
+) -> Option<&'a Value> {
+    let is_final = |op: &Op<'_>| op.f() == Action::Audit && op.invoke.time >= indexed.final_from;
+    indexed.unrefused(item).into_iter().rfind(is_final)?.output()
+}
+
 /// Checks the final totals. A recorded sale adds the units that it lacks to `total` and `excess`.
 fn totals(
     indexed: &HistoryIndex<'_>,
@@ -91,9 +99,8 @@ fn totals(
     outcome: &mut Outcome,
 ) {
     let may_owe = shop.ops.iter().any(|op| op.f() == Action::RecordSale);
-    let is_final = |op: &Op<'_>| op.f() == Action::Audit && op.invoke.time >= indexed.final_from;
     let found = shop.items.values().map(|item| {
-        let audit = indexed.unrefused(item).into_iter().rfind(is_final)?.output()?;
+        let audit = final_audit(indexed, item)?;
         Some(signed(audit.total?) - audit.excess.filter(|_| may_owe).map_or(0, signed))
     });
     let Some(found) = found.collect::<Option<Vec<_>>>() else { return };

@@ -75,6 +75,10 @@ pub(super) fn survive(shop: &ShopHistory<'_>, report: &mut Report) {
     for (order, op) in shop.sightings.iter().filter(|(_, op)| op.f() != Action::Holds) {
         let last = shop.orders.get(order.id.as_str());
         let survives = match last {
+            // A change makes an order sold again after its rest was cancelled.
+            Some(last) if was_sold(order) && last.facts.changes > order.facts.changes => {
+                was_sold(last)
+            }
             Some(last) => may_become(order.state, last.state),
             None => !is_decided(order) && shop.has_order(key_of(order)),
         };
@@ -83,10 +87,10 @@ pub(super) fn survive(shop: &ShopHistory<'_>, report: &mut Report) {
     }
 }
 
-/// Checks that the events have told the consumer every verdict, and no other.
+/// Checks that the events have told the consumer every verdict and change, and no other.
 pub(super) fn reach_consumer(shop: &ShopHistory<'_>, table: &[HoldRow], report: &mut Report) {
-    fn verdict(order: &HoldRow) -> Option<(&str, HoldState)> {
-        is_decided(order).then_some((&order.id, order.state))
+    fn verdict(order: &HoldRow) -> Option<(&str, HoldState, Option<u64>)> {
+        is_decided(order).then_some((&order.id, order.state, order.facts.changes))
     }
     let found: BTreeSet<_> = table.iter().filter_map(verdict).collect();
     let wanted: BTreeSet<_> = shop.orders.values().copied().filter_map(verdict).collect();

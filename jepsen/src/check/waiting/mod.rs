@@ -18,7 +18,8 @@ use crate::history::{Action, HoldRow, HoldState, Op};
 use lives::{Entries, HoldLife, ListedItem};
 
 pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
-    for (name, item) in indexed.items.iter().filter(|(_, item)| item.has_list) {
+    // A change hands units from line to line, past the list. `orders` checks a shop's list.
+    for (name, item) in indexed.items.iter().filter(|(_, it)| it.has_list && it.shop.is_none()) {
         let Some(listed) = ListedItem::of(indexed, name, item) else { continue };
         report.offers += listed.lives.iter().filter(|life| life.was_offered()).count() as u64;
         for life in &listed.lives {

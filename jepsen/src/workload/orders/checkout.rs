@@ -1,7 +1,7 @@
 //! A basket until its verdict: payments, edits and cancellations race, and callbacks come late.
 
 use super::features::OrderFeature;
-use super::{EXPIRY_WAIT, SHORT_TTL_MS, ShopClient, TTL_MS};
+use super::{EXPIRY_WAIT, SHORT_TTL_MS, ShopClient, TTL_MS, second_buyer};
 use crate::history::{Action, HoldRow, HoldState, Value};
 use crate::worker::scope_of;
 
@@ -79,7 +79,11 @@ impl ShopClient<'_> {
 
     pub(super) fn edit(&mut self, terms: &Value, order: &HoldRow) -> Value {
         let (basket, replaces) = (terms.basket.clone(), Some(order.id.clone()));
-        Value { basket, replaces, ..self.basket(TTL_MS) }
+        let mut edit = Value { basket, replaces, ..self.basket(TTL_MS) };
+        if self.tries(OrderFeature::OtherBuyer, 50) {
+            edit.buyer = edit.buyer.as_deref().map(second_buyer);
+        }
+        edit
     }
 
     /// Builds the repeat of a placement, which may begin the payment or ask for a renewal.

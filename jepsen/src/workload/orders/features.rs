@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{Action, Event, Kind};
+use super::SIGNED_IN;
+use crate::history::{Action, Event, Kind, LineRow};
 
-/// The first schema version with renewals, `final` and recorded refunds.
+/// The first schema version with renewals, `final`, recorded refunds and changes.
 const VERDICTS_VERSION: u64 = 8;
 
 /// One use of orders beyond placing, confirming and releasing them.
@@ -23,6 +24,14 @@ pub(crate) enum OrderFeature {
     Void,
     Shipment,
     Return,
+    OtherBuyer,
+    Change,
+    BatchedChange,
+    RepeatedChange,
+    StoredRefusal,
+    LateShip,
+    VoucherWriteOff,
+    ListToShip,
 }
 
 /// The facts about a cluster that decide which features it has.
@@ -48,6 +57,14 @@ impl OrderSupport {
             F::Renewal | F::Final | F::RecordedRefund => {
                 (self.schema < VERDICTS_VERSION).then_some("schema version 8 on every node")
             }
+            F::OtherBuyer
+            | F::Change
+            | F::BatchedChange
+            | F::RepeatedChange
+            | F::StoredRefusal
+            | F::LateShip
+            | F::VoucherWriteOff
+            | F::ListToShip => self.lacks(F::Edit).or(self.lacks(F::Final)),
             F::RecordedSale | F::Void | F::Shipment | F::Return => None,
         }
     }
@@ -71,7 +88,7 @@ impl OrderSupport {
 
 impl OrderFeature {
     /// Every feature with its name in a verdict.
-    pub(crate) const NAMED: [(OrderFeature, &str); 13] = [
+    pub(crate) const NAMED: [(OrderFeature, &str); 21] = [
         (Self::Edit, "edits"),
         (Self::Exchange, "exchanges"),
         (Self::Locations, "lines with `from`"),
@@ -85,14 +102,35 @@ impl OrderFeature {
         (Self::Void, "voids of orders"),
         (Self::Shipment, "shipments of orders"),
         (Self::Return, "returns of orders"),
+        (Self::OtherBuyer, "baskets passed to another buyer"),
+        (Self::Change, "changes of paid orders"),
+        (Self::BatchedChange, "changes in a batch"),
+        (Self::RepeatedChange, "replayed changes"),
+        (Self::StoredRefusal, "final refusals of changes"),
+        (Self::LateShip, "ships that leave a later line"),
+        (Self::VoucherWriteOff, "write-offs beside `ships: false`"),
+        (Self::ListToShip, "pages of orders to ship"),
     ];
 
-    /// Returns whether an event is a successful use of the feature, and no replay.
+    /// Returns whether an event shows the feature at work. Most need a success that is no replay.
     pub(crate) fn is_shown_by(self, Event { kind, f, value, .. }: &Event) -> bool {
-        if *kind != Kind::Ok || !value.is_order() || value.replayed.is_some() {
-            return false;
-        }
-        match self {
+        let lines = || value.row.iter().flat_map(|row| &row.facts.lines);
+        let is_used = match self {
+            Self::RepeatedChange => return *f == Action::Change && value.replayed.is_some(),
+            Self::StoredRefusal => return *f == Action::Change && value.is_stored.is_some(),
+            Self::ListToShip => {
+                return *f == Action::OrdersToShip
+                    && value.rows.iter().any(|rows| !rows.is_empty());
+            }
+            Self::OtherBuyer => {
+                value.replaces.is_some() && value.buyer.iter().any(|it| it.ends_with(SIGNED_IN))
+            }
+            Self::Change => *f == Action::Change,
+            Self::BatchedChange => *f == Action::Change && value.is_batched.is_some(),
+            Self::LateShip => value.line_count.is_some() && lines().any(|line| line.due() > 0),
+            Self::VoucherWriteOff => {
+                value.restock == Some(false) && lines().any(LineRow::never_ships)
+            }
             Self::Edit => value.replaces.is_some(),
             Self::Exchange => value.returns.is_some(),
             Self::Locations => value.lines.iter().flatten().any(|line| line.locations.is_some()),
@@ -108,6 +146,7 @@ impl OrderFeature {
             Self::Void => *f == Action::Void,
             Self::Shipment => *f == Action::Ship,
             Self::Return => *f == Action::Return,
-        }
+        };
+        is_used && *kind == Kind::Ok && value.is_order() && value.replayed.is_none()
     }
 }

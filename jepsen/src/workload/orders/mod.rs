@@ -1,18 +1,21 @@
 //! Orders: a *shop* sells three scarce items, of which two are the warehouses of one product.
 //! With `--shop`, it also sells a ticket that has a bucket on every shard.
 //!
-//! All orders of a shop have one buyer, so that one list finds them. The checkers rely on what this
-//! workload leaves out: no order names an item twice, nothing is written off, and only moves
+//! A shop has two buyers, so that two lists find its orders. The checkers rely on what this
+//! workload leaves out: no request names an item twice, nothing is written off, and only moves
 //! between the warehouses adjust a total.
+//!
+//! A second group of clients has shops of another kind, which `changes` describes.
 
 mod after_sale;
+pub(crate) mod changes;
 mod checkout;
 pub(crate) mod features;
 mod staff;
 
 use std::time::Duration;
 
-use self::features::OrderFeature;
+use self::features::{OrderFeature, OrderSupport};
 use super::{Workload, granted, read_stock};
 use crate::group::ClientGroup;
 use crate::history::{Action, HoldRow, Value};
@@ -28,6 +31,40 @@ const SHORT_TTL_MS: u64 = 200;
 const TTL_MS: u64 = 1_500;
 /// The wait after which a short-lived order has usually expired.
 const EXPIRY_WAIT: Duration = Duration::from_millis(SHORT_TTL_MS + 60);
+
+/// The clients that take baskets to their verdict, and the further ones that change paid orders.
+pub(super) const CHECKOUT_CLIENTS: u64 = 3;
+pub(super) const CHANGE_CLIENTS: u64 = 2;
+/// The number of the group that changes paid orders.
+const CHANGE_GROUP: u64 = 2;
+/// The suffix of a shop's second buyer, who gets baskets only by edits.
+const SIGNED_IN: &str = "-signed-in";
+
+/// Returns the number of a client's group, or `None` if the cluster refuses that group's calls.
+pub(crate) fn group_of(workload: Workload, client: u64, support: OrderSupport) -> Option<u64> {
+    if workload != Workload::Orders || client < CHECKOUT_CLIENTS {
+        return Some(1);
+    }
+    support.has(OrderFeature::Change).then_some(CHANGE_GROUP)
+}
+
+pub(crate) fn second_buyer(shop: &str) -> String {
+    format!("{shop}{SIGNED_IN}")
+}
+
+/// Returns the name of a buyer's shop, which is that of its first buyer.
+pub(crate) fn shop_of(buyer: &str) -> &str {
+    buyer.strip_suffix(SIGNED_IN).unwrap_or(buyer)
+}
+
+/// Returns the definitions of all items of a shop. The first item comes last.
+pub(crate) fn items(group: &ClientGroup, first: Value) -> Vec<Value> {
+    if group.number == CHANGE_GROUP {
+        return changes::items(&first);
+    }
+    let others = Workload::Orders.companions(&first).into_iter().chain(ticket(group, &first));
+    others.chain([first]).collect()
+}
 
 /// Returns the definition of a shop's first item. Its `buyer` names the shop in the history.
 pub(super) fn definition(plain: Value) -> Value {
@@ -45,9 +82,9 @@ pub(super) fn warehouses(first: &Value) -> Vec<Value> {
 }
 
 /// Returns the definition of a shop's spread item, if the group's shops have one.
-pub(crate) fn ticket(group: &ClientGroup, first: &Value) -> Option<Value> {
+fn ticket(group: &ClientGroup, first: &Value) -> Option<Value> {
     let item = first.item.as_ref().map(|name| format!("{name}-ticket"));
-    let is_sold = group.workload == Workload::Orders && group.orders.has(OrderFeature::SpreadLine);
+    let is_sold = group.orders.has(OrderFeature::SpreadLine);
     is_sold.then(|| Value { item, buckets: Some(group.shards), ..first.clone() })
 }
 
@@ -57,10 +94,17 @@ pub(crate) fn on_shop(item: &Value) -> Value {
     Value { order: Some(true), buyer, workload, ..Value::default() }
 }
 
+/// Builds the request for one page of the orders to ship, which are those of all shops.
+pub(crate) fn page_to_ship(page_size: u64, cursor: Option<String>) -> Value {
+    let consistency = Some("linearizable".to_owned());
+    Value { page_size: Some(page_size), cursor, consistency, ..Value::default() }
+}
+
 pub(super) async fn turn(group: &ClientGroup, worker: &mut Worker, item: &Value, client: u64) {
     let mut shop = ShopClient { group, worker, item, warehouses: warehouses(item) };
     // Only one client stops items, so that no other resumes them early.
     match (client, shop.worker.rng.below(100)) {
+        (CHECKOUT_CLIENTS.., _) => drop(Box::pin(shop.serve_paid_order()).await),
         (0, 0..25) => Box::pin(shop.stop_item()).await,
         (0, 25..60) => drop(Box::pin(shop.record_sale()).await),
         (_, 60..75) if shop.has(OrderFeature::Move) => Box::pin(shop.move_stock()).await,

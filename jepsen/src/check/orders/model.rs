@@ -1,0 +1,163 @@
+//! The sequential model of one paid order, by `docs/orders.md`.
+//!
+//! The lines of a placement or a change come from the final lists. Their sequence within that
+//! request does not matter, because no `line_count` of the workload divides them.
+
+use super::{key_of, key_of_call};
+use crate::history::{Action, HoldRow, LineRow, Op, Value};
+
+/// A paid order between two calls.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct OrderModel<'a> {
+    lines: Vec<LineModel<'a>>,
+    changes: u64,
+    has_had_ship: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct LineModel<'a> {
+    id: &'a str,
+    item: &'a str,
+    ships: bool,
+    unshipped: u64,
+    with_buyer: u64,
+    came_back: u64,
+    written_off: u64,
+}
+
+/// The part of the model that an answer shows.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct OrderView {
+    changes: u64,
+    /// The `sold`, `shipped` and `came_back` of each line, sorted by its id.
+    lines: Vec<(String, [u64; 3])>,
+}
+
+impl OrderView {
+    pub(super) fn of(order: &HoldRow, lines: &[LineRow]) -> OrderView {
+        let lines = lines.iter().map(|it| {
+            let figures = [it.sold, it.shipped.unwrap_or(0), it.came_back.unwrap_or(0)];
+            (it.id.clone().unwrap_or_default(), figures)
+        });
+        OrderView::new(order.facts.changes.unwrap_or(0), lines.collect())
+    }
+
+    fn new(changes: u64, mut lines: Vec<(String, [u64; 3])>) -> OrderView {
+        lines.sort_unstable();
+        OrderView { changes, lines }
+    }
+}
+
+impl<'a> OrderModel<'a> {
+    /// Returns an order right after its payment. `last` are its final lines.
+    pub(super) fn paid(last: &[(&'a str, &'a HoldRow)]) -> OrderModel<'a> {
+        let first = last.iter().filter(|(_, line)| line.facts.change.is_none());
+        OrderModel { lines: first.map(LineModel::sold).collect(), ..OrderModel::default() }
+    }
+
+    /// Returns the order after a change, a ship or a return, or `None` if it must refuse the call.
+    pub(super) fn after(
+        &self,
+        op: Op<'_>,
+        last: &[(&'a str, &'a HoldRow)],
+    ) -> Option<OrderModel<'a>> {
+        let (mut next, input) = (self.clone(), op.input());
+        if op.f() == Action::Change {
+            next.change(op, last)?;
+        } else if op.f() == Action::Ship {
+            next.ship(input.line_count)?;
+        } else if input.quantity.is_some() {
+            next.return_part(input)?;
+        } else {
+            next.return_all(input);
+        }
+        Some(next)
+    }
+
+    pub(super) fn view(&self) -> OrderView {
+        let lines = self.lines.iter().map(|it| {
+            let figures =
+                [it.unshipped + it.with_buyer, it.with_buyer + it.came_back, it.came_back];
+            (it.id.to_owned(), figures)
+        });
+        OrderView::new(self.changes, lines.collect())
+    }
+
+    pub(super) fn written_off(&self, item: &str) -> u64 {
+        self.lines.iter().filter(|line| line.item == item).map(|line| line.written_off).sum()
+    }
+
+    fn is_emptied(&self) -> bool {
+        self.lines.iter().all(|line| line.unshipped + line.with_buyer == 0)
+    }
+
+    fn change(&mut self, op: Op<'_>, last: &[(&'a str, &'a HoldRow)]) -> Option<()> {
+        self.changes += 1;
+        let number = Some(self.changes);
+        let new =
+            last.iter().filter(|it| key_of(it.1) == key_of_call(op) && it.1.facts.change == number);
+        if self.is_emptied() || new.clone().count() != op.input().lines.iter().flatten().count() {
+            return None;
+        }
+        op.input().taken_back.iter().flatten().try_for_each(|part| self.return_part(part))?;
+        self.lines.extend(new.map(LineModel::sold));
+        Some(())
+    }
+
+    fn ship(&mut self, line_count: Option<usize>) -> Option<()> {
+        let is_refused = if self.has_had_ship {
+            line_count.is_none() && self.lines.iter().any(|line| line.ships && line.unshipped > 0)
+        } else {
+            self.is_emptied()
+        };
+        let count = line_count.unwrap_or(self.lines.len());
+        for line in self.lines.get_mut(..count)?.iter_mut().filter(|line| line.ships) {
+            line.with_buyer += std::mem::take(&mut line.unshipped);
+        }
+        self.has_had_ship = true;
+        (!is_refused).then_some(())
+    }
+
+    /// Takes units from the only line that `part` names and that has them.
+    fn return_part(&mut self, part: &Value) -> Option<()> {
+        let units = part.quantity?;
+        let is_parcel = |line: &LineModel<'_>| line.ships && part.after_shipment.is_some();
+        let mut able = self.lines.iter_mut().filter(|it| {
+            let is_named =
+                part.hold.as_deref() == Some(it.id) || part.item.as_deref() == Some(it.item);
+            is_named && units <= if is_parcel(it) { it.with_buyer } else { it.unshipped }
+        });
+        let line = able.next().filter(|_| able.next().is_none())?;
+        line.give_back(units, is_parcel(line), part.restock == Some(false));
+        Some(())
+    }
+
+    fn return_all(&mut self, input: &Value) {
+        for line in &mut self.lines {
+            let is_written_off = line.ships && input.restock == Some(false);
+            line.give_back(line.unshipped, false, is_written_off);
+            if input.after_shipment.is_some() {
+                line.give_back(line.with_buyer, true, is_written_off);
+            }
+        }
+    }
+}
+
+impl<'a> LineModel<'a> {
+    fn sold(&(item, line): &(&'a str, &'a HoldRow)) -> LineModel<'a> {
+        let ships = line.facts.ships != Some(false);
+        LineModel { id: &line.id, item, ships, unshipped: line.quantity, ..LineModel::default() }
+    }
+
+    fn give_back(&mut self, units: u64, is_parcel: bool, is_written_off: bool) {
+        if is_parcel {
+            self.with_buyer -= units;
+            self.came_back += units;
+        } else {
+            self.unshipped -= units;
+        }
+        if is_written_off {
+            self.written_off += units;
+        }
+    }
+}
