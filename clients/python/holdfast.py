@@ -111,8 +111,9 @@ _RESTORED = "holdfast --sales"
 _UNIT_STATES: Sequence[UnitState] = ("free", "held", "sold", "blocked")
 # The node answers by the deadline; the answer then needs time to arrive.
 _GRACE_SECONDS = 0.05
+_KEY_IS_USED = ("key-voided", "idempotency-key-reused")
 # These refusals hold for every copy of a request, including one that is still in transit.
-_FINAL = {"key-voided", "idempotency-key-reused", "hold-confirmed", "hold-released", "hold-shipped"}
+_FINAL = {*_KEY_IS_USED, "hold-confirmed", "hold-released", "hold-shipped"}
 # So does `not-replaceable`, except for a hold that can still get its units or be sold.
 _MAY_BECOME_REPLACEABLE = ("waiting", "not-sold")
 # These statuses judge the request itself, unlike those of an outage, a pause, a limit or a token.
@@ -145,6 +146,9 @@ class Hold:
     An `order` has no item and no units of its own, only `lines`.
     `pay_by` ends the time that its checkout has given for the payment.
     `renews` is the id that a renewed order had when it expired.
+    An order counts its `changes`, and a line has the number of the `change` that added it.
+    In the `lines` of a paid order, `to_ship` is the units to send now.
+    `kept_units` marks a line of which the return of the whole order or cart left units out.
     """
 
     id: str
@@ -182,6 +186,12 @@ class Hold:
     pay_by: str | None = None
     pay_in_ms: int | None = None
     renews: str | None = None
+    gathering: bool = False
+    kept_units: bool = False
+    changes: int = 0
+    change: int | None = None
+    ships: bool = True
+    to_ship: int | None = None
 
 
 @dataclass(frozen=True)
@@ -205,6 +215,16 @@ class Stock:
     allowance: int | None = None
     short: int | None = None
     limited_by: str | None = None
+    in_transit: int = 0
+    earmarked: int = 0
+    named_units: bool = False
+    on_request: int | None = None
+    waiting: int | None = None
+    waiting_holds: int | None = None
+    paused_reason: str | None = None
+    # These two move while the figures stand still.
+    mark: int | None = field(default=None, compare=False)
+    as_of: str | None = field(default=None, compare=False)
 
 
 class HoldRules(TypedDict, total=False):
@@ -331,8 +351,9 @@ class ItemDefinition(TypedDict, total=False):
     buckets: int
     regions: dict[str, Region]
     metadata: dict[str, str]
-    # Unlike the other rules, this one is kept when it is absent. 0 removes it.
+    # Unlike the other rules, these two are kept when they are absent. 0 removes the retention.
     sold_retention_ms: int
+    ships: bool
 
 
 @dataclass(frozen=True)
@@ -358,6 +379,12 @@ class Item:
     includes: list[BundlePart] | None = field(default=None, hash=False)
     paused_reason: str | None = None
     sold_retention_ms: int | None = None
+    ships: bool = True
+    # Only the answer to a change has the figures of a shelf.
+    on_hand: int | None = field(default=None, compare=False)
+    allowance: int | None = field(default=None, compare=False)
+    shipped: int | None = field(default=None, compare=False)
+    short: int | None = field(default=None, compare=False)
 
 
 class Row(TypedDict, total=False):
@@ -483,6 +510,9 @@ class Event:
     parcel: int | None = None
     # In `stock.changed`: the changes other than by holds.
     adjustments: list[StockCause] = field(default_factory=list, hash=False)
+    # Names the cluster, within which `id` is unique.
+    source: str = ""
+    specversion: str = "1.0"
 
 
 @dataclass(frozen=True)
@@ -669,6 +699,10 @@ class _Attempt:
         if self.slug == "not-replaceable":
             return self.body.get("reason") not in _MAY_BECOME_REPLACEABLE
         return self.slug in _FINAL or self.body.get("final") is True
+
+    def ends_key(self) -> bool:
+        """Returns whether the cluster's record of the key keeps every copy from acting."""
+        return self.slug in _KEY_IS_USED or self.body.get("final") is True
 
     def lacks(self, member: str) -> bool:
         """Returns whether the node, or the cluster's schema, is too old for a valid member."""
@@ -917,7 +951,7 @@ def _seconds(name: str, value: object) -> float:
 def _member(name: str, value: object, prefix: str) -> object:
     """Returns a checked copy of one member of a request about a hold."""
     label = prefix + name
-    if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "allowance", "set_total"):
+    if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "line_count", "allowance", "set_total"):
         return _integer(label, value)
     if name in ("adjacent", "reacquire", "only_free"):
         return _flag(label, value)
@@ -977,7 +1011,7 @@ def _purchase(purchase: object, key: str) -> _Placement:
     if "returns" in given:
         raise TypeError(
             "a checkout takes no `returns`, because a declined payment would lose the old "
-            "units: take any surcharge first, then exchange with `confirm`"
+            "units: take any surcharge first, then change the order or exchange with `confirm`"
         )
     known = set(Purchase.__annotations__)
     if "item" not in given:
@@ -1007,12 +1041,14 @@ def _delta(name: str, change: object) -> Json:
     return _members(f"{name}.", **given) | {"delta": delta}
 
 
-def _sold_units(name: str, value: object) -> Json:
+def _sold_units(name: str, value: object, owners: Sequence[str] = ("hold",)) -> Json:
     given = dict(value) if isinstance(value, Mapping) else {}
     flags = {flag: given.pop(flag) for flag in ("after_shipment", "restock") if flag in given}
     given = {k: v for k, v in given.items() if v is not None}
-    if given.keys() not in ({"hold", "quantity"}, {"hold", "units"}):
-        raise TypeError(_wrong(name, 'a dict with "hold" and either "quantity" or "units"', value))
+    if given.keys() not in [{it, amount} for it in owners for amount in ("quantity", "units")]:
+        owner = " or ".join(f'"{it}"' for it in owners)
+        rule = f'a dict with {owner} and either "quantity" or "units"'
+        raise TypeError(_wrong(name, rule, value))
     return _members(f"{name}.", **given) | _flags(f"{name}.", **flags)
 
 
@@ -1060,10 +1096,12 @@ def _stock_queries(items: Iterable[str]) -> list[str]:
 
 def _early_refusal(body: Json) -> _Attempt | None:
     """Refuses, as a node would, two faults that come from a buyer's input rather than from code."""
-    # In a return, `lines` is a flag.
-    lines = body["lines"] if isinstance(body.get("lines"), list) else []
-    parts = [("", body), ("returns.", body.get("returns", {}))]
-    parts += [(f"lines.{at}.", it) for at, it in enumerate(lines)]
+    parts = [("", body)]
+    for name in ("returns", "lines"):
+        if isinstance(inner := body.get(name), dict):
+            parts.append((f"{name}.", inner))
+        elif isinstance(inner, list):
+            parts += [(f"{name}.{at}.", it) for at, it in enumerate(inner)]
     for prefix, part in parts:
         for name, value in part.items():
             texts = value if name in ("units", "from") else [value]
@@ -1508,15 +1546,46 @@ class _BaseClient(ABC):
         body |= _flags(restock=restock, lines=lines, after_shipment=after_shipment)
         return await self._change(hold_id, "return", body, key, again)
 
+    async def change(
+        self,
+        order_id: str,
+        *,
+        key: str,
+        returns: Sequence[Json] | None = None,
+        lines: Sequence[Json] | None = None,
+        again: bool = False,
+    ) -> Done | Refused | Unknown:
+        """Takes back units of a paid order and sells it further lines, all or none.
+
+        A return is like `{"item": "cap", "quantity": 1}`, or names a line's id in `hold`. It takes
+        `units`, `after_shipment` and `restock`, as `return_units` does. `lines` are those of
+        `place_order`. The order keeps its id. Needs `--shop`.
+        """
+        returned = functools.partial(_sold_units, owners=("item", "hold"))
+        lists = ("returns", returns, returned), ("lines", lines, _order_line)
+        body = {name: _each(name, it, check) for name, it, check in lists if it is not None}
+        path = f"/v1/holds/{_segment('order_id', order_id)}/change"
+        call = _Call("POST", path, body, _check_header("key", key))
+        last, doubt = await self._decide(call, again, time.monotonic() + self._timeout)
+        if last.kind == "ok":
+            return Done(_hold(last.body), last.replayed)
+        return Unknown(key, last.detail) if doubt and not last.ends_key() else last.refusal()
+
     async def ship(
-        self, hold_id: str, *, shipped: int | None = None, lines: bool = False
+        self,
+        hold_id: str,
+        *,
+        shipped: int | None = None,
+        lines: bool = False,
+        line_count: int | None = None,
     ) -> Done | Refused | Unknown:
         """Reports that sold units have left the shelf. The call is safe to repeat.
 
         `shipped` is the hold's running total, and defaults to all its sold units.
         With `lines`, a cart's lines or a bundle's parts ship too.
+        Pass an order's `line_count` as you read it for packing, so that no later line ships.
         """
-        body = _members(shipped=shipped) | _flags(lines=lines)
+        body = _members(shipped=shipped, line_count=line_count) | _flags(lines=lines)
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         deadline = time.monotonic() + self._timeout
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
@@ -1609,20 +1678,20 @@ class _BaseClient(ABC):
         self, kind: type[_T], call: _StockCall, again: bool
     ) -> _T | Refused | Unknown:
         deadline = time.monotonic() + self._timeout
-        return call.result(kind, *await self._settle_adjustment(call.alone(), again, deadline))
+        return call.result(kind, *await self._decide(call.alone(), again, deadline))
 
-    async def _settle_adjustment(
+    async def _decide(
         self, call: _Call, doubt: bool, deadline: float, last: _Attempt = _UNSENT
     ) -> tuple[_Attempt, bool]:
-        """Sends an adjustment, unless `last` is its answer from a batch.
+        """Sends an adjustment or an order's change, unless `last` is its answer from a batch.
 
-        If stock refuses a change that is in doubt, a `final` repeat stores that refusal.
+        If a call that is in doubt is refused, a `final` repeat stores that refusal.
         """
         if last.kind in ("retry", "unanswered"):
             was_lost = last.kind == "unanswered"
             last, is_lost = await self._checked_call(call, deadline)
             doubt = doubt or was_lost or is_lost
-        if doubt and last.body.get("status") in (409, 422) and not last.is_final():
+        if doubt and last.body.get("status") in (409, 410, 422) and not last.ends_key():
             repeat, _ = await self._call(call.made_final(), deadline)
             # An older cluster stores no refusal, so the outcome stays unknown.
             last = last if repeat.lacks("final") else repeat
@@ -1634,7 +1703,7 @@ class _BaseClient(ABC):
         """Changes the totals of up to 250 different items, all or none. Needs `--shop`."""
         body = {"reason": _text("reason", reason), "changes": _each("changes", changes, _delta)}
         call = _Call("POST", "/v1/adjustments", body, _check_header("key", key))
-        last, doubt = await self._settle_adjustment(call, again, time.monotonic() + self._timeout)
+        last, doubt = await self._decide(call, again, time.monotonic() + self._timeout)
         if last.kind == "ok":
             items = [_typed(AdjustedItem, it) for it in last.body["items"]]
             return AdjustedTogether(items, last.replayed)
@@ -1688,7 +1757,7 @@ class _BaseClient(ABC):
                 last, deadline = _UNSENT, time.monotonic() + self._timeout
             else:
                 last = _batch_result(next(results, {"status": 200}), "item")
-            attempts.append(await self._settle_adjustment(call.alone(), doubt, deadline, last))
+            attempts.append(await self._decide(call.alone(), doubt, deadline, last))
         return attempts
 
     async def get_hold(self, hold_id: str) -> Hold | None:
@@ -1801,6 +1870,10 @@ class _BaseClient(ABC):
         """Lists the orders with this reference, newest first. Raises `HoldfastError`."""
         query = {"reference": _text("reference", reference), "limit": 100}
         return self._list("/v1/orders", "orders", query, _hold)
+
+    def orders_to_ship(self) -> AsyncIterator[Hold]:
+        """Lists the orders with units to ship, oldest first. Raises `HoldfastError`."""
+        return self._list("/v1/orders", "orders", {"unshipped": "true", "limit": 100}, _hold)
 
     def list_unshipped(
         self, *, item: str | None = None, buyer: str | None = None
@@ -2620,6 +2693,7 @@ class Client:
     extend = _blocking(_BaseClient.extend)
     release = _blocking(_BaseClient.release)
     return_units = _blocking(_BaseClient.return_units)
+    change = _blocking(_BaseClient.change)
     ship = _blocking(_BaseClient.ship)
     stock = _blocking(_BaseClient.stock)
     count = _blocking(_BaseClient.count)
@@ -2650,6 +2724,7 @@ class Client:
     list_holds = _iterating(_BaseClient.list_holds)
     holds_of = _iterating(_BaseClient.holds_of)
     find_orders = _iterating(_BaseClient.find_orders)
+    orders_to_ship = _iterating(_BaseClient.orders_to_ship)
     list_unshipped = _iterating(_BaseClient.list_unshipped)
     list_movements = _iterating(_BaseClient.list_movements)
     list_adjustments = _iterating(_BaseClient.list_adjustments)

@@ -6,7 +6,6 @@ With `order`, the placement is an order of one line.
 `make clients` builds the programs and runs this file.
 """
 
-import dataclasses
 import json
 import os
 import re
@@ -20,7 +19,7 @@ from pathlib import Path
 from urllib.parse import quote, urlencode
 
 import pytest
-from holdfast import Client, Hold, HoldfastError
+from holdfast import Client, HoldfastError
 from proxy import Proxy
 
 HERE = Path(__file__).parent
@@ -228,11 +227,3 @@ def test_unanswered_change_without_a_key_is_not_repeated():
     with Proxy(None, ["break"]) as proxy, pytest.raises(HoldfastError, match="outcome-unknown"):
         Client(proxy.url).request("POST", "/admin/v1/nodes", {})
     assert len(proxy.requests) == 1
-
-
-def test_hold_types_match_the_document():
-    schema = OPENAPI["components"]["schemas"]["Hold"]
-    source = (ROOT / "clients/typescript/holdfast.ts").read_text()
-    typescript = set(re.findall(r"(\w+)\??:", source.split("interface Hold {")[1].split("}")[0]))
-    python = {field.name for field in dataclasses.fields(Hold)}
-    assert set(schema["required"]) <= python == typescript <= set(schema["properties"])

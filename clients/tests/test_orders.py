@@ -128,6 +128,13 @@ def find_an_order(client, sold):
     assert sold.id in [order.id for order in client.find_orders("o7")]
 
 
+def leader_of(nodes):
+    def leads(url):
+        return Client(url).request("GET", "/admin/v1/cluster")["shards"][0]["role"] == "leader"
+
+    return eventually(lambda: next(filter(leads, nodes), None), bool)
+
+
 class Fatal(Proxy):
     """Lets requests take effect, and loses their answers once the barrier has killed the leader."""
 
@@ -156,10 +163,7 @@ def test_six_flows_are_short_and_survive_a_killed_leader(start_cluster, processe
     flows = dict.fromkeys([*others, find_an_order], sold) | {edit_a_basket_with_seats: basket}
     assert all(len(inspect.getsourcelines(flow)[0]) <= 6 for flow in flows)
 
-    def leads(url):
-        return Client(url).request("GET", "/admin/v1/cluster")["shards"][0]["role"] == "leader"
-
-    leader = eventually(lambda: next(filter(leads, nodes), None), bool)
+    leader = leader_of(nodes)
     barrier = threading.Barrier(len(flows), processes[leader].kill)
     with Fatal(leader, barrier) as proxy, ExitStack() as stack, ThreadPoolExecutor(6) as pool:
         urls = [proxy.url, *nodes]

@@ -48,7 +48,7 @@ export interface Hold {
   came_back?: number;
   /** The latest hold that took units of this one in a replacement or an exchange. */
   replaced_by?: string;
-  /** This call of `Client.ship` left the lines of a cart or a bundle alone. */
+  /** This call of `Client.ship` left out lines, parts or an exchange that have units to ship. */
   lines_not_shipped?: boolean;
   /** An order has no item and no units of its own, only `lines`. */
   order?: boolean;
@@ -57,6 +57,17 @@ export interface Hold {
   pay_in_ms?: number;
   /** The id that a renewed order had when it expired. */
   renews?: string;
+  gathering?: boolean;
+  /** The return of the whole order or cart left out units of this line. */
+  kept_units?: boolean;
+  /** The number of a paid order's changes. */
+  changes?: number;
+  /** The change that added this line, from 1. */
+  change?: number;
+  /** Present only as `false`, for an item that needs no shipping. */
+  ships?: boolean;
+  /** In the `lines` of a paid order: the units to send now. */
+  to_ship?: number;
 }
 
 /**
@@ -78,6 +89,15 @@ export interface Stock {
   short?: number;
   /** The part that limits a bundle's `available`. */
   limited_by?: string;
+  in_transit?: number;
+  earmarked?: number;
+  named_units?: boolean;
+  on_request?: number;
+  waiting?: number;
+  waiting_holds?: number;
+  paused_reason?: string;
+  mark?: number;
+  as_of?: string;
 }
 
 /** The part of a `Stock` that must be kept during a stock-take. */
@@ -193,6 +213,8 @@ export interface ItemDefinition {
   draw?: { source: string };
   /** Remembers sales longer than the cluster does. It is kept when absent, and 0 removes it. */
   sold_retention_ms?: number;
+  /** `false` keeps new sales off the lists of things to ship. It is kept when absent. */
+  ships?: boolean;
 }
 
 /** An item's definition and state. `Client.stock` reads its figures. */
@@ -210,6 +232,12 @@ export interface Item extends Omit<ItemDefinition, "buckets"> {
   hold: NonNullable<ItemDefinition["hold"]>;
   sale?: { opens_at?: string; closes_at?: string };
   metadata: Record<string, string>;
+  layout?: { home_shard: number; buckets: { id: number; shard: number; region_ordinal: number }[] };
+  /** Only the answer to a change has the figures of a shelf. */
+  on_hand?: number;
+  allowance?: number;
+  shipped?: number;
+  short?: number;
 }
 
 /** A row of a section. It has either `numbers`, the first and the last, or `names`. */
@@ -247,6 +275,9 @@ export type UnitState = (typeof UNIT_STATES)[number];
 /** A change. Apply it only if (`revision`, `step`) is greater than the pair that you have. */
 export interface HoldfastEvent {
   id: string;
+  /** Names the cluster, within which `id` is unique. */
+  source?: string;
+  specversion?: string;
   /** Such as `hold.confirmed`. Ignore the types that you do not know. */
   type: string;
   /** The item, or the id of an order. */
@@ -288,6 +319,7 @@ export interface EventData {
   "hold.placed": HoldEventData;
   "hold.extended": HoldEventData;
   "hold.confirmed": HoldEventData;
+  "hold.changed": HoldEventData;
   "hold.released": HoldEventData;
   "hold.expired": HoldEventData;
   "hold.returned": HoldEventData & Pick<HoldfastEvent, "returned" | "after_shipment" | "restock">;
@@ -448,6 +480,17 @@ export interface OrderOptions extends Keyed, Pick<PlaceOptions, "confirm" | "ttl
   returns?: SoldUnits;
 }
 
+/** Sold units of an order's line, which is named by its item or by its id. */
+export type ReturnedUnits = ({ item: string } | { hold: string }) &
+  Pick<ReturnOptions, "after_shipment" | "restock"> &
+  ({ quantity: number } | { units: readonly string[] });
+
+/** The units that come back and the lines to add. One of the lists may be absent. */
+export interface ChangeOptions extends Keyed {
+  returns?: readonly ReturnedUnits[];
+  lines?: readonly OrderLine[];
+}
+
 /** The rules for all orders of a tenant. */
 export type OrderBook = Pick<ItemDefinition, "hold" | "sold_retention_ms"> & {
   /** How long an order may keep its units while its payment is open. 0 removes the rule. */
@@ -578,14 +621,9 @@ const GRACE_MS = 50;
 const EVENT_WAIT_MS = 10_000;
 /** In the order of their codes in a seat map. */
 const UNIT_STATES = ["free", "held", "sold", "blocked"] as const;
+const KEY_IS_USED = ["key-voided", "idempotency-key-reused"];
 /** These refusals hold for every copy of a request, including one that is still in transit. */
-const FINAL = [
-  "key-voided",
-  "idempotency-key-reused",
-  "hold-confirmed",
-  "hold-released",
-  "hold-shipped",
-];
+const FINAL = [...KEY_IS_USED, "hold-confirmed", "hold-released", "hold-shipped"];
 /** So does `not-replaceable`, except for a hold that can still get its units or be sold. */
 const MAY_BECOME_REPLACEABLE = ["waiting", "not-sold"];
 /** These statuses judge the request, unlike those of an outage, a pause, a limit or a token. */
@@ -781,6 +819,11 @@ function failure(method: string, { last, doubt }: Attempts): HoldfastError {
 function isFinal({ slug, body }: Attempt): boolean {
   if (slug === "not-replaceable") return !MAY_BECOME_REPLACEABLE.includes(asText(body.reason));
   return FINAL.includes(slug) || body.final === true;
+}
+
+/** Returns whether the cluster's record of the key keeps every copy from acting. */
+function endsKey({ slug, body }: Attempt): boolean {
+  return KEY_IS_USED.includes(slug) || body.final === true;
 }
 
 /** Returns whether the node, or the cluster's schema, is too old for a valid member. */
@@ -1002,14 +1045,15 @@ function jointDelta(name: string, value: unknown): Json {
   return { item, delta, ...members(given, ["only_free"], `${name}.`) };
 }
 
-function soldUnits(name: string, value: unknown): Json {
-  const names = ["hold", "quantity", "units"];
+function soldUnits(name: string, value: unknown, owners = ["hold"]): Json {
+  const names = [...owners, "quantity", "units"];
   const given = rejectUnknown(name, value, [...names, ...Object.keys(EXCHANGE_FLAGS)]);
   const checked = members(given, names, `${name}.`);
-  if ("hold" in checked && Object.keys(checked).length === 2) {
+  if (owners.filter((it) => it in checked).length === 1 && Object.keys(checked).length === 2) {
     return { ...checked, ...changedFlags(given, EXCHANGE_FLAGS, `${name}.`) };
   }
-  throw new TypeError(`${name} must have "hold" and either "quantity" or "units"`);
+  const owner = owners.map((it) => `"${it}"`).join(" or ");
+  throw new TypeError(`${name} must have ${owner} and either "quantity" or "units"`);
 }
 
 /** Returns the flags that differ from their defaults. An older node may not know the others. */
@@ -1066,10 +1110,12 @@ function earlyRefusal(body: Json, prefix = ""): Attempt | undefined {
     const problem = { type: "/problems/validation", status: 422, detail: `\`${field}\` ${rule}.` };
     return classify(422, { ...problem, errors: [{ field, rule }] }, false);
   }
-  // In a return, `lines` is a flag.
-  const lines = (Array.isArray(body.lines) ? body.lines : []) as Json[];
-  const inLine = lines.map((each, at) => earlyRefusal(each, `lines.${at}.`)).find(Boolean);
-  return inLine ?? (body.returns ? earlyRefusal(body.returns as Json, "returns.") : undefined);
+  const inner = ["lines", "returns"].flatMap((name) => {
+    const value = asObject(body[name]);
+    if (!Array.isArray(value)) return value && earlyRefusal(value, `${name}.`);
+    return value.map((each: Json, at) => earlyRefusal(each, `${name}.${at}.`));
+  });
+  return inner.find(Boolean);
 }
 
 /** Returns a copy of a body. Throws for every value that JSON would change or leave out. */
@@ -1135,11 +1181,12 @@ function eventFilter({ item, types }: Json): Json {
   return { ...filter, type: names.join() };
 }
 
-function typedEvent({ id, type, subject, time, data }: HoldfastEvent): HoldfastEvent {
+function typedEvent(event: HoldfastEvent): HoldfastEvent {
+  const { type, data } = event;
   const { revision, step } = data as { revision: number; step: number };
   const hold = type.startsWith("hold.") ? { hold: data as unknown as Hold } : {};
   const effects = Object.entries(data).filter(([name]) => EVENT_EFFECTS.includes(name));
-  return { id, type, subject, time, data, revision, step, ...hold, ...Object.fromEntries(effects) };
+  return { ...event, revision, step, ...hold, ...Object.fromEntries(effects) };
 }
 
 /** Returns the ids of a section's units, in the order of its seat map. */
@@ -1470,18 +1517,37 @@ export class Client {
     return this.#change(holdId, "return", options);
   }
 
+  /** Takes back units of a paid order and sells it further lines, all or none. Needs `--shop`. */
+  async change(orderId: string, options: ChangeOptions): Promise<Changed> {
+    const given = rejectUnknown("options", options, ["returns", "lines", "key", "again"]);
+    const returned = (name: string, it: unknown): Json => soldUnits(name, it, ["item", "hold"]);
+    const returns = checkEach("returns", given.returns ?? [], returned);
+    const body = { returns, lines: checkEach("lines", given.lines ?? [], orderLine) };
+    const path = `/v1/holds/${segment("orderId", orderId)}/change`;
+    const call = { method: "POST", path, body, key: checkHeader("key", given.key) };
+    const { last, doubt } = await this.#decide(call, Boolean(given.again));
+    if (last.kind === "ok") {
+      return { outcome: "done", hold: last.body as unknown as Hold, replayed: last.replayed };
+    }
+    if (doubt && !endsKey(last)) return { outcome: "unknown", key: call.key, detail: last.detail };
+    return refusal(last);
+  }
+
   /**
    * Reports that sold units have left the shelf. `shipped` is the hold's running total,
    * and defaults to all its sold units. The call is safe to repeat, and is batched like `place`.
    * With `lines`, a cart's lines or a bundle's parts ship too.
+   * Pass an order's `line_count` as you read it for packing, so that no later line ships.
    */
   async ship(
     holdId: string,
-    options: { shipped?: number; lines?: boolean } = {},
+    options: { shipped?: number; lines?: boolean; line_count?: number | undefined } = {},
   ): Promise<Changed> {
-    const given = rejectUnknown("options", options, ["shipped", "lines"]);
+    const given = rejectUnknown("options", options, ["shipped", "lines", "line_count"]);
     const body = changedFlags(given, { lines: false });
-    if (given.shipped !== undefined) body.shipped = checkInteger("shipped", given.shipped);
+    for (const name of ["shipped", "line_count"]) {
+      if (given[name] !== undefined) body[name] = checkInteger(name, given[name]);
+    }
     const call = { method: "POST", path: `/v1/holds/${segment("holdId", holdId)}/ship`, body };
     const operation = { op: "ship", hold: checkId("holdId", holdId), ...body };
     const deadline = this.#deadline();
@@ -1574,21 +1640,21 @@ export class Client {
     revision?: number,
   ): Promise<Attempt | Refused | Unknown> {
     const call = stockCall(encodedItem, body, options.key, revision);
-    return stockResult(call.key, await this.#settleAdjustment(call, Boolean(options.again)));
+    return stockResult(call.key, await this.#decide(call, Boolean(options.again)));
   }
 
   /**
-   * Sends an adjustment, unless `own` is its answer from a batch.
-   * If stock refuses a change that is in doubt, a `final` repeat stores that refusal.
+   * Sends an adjustment or an order's change, unless `own` is its answer from a batch.
+   * If a call that is in doubt is refused, a `final` repeat stores that refusal.
    */
-  async #settleAdjustment(call: Call, again: boolean, own?: Attempt): Promise<Attempts> {
+  async #decide(call: Call, again: boolean, own?: Attempt): Promise<Attempts> {
     const deadline = this.#deadline();
     const { last, doubt: isLost } =
       own?.kind === "ok" || own?.kind === "refused"
         ? { last: own, doubt: false }
         : await this.#checkedCall(call, deadline);
     const doubt = again || isLost || own?.kind === "unanswered";
-    const mayAct = doubt && [409, 422].includes(Number(last.body.status)) && !isFinal(last);
+    const mayAct = doubt && [409, 410, 422].includes(Number(last.body.status)) && !endsKey(last);
     if (!mayAct) return { last, doubt };
     const { last: repeat } = await this.#call(madeFinal(call), deadline);
     // An older cluster stores no refusal, so the outcome stays unknown.
@@ -1604,7 +1670,7 @@ export class Client {
     const [key, reason] = [checkHeader("key", given.key), checkText("reason", given.reason)];
     const body = { reason, changes: checkEach("changes", changes, jointDelta) };
     const call = { method: "POST", path: "/v1/adjustments", body, key };
-    const last = stockResult(key, await this.#settleAdjustment(call, Boolean(given.again)));
+    const last = stockResult(key, await this.#decide(call, Boolean(given.again)));
     if ("outcome" in last) return last;
     const items = last.body.items as AdjustedTogether["items"];
     return { outcome: "adjusted", items, replayed: last.replayed };
@@ -1657,7 +1723,7 @@ export class Client {
     if (batch.last.kind === "retry" || batch.last.kind === "unanswered") return batch;
     // An older node lacks the route, and a body limit may let single calls pass.
     const own = batch.last.kind === "ok" ? batchResult(batch.last, at, "item") : undefined;
-    return this.#settleAdjustment(call, batch.doubt, own);
+    return this.#decide(call, batch.doubt, own);
   }
 
   /** Reads a hold, if there is one. Rejects with a `HoldfastError`, as all calls below do. */
@@ -1778,6 +1844,11 @@ export class Client {
   /** Lists the orders with this reference, newest first. */
   async *findOrders(reference: string): AsyncGenerator<Hold> {
     yield* this.#list<Hold>("/v1/orders", "orders", { reference, limit: 100 });
+  }
+
+  /** Lists the orders that have units to ship, oldest first. */
+  async *ordersToShip(): AsyncGenerator<Hold> {
+    yield* this.#list<Hold>("/v1/orders", "orders", { unshipped: "true", limit: 100 });
   }
 
   /** Lists the sales that have units to ship. Each line of a cart is an entry of its own. */
@@ -2204,7 +2275,7 @@ class Checkout {
     if (rejectUnknown("purchase", purchase, [...SALE, "item"]).returns) {
       throw new TypeError(
         "a checkout takes no `returns`, because a declined payment would lose the old units: " +
-          "take any surcharge first, then exchange with `confirm`",
+          "take any surcharge first, then change the order or exchange with `confirm`",
       );
     }
     this.#client = client;

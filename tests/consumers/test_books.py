@@ -8,7 +8,7 @@ import run_orders
 from consumer import consume_page
 from holdfast import Client, Done, Held
 from run_checkout import run_sale
-from servers import Process, cluster, free_ports, run
+from servers import Process, cluster, free_ports, run, wait_until
 
 
 def test_checkout_books_agree_and_each_undo_runs(binary: Path, tmp_path: Path) -> None:
@@ -30,6 +30,26 @@ def test_orders_survive_kills_and_an_expired_cursor(binary: Path, tmp_path: Path
         assert any(db.execute("SELECT 1 FROM feed WHERE snapshots >= 2"))
         db.execute("UPDATE orders SET state = 'held' WHERE hold = (SELECT min(hold) FROM orders)")
         assert len(run_orders.compare(db, Client(nodes.urls))) == 1
+
+
+def test_table_follows_a_changed_order(shop_node: list[str]) -> None:
+    with run_orders.database() as (db, _), Client(shop_node, tenant="table", timeout=60) as client:
+        for item in "lamp", "desk":
+            client.put_item(item, {"total": 9})
+        consume_page(db, client)
+        lamps = [{"item": "lamp", "quantity": 2}]
+        placed = client.place_order(lamps, key="o7", buyer="ann", reference="o7")
+        assert isinstance(placed, Held)
+        client.confirm(placed.hold.id, key="pay")
+        client.change(placed.hold.id, key="swap", returns=lamps, lines=[{"item": "desk"}])
+
+        def has_change() -> bool:
+            consume_page(db, client)
+            return any(db.execute("SELECT 1 FROM orders WHERE item = 'desk'"))
+
+        wait_until("the table has the new line", has_change)
+        rows = list(db.execute("SELECT item, state, sold, reference FROM orders ORDER BY item"))
+        assert rows == [("desk", "sold", 1, "o7"), ("lamp", "returned", 0, "o7")]
 
 
 def test_sale_lost_in_a_recovery_is_listed_as_unsettled(binary: Path, tmp_path: Path) -> None:

@@ -1,0 +1,183 @@
+"""Changes of paid orders and the orders to ship with every client, and under killed leaders."""
+
+import json
+import os
+import subprocess
+import threading
+from contextlib import ExitStack
+
+import pytest
+from holdfast import Client, Done, NotSold, Sold
+from proxy import Proxy
+from test_after_sale import each_implementation
+from test_catalogue import call, has, in_parallel, run, total
+from test_clients import ROOT, Shop, assert_documented
+from test_orders import Fatal, X, Y, leader_of, two_items
+from test_seats import verdicts
+from test_stock import each_language
+
+ONE_X = X | {"quantity": 1}
+WRONG_CHANGES = [
+    {"returns": ONE_X},
+    {"returns": [X]},
+    {"returns": [X | {"hold": "hld_1"}]},
+    {"returns": [ONE_X | {"hold": "hld_1"}]},
+    {"returns": [{"quantity": 1, "units": ["a.1"]}]},
+    {"returns": [ONE_X | {"restock": "no"}]},
+    {"returns": [ONE_X | {"afterShipment": True}]},
+    {"lines": ""},
+    {"lines": [X | {"qty": 2}]},
+]
+
+
+def buy(client, *lines, key="o"):
+    purchase = {"buyer": "ann", "lines": list(lines)}
+    return client.checkout(purchase, key=key, charge=lambda *_: True, refund=pytest.fail)
+
+
+@each_language
+def test_change_acts_once_and_keeps_the_id(shop_node, language):
+    shop, other = two_items(shop_node, 2, 3)
+    order = buy(shop.client, X | {"quantity": 2}).hold
+    shop.client.ship(order.lines[0].id, shipped=1)
+    broken = {"hold": order.lines[0].id, "quantity": 1, "after_shipment": True, "restock": False}
+    lines = [{"from": ["x", "y"], "quantity": 2}]
+    change = call("change", order.id, key="c", returns=[ONE_X, broken], lines=lines)
+    with Proxy(shop.node, ["lose-answer", "pass"]) as proxy:
+        [changed] = shop.run(language, [proxy.url], [change])
+    lines = [X | {"sold": 0, "came_back": 1, "to_ship": 0}, Y | {"change": 1, "to_ship": 2}]
+    hold = {"id": order.id, "changes": 1, "line_count": 2, "lines": lines}
+    assert has(changed, {"outcome": "done", "replayed": True, "hold": hold}), changed
+    assert (total(shop), other.figures()["sold"]) == (1, 2)
+
+    purchase = {"buyer": "ann", "lines": [X | {"quantity": 2}]}
+    callback = call("checkout", purchase, key="o", paid=True)
+    reused = call("change", order.id, key="c", lines=[Y], again=True)
+    events = call("events", types=["hold.changed"], take=1)
+    sold, refused, feed = run(shop, language, callback, reused, events)
+    assert has(sold, {"outcome": "sold", "hold": hold, "payments": []}), sold
+    assert verdicts([refused]) == ["idempotency-key-reused"]
+    assert has(feed["events"], [{"subject": order.id, "hold": {"changes": 1}}])
+    assert_documented(proxy.requests[0])
+
+
+@each_implementation
+def test_only_a_change_in_doubt_is_refused_for_good(shop_node, language):
+    shop, other = two_items(shop_node, 1, 0)
+    order = buy(shop.client, X).hold.id
+    plain, late = (call("change", order, key=key, lines=[Y]) for key in ("plain", "late"))
+    assert has(run(shop, language, plain), {"reason": "sold-out", "problem": Y | {"line": 0}})
+    with Proxy(shop.node, ["late", "pass"]) as proxy:
+        assert verdicts(shop.run(language, [proxy.url], [late])) == ["sold-out"]
+        shop.client.adjust("y", 5, key="in", reason="delivery")
+        assert proxy.forward(proxy.late[0])[0] == 409
+    assert verdicts(run(shop, language, plain, late)) == ["done", "key-voided"]
+    assert other.figures()["sold"] == 1
+
+
+@each_implementation
+def test_repeated_change_is_unknown_until_its_refusal_is_stored(shop_node, language):
+    shop = Shop(shop_node, 4)
+    shipped, returned = (buy(shop.client, X, key=key).hold.id for key in "ab")
+    held = shop.client.place_order([X], key="c", buyer="ann").hold.id
+    shop.client.ship(shipped)
+    shop.client.return_units(returned, key="back")
+    calls = [
+        call("change", it, key="k", returns=[ONE_X], again=True) for it in (shipped, returned, held)
+    ]
+    assert run(shop, language, calls[0], script=["pass", "403 forbidden"])["outcome"] == "unknown"
+    results = run(shop, language, *calls)
+    assert verdicts(results) == ["hold-shipped", "hold-released", "hold-not-sold"]
+    # A later line of the item would otherwise serve a late copy of the return.
+    assert isinstance(shop.client.change(shipped, key="more", lines=[X]), Done)
+    assert shop.client.change(shipped, key="k", returns=[ONE_X]).reason == "key-voided"
+
+
+@each_implementation
+def test_shipment_takes_only_the_lines_that_were_read(shop_node, language):
+    shop, _ = two_items(shop_node, 2, 1)
+    assert run(shop, language, call("put_item", "y", {"ships": False}))["ships"] is False
+    order = buy(shop.client, X, Y).hold.id
+    shop.client.change(order, key="c", lines=[X])
+    first = run(shop, language, call("ship", order, line_count=2), script=["lose-answer", "pass"])
+    lines = [{"shipped": 1, "to_ship": 0}, {"ships": False, "to_ship": 0}, {"to_ship": 1}]
+    assert has(first["hold"], {"lines_not_shipped": True, "lines": lines}), first
+    blind, listed = run(shop, language, call("ship", order), call("orders_to_ship"))
+    assert has(blind["problem"], {"errors": [{"field": "line_count"}]}), blind
+    assert has(listed, [{"id": order, "line_count": 3, "lines": lines}])
+    assert verdicts(run(shop, language, *[call("ship", order, line_count=3)] * 4)) == ["done"] * 4
+    assert not list(shop.client.orders_to_ship())
+
+
+@each_implementation
+def test_orders_to_ship_come_from_all_pages(shop_node, language):
+    shop = Shop(shop_node, 101)
+    oldest = buy(shop.client, X).hold.id
+    in_parallel(lambda n: buy(shop.client, X, key=f"k{n}"), 100)
+    ids = [it["id"] for it in run(shop, language, call("orders_to_ship"))]
+    assert (ids[0], len(ids), len(set(ids))) == (oldest, 101, 101)
+
+
+def test_wrong_change_is_not_sent():
+    no_units = {"returns": [ONE_X, X | {"units": []}]}
+    script = """const [url, ...cases] = process.argv.slice(1);
+        const client = new (require("holdfast-client").Client)(url);
+        const results = cases.map((it) => client.change("h", { key: "k", ...JSON.parse(it) })
+          .then((refused) => refused.problem.errors[0].field, (error) => error.name));
+        Promise.all(results).then((all) => console.log(...all));"""
+    with Proxy(None, ["break"]) as proxy, Client(proxy.url) as client:
+        for wrong in WRONG_CHANGES:
+            pytest.raises(TypeError, client.change, "h", key="k", **wrong)
+        assert "returns.1.units" in client.change("h", key="k", **no_units).detail
+        command = ["node", "-e", script, proxy.url, *map(json.dumps, [*WRONG_CHANGES, no_units])]
+        printed = subprocess.check_output(command, cwd=ROOT, text=True)
+        assert printed.split() == ["TypeError"] * len(WRONG_CHANGES) + ["returns.1.units"]
+    assert not proxy.requests
+
+
+@pytest.fixture
+def killing(start_cluster, processes):
+    """Three nodes, and a function that kills their leader before a call gets its answer."""
+    nodes = start_cluster()
+
+    def through_a_kill(act):
+        leader = leader_of(nodes)
+        process = processes[leader]
+        folder = os.readlink(f"/proc/{process.pid}/cwd")
+        with Fatal(leader, threading.Barrier(1, process.kill)) as proxy:
+            result = act(Client([proxy.url, *nodes], timeout=90, attempt_timeout=30))
+        assert (process.wait(60), type(result)) == (-9, Done), result
+        processes[leader] = stack.enter_context(subprocess.Popen(process.args, cwd=folder))
+        stack.callback(processes[leader].kill)
+        Client(leader, timeout=90).request("GET", "/v1/items?consistency=linearizable")
+        return result.hold
+
+    with ExitStack() as stack:
+        yield nodes, through_a_kill
+
+
+def test_one_id_changes_ships_and_returns_an_order_through_killed_leaders(killing):
+    nodes, through_a_kill = killing
+    client, items = Client(nodes, timeout=60), ["M", "mug", "L", "cap"]
+    for item in items:
+        client.request("PUT", f"/v1/items/{item}", {"total": 5}, key="new")
+    paid, wanted = ([{"item": it, "quantity": 1} for it in two] for two in (items[:2], items[2:]))
+    sold = buy(client, *paid)
+    assert isinstance(sold, Sold)
+    order = sold.hold.id
+
+    def stock(figure):
+        return [client.availability(it, linearizable=True)[figure] for it in items]
+
+    changed = through_a_kill(lambda it: it.change(order, key="c", returns=paid, lines=wanted))
+    assert (changed.id, changed.changes, stock("sold")) == (order, 1, [0, 0, 1, 1])
+    assert [it.id for it in client.orders_to_ship()] == [order]
+    assert buy(client, *paid).hold.id == order
+
+    through_a_kill(lambda it: it.ship(order))
+    assert (stock("shipped"), list(client.orders_to_ship())) == ([0, 0, 1, 1], [])
+
+    back = through_a_kill(lambda it: it.return_units(order, key="r", after_shipment=True))
+    assert (back.state, [line.came_back for line in back.lines]) == ("returned", [0, 0, 1, 1])
+    assert stock("available") == [5] * 4
+    assert isinstance(buy(client, *paid), NotSold)
