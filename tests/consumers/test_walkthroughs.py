@@ -23,7 +23,10 @@ TOPICS = (
 )
 PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
 # The topics that need `--shop`. The tour's node has it, and the demo is founded without it.
-LEFT_OUT = {"dev": set(), "demo": {"tour", "checkout", "modelling", "orders", "deliveries"}}
+LEFT_OUT = {
+    "dev": set(),
+    "demo": {"tour", "checkout", "modelling", "orders", "returns", "deliveries"},
+}
 SERVE = "serve --dev --shop --set http.listen=127.0.0.1:7101"
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
 # A block with one of these texts is not run.
