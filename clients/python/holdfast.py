@@ -1691,7 +1691,9 @@ class _BaseClient(ABC):
             was_lost = last.kind == "unanswered"
             last, is_lost = await self._checked_call(call, deadline)
             doubt = doubt or was_lost or is_lost
-        if doubt and last.body.get("status") in (409, 410, 422) and not last.ends_key():
+        # A 404 with `line` is about that line's item, which may yet be created.
+        storable = _LASTING if "line" in last.body else (409, 410, 422)
+        if doubt and last.body.get("status") in storable and not last.ends_key():
             repeat, _ = await self._call(call.made_final(), deadline)
             # An older cluster stores no refusal, so the outcome stays unknown.
             last = last if repeat.lacks("final") else repeat

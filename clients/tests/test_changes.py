@@ -86,8 +86,8 @@ def test_repeated_change_is_unknown_until_its_refusal_is_stored(shop_node, langu
         call("change", it, key="k", returns=[ONE_X], again=True) for it in (shipped, returned, held)
     ]
     assert run(shop, language, calls[0], script=["pass", "403 forbidden"])["outcome"] == "unknown"
-    results = run(shop, language, *calls)
-    assert verdicts(results) == ["hold-shipped", "hold-released", "hold-not-sold"]
+    results = run(shop, language, *calls, call("change", shipped, key="y", lines=[Y], again=True))
+    assert verdicts(results) == ["hold-shipped", "hold-released", "hold-not-sold", "not-found"]
     # A later line of the item would otherwise serve a late copy of the return.
     assert isinstance(shop.client.change(shipped, key="more", lines=[X]), Done)
     assert shop.client.change(shipped, key="k", returns=[ONE_X]).reason == "key-voided"

@@ -1654,7 +1654,9 @@ export class Client {
         ? { last: own, doubt: false }
         : await this.#checkedCall(call, deadline);
     const doubt = again || isLost || own?.kind === "unanswered";
-    const mayAct = doubt && [409, 410, 422].includes(Number(last.body.status)) && !endsKey(last);
+    // A 404 with `line` is about that line's item, which may yet be created.
+    const storable = "line" in last.body ? LASTING : [409, 410, 422];
+    const mayAct = doubt && storable.includes(Number(last.body.status)) && !endsKey(last);
     if (!mayAct) return { last, doubt };
     const { last: repeat } = await this.#call(madeFinal(call), deadline);
     // An older cluster stores no refusal, so the outcome stays unknown.
