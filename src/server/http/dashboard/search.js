@@ -35,7 +35,7 @@ export class SearchView {
     byId(`by-${view}`).onsubmit = (event) => {
       event.preventDefault();
       const before = location.hash;
-      location.hash = address(view, typed(input));
+      if (typed(input)) location.hash = address(view, typed(input));
       if (location.hash === before) this.open(typed(input));
     };
   }
