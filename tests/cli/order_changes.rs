@@ -63,6 +63,7 @@ fn repeated_change_never_acts_on_an_exchange_or_after_a_final_refusal() {
     let shop = open();
     let order = paid(&shop, "o7", "--line M=1");
     shop.says("order change o7 --line L=10 --key lost --again", 1, &[]);
+    shop.says("order change o7 --line XL=1 --key unknown --again", 1, &["not-found", "final"]);
     shop.says("item adjust L --delta 9", 0, &[]);
     shop.says("order change o7 --line L=10 --key lost", 1, &["key-voided"]);
     shop.order("change o7 --line cap=1 --key c");
@@ -146,6 +147,7 @@ fn return_names_each_write_off_and_restocks_a_gift_card() {
 fn edit_passes_an_order_to_a_guest_who_signs_in() {
     let shop = ShirtShop::open("--shop");
     shop.order("place --buyer guest --reference o7 --line M=9");
+    shop.says("order change o7 --line L=1", 1, &["order edit"]);
     let [edited, repeated] = [(); 2].map(|()| shop.order("edit o7 --buyer ann --line M=9 --key e"));
     assert_eq!((&edited["buyer"], id(&edited)), (&json!("ann"), id(&repeated)));
 }

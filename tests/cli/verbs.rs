@@ -134,7 +134,7 @@ fn removal_is_followed_to_its_end_though_the_node_that_goes_was_asked() {
         let gone = format!(r#"{{"type":"/problems/not-serving","status":503,"detail":"{says}"}}"#);
         let begun = format!(r#"{{"operation":{},"warnings":[]}}"#, operation("running"));
         let view = format!(r#"{{"nodes":[{others}]}}"#);
-        Scripted::start(vec![json(200, &view), json(202, &begun), json(503, &gone)])
+        Scripted::start(vec![node_view(&view), json(202, &begun), json(503, &gone)])
     };
     let line = ["node", "remove", "3", "--json"];
     // With no other node to poll, the removed node's own report ends the wait.

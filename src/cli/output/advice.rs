@@ -109,6 +109,9 @@ fn order_detail(problem: &Problem) -> Option<String> {
     let id = &order.id;
     Some(match problem.slug.as_str() {
         "hold-confirmed" => format!("the order was paid. `holdfast order show {id}` shows it."),
+        "hold-not-sold" => {
+            "the order is not paid. Use `holdfast order edit`, `confirm` or `release`.".to_owned()
+        }
         "hold-released" => format!(
             "the order was edited. `holdfast order show {}` shows its successor.",
             order.replaced_by?

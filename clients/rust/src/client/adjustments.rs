@@ -158,7 +158,7 @@ impl Client {
         let (key, is_in_doubt) = (request.key.clone(), outcome.unanswered);
         if let Err(CallError::Refused(problem)) = &outcome.result
             && is_in_doubt
-            && matches!(problem.status, 409 | 410 | 422)
+            && can_be_stored(problem)
             && !settles(problem)
         {
             let repeat = made_final(&request)?;
@@ -175,6 +175,12 @@ impl Client {
             result => result,
         }
     }
+}
+
+/// Returns whether `final` may store a refusal. A line's unknown item is one, but no unknown order.
+fn can_be_stored(problem: &Problem) -> bool {
+    matches!(problem.status, 409 | 410 | 422)
+        || (problem.status == 404 && problem.members.contains_key("line"))
 }
 
 /// Returns whether a refusal rules out every attempt. A revision never comes back, but the state of
