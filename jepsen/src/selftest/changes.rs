@@ -253,9 +253,11 @@ fn final_reads(stage: Stage) -> Vec<ScriptStep> {
 
 #[test]
 fn accepted_ship_of_an_emptied_order_is_found() {
-    for (answer, violations) in [(Fail, 0), (Ok, 1)] {
+    for (after_shipment, answer, violations) in
+        [(None, Fail, 0), (None, Ok, 1), (Some(true), Ok, 0)]
+    {
         let calls = vec![
-            ("cancel", Action::Return, Ok, call("cancel", None)),
+            ("cancel", Action::Return, Ok, Value { after_shipment, ..call("cancel", None) }),
             ("ship", Action::Ship, answer, call("ship", None)),
         ];
         let script = [sale(), calls, final_reads((0, &[[0; 3]; 3]))].concat();

@@ -133,6 +133,8 @@ impl<'a> OrderModel<'a> {
     }
 
     fn return_all(&mut self, input: &Value) {
+        // Such a return reports a shipment, whose own report may still come.
+        self.has_had_ship |= input.after_shipment.is_some();
         for line in &mut self.lines {
             let is_written_off = line.ships && input.restock == Some(false);
             line.give_back(line.unshipped, false, is_written_off);

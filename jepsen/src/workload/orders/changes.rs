@@ -53,7 +53,11 @@ impl ShopClient<'_> {
         }
         let mut order = Box::pin(self.place_paid_order()).await?;
         let wait = Box::pin(self.join_list(&lamp)).await;
-        let mut sent = Vec::new();
+        // This change usually competes with the waiting buyer.
+        let lines = Some(vec![self.new_line(LAMP)]);
+        let is_final = self.worker.rng.percent(50).then_some(true);
+        let mut sent = vec![(Action::Change, Value { lines, is_final, ..self.on_hold(&order.id) })];
+        Box::pin(self.send_copy(&sent, Action::Change)).await;
         for _ in 0..ROUNDS {
             let Some(read) = self.read(&order.id).await else { break };
             order = read;
@@ -144,7 +148,7 @@ impl ShopClient<'_> {
         Some(())
     }
 
-    /// Sends one of the earlier calls of a kind again.
+    /// Sends a copy of one of the calls of a kind.
     async fn send_copy(&mut self, sent: &[Call], action: Action) {
         let earlier: Vec<_> = sent.iter().filter(|call| call.0 == action).collect();
         if let Some((_, input)) = self.worker.rng.pick(&earlier) {
@@ -173,10 +177,12 @@ impl ShopClient<'_> {
         if !has_lamp && self.worker.rng.percent(10) {
             return true;
         }
-        let restock = (!has_lamp && self.worker.rng.percent(45)).then_some(false);
-        let all = Value { after_shipment: Some(true), restock, ..self.on_hold(id) };
+        let restock = (!has_lamp && self.worker.rng.percent(75)).then_some(false);
+        let has_shipped = order.facts.lines.iter().any(|line| line.shipped.is_some());
+        let all =
+            Value { after_shipment: has_shipped.then_some(true), restock, ..self.on_hold(id) };
         let done = self.finish(Action::Return, &all).await;
-        done.kind != Kind::Info && !done.was_unavailable()
+        done.kind != Kind::Info && !done.was_unavailable() && !done.is("hold-shipped")
     }
 
     /// Draws a change: a swap within one item, or returns and new lines of up to two items each.

@@ -127,7 +127,9 @@ impl OrderFeature {
             }
             Self::Change => *f == Action::Change,
             Self::BatchedChange => *f == Action::Change && value.is_batched.is_some(),
-            Self::LateShip => value.line_count.is_some() && lines().any(|line| line.due() > 0),
+            Self::LateShip => {
+                return value.line_count.is_some() && lines().any(|line| line.due() > 0);
+            }
             Self::VoucherWriteOff => {
                 value.restock == Some(false) && lines().any(LineRow::never_ships)
             }
