@@ -8,6 +8,7 @@
 
 mod after_sale;
 mod backup;
+mod changes;
 mod doors;
 mod orders;
 pub(crate) mod regroup;
@@ -224,6 +225,7 @@ async fn make(name: &str) {
         }
         if version >= 8 {
             Box::pin(verdicts::add_records(&fleet, round)).await;
+            Box::pin(changes::add_records_of_one_shard(&fleet, round)).await;
         }
         if round == 0 {
             purge_log(&fleet).await;
@@ -244,6 +246,7 @@ async fn make(name: &str) {
     }
     if version >= 8 {
         reads.extend(verdicts::note_reads(&fleet).await);
+        reads.extend(changes::note_reads(&fleet).await);
     }
     fleet.terminate(1);
     fleet.wait_exit(1, SOON).await;

@@ -7,6 +7,7 @@ mod bundles;
 mod cart_rules;
 mod carts;
 mod catalog;
+mod changes;
 #[path = "../dice/mod.rs"]
 mod dice;
 mod draw;

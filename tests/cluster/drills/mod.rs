@@ -7,6 +7,7 @@ mod between;
 mod bundles;
 mod carts;
 mod certificates;
+mod changes;
 mod clients;
 mod clock;
 mod comparison;

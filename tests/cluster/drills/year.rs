@@ -6,10 +6,10 @@ use futures_util::FutureExt;
 
 use crate::harness::Plan;
 use crate::workload::year::Chore::{
-    self, Cancel, CancelCart, CancelOrder, CancelOrphans, Count, CountAcrossParcels, Deliver,
-    EditOrder, Exchange, ExchangeItems, Move, MoveAtOnce, OfferPreOrders, PayLate, Recount,
-    RefundLate, RefundUnplaced, Sell, SellAfterWait, SellCart, SellFromEither, SellOrder, Ship,
-    ShipCart, ShipOrder, TakeBack, TakeBackOrder,
+    self, Cancel, CancelCart, CancelOrder, CancelOrphans, ChangeOrder, Count, CountAcrossParcels,
+    Deliver, EditOrder, Exchange, ExchangeItems, Move, MoveAtOnce, OfferPreOrders, PayLate,
+    Recount, RefundLate, RefundUnplaced, Sell, SellAfterWait, SellCart, SellFromEither, SellOrder,
+    Ship, ShipCart, ShipOrder, TakeBack, TakeBackOrder,
 };
 use crate::workload::year::Good::{self, Cup, GiftSet, Mug, Night, Print, Seat};
 use crate::workload::year::{BACKUP_AGE, DAY, PaidSales, Year};
@@ -59,7 +59,8 @@ const CHORES: [(Chore, usize); 22] = [
 ];
 
 /// The further chores of a day on one shard.
-const ONE_SHARD_CHORES: [(Chore, usize); 6] = [
+const ONE_SHARD_CHORES: [(Chore, usize); 7] = [
+    (ChangeOrder, 4),
     (EditOrder, 2),
     (PayLate, 1),
     (SellFromEither, 1),

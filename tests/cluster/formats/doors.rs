@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::{ask, start_sample};
 use crate::access::{Call, call};
 use crate::backup::command_in;
-use crate::cart_rules::{hall, in_batch};
+use crate::cart_rules::{act, hall, in_batch};
+use crate::changes::{lines_of, swap};
 use crate::harness::{Fleet, Plan, finish, place_line};
 use crate::orders::{basket, moving, order, with};
 use crate::sales::{change, place, post, sell};
@@ -224,6 +225,7 @@ async fn each_change_of_version_8_is_refused_at_version_7_and_made_after_the_upg
     let void = || json!({"item": "mug", "buyer": "ann", "final": true});
     let mut doors = vec![
         single("PUT /v1/order-book", json!({"hold_for_payment_ms": 86_400_000})),
+        single("PUT /v1/items/gig", json!({"total": 5, "ships": false})),
         single("POST /v1/receipts/gone/void", void()),
         Door::Batch(with(void(), json!({"op": "void", "key": "lost"}))),
         single(
@@ -244,8 +246,26 @@ async fn each_change_of_version_8_is_refused_at_version_7_and_made_after_the_upg
             "k",
             is_batched,
         ));
+        let paid = post(&fleet, "/v1/orders", basket("paid", &["mug"])).await;
+        change(&fleet, &paid, "confirm", json!({})).await;
+        for (op, body) in [("change", swap("", "cup")), ("ship", json!({"line_count": 1}))] {
+            doors.push(door(with(body, json!({"op": op, "hold": paid["id"]})), op, is_batched));
+        }
     }
+    // The old version does not store how many lines this shipment had.
+    let shipped = post(&fleet, "/v1/orders", basket("shipped", &["mug"])).await;
+    for verb in ["confirm", "ship"] {
+        change(&fleet, &shipped, verb, json!({})).await;
+    }
+    let to_ship = async || {
+        let page = fleet.read(1, "/v1/orders?unshipped=true").await.body;
+        Vec::from_iter(page["orders"].as_array().expect("a list").iter().map(lines_of))
+    };
+    assert_eq!(to_ship().await, ["mug 1/1"; 2]);
     open_with_the_upgrade(&fleet, &doors, &[r#""reason":"schema-version""#]).await;
+    change(&fleet, &shipped, "change", swap("", "cup")).await;
+    act(&shipped, "ship", "late").json(json!({})).gets(422, &fleet, 1).await;
+    assert_eq!(to_ship().await, ["mug 1/0, cup 1/1"; 3]);
 }
 
 /// The upgrade is an entry of shard 0, so the other shard's ledger still has the old rules.

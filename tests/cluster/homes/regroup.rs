@@ -84,17 +84,17 @@ async fn webhook_with_an_unsent_sale_stops_a_regroup_until_it_has_delivered() {
     let mut fleet =
         Fleet::start(Plan::new(1, 4).set("events.webhook_origins", &receiver.url)).await;
     fleet.put_units("cap", 9).await;
-    exits(&fleet, &format!("webhook set books {} --type hold.confirmed", receiver.url), 0);
+    exits(&fleet, &format!("webhook set mailer {} --type hold.confirmed", receiver.url), 0);
     sell(&fleet, "cap", json!({"quantity": 1})).await;
     let _unanswered = receiver.next().await;
     fleet.kill(1);
-    is_refused(&fleet, "regroup n1/data --to new", 2, &["\"books\"", "--accept-gap"]);
+    is_refused(&fleet, "regroup n1/data --to new", 2, &["\"mailer\"", "--accept-gap"]);
     copy_dir(&fleet.data_dir(1), &fleet.dir().join("copy"));
     exits(&fleet, "regroup copy --to gap --accept-gap", 0);
 
     fleet.start_node(1);
     let posted = receiver.next().await;
-    let hook = async || fleet.read(1, "/v1/webhooks/books").await;
+    let hook = async || fleet.read(1, "/v1/webhooks/mailer").await;
     let before = hook().await.body["cursor"].take();
     assert_eq!(posted.respond("200 OK").await.len(), 1);
     wait_for("the webhook shows no lag", SOON, async || {

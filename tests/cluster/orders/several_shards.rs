@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::{basket, cursor_now, each, events_after, expired, moving, order, with};
 use crate::access::{Call, call, everywhere, prepare};
 use crate::cart_rules::{act, in_batch};
+use crate::changes::swap;
 use crate::draw;
 use crate::harness::{Fleet, Plan, SOON, wait_for};
 use crate::homes::Till;
@@ -30,7 +31,7 @@ async fn orders_meet_spread_items_draws_and_tenants_and_refuse_what_needs_one_sh
     Box::pin(longest_order_reaches_every_shard(&fleet, &items)).await;
     Box::pin(spread_item_sells_its_last_unit(&fleet, items[0])).await;
     Box::pin(draw_decides_on_the_whole_order(&fleet, items[0])).await;
-    Box::pin(tenants_have_their_own_order_books_and_limits(&fleet)).await;
+    Box::pin(each_tenant_has_its_own_order_book_and_limits(&fleet)).await;
     fleet.settle().await;
 }
 
@@ -57,6 +58,10 @@ async fn abilities_of_one_shard_are_refused(fleet: &Fleet, item: &str) {
         let operation = with(body, json!({"op": "order", "key": item}));
         problems.push(in_batch(fleet, 3, operation).await["problem"].take());
     }
+    problems.push(act(&held, "change", "c1").json(swap("", item)).to(fleet, 2).await.body);
+    let operation = with(swap("", item), json!({"op": "change", "hold": held["id"], "key": "c1"}));
+    problems.push(in_batch(fleet, 3, operation).await["problem"].take());
+    problems.push(fleet.read(2, "/v1/orders?unshipped=true").await.body);
     for problem in problems {
         let shown = json!(["status", "type", "reason"].map(|name| &problem[name]));
         assert_eq!(shown, json!([409, "/problems/cluster-refused", "several-shards"]), "{problem}");
@@ -123,7 +128,7 @@ async fn draw_decides_on_the_whole_order(fleet: &Fleet, item: &str) {
     Till::of(fleet, "default").has_taken(item, [5, 2]).await;
 }
 
-async fn tenants_have_their_own_order_books_and_limits(fleet: &Fleet) {
+async fn each_tenant_has_its_own_order_book_and_limits(fleet: &Fleet) {
     for (tenant, limits, reason) in [
         ("north", json!({"buyer_attempts_per_minute": 1}), "buyer"),
         // The lines fill their shard. With room for one, both could pass while they are in flight.

@@ -36,6 +36,8 @@ pub(super) struct SeenHold {
     pub(super) sold: u64,
     #[serde(default)]
     pub(super) shipped: u64,
+    #[serde(default)]
+    pub(super) to_ship: u64,
     pub(super) replaces: Option<String>,
     pub(super) placed_at: String,
     pub(super) offered_at: Option<String>,

@@ -1,9 +1,9 @@
 //! The doors: how each turns wishes into requests, and its answers into verdicts.
 //!
 //! A *wish* is a JSON object with the fields of a placement and these members: `item`, `key`,
-//! `token` and `tenant`, and for a reacquire `hold` and the further fields of its `confirm`. With
-//! `paid` it records a paid sale. A *verdict* is a problem, or has the `type` `granted` or
-//! `waiting`.
+//! `token` and `tenant`, and for a reacquire `hold` and the further fields of its `confirm`. For a
+//! change, `hold` is a paid order. With `paid` a wish records a paid sale. A *verdict* is a
+//! problem, or has the `type` `granted` or `waiting`.
 
 use serde_json::{Value, json};
 
@@ -32,6 +32,9 @@ pub(super) enum Way {
     /// The only line of an order.
     Order,
     BatchedOrder,
+    /// The only new line of a paid order's change.
+    Change,
+    BatchedChange,
     Reacquire,
     BatchedReacquire,
     /// The reacquire of an order.
@@ -44,7 +47,7 @@ pub(super) enum Way {
 use Way::*;
 
 /// Waits come last, because a waiting hold changes the answers of the other doors.
-pub(super) const WAYS: [Way; 14] = [
+pub(super) const WAYS: [Way; 16] = [
     Single,
     PlainBatch,
     GeneralBatch,
@@ -54,6 +57,8 @@ pub(super) const WAYS: [Way; 14] = [
     Line,
     Order,
     BatchedOrder,
+    Change,
+    BatchedChange,
     Reacquire,
     BatchedReacquire,
     LateOrder,
@@ -63,10 +68,11 @@ pub(super) const WAYS: [Way; 14] = [
 pub(super) const RUNS: &[Way] = &[PlainRun, GeneralRun];
 pub(super) const CARTS: &[Way] = &[CartsOwn, Line, Order, BatchedOrder];
 pub(super) const ORDERS: &[Way] = &[Order, BatchedOrder];
+pub(super) const CHANGES: &[Way] = &[Change, BatchedChange];
 pub(super) const REACQUIRES: &[Way] = &[Reacquire, BatchedReacquire, LateOrder];
 pub(super) const WAITS: &[Way] = &[Wait, BatchedWait];
 pub(super) const KEY_IN_HEADER: &[Way] =
-    &[Single, CartsOwn, Line, Order, Reacquire, LateOrder, Wait];
+    &[Single, CartsOwn, Line, Order, Change, Reacquire, LateOrder, Wait];
 pub(super) const ITEM_IN_PATH: &[Way] = &[Single, CartsOwn, Wait];
 
 pub(super) fn all_but(ways: &[Way]) -> Vec<Way> {
@@ -150,6 +156,15 @@ impl Door {
                 let operation = json!({"op": op, "order": wish["paid"], "key": wish["key"]});
                 merged(order_of(wish), &operation)
             }),
+            Change => {
+                let line = format!("POST /v1/holds/{}/change", text(wish, "hold"));
+                let call = signed(wish, &line).key(text(wish, "key")).json(change_of(wish));
+                Knock { call, parser: None }
+            }
+            BatchedChange => batch(&|wish| {
+                let operation = json!({"op": "change", "hold": wish["hold"], "key": wish["key"]});
+                merged(operation, &change_of(wish))
+            }),
             Reacquire | LateOrder => {
                 let line = format!("POST /v1/holds/{}/confirm", text(wish, "hold"));
                 let call = signed(wish, &line).key(text(wish, "key")).json(confirm_of(wish));
@@ -174,7 +189,8 @@ impl Door {
 
     fn verdict(self, status: u64, problem: &Value) -> Value {
         let Some(slug) = text(problem, "type").strip_prefix("/problems/") else {
-            let grant = if REACQUIRES.contains(&self.way) { 200 } else { 201 };
+            let keeps_id = REACQUIRES.contains(&self.way) || CHANGES.contains(&self.way);
+            let grant = if keeps_id { 200 } else { 201 };
             return match status {
                 202 => super::waiting(),
                 status if status == grant => super::granted(),
@@ -218,6 +234,10 @@ fn order_of(wish: &Value) -> Value {
     let mut line = merged(fields_of(wish), &json!({"item": wish["item"]}));
     let own = ["buyer", "ttl_ms", "replaces", "returns"].map(|name| (name, line[name].take()));
     merged(json!({"lines": [merged(line, &json!({}))]}), &Value::from_iter(own))
+}
+
+fn change_of(wish: &Value) -> Value {
+    merged(order_of(wish), &json!({"buyer": null}))
 }
 
 fn place_operation(wish: &Value) -> Value {

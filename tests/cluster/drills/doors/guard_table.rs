@@ -3,7 +3,9 @@
 use serde_json::{Value, json};
 
 use super::Difference::{Absent, Allowed, Forbidden};
-use super::door::{CARTS, ITEM_IN_PATH, KEY_IN_HEADER, REACQUIRES, SPARE, WAITS, Way, all_but};
+use super::door::{
+    CARTS, CHANGES, ITEM_IN_PATH, KEY_IN_HEADER, REACQUIRES, SPARE, WAITS, Way, all_but,
+};
 use super::guards::{BODY_BYTES_MAX, Guard};
 use super::shop::Step::{Buy, Define, Replace, Send, Take, TakeRest};
 use super::shop::{Shop, Step};
@@ -17,6 +19,8 @@ pub(super) const CART_CANNOT_WAIT: &str = "waiting.md: carts cannot wait";
 pub(super) const DRAW_COMES_FIRST: &str = "crowds.md: an item that has had holds gets no draw";
 pub(super) const SAME_SEATS: &str = "seats.md: a reacquire takes the same units again";
 pub(super) const NO_SUCH_FIELD: &str = "a confirm has none of the fields of its placement";
+pub(super) const SOLD_AT_ONCE: &str = "a change sells at once, to the buyer of its order";
+pub(super) const NOT_LOCAL: &str = "a change takes no spread item, and none with a draw";
 const MALFORMED: &str = "design/api.md: a wrong path or header is 400, a wrong value 422";
 
 pub(super) async fn tokens(shop: &mut Shop) -> Vec<Guard> {
@@ -48,7 +52,9 @@ pub(super) async fn tokens(shop: &mut Shop) -> Vec<Guard> {
 
 /// Starts a guard on a field of a placement.
 fn field(name: &'static str, field: &str, allowed: Value, forbidden: Value) -> Guard {
+    let lacking = if ["buyer", "ttl_ms", "wait_ms"].contains(&field) { CHANGES } else { &[] };
     Guard::new(name, invalid(field))
+        .except(lacking, Absent, SOLD_AT_ONCE)
         .on("usual")
         .allows(json!({field: allowed}))
         .forbids(json!({field: forbidden}))
@@ -121,6 +127,7 @@ pub(super) fn names() -> Vec<Guard> {
             .rule(Step::Void { key: "gone", buyer: "ann" })
             .forbids(json!({"key": "\"gone\"", "buyer": "ann"}))
             .except(REACQUIRES, Absent, "retries.md: a void concerns placing keys only")
+            .except(CHANGES, Absent, "a change's key belongs to its order")
             .except(&[Way::Line], Absent, "a cart's key belongs to the item in its path"),
     ]
 }
@@ -145,7 +152,8 @@ pub(super) fn modes() -> Vec<Guard> {
         Guard::new("buyer required", invalid("buyer"))
             .rule(Define(json!({"buyer_required": true})))
             .forbids(json!({"buyer": null}))
-            .except(&[Way::LateOrder], Absent, "orders.md: every order has a buyer"),
+            .except(&[Way::LateOrder], Absent, "orders.md: every order has a buyer")
+            .except(CHANGES, Absent, SOLD_AT_ONCE),
         Guard::new("limit for a buyer", merged(problem(409, "buyer-limit"), &json!({"limit": 2})))
             .rule(Define(json!({"limit_per_buyer": 2})))
             .allows(json!({"quantity": 2}))
@@ -177,6 +185,7 @@ pub(super) fn regions() -> Vec<Guard> {
             .setup(vec![Define(json!({"regions": regions, "waiting": null})), Take(json!({}))])
             .allows(json!({"region": "eu"}))
             .forbids(json!({"region": "us"}))
+            .except(CHANGES, Absent, NOT_LOCAL)
             .except(WAITS, Absent, NO_LIST)
             .except(
                 &[Way::LateOrder],
@@ -240,7 +249,7 @@ pub(super) async fn draws(shop: &mut Shop) -> Vec<Guard> {
     let ((_, early), (number, late)) = (&buyers[0], &buyers[buyers.len() - 1]);
     let row = |name, refusal| {
         let guard = Guard::new(name, refusal).on("ticket").allows(json!({"buyer": early}));
-        guard.except(REACQUIRES, Absent, DRAW_COMES_FIRST)
+        guard.except(REACQUIRES, Absent, DRAW_COMES_FIRST).except(CHANGES, Absent, NOT_LOCAL)
     };
     let excluded = |members| merged(problem(409, "not-admitted"), &members);
     vec![
@@ -266,6 +275,7 @@ pub(super) fn schema_version_3() -> Vec<Guard> {
             .except(CARTS, Allowed(refusal()), why)
             .except(WAITS, Allowed(refusal()), why)
             .except(&[Way::LateOrder], Absent, "schemas.md: orders need version 7")
+            .except(CHANGES, Absent, "a change needs an order")
     };
     let placing = |name, forbidden| row(name, forbidden).except(REACQUIRES, Absent, NO_SUCH_FIELD);
     vec![

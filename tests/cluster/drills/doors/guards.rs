@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::door::{Door, REACQUIRES, Way};
+use super::door::{CHANGES, Door, REACQUIRES, Way};
 use super::shop::{Shop, Step};
 use super::{Cell, Difference, Expectation, agrees, guard_table, problem};
 use crate::access::{self, OPERATOR};
@@ -94,6 +94,7 @@ impl Guard {
         (self.allowed["paid"], self.forbidden["paid"]) = (json!(true), json!(true));
         self.unpacked()
             .except(REACQUIRES, Difference::Absent, "a confirm records no lost sale")
+            .except(CHANGES, Difference::Absent, "only a restored book exempts a change")
             .except(
                 &[Way::GeneralBatch, Way::GeneralRun],
                 Difference::Absent,

@@ -3,9 +3,10 @@
 use serde_json::{Value, json};
 
 use super::Difference::{Absent, Allowed, Cost, Forbidden};
-use super::door::{CARTS, REACQUIRES, WAITS, Way, all_but};
+use super::door::{CARTS, CHANGES, REACQUIRES, WAITS, Way, all_but};
 use super::guard_table::{
-    CART_CANNOT_WAIT, DRAW_COMES_FIRST, JOINS_LIST, NO_LIST, NO_SUCH_FIELD, SAME_SEATS,
+    CART_CANNOT_WAIT, DRAW_COMES_FIRST, JOINS_LIST, NO_LIST, NO_SUCH_FIELD, NOT_LOCAL, SAME_SEATS,
+    SOLD_AT_ONCE,
 };
 use super::limits::Limit;
 use super::shop::Step::{self, Define, Send, Take, TakeRest};
@@ -44,6 +45,7 @@ pub(super) fn of_items() -> Vec<Limit> {
         Limit { wishes: vec![json!({"wait_ms": 600_000})], ..list }
             .answering(waiting())
             .except(CARTS, Absent, CART_CANNOT_WAIT)
+            .except(CHANGES, Absent, SOLD_AT_ONCE)
             .except(REACQUIRES, Absent, NO_SUCH_FIELD),
     ]
 }
@@ -73,7 +75,8 @@ pub(super) fn of_tenants() -> Vec<Limit> {
             .except(REACQUIRES, Absent, no_hold),
         attempts("attempts that a draw turns away", vec![Step::draw(2200), Step::draw(2000)])
             .answering(problem(409, "not-admitted"))
-            .except(REACQUIRES, Absent, DRAW_COMES_FIRST),
+            .except(REACQUIRES, Absent, DRAW_COMES_FIRST)
+            .except(CHANGES, Absent, NOT_LOCAL),
         Limit { wishes: vec![json!({"buyer": "ann", "key": "gone"})], ..voided }
             .answering(problem(409, "sold-out"))
             .except(&all_but(&[Way::Line]), Absent, "the receipt answers, which is no attempt"),

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::door::{Door, ORDERS, SPARE, SPREAD_SPARE, signed};
+use super::door::{CHANGES, Door, ORDERS, SPARE, SPREAD_SPARE, signed};
 use super::guards::secured_shop;
 use super::shop::Shop;
 use super::shop::Step::{self, Define, HoldsLeft, Limit, Send, Take};
@@ -10,9 +10,10 @@ use super::{agrees, because, granted, merged, problem};
 use crate::access::token;
 use crate::orders::moving;
 
-/// Sends Eve's wish through each door of orders.
+/// Sends Eve's wish through each door of orders, and with a `hold` also as a change.
 async fn expect(shop: &mut Shop, changes: Value, expected: &Value) {
-    for door in Door::all().filter(|door| ORDERS.contains(&door.way)) {
+    let ways = [ORDERS, if changes["hold"].is_null() { &[] } else { CHANGES }].concat();
+    for door in Door::all().filter(|door| ways.contains(&door.way)) {
         let wish = merged(shop.wish(SPARE, &changes), &json!({"buyer": "eve"}));
         let verdict = shop.pass(door, &[wish]).await.remove(0);
         shop.require(agrees(&verdict, expected), || format!("{door:?} {changes}: {verdict}"));
@@ -27,6 +28,8 @@ async fn choices(shop: &mut Shop) {
     let over = Define(json!({"sale": {"closes_at": "2000-01-01T00:00:00Z"}}));
     let attempts = Limit(json!({"buyer_attempts_per_minute": 1}));
     shop.apply("empty", &[Define(json!({"total": 0}))]).await;
+    let door = Door::all().find(|door| CHANGES.contains(&door.way)).expect("a door");
+    let paid = shop.wish_at(door, SPARE, &json!({"buyer": "eve"})).await["hold"].take();
     for (item, steps, expected) in [
         ("paused", vec![usual(), verb("/pause")], granted()),
         ("closed", vec![usual(), verb("/close")], granted()),
@@ -45,10 +48,12 @@ async fn choices(shop: &mut Shop) {
         ("holds", vec![usual(), HoldsLeft(1)], too_many("holds")),
     ] {
         shop.apply(item, &steps).await;
-        expect(shop, json!({"item": null, "from": ["empty", item, SPARE]}), &expected).await;
+        let wish = json!({"item": null, "from": ["empty", item, SPARE], "hold": paid});
+        expect(shop, wish, &expected).await;
     }
     let stock = shop.send(false, &shop.call(&format!("GET /v1/items/{SPARE}/audit"))).await;
-    shop.require(stock.body["held"] == 12, || format!("other items were chosen: {}", stock.text));
+    let is_chosen = stock.body["held"] == 12 && stock.body["sold"] == 1 + 12;
+    shop.require(is_chosen, || format!("other items were chosen: {}", stock.text));
     shop.limit(json!({})).await;
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdfast::server::ledger::{HomeRule, Homes, ShardId};
 use serde_json::{Value, json};
 
-use super::door::{Door, REACQUIRES, SPARE, SPREAD_SPARE, Way, encoded, signed};
+use super::door::{CHANGES, Door, REACQUIRES, SPARE, SPREAD_SPARE, Way, encoded, signed};
 use super::{Cell, agrees, granted, merged};
 use crate::access::{self, Call, OPERATOR};
 use crate::harness::{Answer, Caller, Fleet, Plan, SOON, wait_for};
@@ -33,7 +33,7 @@ pub(super) enum Step {
     Void { key: &'static str, buyer: &'static str },
     /// Sets the tenant's limits.
     Limit(Value),
-    /// Limits the tenant's holds to those of the item, the expired orders and this many more.
+    /// Limits the tenant's holds to those of the item, the prepared orders and this many more.
     HoldsLeft(u64),
 }
 
@@ -71,8 +71,8 @@ pub(super) struct Shop {
     token: String,
     tenant: String,
     serial: u64,
-    /// The tenant's orders that were placed to be reacquired.
-    expired_orders: u64,
+    /// The tenant's holds beside the item's: orders to reacquire, and those to change with a line.
+    prepared_holds: u64,
     /// The batches that must have reached each parser, by node.
     batches: BTreeMap<(usize, &'static str), u32>,
     mismatches: Vec<String>,
@@ -116,7 +116,7 @@ impl Shop {
             token,
             tenant: String::new(),
             serial: 0,
-            expired_orders: 0,
+            prepared_holds: 0,
             batches: BTreeMap::new(),
             mismatches: Vec::new(),
         }
@@ -125,7 +125,7 @@ impl Shop {
     /// Makes a new tenant the default, and gives it the spare item.
     pub(super) async fn open_tenant(&mut self, name: &str) {
         name.clone_into(&mut self.tenant);
-        self.expired_orders = 0;
+        self.prepared_holds = 0;
         let rules = json!({"total": 1_000_000, "limit_per_buyer": null, "waiting": null});
         let mut spread = rules.clone();
         let usual = json!({"quota": 999_999, "buckets": self.shards()});
@@ -170,16 +170,26 @@ impl Shop {
         merged(wish, &serde_json::from_str(&changes).expect("JSON"))
     }
 
-    /// As [`Shop::wish`], and gives a reacquire its expired hold.
+    /// As [`Shop::wish`], and gives a reacquire its expired hold and a change its paid order.
     pub(super) async fn wish_at(&mut self, door: Door, item: &str, changes: &Value) -> Value {
         let mut wish = self.wish(item, changes);
         if REACQUIRES.contains(&door.way) {
             let brief = json!({"key": format!("first-{}", self.serial), "ttl_ms": 1});
             let brief = merged(merged(wish.clone(), &brief), &self.operator());
             let way = if door.way == Way::LateOrder { Way::Order } else { Way::Single };
-            self.expired_orders += u64::from(way == Way::Order);
+            self.prepared_holds += u64::from(way == Way::Order);
             let expired = self.until(&Door { way, ..DIRECT }.knock(&[brief]).call, &[410]).await;
             wish["hold"] = expired.body["hold"]["id"].clone();
+        } else if CHANGES.contains(&door.way) {
+            let first = json!({"item": SPARE, "quantity": 1, "buyer": wish["buyer"],
+                "key": format!("first-{}", self.serial)});
+            let first =
+                Door { way: Way::Order, ..DIRECT }.knock(&[merged(first, &self.operator())]);
+            let order = self.until(&first.call, &[201]).await;
+            let confirm = format!("POST /v1/holds/{}/confirm", order.text_of("id"));
+            self.until(&signed(&self.operator(), &confirm).key("pay"), &[200]).await;
+            self.prepared_holds += 2;
+            wish["hold"] = order.body["id"].clone();
         }
         wish
     }
@@ -305,7 +315,7 @@ impl Shop {
                 let holds = self.until(&list, &[200]).await.body["holds"].take();
                 let count = holds.as_array().expect("holds").len() as u64;
                 // The home gets the limit of every shard, so further holds use up the remainder.
-                let wanted = count + self.expired_orders + more;
+                let wanted = count + self.prepared_holds + more;
                 self.limit(json!({})).await;
                 for _ in wanted..wanted.next_multiple_of(self.shards()) {
                     self.apply("padding", &Step::counted_item()).await;

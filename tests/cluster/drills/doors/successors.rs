@@ -1,11 +1,11 @@
 //! The guards and limits on a replacement, at each door that takes one.
 //!
 //! Every rule meets two successors of a hold of two units: one that keeps the units, and one that
-//! wants a third. Each is tried with `replaces` and with `returns`.
+//! wants a third. Each is tried with `replaces` and with `returns`, and as a change.
 
 use serde_json::{Value, json};
 
-use super::door::{Door, ORDERS, Way};
+use super::door::{CHANGES, Door, ORDERS, Way};
 use super::guards::secured_shop;
 use super::shop::Shop;
 use super::shop::Step::{self, Define, HoldsLeft, Limit, Send, Take, TakeRest};
@@ -29,7 +29,14 @@ struct SuccessorRule {
 
 /// Starts a rule that refuses only further units.
 fn rule(name: &'static str, steps: Vec<Step>, growing: Value) -> SuccessorRule {
-    let ways = &[Way::Single, Way::GeneralBatch, Way::Order, Way::BatchedOrder];
+    let ways = &[
+        Way::Single,
+        Way::GeneralBatch,
+        Way::Order,
+        Way::BatchedOrder,
+        Way::Change,
+        Way::BatchedChange,
+    ];
     SuccessorRule {
         name,
         ways,
@@ -58,7 +65,10 @@ impl SuccessorRule {
         if is_sold {
             let confirm = shop.call(&format!("POST /v1/holds/{id}/confirm")).key("pay");
             assert_eq!(shop.send(false, &confirm).await.status, 200);
-            own = json!({"buyer": first["buyer"], "returns": {"hold": id, "quantity": 2}});
+            own = match way == Way::Order {
+                true => json!({"hold": id, "returns": [{"item": self.name, "quantity": 2}]}),
+                false => json!({"buyer": first["buyer"], "returns": {"hold": id, "quantity": 2}}),
+            };
         }
         merged(shop.wish(self.name, &own), &self.after)
     }
@@ -66,12 +76,13 @@ impl SuccessorRule {
     async fn check(&self, shop: &mut Shop) {
         let mut wishes = Vec::new();
         for door in Door::all().filter(|door| self.ways.contains(&door.way)) {
-            wishes.push((door, self.prepare(shop, Way::Single, true).await));
-            if !ORDERS.contains(&door.way) {
-                wishes.push((door, self.prepare(shop, Way::Single, false).await));
-            } else if self.after["buyer"].is_null() {
-                // An edit cannot pass an order to another buyer.
-                wishes.push((door, self.prepare(shop, Way::Order, false).await));
+            if !CHANGES.contains(&door.way) {
+                let held = if ORDERS.contains(&door.way) { Way::Order } else { Way::Single };
+                wishes.push((door, self.prepare(shop, Way::Single, true).await));
+                wishes.push((door, self.prepare(shop, held, false).await));
+            } else if self.after.get("buyer").is_none() {
+                // A change cannot pass an order to another buyer.
+                wishes.push((door, self.prepare(shop, Way::Order, true).await));
             }
         }
         shop.apply(self.name, &self.steps).await;

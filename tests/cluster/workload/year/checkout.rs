@@ -15,6 +15,8 @@ pub(super) struct Purchase {
     pub(super) buyer: String,
     /// Its places in [`Year::sales`], the cart's own first.
     pub(super) sales: std::ops::Range<usize>,
+    /// The places of the lines that changes have added.
+    pub(super) appended: Vec<usize>,
     /// The shop's number for an order. A cart or a single hold has none.
     pub(super) number: Option<String>,
     /// The hour of its payment.
@@ -24,6 +26,11 @@ pub(super) struct Purchase {
 }
 
 impl Purchase {
+    /// Returns the places of all its sales.
+    pub(super) fn lines(&self) -> Vec<usize> {
+        self.sales.clone().chain(self.appended.iter().copied()).collect()
+    }
+
     pub(super) fn is_exchange(&self) -> bool {
         self.placement.body.as_ref().is_some_and(|body| body["returns"].is_object())
     }
@@ -51,6 +58,27 @@ pub(super) struct Sale {
 }
 
 impl Sale {
+    /// Starts the record of a sale at `hour`. [`Sale::identify`] completes it.
+    pub(super) fn new(
+        (good, owed): (Good, u64),
+        hold: SeenHold,
+        payment: usize,
+        hour: u64,
+    ) -> Sale {
+        let (parts, kept_until) = (Vec::new(), hour + good.retention());
+        Sale {
+            good,
+            hold,
+            parts,
+            payment,
+            kept_until,
+            changed_at: 0,
+            owed,
+            delivered: 0,
+            shipped: 0,
+        }
+    }
+
     pub(super) fn units(&self) -> u64 {
         self.owed + self.delivered
     }
@@ -158,19 +186,8 @@ impl Year {
         let Basket { placement, mut hold, goods } = basket;
         let (first, mut holds) = (self.sales.len(), std::mem::take(&mut hold.lines));
         holds.push(hold.clone());
-        for (good, owed) in goods {
-            let (hold, parts, kept_until) = (hold.clone(), vec![], self.hour + good.retention());
-            let mut sale = Sale {
-                good,
-                hold,
-                parts,
-                payment,
-                kept_until,
-                changed_at: 0,
-                owed,
-                delivered: 0,
-                shipped: 0,
-            };
+        for bought in goods {
+            let mut sale = Sale::new(bought, hold.clone(), payment, self.hour);
             sale.identify(&holds);
             self.sales.push(sale);
         }
@@ -178,8 +195,20 @@ impl Year {
         let number = hold.order.then_some(hold.reference);
         let kept_until =
             if hold.order { self.hour + USUAL_RETENTION } else { self.sales[first].kept_until };
-        let (buyer, hour) = (hold.buyer, self.hour);
-        self.purchases.push(Purchase { placement, buyer, sales, number, hour, kept_until });
+        let (buyer, hour, appended) = (hold.buyer, self.hour, Vec::new());
+        self.purchases.push(Purchase {
+            placement,
+            buyer,
+            sales,
+            appended,
+            number,
+            hour,
+            kept_until,
+        });
+    }
+
+    pub(super) fn lines_of(&self, purchase: &Purchase) -> Vec<&Sale> {
+        purchase.lines().into_iter().map(|at| &self.sales[at]).collect()
     }
 
     /// Repeats a placement as a background job does, and its confirm as a payment's webhook does.

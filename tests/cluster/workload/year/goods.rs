@@ -24,15 +24,17 @@ pub(crate) enum Good {
     Night,
     /// Spread over all shards.
     Ticket,
+    /// Has `"ships": false`.
+    Voucher,
     GiftSet,
     Trip,
 }
 
 impl Good {
     /// Every item, with the parts before their bundles.
-    pub(crate) const ALL: [Good; 10] = {
-        use Good::{Cup, FarCup, GiftSet, Lamp, Mug, Night, Print, Seat, Ticket, Trip};
-        [Mug, Cup, FarCup, Lamp, Print, Seat, Night, Ticket, GiftSet, Trip]
+    pub(crate) const ALL: [Good; 11] = {
+        use Good::{Cup, FarCup, GiftSet, Lamp, Mug, Night, Print, Seat, Ticket, Trip, Voucher};
+        [Mug, Cup, FarCup, Lamp, Print, Seat, Night, Ticket, Voucher, GiftSet, Trip]
     };
 
     pub(super) fn name(self) -> String {
@@ -60,6 +62,11 @@ impl Good {
         self.parts().iter().copied().chain([(self, 1)])
     }
 
+    /// Returns the units of `part` that one unit takes.
+    pub(super) fn share_of(self, part: Good) -> u64 {
+        self.contents().find(|it| it.0 == part).map_or(0, |it| it.1)
+    }
+
     pub(super) fn is_tracked(self) -> bool {
         matches!(self, Good::Mug | Good::Cup | Good::FarCup | Good::Lamp)
     }
@@ -73,7 +80,7 @@ impl Good {
     }
 
     fn is_booked_ahead(self) -> bool {
-        matches!(self, Good::Night | Good::Ticket | Good::Trip)
+        matches!(self, Good::Night | Good::Ticket | Good::Voucher | Good::Trip)
     }
 
     pub(super) fn limit(self) -> Option<u64> {
@@ -89,7 +96,7 @@ impl Good {
         match self {
             Good::Lamp => 3,
             Good::Mug | Good::Cup | Good::FarCup | Good::Night | Good::Ticket => 20,
-            Good::Print | Good::Seat => 40,
+            Good::Print | Good::Seat | Good::Voucher => 40,
             Good::GiftSet | Good::Trip => 1_000,
         }
     }
@@ -105,6 +112,7 @@ impl Year {
             "limit_per_buyer": good.limit(),
             "buckets": (good == Good::Ticket).then_some(self.shards),
             "waiting": (good == Good::Lamp).then(|| json!({"longest_ms": WAIT_MS})),
+            "ships": (good == Good::Voucher).then_some(false),
             "includes": (!parts.is_empty()).then_some(parts),
             "sold_retention_ms": good.is_booked_ahead().then_some(LONG_RETENTION * 3_600_000),
         });

@@ -4,6 +4,7 @@
 //! 2. No buyer has both the goods and a refund, or neither.
 //! 3. The books and the movements add up to the figures.
 //! 4. An order is found by its number for as long as it is remembered (`orders.rs`).
+//! 5. The list of orders to ship has exactly the parcels that the shop owes (`changes.rs`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,6 +31,9 @@ impl Year {
         if self.has_version_7 {
             self.judge_unshipped().await;
             self.judge_search().await;
+            if self.shards == 1 {
+                self.judge_orders_to_ship().await;
+            }
             wait_for("the books add up", SOON, async || Box::pin(self.judge_books()).await).await;
         }
     }
@@ -142,7 +146,7 @@ impl Year {
         assert!(holds.iter().all(|hold| !hold.order), "an order is listed as a parcel: {holds:?}");
         for good in self.goods(|good| good != Good::GiftSet) {
             let listed = holds.iter().filter(|it| it.item == good.name()).map(|it| &*it.id);
-            let open = self.sales.iter().filter(|sale| sale.owed > 0);
+            let open = self.sales.iter().filter(|sale| sale.to_ship() > 0);
             let owed: BTreeSet<_> = open.filter_map(|sale| Some(hold_on(sale, good)?.0)).collect();
             assert_eq!(BTreeSet::from_iter(listed), owed, "the unshipped sales of {good:?}");
         }

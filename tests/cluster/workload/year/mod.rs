@@ -9,6 +9,7 @@
 //! | an item | `goods.rs` |
 //! | a step of the checkout | `checkout.rs` |
 //! | a way to place or end an order | `orders.rs` |
+//! | a change of a paid order | `changes.rs` |
 //! | a late payment or a refund | `callbacks.rs` |
 //! | a change of a sale | `parcels.rs` |
 //! | a report about the shelf | `warehouse.rs` |
@@ -16,6 +17,7 @@
 //! | a law | `laws.rs` |
 
 mod callbacks;
+mod changes;
 mod checkout;
 mod goods;
 mod laws;
@@ -71,6 +73,7 @@ pub(crate) enum Chore {
     RefundLate,
     RefundUnplaced,
     EditOrder,
+    ChangeOrder,
     PayLate,
     SellFromEither,
     ExchangeItems,
@@ -194,6 +197,7 @@ impl Year {
             Chore::RefundLate => self.refund_late().await,
             Chore::RefundUnplaced => self.refund_unplaced().await,
             Chore::EditOrder => self.edit_order().await,
+            Chore::ChangeOrder => self.change_order().await,
             Chore::PayLate => self.pay_late().await,
             Chore::SellFromEither => self.sell_from_either().await,
             Chore::ExchangeItems => self.exchange_items().await,

@@ -1,5 +1,7 @@
 //! The orders of `docs/orders.md`. Each line is a sale, so `parcels.rs` also changes single lines.
 
+use std::cmp::Reverse;
+
 use serde_json::{Value, json};
 
 use super::checkout::{Basket, Purchase, Sale, confirm, line};
@@ -60,7 +62,7 @@ impl Year {
     }
 
     /// Returns a line that names free seats, if its item has any.
-    fn naming_line(&mut self, (good, units): (Good, u64)) -> Value {
+    pub(super) fn naming_line(&mut self, (good, units): (Good, u64)) -> Value {
         let mut line = line(&(good, units));
         if good.is_named() {
             line["units"] = json!(self.pick_free_seats(good, units));
@@ -189,7 +191,7 @@ impl Year {
     }
 
     /// Returns the id of an order, unless a restore has turned its lines into separate sales.
-    fn id_of(&self, order: &Purchase) -> Option<String> {
+    pub(super) fn id_of(&self, order: &Purchase) -> Option<String> {
         order.number.as_ref().and(self.sales[order.sales.start].hold.cart.clone())
     }
 
@@ -212,44 +214,59 @@ impl Year {
         let is_due = |it: &Sale| is_over(it.kept_until.max(it.changed_at)) && !it.awaits_parcel();
         !order.is_exchange()
             && is_over(order.kept_until)
-            && self.sales[order.sales.clone()].iter().all(is_due)
+            && self.lines_of(order).into_iter().all(is_due)
     }
 
-    /// Changes one remembered order whose lines pass a test. Returns those lines.
-    async fn change_order(
-        &mut self,
-        (verb, body): (&str, Value),
-        fits: impl Fn(&[Sale]) -> bool,
-    ) -> Option<std::ops::Range<usize>> {
+    /// Picks a remembered order whose lines pass a test.
+    pub(super) fn pick_order(&mut self, fits: impl Fn(&[&Sale]) -> bool) -> Option<usize> {
         let is_fit = |at: &usize| {
             let order = &self.purchases[*at];
-            let is_known = self.id_of(order).is_some() && self.knows_key(order);
-            is_known && fits(&self.sales[order.sales.clone()])
+            self.id_of(order).is_some() && self.knows_key(order) && fits(&self.lines_of(order))
         };
-        let at = self.choose(&Vec::from_iter((0..self.purchases.len()).filter(is_fit)))?;
-        let order = self.purchases[at].clone();
-        self.change_until(order.kept_until, &self.id_of(&order)?, verb, body).await;
-        Some(order.sales)
+        let mut orders = Vec::from_iter((0..self.purchases.len()).filter(is_fit));
+        // Half of the picks go to the orders that have changed the most.
+        if self.shards == 1 && self.dice.chance(50) {
+            orders.sort_by_key(|at| Reverse(self.purchases[*at].appended.len()));
+            orders.truncate(4);
+        }
+        self.choose(&orders)
+    }
+
+    /// Sends a verb to a whole order. Returns the order's lines.
+    async fn act_on_order(&mut self, purchase: usize, verb: &str, body: Value) -> Vec<usize> {
+        let order = self.purchases[purchase].clone();
+        let id = self.id_of(&order).expect("an order");
+        self.change_until(order.kept_until, &id, verb, body).await;
+        order.lines()
     }
 
     pub(super) async fn ship_order(&mut self) -> Option<()> {
-        let stocked = self.goods(|good| self.has_on_shelf(good, 3));
-        let fits = |all: &[Sale]| is_owed(all) && all.iter().all(|it| stocked.contains(&it.good));
-        let lines = self.change_order(("ship", json!({})), fits).await?;
-        lines.for_each(|at| self.pack(at, self.sales[at].owed));
+        let shelves = Vec::from_iter(self.stock.iter().map(|(good, stock)| (*good, stock.shelf)));
+        let order = self.pick_order(|lines| {
+            let needed =
+                |good| lines.iter().map(|it| it.good.share_of(good) * it.owed).sum::<u64>();
+            is_owed(lines) && shelves.iter().all(|&(good, shelf)| shelf >= needed(good))
+        })?;
+        // The shop repeats this call, also after later changes.
+        let line_count = (self.shards == 1 && self.has_version_8).then(|| self.line_count(order));
+        for at in self.act_on_order(order, "ship", json!({"line_count": line_count})).await {
+            self.pack(at, self.sales[at].to_ship());
+        }
         Some(())
     }
 
     pub(super) async fn cancel_order(&mut self) -> Option<()> {
-        let lines = self.change_order(("return", json!({})), is_owed).await?;
-        lines.for_each(|at| self.refund_rest(at));
+        let order = self.pick_order(is_owed)?;
+        for at in self.act_on_order(order, "return", json!({})).await {
+            self.refund_rest(at);
+        }
         Some(())
     }
 
     /// Takes back all parcels of an order, and cancels the rest of it.
     pub(super) async fn take_back_order(&mut self) -> Option<()> {
-        let fits = |all: &[Sale]| all.iter().any(|it| it.delivered > 0);
-        for at in self.change_order(("return", json!({"after_shipment": true})), fits).await? {
+        let order = self.pick_order(|lines| lines.iter().any(|it| it.delivered > 0))?;
+        for at in self.act_on_order(order, "return", json!({"after_shipment": true})).await {
             let Sale { delivered: units, payment, .. } = self.sales[at];
             self.surrender(at, Surrender { units, after_shipment: true, restocks: true });
             self.payments[payment] -= units;
@@ -281,7 +298,7 @@ impl Year {
                 assert!(found[1..].iter().all(is_earlier), "{found:?}");
                 assert!(found[0].lines.iter().all(|it| it.reference == *number), "{found:?}");
                 let lines = found[0].lines.iter().filter(|it| !it.included);
-                let paid = self.sales[order.sales.clone()].iter();
+                let paid = self.lines_of(order).into_iter();
                 let shown = Vec::from_iter(lines.map(|it| (&it.id, it.sold)));
                 assert_eq!(shown, Vec::from_iter(paid.map(|it| (&it.hold.id, it.units()))));
             }
@@ -289,6 +306,6 @@ impl Year {
     }
 }
 
-fn is_owed(lines: &[Sale]) -> bool {
-    lines.iter().any(|line| line.owed > 0)
+fn is_owed(lines: &[&Sale]) -> bool {
+    lines.iter().any(|line| line.to_ship() > 0)
 }

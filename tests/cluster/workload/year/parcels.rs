@@ -35,7 +35,7 @@ impl Year {
             |it: &Sale| it.kept_until >= self.hour || (it.good.is_tracked() && it.owed > 0);
         let has_it = |order: &&Purchase| self.sales[order.sales.start].hold.cart == sale.hold.cart;
         let mut orders = self.purchases.iter().filter(has_it).filter(|it| self.is_kept_whole(it));
-        is_needed(sale) || orders.any(|it| self.sales[it.sales.clone()].iter().any(is_needed))
+        is_needed(sale) || orders.any(|it| self.lines_of(it).into_iter().any(is_needed))
     }
 
     /// Picks a cart that has units to send, and whose holds are all remembered.
@@ -95,7 +95,7 @@ impl Year {
 
     /// Sends everything that a cart still owes. For a night or a ticket, that is the check-in.
     pub(super) async fn ship_cart(&mut self) -> Option<()> {
-        let stocked = self.goods(|good| self.has_on_shelf(good, 2));
+        let stocked = self.goods(|good| good != Good::Voucher && self.has_on_shelf(good, 2));
         let cart = self.pick_cart(|sale| stocked.contains(&sale.good))?;
         cart.clone().for_each(|at| self.pack(at, self.sales[at].owed));
         let id = self.sales[cart.start].hold.id.clone();

@@ -64,6 +64,7 @@ impl Year {
         }
         Box::pin(self.refund_expired(expired)).await;
         self.work(&[Chore::Sell, Chore::SellCart, Chore::SellOrder, Chore::RefundUnplaced]).await;
+        let changes = Box::pin(self.change_new_orders(first)).await;
         self.hour += BACKUP_AGE;
         self.restart_at(self.hour).await;
         self.work(&[Chore::Sell, Chore::SellCart, Chore::RefundLate, Chore::SellOrder]).await;
@@ -73,6 +74,9 @@ impl Year {
 
         let (paid, refunded) = (self.purchases[first..].to_vec(), self.refunds[refunds..].to_vec());
         Box::pin(self.restore(&paid, &refunded, way)).await;
+        for change in &changes {
+            self.send_change(change).await;
+        }
         self.send_late(&miscount).await;
         self.demand(&delivery).await;
         for at in 0..self.sales.len() {
@@ -183,7 +187,7 @@ impl Year {
             let given = returns["quantity"].as_u64().map_or(seats.join(" "), |it| it.to_string());
             for sale in &self.sales[sales.clone()] {
                 let (item, seats) = (sale.good.name(), sale.hold.seats().join(" "));
-                let (key, units) = (&placement.key, sale.units());
+                let (key, units) = (&placement.key, sale.hold.quantity);
                 file += &format!("{item},{buyer},{key},{units},{seats},{old},{given},{order}");
                 file += &format!(",{:.0},no\n", time_of(hour));
             }

@@ -38,8 +38,7 @@ impl Year {
 
     /// Sums a figure over all sales of an item, alone and in bundles.
     pub(super) fn units_of(&self, good: Good, figure: impl Fn(&Sale) -> u64) -> u64 {
-        let each = |sale: &Sale| sale.good.contents().find(|it| it.0 == good).map_or(0, |it| it.1);
-        self.sales.iter().map(|sale| each(sale) * figure(sale)).sum()
+        self.sales.iter().map(|sale| sale.good.share_of(good) * figure(sale)).sum()
     }
 
     /// Returns an item's own units beyond its promises. The figure is negative if it is short.
