@@ -19,6 +19,8 @@ mod markers;
 mod names;
 #[path = "tidy/operations.rs"]
 mod operations;
+#[path = "tidy/order_book.rs"]
+mod order_book;
 #[path = "tools/ladder/patch.rs"]
 mod patch;
 #[path = "tidy/planted.rs"]

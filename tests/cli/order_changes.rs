@@ -135,6 +135,8 @@ fn return_names_each_write_off_and_restocks_a_gift_card() {
     paid(&shop, "o7", "--line set=1 --line card=1250");
     shop.order("change o7 --line M=2");
     shop.order("ship o7");
+    let both = "order change o7 --return M=1 --return card=5 --after-shipment --no-restock";
+    shop.says(both, 2, &["never ships"]);
     let broken = "order return o7 --after-shipment --no-restock --key r";
     let written_off = "written off just now: set=1, cap=1 (in a bundle), M=2\n";
     shop.says(broken, 0, &["came back just now: card=1250\n", written_off]);

@@ -326,13 +326,13 @@ fn item_that_never_ships_is_set_shown_exported_and_imported() {
     assert_eq!(run(&url, "item set card --max-extends 3", 0)["ships"], false);
     assert_eq!(row(&text(&url, "item list", 0), "card").last(), Some(&"false"));
     let sheet = text(&url, "item export", 0);
-    assert!(sheet.starts_with(&format!("{header},ships\n")), "{sheet}");
+    assert!(sheet.starts_with(&format!("{header},holdfast_ships\n")), "{sheet}");
     import(&other, &[], &sheet, 0);
     assert_eq!(text(&other, "item export", 0), sheet);
-    import(&other, &["--update"], "item,total,ships\ncard,4,\nmug,5,no", 0);
+    import(&other, &["--update"], "item,total,holdfast_ships\ncard,4,\nmug,5,no", 0);
     let ships = ["card", "mug"].map(|it| run(&other, &format!("item get {it}"), 0)["ships"].take());
     assert_eq!(json!(ships), json!([null, false]));
-    assert_eq!(import(&other, &[], "item,ships\ncard,yes\nmug,no", 0)["unchanged"], 2);
+    assert_eq!(import(&other, &[], "item,holdfast_ships\ncard,yes\nmug,no", 0)["unchanged"], 2);
     sell(&other, "mug");
     assert_eq!(run(&other, "item close mug", 0)["affects"]["unshipped"], 0);
     assert_eq!(run(&url, "item set card --shipping", 0)["ships"], Value::Null);

@@ -177,7 +177,12 @@ def sell_order(call: Recorder) -> None:
     call("read_hold", id=order)
     call("extend_hold", {"ttl_ms": 900_000}, id=order, idempotency_key="extend-81")
     call("confirm_hold", {}, id=order, idempotency_key="pay-81")
-    call("ship_hold", {}, id=order)
+    swap = {
+        "returns": [{"item": "shirt", "quantity": 1, "restock": False}],
+        "lines": [{"item": "shirt", "quantity": 1}],
+    }
+    changed = call("change_order", swap, id=order, idempotency_key="change-81")
+    call("ship_hold", {"line_count": changed["line_count"]}, id=order)
     parcel = {"quantity": 1, "after_shipment": True}
     call("return_hold", parcel, id=mugs, idempotency_key="parcel-81")
     call("put_order_book", {"hold": {"ttl_ms": 900_000}})

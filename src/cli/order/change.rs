@@ -14,7 +14,9 @@ use crate::cli::hold::ALREADY_DONE;
 use crate::cli::hold::place::{line, units_of};
 use crate::cli::output::Console;
 use crate::cli::request::with_key;
-use crate::client::{CallError, Client, LineReturn, OrderChange, OrderLine, PurchaseLine};
+use crate::client::{
+    CallError, Client, LineReturn, OrderChange, OrderLine, PurchaseLine, Reservation,
+};
 use crate::server::ledger::HoldId;
 
 #[derive(Debug, Args)]
@@ -69,7 +71,21 @@ impl ChangeOrderArgs {
         }
         let lines = self.lines.into_iter().map(|line| PurchaseLine::of(line.item, line.selection));
         change.lines = lines.chain(self.choices).collect();
-        let id = self.order.named.one(client, OrderStage::Changeable).await?.id;
+        let Reservation { id, lines, .. } =
+            self.order.named.one(client, OrderStage::Changeable).await?;
+        let is_returned = |line: &&Reservation| {
+            let mut names = change.returns.iter().flat_map(|it| it.item.iter().chain(&it.hold));
+            names.any(|name| [&line.item, &line.id].contains(&name))
+        };
+        if self.no_restock
+            && let Some(line) = lines.iter().filter(is_returned).find(|it| !it.ships)
+        {
+            return Err(CliError::Usage(format!(
+                "--no-restock would destroy units of {:?}, which never ships. Leave the flag out, \
+                 and append :no-restock to each --return that is to be written off",
+                line.item
+            )));
+        }
         let key = self.order.key.or_fresh(client);
         let with_flag = |unknown: CliError| CliError::Unavailable(format!("{unknown} --again"));
         let changing = client.change_order(&id, &change, &key, client.deadline());

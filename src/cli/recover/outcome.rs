@@ -242,7 +242,8 @@ fn print_made(
              their nodes"
         }
         NewCluster::Restored | NewCluster::Closed => {
-            "start empty nodes on the other machines; repeat lost shipments and returns"
+            "start empty nodes on the other machines; repeat lost shipments and returns, and lost \
+             changes of orders"
         }
     };
     let rest = match &file {

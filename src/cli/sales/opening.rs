@@ -52,7 +52,7 @@ fn order_of(line: &HoldView, ledgers: &[Ledger]) -> Option<Box<HoldView>> {
     let Found::Hold(cart) = ledgers.get(usize::from(home.0))?.run_query(&query) else {
         return None;
     };
-    cart.is_order().then_some(cart)
+    (!cart.has_own_units()).then_some(cart)
 }
 
 /// Returns the value that an order gives to a line without its own, as in an export.

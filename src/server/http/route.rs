@@ -229,6 +229,8 @@ routes! {
     RecordRefund POST "/v1/receipts/{key}/refund" record_refund Tenant(CONFIGURE)
         => receipts::{refund, refund_doc};
     PlaceOrder POST "/v1/orders" place_order Tenant(SELL) => orders::{place, place_doc};
+    ChangeOrder POST "/v1/holds/{id}/change" change_order Tenant(SELL)
+        => orders::change::{run, run_doc};
     ListOrders GET "/v1/orders" list_orders Tenant(READ) => orders::search::{list, list_doc};
     ResumeOrderBook POST "/v1/order-book/resume" resume_order_book Tenant(CONFIGURE)
         => orders::reopening::{resume, resume_doc};

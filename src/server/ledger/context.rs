@@ -12,6 +12,7 @@ use super::events::recorder::EventRecorder;
 use super::item::ItemKey;
 use super::key::hashes::SlotHasher;
 use super::order::references::ReferenceIndex;
+use super::order::unshipped::ShippingIndex;
 use super::page::digest::DigestSum;
 use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
@@ -39,6 +40,7 @@ pub(super) struct LedgerContext {
     pub(super) forget: BTreeSet<(u64, BucketRef)>,
     pub(super) carts: CartIndex,
     pub(super) references: ReferenceIndex,
+    pub(super) shipping: ShippingIndex,
     /// Buckets with unacknowledged transfers.
     pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
@@ -90,6 +92,7 @@ impl LedgerContext {
             forget: BTreeSet::new(),
             carts: CartIndex::default(),
             references: ReferenceIndex::default(),
+            shipping: ShippingIndex::default(),
             unsettled: BTreeSet::new(),
             items_with_duties: BTreeSet::new(),
             window_events: BTreeSet::new(),

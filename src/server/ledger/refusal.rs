@@ -171,8 +171,10 @@ pub enum Refusal {
     /// The key's order has expired, and the call must wait for the end of its lines, or of those
     /// of its substitute.
     LinesEnding,
-    /// The refusal is stored under the adjustment's key, which therefore never acts.
+    /// The refusal is stored under the key of an adjustment or a change, which never acts.
     Final { why: Box<Refusal> },
+    /// The order was paid, but its lines have given all their units back.
+    Emptied { hold: Box<HoldView> },
 }
 
 impl Refusal {

@@ -1,6 +1,6 @@
 //! Changes which nodes belong to the cluster.
 //!
-//! An operator's `cluster_change` passes the `preflight` checks and becomes an `operation` in the roster,
+//! A `cluster_change` passes the `preflight` checks and becomes an `operation` in the roster,
 //! which shard 0 stores. The `reconciler` of each shard then makes its Raft group match the roster.
 
 mod admission;

@@ -77,6 +77,18 @@ impl Gateway {
         })
     }
 
+    /// Runs `Ledger::unshipped_orders` likewise.
+    pub(crate) fn unshipped_orders(
+        &self,
+        tenant: &str,
+        after: Option<OrderPosition>,
+        limit: usize,
+    ) -> Option<FoundOrders> {
+        self.read_local(self.home_of(OrderBook::of(tenant)), |it| {
+            it.unshipped_orders(tenant, after, limit)
+        })
+    }
+
     /// Returns the lines of each order. Reads those that are not attached from their shards.
     pub(crate) async fn lines_of_all(
         &self,

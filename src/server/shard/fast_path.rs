@@ -5,7 +5,7 @@ use super::call::Addressed;
 use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
-use super::quotas::AttemptedItems;
+use super::quotas::{AttemptedItems, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
 use crate::server::ledger::{PauseReason, Precheck, Query};
 use crate::server::planted::{Fault, planted};
@@ -65,7 +65,7 @@ impl ShardHandle {
             (statement, &reply.outcome)
             && let Some(over) = self
                 .quotas
-                .throttle_buyer(command, &self.fence, || AttemptedItems::refused_by(answer))
+                .throttle_buyer((command, None), &self.fence, || AttemptedItems::refused_by(answer))
         {
             *reply = over;
         }
@@ -75,14 +75,16 @@ impl ShardHandle {
     /// several times. Returns the refusal above the limit.
     fn count_attempt(&self, statement: &Statement) -> Option<Reply> {
         let Statement::Command(command) = statement else { return None };
-        self.quotas.throttle_buyer(command, &self.fence, || {
+        let change = self.quotas.active().and(change_of(command));
+        let owner = change.and_then(|it| it.buyer(&self.replica.read().ledger).map(str::to_owned));
+        self.quotas.throttle_buyer((command, owner.as_deref()), &self.fence, || {
             let state = self.replica.read();
             let key = flight_key(&state.ledger, command.scope());
             let precheck = command.precheck(&state.ledger);
             let excluded = self.admission.exclude(command, &precheck, &state);
             key.filter(|key| !self.filter.may_hold(*key))?;
             let precheck = excluded.map_or(precheck, |it| Precheck::Answer(it.answer));
-            AttemptedItems::after(command.placing()?, &precheck)
+            AttemptedItems::after(command, &precheck)
                 .filter(|_| self.fence.may_answer(state.applied).is_ok())
         })
     }

@@ -20,7 +20,7 @@ use super::fence::Fence;
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
 use super::limits::ShardLimits;
 use super::meter::Meter;
-use super::quotas::{HoldEstimates, Quotas};
+use super::quotas::{HoldEstimates, Quotas, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
 use super::unit_claims::{NamedUnits, UnitClaims};
 use crate::server::ledger::{
@@ -40,7 +40,7 @@ pub(crate) struct AdmittedCommand {
 
 impl AdmittedCommand {
     /// Returns whether the command may change 100 lines that its size does not show: those of an
-    /// order's predecessor, or of an order that is confirmed late.
+    /// order's predecessor, or of an order that is confirmed late or changed.
     #[inline]
     pub(crate) fn is_heavy(&self) -> bool {
         match self.queued.command() {
@@ -48,7 +48,8 @@ impl AdmittedCommand {
                 place.has_options() && place.borrowed().sole_command_for(0, false).is_some()
             }
             PackedCommand::Other(it) => {
-                it.reacquisition().is_some() && self.claim.bucket().is_some()
+                change_of(self.queued.command()).is_some()
+                    || (it.reacquisition().is_some() && self.claim.bucket().is_some())
             }
         }
     }
@@ -212,7 +213,7 @@ impl Gate {
     #[inline]
     fn veto(&mut self, command: &PackedCommand, state: &AppliedState) -> Option<Reply> {
         let too_new = self.veto_schema(command.since());
-        if too_new.is_some() || !command.is_place() {
+        if too_new.is_some() {
             return too_new;
         }
         let leader = state.applied.map(|at| at.leader);

@@ -42,7 +42,7 @@ refusal_labels! {
     KeyReused => "idempotency-key-reused",
     HoldExpired | NotRenewed | Renewable => "hold-expired",
     HoldConfirmed => "hold-confirmed",
-    HoldReleased => "hold-released",
+    HoldReleased | Emptied => "hold-released",
     NotSold => "not-sold",
     ExtendBudgetSpent => "extend-budget-spent",
     Invalid | Infeasible | UnitsAreNamed | Gathering | PartOfCart | Waiting | OpenWaits | Throttled

@@ -9,8 +9,10 @@ use std::time::Duration;
 use super::fence::Fence;
 use super::request::{Outcome, Reply};
 use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
-use crate::server::ledger::cart::{CartRole, LinePart, is_line_key};
-use crate::server::ledger::{Answer, LeaderId, Ledger, NameRef, PlaceRef, Precheck, Refusal};
+use crate::server::ledger::cart::{CartRole, LinePart, WholeLine, is_line_key};
+use crate::server::ledger::{
+    Answer, ChangeOrder, Command, LeaderId, Ledger, NameRef, PlaceRef, Precheck, Refusal,
+};
 use crate::server::raft::PackedCommand;
 use crate::server::runtime::{self, Instant};
 
@@ -41,32 +43,63 @@ impl Quotas {
     }
 
     /// Counts a placement against its buyer's rate, and returns the refusal if it is above it.
-    /// `counts` is called only for a buyer that has a limit.
+    /// `counts` is called only for a buyer that has a limit. `owner` is the buyer of a change.
     #[inline]
     pub(super) fn throttle_buyer(
         &self,
-        command: &PackedCommand,
+        (command, owner): (&PackedCommand, Option<&str>),
         fence: &Fence,
         counts: impl FnOnce() -> Option<AttemptedItems>,
     ) -> Option<Reply> {
-        let (access, place) = (self.active()?, command.placing()?);
-        let buyer = place.buyer.filter(|_| !place.options.paid)?;
-        let quota = access.limits_of(place.name.tenant).buyer_attempts_per_minute?;
-        let attempt = attempt_of(place)?;
+        let (access, wish) = (self.active()?, StockWish::of(command)?);
+        let (buyer, attempt) = match command.placing() {
+            Some(place) => (place.buyer.filter(|_| !place.options.paid)?, attempt_of(place)?),
+            None => (owner?, AttemptKind::Single),
+        };
+        let quota = access.limits_of(wish.tenant).buyer_attempts_per_minute?;
         let items = if attempt == AttemptKind::Probe { AttemptedItems::Own } else { counts()? };
         let leadership = fence.leadership().map(|leadership| leadership.id);
         let count = |(line, item), attempt| {
-            let scope = AttemptScope { item: NameRef { item, ..place.name }, buyer, leadership };
+            let scope =
+                AttemptScope { item: NameRef { item, tenant: wish.tenant }, buyer, leadership };
             access
                 .count_attempt(scope, attempt, quota.get())
                 .err()
                 .map(|over| refusal(over, line, item))
         };
         // A cart that one item throttles counts on none.
-        let mut lines = items.of(place).filter(|(line, _)| line.is_some());
+        let mut lines = items.of(wish).filter(|(line, _)| line.is_some());
         lines
             .find_map(|it| count(it, AttemptKind::Probe))
-            .or_else(|| items.of(place).find_map(|it| count(it, attempt)))
+            .or_else(|| items.of(wish).find_map(|it| count(it, attempt)))
+    }
+}
+
+/// Returns the command if it is the change of an order.
+pub(super) fn change_of(command: &PackedCommand) -> Option<&ChangeOrder> {
+    let PackedCommand::Other(other) = command else { return None };
+    if let Command::ChangeOrder(change) = &**other { Some(change) } else { None }
+}
+
+/// The items of which a placement or a change wants units.
+#[derive(Debug, Clone, Copy)]
+struct StockWish<'a> {
+    tenant: &'a str,
+    item: Option<&'a str>,
+    lines: &'a [WholeLine],
+}
+
+impl StockWish<'_> {
+    fn of(command: &PackedCommand) -> Option<StockWish<'_>> {
+        if let Some(place @ PlaceRef { name, .. }) = command.placing() {
+            return Some(StockWish {
+                tenant: name.tenant,
+                item: name.stock_item(),
+                lines: place.whole_lines(),
+            });
+        }
+        let ChangeOrder { tenant, lines, .. } = change_of(command)?;
+        (!lines.is_empty()).then_some(StockWish { tenant, item: None, lines })
     }
 }
 
@@ -81,10 +114,11 @@ pub(super) enum AttemptedItems {
 }
 
 impl AttemptedItems {
-    pub(super) fn after(place: PlaceRef<'_>, precheck: &Precheck) -> Option<AttemptedItems> {
+    pub(super) fn after(command: &PackedCommand, precheck: &Precheck) -> Option<AttemptedItems> {
+        let order = command.placing().and_then(PlaceRef::order);
         match precheck {
             // The repeat of a held order only begins its payment.
-            Precheck::Admit(demand) if place.order().is_some() && demand.quantity == 0 => None,
+            Precheck::Admit(demand) if order.is_some() && demand.quantity == 0 => None,
             Precheck::Admit(_) => Some(AttemptedItems::All),
             Precheck::Answer(answer) => AttemptedItems::refused_by(answer),
         }
@@ -98,10 +132,10 @@ impl AttemptedItems {
     }
 
     /// Iterates over the different items, each with the index of its line. A book is none.
-    fn of(self, place: PlaceRef<'_>) -> impl Iterator<Item = (Option<usize>, &str)> {
-        let lines = place.whole_lines().iter().enumerate();
+    fn of(self, wish: StockWish<'_>) -> impl Iterator<Item = (Option<usize>, &str)> {
+        let lines = wish.lines.iter().enumerate();
         let lines = lines.flat_map(|(at, line)| line.items().map(move |item| (Some(at), item)));
-        let all = place.name.stock_item().map(|item| (None, item)).into_iter().chain(lines);
+        let all = wish.item.map(|item| (None, item)).into_iter().chain(lines);
         all.clone().filter(move |&(line, item)| match self {
             AttemptedItems::Own => line.is_none(),
             AttemptedItems::Line(at) => line == Some(at),
@@ -167,30 +201,34 @@ impl HoldEstimates {
         ledger: &Ledger,
         leader: Option<LeaderId>,
     ) -> Option<Reply> {
-        let place = command.placing()?;
-        let (tenant, lines) = (place.name.tenant, place.whole_lines().len() as u64);
+        let StockWish { tenant, lines, .. } = StockWish::of(command)?;
         let quota = ledger.homes().effective(access.limits_of(tenant).holds?.get());
         let valid_for = Some((leader, access.generation()));
         if self.valid_for != valid_for {
             *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };
         }
+        let expanded = change_of(command).map(|_| ledger.with_parts(tenant, lines).0);
+        let own = u64::from(command.is_place());
+        let wanted = own + expanded.as_deref().unwrap_or(lines).len() as u64;
         let is_due = |&(holds, at): &(u64, Instant)| {
-            holds + lines >= quota && runtime::now() - at >= RECOUNT_AFTER
+            holds + wanted > quota && runtime::now() - at >= RECOUNT_AFTER
         };
         if self.tenants.get(tenant).is_none_or(is_due) {
             let counted = (ledger.remembered_holds(tenant), runtime::now());
             self.tenants.insert(tenant.to_owned(), counted);
         }
         let (holds, _) = self.tenants.get_mut(tenant)?;
-        if *holds + lines < quota {
-            *holds += 1 + lines;
+        if *holds + wanted <= quota {
+            *holds += wanted;
             return None;
         }
         let throttled = Throttled::new(LimitPolicy::Holds, quota, HOLDS_WAIT);
-        let first_line_over = quota.checked_sub(*holds + 1).map(|line| line as usize);
-        let item =
-            first_line_over.and_then(|at| place.whole_lines().get(at)).map_or("", |it| &it.item);
-        AttemptedItems::after(place, &command.precheck(ledger))
+        let first_line_over = quota
+            .checked_sub(*holds + own)
+            .map(|line| line as usize)
+            .filter(|at| *at < lines.len());
+        let item = first_line_over.and_then(|at| lines.get(at)).map_or("", |it| &it.item);
+        AttemptedItems::after(command, &command.precheck(ledger))
             .map(|_| refusal(throttled, first_line_over, item))
     }
 }

@@ -18,6 +18,7 @@ impl World {
                 hold: self.hold(line)?,
                 tenant,
                 shipped: line.number("shipped")?,
+                line_count: None,
             }),
             _ => {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);

@@ -36,7 +36,7 @@ pub(in crate::cli) static COLUMNS: [SheetColumn; 13] = [
     column(None, "buckets", CellKind::Number(1, BUCKETS_MAX)),
     column(None, "metadata", CellKind::Metadata),
     column(None, "sold_retention_ms", CellKind::Retention),
-    column(None, "ships", CellKind::OptOut),
+    column(None, "holdfast_ships", CellKind::OptOut),
 ];
 
 #[derive(Debug)]
@@ -65,6 +65,11 @@ const fn column(parent: Option<&'static str>, name: &'static str, kind: CellKind
 }
 
 impl SheetColumn {
+    /// Returns the field's name. A column has a prefix if shops' files may use that name otherwise.
+    fn member(&self) -> &'static str {
+        self.name.trim_start_matches("holdfast_")
+    }
+
     /// Converts a row's cell to the JSON of its field.
     pub(super) fn parse(&self, row: &TableRow<'_>) -> Result<Value, String> {
         let text = row.cell(self.name).unwrap_or_default();
@@ -88,7 +93,7 @@ impl SheetColumn {
 
     /// Returns the field of an item, with one spelling for a rule that is not set.
     pub(in crate::cli) fn read(&self, item: &Value) -> Value {
-        let value = &self.parent.map_or(item, |parent| &item[parent])[self.name];
+        let value = &self.parent.map_or(item, |parent| &item[parent])[self.member()];
         match self.kind {
             CellKind::Flag => (*value == true).into(),
             CellKind::OptOut => (*value == false).then_some(false).into(),
@@ -107,13 +112,13 @@ impl SheetColumn {
             None => item,
         };
         if !value.is_null() {
-            parent[self.name] = value.clone();
-        } else if self.kind == CellKind::Retention && !parent[self.name].is_null() {
-            parent[self.name] = 0.into();
-        } else if self.kind == CellKind::OptOut && !parent[self.name].is_null() {
-            parent[self.name] = true.into();
+            parent[self.member()] = value.clone();
+        } else if self.kind == CellKind::Retention && !parent[self.member()].is_null() {
+            parent[self.member()] = 0.into();
+        } else if self.kind == CellKind::OptOut && !parent[self.member()].is_null() {
+            parent[self.member()] = true.into();
         } else if let Some(fields) = parent.as_object_mut() {
-            fields.remove(self.name);
+            fields.remove(self.member());
         }
     }
 }

@@ -45,7 +45,7 @@ use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement}
 
 /// `POST /v1/holds:batch`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parsed = parse(call);
+    let parsed = parse(state, call);
     let _in_flight = charge(state, call, parsed.as_ref().ok())?;
     execute(state, call, parsed?).await
 }
@@ -70,7 +70,7 @@ pub(super) fn charge(
 ) -> Result<Option<InFlightPermit>, HttpError> {
     let is_finish = |operation: &ParsedOperation| match operation {
         ParsedOperation::Other(action, ..) => {
-            !matches!(action, HoldAction::Return | HoldAction::Ship)
+            !matches!(action, HoldAction::Return | HoldAction::Ship | HoldAction::Change)
         }
         ParsedOperation::Place | ParsedOperation::Cart(_) | ParsedOperation::Invalid(_) => false,
     };
@@ -91,7 +91,7 @@ pub(super) struct ParsedBatch {
     deadline: Instant,
 }
 
-fn parse(call: &HttpCall) -> Result<ParsedBatch, HttpError> {
+fn parse(state: &HttpState, call: &HttpCall) -> Result<ParsedBatch, HttpError> {
     call.query(&[])?;
     let tenant = call.tenant()?;
     let deadline = call.deadline()?;
@@ -116,6 +116,10 @@ fn parse(call: &HttpCall) -> Result<ParsedBatch, HttpError> {
     for operation in &mut parsed {
         if matches!(operation, ParsedOperation::Cart(order) if order.cart.options.paid)
             && let Err(failure) = call.require(Route::RecordSale.permission())
+        {
+            *operation = ParsedOperation::Invalid(Box::new(failure));
+        } else if let ParsedOperation::Other(_, command, _) = operation
+            && let Err(failure) = orders::change::admit(state, call, command)
         {
             *operation = ParsedOperation::Invalid(Box::new(failure));
         }
@@ -321,7 +325,17 @@ async fn results(
                 placement_result(state, place, reply, deadline).await
             }
             PendingResult::Other(action, subject) => {
-                transition_result(state, action, subject.as_deref(), reply(), deadline).await
+                let subject = subject.as_deref();
+                let decided =
+                    transitions::conclude(state, action, subject, reply(), deadline).await;
+                let decided = decided.map(|done| {
+                    lines = done.lines.filter(|_| action == HoldAction::Change);
+                    (done.answer, done.origin)
+                });
+                result_of(action, decided).map(|(mut done, origin)| {
+                    done.leaves_lines = subject.is_some_and(|it| it.leaves_lines(&done));
+                    (done, origin)
+                })
             }
             PendingResult::Failed(action, failure) => {
                 reply();
@@ -368,10 +382,12 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         Some("release") => HoldAction::Release,
         Some("return") => HoldAction::Return,
         Some("ship") => HoldAction::Ship,
+        Some("change") => HoldAction::Change,
         Some("sale") => HoldAction::Sale,
         Some("void") => HoldAction::Void,
         Some(_) | None => {
-            let rule = "must be place, extend, confirm, release, return, ship, sale, order or void";
+            let rule = "must be place, extend, confirm, release, return, ship, change, sale, \
+                        order or void";
             return Err(HttpError::invalid("op", rule));
         }
     };
@@ -450,19 +466,6 @@ async fn placement_result(
         }
     }
     result_of(HoldAction::Place, decided)
-}
-
-async fn transition_result(
-    state: &HttpState,
-    action: HoldAction,
-    subject: Option<&Subject>,
-    reply: Reply,
-    deadline: Instant,
-) -> Result<(HoldResult, Origin), HttpError> {
-    let decided = transitions::conclude(state, action, subject, reply, deadline).await;
-    let (mut done, origin) = result_of(action, decided.map(|it| (it.answer, it.origin)))?;
-    done.leaves_lines = subject.is_some_and(|it| it.leaves_lines(&done));
-    Ok((done, origin))
 }
 
 fn result_of(

@@ -48,7 +48,7 @@ pub(crate) fn read_line(
     if ordered.ttl_ms.is_some() {
         line.reject("ttl_ms", "must be omitted: a line ends with its cart");
     }
-    let buyer = buyer?;
+    let Some(buyer) = buyer else { return Some(ordered) };
     if ordered.buyer.replace(buyer.clone()).is_some_and(|own| own != *buyer) {
         line.reject("buyer", "must be omitted, or the buyer of the cart");
     }

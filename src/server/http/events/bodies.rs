@@ -34,8 +34,8 @@ struct EventBody {
     id: String,
     /// Names the cluster.
     source: String,
-    /// `hold.` and waiting, gathering, placed, extended, confirmed, released, expired, returned or
-    /// shipped; `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
+    /// `hold.` and waiting, gathering, placed, extended, confirmed, released, expired, returned,
+    /// shipped or changed; `stock.changed`; `item.changed` or `item.deleted`. Ignore other types.
     #[serde(rename = "type")]
     kind: &'static str,
     /// The item, or the id of an order.

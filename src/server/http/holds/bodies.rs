@@ -107,7 +107,8 @@ pub(crate) struct HoldBody {
     #[schema(value_type = isize)]
     line_count: Option<usize>,
     #[doc = "A cart's lines, in the order of the request, and then the parts of its bundles. \
-             Omitted in lists, receipts and problems, in a batch except for a placement, and if a \
+             Each change of an order appends its own likewise. Omitted in lists of holds, receipts \
+             and problems, in a batch except for a placement or a change, and if a \
              line's shard did not answer in time."]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_items = 100, no_recursion)]
@@ -152,15 +153,32 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     came_back: Option<u64>,
-    #[doc = "True in the answer to a shipment that left out the hold's lines or parts. Ship them \
-             too, or a count takes their units for missing."]
+    #[doc = "True in the answer to a shipment that left out the hold's lines or parts, or the \
+             buyer's exchange. Ship them too, or a count takes their units for missing."]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub lines_not_shipped: bool,
+    /// For a changed order: the number of its changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    changes: Option<u8>,
+    /// For a line that a change has added: the number of that change, from 1.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    change: Option<u8>,
+    /// False for a line that is never sent; otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ships: Option<bool>,
+    /// Within the `lines` of a paid order: the units that are to be sent now.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    to_ship: Option<u64>,
 }
 
 impl HoldBody {
     pub(crate) fn new(mut view: HoldView, positions: Positions) -> HoldBody {
         let (pay_by, pay_in_ms) = view.open_payment().unzip();
+        let line_count = view.cart().map(|_| view.sites().count());
         let (note, facts) = (view.note.clone(), view.facts.take());
         let mut body = HoldBody::basic(view, facts.as_deref(), positions);
         (body.pay_by, body.pay_in_ms) = (pay_by.map(time), pay_in_ms);
@@ -173,7 +191,8 @@ impl HoldBody {
             body.cart = facts.line.map(|line| line.cart.to_string());
             body.gathering = facts.is_gathering;
             body.renews = facts.renews.map(|id| id.to_string());
-            body.line_count = facts.cart.as_ref().map(|cart| cart.terms.sites.len());
+            (body.line_count, body.ships) = (line_count, facts.never_ships.then_some(false));
+            (body.changes, body.change) = (facts.changes.map(|it| it.count), facts.added_by);
             body.wait_ms = facts.wait.map(|wait| wait.wait_ms);
             body.offered_at = facts.wait.and_then(|wait| wait.offered_at).map(Timestamp);
             (body.adjacent, body.ahead) = (facts.adjacent, facts.ahead);
@@ -203,10 +222,15 @@ impl HoldBody {
         lines: Option<Vec<HoldView>>,
         positions: Positions,
     ) -> HoldBody {
-        let show = |hold| HoldBody::new(hold, positions);
+        let is_paid_order = !view.has_own_units() && view.sells_lines() == Some(true);
+        let is_sold = view.state == HoldState::Sold;
+        let show = |line: HoldView| {
+            let to_ship = is_paid_order.then(|| if is_sold { line.units_to_ship() } else { 0 });
+            HoldBody { to_ship, ..HoldBody::new(line, positions) }
+        };
         let may_have_kept = lines.as_deref().filter(|_| view.bundle().is_some());
         let numbers = may_have_kept.map(|lines| view.numbers_of(lines)).unwrap_or_default();
-        let mut body = show(view);
+        let mut body = HoldBody::new(view, positions);
         body.lines = lines.map(|lines| lines.into_iter().map(show).collect());
         // A line that is a bundle passes a return on by itself.
         for line in body.lines.iter().flatten() {
@@ -272,6 +296,10 @@ impl HoldBody {
             shipped: facts.map(|it| it.shipped).filter(|units| *units > 0),
             came_back: facts.map(|it| it.came_back).filter(|units| *units > 0),
             lines_not_shipped: false,
+            changes: None,
+            change: None,
+            ships: None,
+            to_ship: None,
         }
     }
 }

@@ -21,7 +21,6 @@ use self::bodies::{HoldBody, HoldPage};
 use self::replacements::NOT_REPLACEABLE;
 use self::requests::{ConfirmRequest, PlaceRequest, ReleaseRequest, ReturnRequest, ShipRequest};
 use self::transitions::{Conclusion, Subject};
-use super::carts;
 use super::items::spread;
 use super::openapi::parameter::{one_of, query, unicode_name};
 use super::openapi::route_doc::RouteDoc;
@@ -36,9 +35,11 @@ use super::response::{self, HandlerResult};
 use super::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 use super::seats::{self, choice};
 use super::state::HttpState;
+use super::{carts, orders};
 use crate::api::{self, ProblemKind, UNITS_MAX};
 use crate::server::http::access::positions::Positions;
 use crate::server::ledger::cart::CartOrder;
+use crate::server::ledger::order::ORDER_LINES_MAX;
 use crate::server::ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
     PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,
@@ -59,6 +60,8 @@ pub(crate) enum HoldAction {
     Release,
     Return,
     Ship,
+    /// Changes a paid order.
+    Change,
     Void,
     /// Records a paid sale.
     Sale,
@@ -89,10 +92,10 @@ impl HoldResult {
         lines: Option<Vec<HoldView>>,
         positions: Positions,
     ) -> Option<HoldBody> {
-        let is_open = |line: &HoldView| line.unshipped() > 0;
-        let is_left = self.leaves_lines && lines.as_ref().is_none_or(|it| it.iter().any(is_open));
+        let has_open = lines.as_ref().is_none_or(|it| it.iter().any(|it| it.units_to_ship() > 0));
         let mut body = HoldBody::with_lines(*self.hold?, lines, positions);
-        body.lines_not_shipped = is_left;
+        // An order's exchange is not among its lines.
+        body.lines_not_shipped = self.leaves_lines && (has_open || body.order);
         Some(body)
     }
 }
@@ -130,6 +133,7 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
             | HoldAction::Release
             | HoldAction::Return
             | HoldAction::Ship
+            | HoldAction::Change
             | HoldAction::Void,
             _,
         ) => hold,
@@ -233,8 +237,12 @@ pub(crate) fn transition_command(
             Command::Return(Return { hold, tenant, key, quantity, units, options, is_orphan })
         }
         HoldAction::Ship => {
-            Command::Ship(Ship { hold, tenant, shipped: fields.integer("shipped", 0, UNITS_MAX) })
+            let shipped = fields.integer("shipped", 0, UNITS_MAX);
+            let line_count =
+                fields.integer("line_count", 1, ORDER_LINES_MAX as u8).map(usize::from);
+            Command::Ship(Ship { hold, tenant, shipped, line_count })
         }
+        HoldAction::Change => orders::change::read(fields, hold, tenant, key),
         HoldAction::Place | HoldAction::Sale | HoldAction::Void => {
             unreachable!("place, sale and void are not transitions")
         }
@@ -284,7 +292,7 @@ pub(crate) fn place_doc() -> RouteDoc {
         .or(&ENDED)
 }
 
-/// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`, `/ship`
+/// `POST /v1/holds/{id}/extend`, `/confirm`, `/release`, `/return`, `/ship`, `/change`
 pub(crate) async fn transition(
     state: &HttpState,
     call: &HttpCall,
@@ -295,9 +303,10 @@ pub(crate) async fn transition(
     let key = if action.has_key() { call.key()?.into_owned() } else { String::new() };
     let mut fields = call.optional_fields()?;
     let hold = call.hold()?;
-    let command = transition_command(action, &mut fields, hold, tenant, key);
+    let mut command = transition_command(action, &mut fields, hold, tenant, key);
     let subject = Subject::read(&command, &mut fields);
     fields.finish()?;
+    orders::change::admit(state, call, &mut command)?;
     let mut reply = state.submit(call, command).await?;
     let deadline = call.deadline()?;
     if let Some(subject) = subject.as_deref().filter(|it| it.continues_after(&reply)) {

@@ -52,7 +52,7 @@ pub(crate) fn reject_in_cart(fields: &mut Fields<'_>, options: &PlaceOptions) {
     }
 }
 
-pub(super) fn hold_id(fields: &mut Fields<'_>, name: &str) -> Option<HoldId> {
+pub(crate) fn hold_id(fields: &mut Fields<'_>, name: &str) -> Option<HoldId> {
     fields.read(name, |json| {
         let id = json.into_text().and_then(|text| text.parse().ok());
         id.ok_or("must be the `id` of a hold, as the server gave it")
@@ -61,6 +61,12 @@ pub(super) fn hold_id(fields: &mut Fields<'_>, name: &str) -> Option<HoldId> {
 
 fn returned_units(fields: &mut Fields<'_>) -> Option<ReturnedUnits> {
     let hold = hold_id(fields.required(), "hold");
+    let units = units_of_return(fields);
+    Some(ReturnedUnits { hold: hold?, ..units? })
+}
+
+/// Reads the units that a return takes and its options, but not its hold.
+pub(crate) fn units_of_return(fields: &mut Fields<'_>) -> Option<ReturnedUnits> {
     if !fields.has("units") {
         fields.required();
     }
@@ -68,7 +74,13 @@ fn returned_units(fields: &mut Fields<'_>) -> Option<ReturnedUnits> {
     let units = choice::units(fields, &mut quantity);
     let write_off = fields.boolean("restock") == Some(false);
     let after_shipment = fields.flag("after_shipment");
-    Some(ReturnedUnits { hold: hold?, quantity: quantity?, units, write_off, after_shipment })
+    Some(ReturnedUnits {
+        hold: HoldId::default(),
+        quantity: quantity?,
+        units,
+        write_off,
+        after_shipment,
+    })
 }
 
 pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpError {
@@ -83,7 +95,7 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
         ReplaceObstacle::InCart => {
             "is a cart, a bundle or a line. Release or return it, and place a new one. From schema \
              version 7 on, `returns` takes a sold cart or line that is no bundle and no part. To \
-             change a line of an order, use `POST /v1/orders`"
+             change a line of an order, edit or change the order"
         }
         ReplaceObstacle::OtherItem => {
             "is for another item. Place the new hold first, then release or return the old one. \

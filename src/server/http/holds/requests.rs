@@ -203,6 +203,49 @@ pub(crate) struct ShipRequest {
     shipped: Option<u64>,
     /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
     lines: Option<bool>,
+    /// The `line_count` that an order had when it was packed; later lines stay.
+    /// Required for lines that were added after a shipment. Needs schema version 8.
+    #[schema(minimum = 1, maximum = 100)]
+    line_count: Option<u8>,
+}
+
+/// Changes a paid order (`POST /v1/holds/{id}/change`). Needs an element in one of its lists,
+/// `--shop` and schema version 8.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ChangeOrder)]
+pub(crate) struct OrderChangeRequest {
+    /// The sold units to give back. They count for new lines of the same item.
+    #[schema(max_items = 100)]
+    returns: Option<Vec<ChangeReturnRequest>>,
+    /// The lines to add, which are sold at once. The order has at most 100 in all.
+    #[schema(max_items = 100)]
+    lines: Option<Vec<OrderLineRequest>>,
+    /// True stores a refusal under the key, so that no earlier attempt acts after it.
+    #[serde(rename = "final")]
+    is_final: Option<bool>,
+}
+
+/// The sold units that a change gives back. Needs `item` or `hold`, and `quantity` or `units`.
+#[derive(Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = ChangeReturn)]
+struct ChangeReturnRequest {
+    /// The item, if only one of its lines has such units.
+    #[schema(min_length = 1, max_length = 128)]
+    item: Option<String>,
+    /// The line's id.
+    hold: Option<String>,
+    /// The number of units.
+    #[schema(minimum = 1, maximum = 9_007_199_254_740_991_i64)]
+    quantity: Option<u64>,
+    /// The named units; required for a part of a line whose units have names.
+    #[schema(min_items = 1, max_items = 64)]
+    units: Option<Vec<String>>,
+    /// False keeps the units off sale, so a new line needs others.
+    restock: Option<bool>,
+    /// True takes back shipped units instead of unshipped ones.
+    after_shipment: Option<bool>,
 }
 
 /// Up to 1,000 independent operations (`POST /v1/holds:batch`).
@@ -258,6 +301,10 @@ macro_rules! operations {
                 shipped: Option<u64>,
                 /// True ships a bundle's parts too, and without `shipped` all lines of a cart.
                 lines: Option<bool>,
+                /// The `line_count` that an order had when it was packed; later lines stay.
+                /// Required for lines that were added after a shipment. Needs schema version 8.
+                #[schema(minimum = 1, maximum = 100)]
+                line_count: Option<u8>,
             },
             /// Records a paid sale. Needs the scope `configure` too.
             Sale {
@@ -270,6 +317,22 @@ macro_rules! operations {
                 #[schema(max_items = 100)]
                 lines: Option<Vec<OrderLineRequest>>,
                 $($members)*
+            },
+            /// Changes a paid order.
+            Change {
+                /// The idempotency key.
+                key: String,
+                /// The order's id.
+                hold: String,
+                /// The sold units to give back. They count for new lines of the same item.
+                #[schema(max_items = 100)]
+                returns: Option<Vec<ChangeReturnRequest>>,
+                /// The lines to add, which are sold at once. The order has at most 100 in all.
+                #[schema(max_items = 100)]
+                lines: Option<Vec<OrderLineRequest>>,
+                /// True stores a refusal under the key, so that no earlier attempt acts after it.
+                #[serde(rename = "final")]
+                is_final: Option<bool>,
             },
         }
     };
@@ -325,7 +388,7 @@ operations! {
         /// Lifetime in ms; the order book's default when absent. An edit keeps its deadline.
         #[schema(minimum = 1, maximum = 31_622_400_000_i64)]
         ttl_ms: Option<u64>,
-        /// The id of the buyer's unsold order, which is released in the same step. Needs `--shop`.
+        /// The id of any buyer's unsold order, which is released in the same step. Needs `--shop`.
         replaces: Option<String>,
         /// Sold units of any item, which are returned in the same step. Needs `--shop`.
         returns: Option<ReturnedRequest>,

@@ -1,4 +1,4 @@
-//! Answers an extend, confirm, release, return or ship, for single calls and batches alike.
+//! Answers an extend, confirm, release, return, ship or change, for single calls and batches.
 //!
 //! The answers to logged entries never change, so the ledger's misleading ones are corrected here.
 
@@ -126,6 +126,11 @@ pub(crate) async fn conclude(
         {
             *rule = exact;
         }
+    }
+    if let (HoldAction::Change, Outcome::Answered(Answer::Hold { hold, .. })) =
+        (action, &reply.outcome)
+    {
+        lines = hold.attached_lines();
     }
     let mut result = map_answer(reply);
     if let (Some(Subject::Reacquire(confirm)), Err(failure)) = (subject, &mut result)

@@ -65,6 +65,10 @@ pub(crate) struct ItemRequest {
              that. Needs schema version 7."]
     #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
     sold_retention_ms: Option<u64>,
+    #[doc = "False for units that are never sent, such as tickets or a gift card's cents. Their \
+             lines are on no pick list, an order's shipment skips them, and its return always \
+             restocks them. Without it the item keeps its value. Needs schema version 8."]
+    ships: Option<bool>,
 }
 
 /// An item.
@@ -124,6 +128,10 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     sold_retention_ms: Option<u64>,
+    /// False if the item's units are never sent; otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ships: Option<bool>,
     /// After a change of a tracked item: the units that have shipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -155,8 +163,14 @@ impl From<ItemView> for ItemBody {
             (false, Mode::Closed) => (ItemState::Closed, None),
         };
         let (home_shard, definition) = (view.home_shard().0, view.definition);
-        let ItemSettings { draw, waiting, includes, sold_retention_ms, hold_for_payment_ms: _ } =
-            definition.settings;
+        let ItemSettings {
+            draw,
+            waiting,
+            includes,
+            sold_retention_ms,
+            hold_for_payment_ms: _,
+            ships,
+        } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
                 (name, RegionSpec { quota, floor, buckets })
@@ -185,6 +199,7 @@ impl From<ItemView> for ItemBody {
             waiting: waiting.map(WaitingList::from),
             includes: includes.map(|parts| parts.into_iter().map(IncludedItem::from).collect()),
             sold_retention_ms,
+            ships,
             metadata: definition.metadata,
             layout: Layout { home_shard, buckets: buckets.collect() },
             created_at: time(view.created_at),

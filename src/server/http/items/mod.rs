@@ -91,6 +91,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
         let since = SchemaVersion::SEVENTH;
         state.require_schema("`sold_retention_ms`", since, call.deadline()?).await?;
     }
+    if definition.settings.ships.is_some() {
+        state.require_schema("`ships`", SchemaVersion::EIGHTH, call.deadline()?).await?;
+    }
     state.require_storable(&[&name.item], call.deadline()?).await?;
     if definition.settings.draw.is_some() {
         Box::pin(draw::check_addition(state, call, &name)).await?;

@@ -1,6 +1,7 @@
 //! Order routes. An order is placed and answered like a cart; `ledger/order` has its rules.
 
 pub(super) mod book;
+pub(super) mod change;
 pub(super) mod reopening;
 pub(super) mod search;
 
@@ -73,17 +74,23 @@ pub(crate) fn read(
     replacements::read(fields, &mut cart.options);
     cart.options.pay_within_ms = fields.integer("pay_within_ms", 0, PAYMENT_MS_MAX);
     cart.options.reacquire = fields.flag("reacquire");
-    let read_line = |line: &mut Fields<'_>| {
-        let (item, alternatives) = read_items(line);
-        let mut place =
-            order::read_line(line, NameRef { tenant, item: &item }, key, cart.buyer.as_ref())?;
-        place.options.alternatives = alternatives;
-        Some(place)
-    };
+    let read_line = |line: &mut Fields<'_>| read_line(line, tenant, key, cart.buyer.as_ref());
     let lines = lines.into_iter().flatten().enumerate();
     let lines =
         lines.filter_map(|(at, json)| fields.nested(&format!("lines.{at}"), json, read_line)?);
     Ok(Some(CartOrder { lines: lines.collect(), cart }))
+}
+
+fn read_line(
+    line: &mut Fields<'_>,
+    tenant: &str,
+    key: &str,
+    buyer: Option<&String>,
+) -> Option<Place> {
+    let (item, alternatives) = read_items(line);
+    let mut place = order::read_line(line, NameRef { tenant, item: &item }, key, buyer)?;
+    place.options.alternatives = alternatives;
+    Some(place)
 }
 
 /// Reads a line's `item`, or the first and the other items of its `from`.

@@ -1,15 +1,14 @@
-//! Finds orders by their reference, in this node's replica once that is as fresh as requested.
+//! Finds orders by their reference, or those to ship, in this node's replica once that is as fresh
+//! as requested.
 
 use axum::http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
-use utoipa::openapi::path::ParameterIn;
 
+use crate::api::ProblemKind;
 use crate::server::http::holds::NOTE_BYTES_MAX;
 use crate::server::http::holds::bodies::HoldBody;
-use crate::server::http::openapi::parameter::{
-    consistency, cursor, integer, parameter, query, text,
-};
+use crate::server::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
 use crate::server::http::openapi::route_doc::RouteDoc;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
@@ -22,13 +21,13 @@ use crate::server::shard::Consistency;
 
 /// The most orders of a page, and the default.
 pub(crate) const PAGE_ORDERS_MAX: u32 = 100;
-const PARAMETERS: [&str; 4] = ["reference", "limit", "cursor", "consistency"];
+const PARAMETERS: [&str; 5] = ["reference", "unshipped", "limit", "cursor", "consistency"];
 
 /// A page of orders.
 #[derive(Serialize, ToSchema)]
 #[schema(as = OrderList)]
 pub(crate) struct OrderPage {
-    /// The orders with their lines, newest first. Replaced and ended ones are included.
+    /// The orders with their lines. A `reference` finds replaced and ended ones too.
     orders: Vec<HoldBody>,
     /// The cursor of the next page; absent on the last. A page ends early after 1,000 lines.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,14 +38,20 @@ pub(crate) struct OrderPage {
 /// `GET /v1/orders`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let (parameters, literal) = (call.query(&PARAMETERS)?, call.literal_query(&PARAMETERS));
-    let detail = "This call needs the query parameter `reference`, of 1 to 128 bytes. A buyer's \
-                  orders are among `/v1/holds?buyer=…`.";
-    let spaced = parameters.text("reference").filter(|text| is_text(text, NOTE_BYTES_MAX));
-    let spaced = spaced.ok_or_else(|| HttpError::malformed(detail))?;
+    let detail = "This call needs either the query parameter `reference`, of 1 to 128 bytes, or \
+                  `unshipped=true`. A buyer's orders are among `/v1/holds?buyer=…`.";
+    let spaced = parameters.text("reference");
+    match (spaced, parameters.flag("unshipped")?) {
+        (Some(text), false) if is_text(text, NOTE_BYTES_MAX) => {}
+        (None, true) => {
+            let instead = "Here, `/v1/holds?unshipped=true` lists the lines, each with its `cart`.";
+            state.require_one_home("The list of orders to ship", instead)?;
+        }
+        (_, _) => return Err(HttpError::malformed(detail)),
+    }
     let limit = parameters.limit_to(PAGE_ORDERS_MAX, PAGE_ORDERS_MAX)? as usize;
     let wrong = || parameters.wrong("cursor", "the `next_cursor` of the previous page");
-    let before =
-        parameters.text("cursor").map(|it| position_of(it).ok_or_else(wrong)).transpose()?;
+    let from = parameters.text("cursor").map(|it| position_of(it).ok_or_else(wrong)).transpose()?;
     let (consistency, tenant) = (parameters.consistency(Consistency::Leader)?, call.tenant()?);
     let book = Query::Item(OrderBook::of(tenant).owned());
     let (_, origin) = state.find(call, book, consistency).await?;
@@ -56,7 +61,11 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let literal = literal.as_ref().and_then(|it| it.text("reference"));
     let literal =
         literal.filter(|text| find(text, None, 1).is_some_and(|it| !it.orders.is_empty()));
-    let found = find(literal.unwrap_or(spaced), before, limit).ok_or_else(HttpError::late_read)?;
+    let found = match literal.or(spaced) {
+        Some(reference) => find(reference, from, limit),
+        None => state.gateway.unshipped_orders(tenant, from, limit),
+    };
+    let found = found.ok_or_else(HttpError::late_read)?;
     let lines = state.gateway.lines_of_all(&found.orders, consistency, call.deadline()?).await;
     let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
     let body = |(order, lines)| HoldBody::with_lines(order, lines, call.positions());
@@ -66,13 +75,18 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn list_doc() -> RouteDoc {
-    let reference = "The exact `reference` of the order, or of its confirm.";
-    RouteDoc::read("orders", "Finds orders by their reference, newest first")
-        .with(parameter("reference", ParameterIn::Query, true, text(), reference))
+    let reference = "The exact `reference` of the order, or of its confirm; newest first. Required \
+                     without `unshipped`.";
+    let unshipped = "Lists the paid orders of which a line has units `to_ship`, oldest first. \
+                     Follow `next_cursor` until it is absent. Needs `--shop`.";
+    RouteDoc::read("orders", "Finds orders by their reference, or lists those to ship")
+        .with(query("reference", text(), reference))
+        .with(query("unshipped", one_of(&["true", "false"]), unshipped))
         .with(query("limit", integer(1, PAGE_ORDERS_MAX.into()), "The page size; 100 by default."))
         .with(cursor())
         .with(consistency())
         .returns::<OrderPage>(200, "A page.")
+        .or(&[ProblemKind::ClusterRefused])
 }
 
 fn position_of(cursor: &str) -> Option<OrderPosition> {

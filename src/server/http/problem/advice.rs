@@ -12,7 +12,8 @@ use crate::server::http::route::Route;
 pub(crate) const REPEAT: &str = "The change was proposed and not answered in time: it may be \
     done. Retry with the same key until it is answered.";
 
-const VERBS: [(Route, HoldAction); 10] = [
+const VERBS: [(Route, HoldAction); 11] = [
+    (Route::ChangeOrder, HoldAction::Change),
     (Route::RecordOrder, HoldAction::Sale),
     (Route::PlaceOrder, HoldAction::Place),
     (Route::PlaceHold, HoldAction::Place),
@@ -64,6 +65,12 @@ pub(crate) fn advice(action: HoldAction) -> (&'static str, &'static str) {
             "ship-unanswered",
             "The shipment was not answered in time: it may be recorded. Send the same request \
              until it is answered; a repeat changes nothing.",
+        ),
+        HoldAction::Change => (
+            "change-unanswered",
+            "The change was not answered in time: it may be done. Retry with the same key and \
+             `\"final\": true` until it is answered. Only a final refusal proves that this attempt \
+             failed.",
         ),
         HoldAction::Sale => (
             "sale-unanswered",

@@ -1,5 +1,6 @@
 //! The details of problems that show an order.
 
+use super::body::ProblemBody;
 use crate::api::ProblemKind as K;
 use crate::server::http::response;
 use crate::server::ledger::{HoldState, HoldView};
@@ -24,7 +25,10 @@ pub(super) fn state_of(kind: K, hold: &HoldView) -> Option<String> {
                 .to_owned()
         }
         HoldState::Returned => "The order was returned already.".to_owned(),
-        HoldState::Held | HoldState::Waiting | HoldState::Sold | HoldState::Released => {
+        HoldState::Held => {
+            "The order is held, not sold. Edit it with `replaces`, or POST to …/release.".to_owned()
+        }
+        HoldState::Waiting | HoldState::Sold | HoldState::Released => {
             return None;
         }
     })
@@ -34,6 +38,14 @@ pub(super) fn state_of(kind: K, hold: &HoldView) -> Option<String> {
 pub(super) fn shipped(hold: &HoldView) -> Option<&'static str> {
     hold.is_order().then_some(
         "The order has shipped. When all of it has come back, return it with \
-         `\"after_shipment\": true`. For a part, send that for its lines.",
+         `\"after_shipment\": true`. For a part, send that in a change, or for its lines.",
     )
+}
+
+/// Returns the problem of shipping or changing an order whose lines have no units.
+pub(super) fn emptied(order: HoldView) -> ProblemBody {
+    let detail = "The lines that this call covers were all cancelled, returned or exchanged, so \
+                  their units may be sold again. Read the order, and send only its units \
+                  `to_ship`, with its present `line_count`. If no line is sold, the order is over.";
+    ProblemBody::new(K::HoldReleased, detail).with_hold(order)
 }

@@ -86,6 +86,7 @@ fn failure_of(refused: Refusal) -> HttpError {
             hold_problem(K::HoldConfirmed, hold)
         }
         Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
+        Refusal::Emptied { hold } => orders::emptied(*hold),
         Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
         Refusal::ExtendBudgetSpent { extends_used, latest } => budget_spent(extends_used, latest),
         Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),
@@ -175,9 +176,20 @@ fn not_renewed(hold: Box<HoldView>, why: Refusal) -> ProblemBody {
     }
 }
 
-/// Returns the failure of an adjustment whose key has ended with this refusal.
+/// Returns the failure of an adjustment or a change whose key has ended with this refusal.
 fn stored(why: Refusal) -> HttpError {
-    let mut failure = failure_of(why);
+    let cause = if why == Refusal::KeyVoided {
+        Some("An earlier attempt with this key was refused, and changed nothing.".into())
+    } else {
+        without_retry_advice(why.without_line())
+    };
+    let mut failure = failure_of(why.without_line().clone());
+    if let Some(cause) = cause {
+        failure.problem.detail = cause;
+    }
+    if let Refusal::Line { line, item, .. } = &why {
+        failure = failure.of_line(*line, item);
+    }
     let problem = &mut *failure.problem;
     problem.detail.to_mut().push_str(" This refusal is final: a new attempt needs a fresh key.");
     (problem.is_final, problem.retryable, problem.retry_same_key) = (true, false, false);

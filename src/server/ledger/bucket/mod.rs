@@ -24,6 +24,7 @@ use super::context::{LedgerContext, reschedule};
 use super::events::recorder::HoldMark;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
+use super::order::OrderPosition;
 use super::order::references::ReferenceShare;
 use super::page::{PageId, PageKind};
 use super::record::parts::OwnedParts;
@@ -297,6 +298,9 @@ impl Bucket {
         let KeyHashes { slot, fragment, buyer, .. } = hashes;
         let at = (self.key, slot, sequence);
         context.carts.replace(at, CartShare::default(), CartShare::of(record), context.now);
+        if record.awaits_shipment() {
+            context.shipping.note(at, record);
+        }
         if self.is_book {
             let references = ReferenceShare::of(at, record, &context.hasher);
             context.references.replace(self.key, ReferenceShare::default(), references);
@@ -363,6 +367,7 @@ impl Bucket {
         let (keys, cart) = (OperationKeys::of(&record), CartShare::of(&record));
         let at = (self.key, slot, sequence);
         let references = self.is_book.then(|| ReferenceShare::of(at, &record, &context.hasher));
+        let awaited_shipment = record.awaits_shipment();
         record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
         record.make_room();
         change(&mut record);
@@ -383,6 +388,9 @@ impl Bucket {
             context.references.replace(self.key, old, new);
         }
         context.carts.replace(at, cart, CartShare::of(&record), context.now);
+        if record.awaits_shipment() != awaited_shipment {
+            context.shipping.note(at, &record);
+        }
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, context.last_encoded());
         self.account(before, after);
@@ -411,6 +419,9 @@ impl Bucket {
         if self.is_book {
             let references = ReferenceShare::of(at, &record, &context.hasher);
             context.references.replace(self.key, references, ReferenceShare::default());
+            context.shipping.remove(self.key, OrderPosition::of(at, &record));
+        } else if record.awaits_shipment() {
+            context.shipping.note(at, &record);
         }
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::LinePart;
 use super::RecordAddress;
+use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::{
     Answer, HoldFacts, HoldId, HoldState, HoldView, ItemName, Ledger, Refusal, UnixMs,
@@ -106,6 +107,13 @@ impl Ledger {
         };
         self.attach_lines(&mut hold);
         Answer::Hold { hold, replayed: false }
+    }
+
+    /// Returns the view of a cart with its lines.
+    pub(in crate::server::ledger) fn view_with_lines(&self, cart: &HoldRef<'_>) -> Box<HoldView> {
+        let mut view = self.view_of(cart);
+        self.attach_lines(&mut view);
+        view
     }
 
     /// Adds a cart's lines to its view, if all are on this shard and have followed the cart.

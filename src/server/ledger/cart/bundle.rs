@@ -19,7 +19,9 @@ use crate::server::ledger::page::value;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::server::ledger::validate::{Checked, invalid, is_wide_name, refuse, require};
-use crate::server::ledger::{Define, HoldView, ItemSettings, Ledger, NameRef, PlaceRef, Refusal};
+use crate::server::ledger::{
+    Answer, Define, HoldView, ItemSettings, Ledger, NameRef, PlaceRef, Refusal,
+};
 use crate::server::planted::{Fault, planted};
 
 /// The most units of one part in one unit of a bundle. A record stores that number in five bytes.
@@ -89,6 +91,20 @@ impl Expansion {
         self.identity = xxh3_64_with_seed(&print.unwrap_or(0).to_le_bytes(), self.identity);
     }
 
+    /// Gives the refusal of a part the index of its bundle, among `requested` lines.
+    pub(in crate::server::ledger) fn blame_bundle(
+        &self,
+        mut answer: Box<Answer>,
+        requested: usize,
+    ) -> Box<Answer> {
+        if let Answer::Refused(Refusal::Line { line, .. }) = &mut *answer
+            && let Some(bundle) = line.checked_sub(requested).and_then(|at| self.lines.get(at)?.of)
+        {
+            *line = bundle.into();
+        }
+        answer
+    }
+
     /// Returns the lines that were added for the bundle `of`, given the sites of all lines.
     pub(super) fn parts_of(&self, of: Option<u8>, sites: &[LineSite]) -> Vec<PartSite> {
         let first = sites.len().saturating_sub(self.lines.len());
@@ -146,7 +162,14 @@ impl HoldView {
         self.bundle()?.expansion.as_ref()
     }
 
-    /// Returns the number of a cart's lines that the request named.
+    /// Returns whether a request or a change has named the line with this number.
+    pub(crate) fn has_requested(&self, number: usize) -> bool {
+        let appended = number.checked_sub(self.placed_lines());
+        number < self.requested_lines()
+            || appended.and_then(|at| self.appended_lines().get(at)).is_some_and(|it| !it.is_part)
+    }
+
+    /// Returns the number of a cart's lines that its placement named.
     pub(crate) fn requested_lines(&self) -> usize {
         let added = self.expansion().map_or(0, |added| added.lines.len());
         self.cart().map_or(0, |cart| cart.terms.sites.len().saturating_sub(added))
@@ -177,6 +200,11 @@ impl HoldRecord<'_> {
     pub(super) fn has_requested_lines(&self) -> bool {
         let added = self.parts.get::<Expansion>().map_or(0, |added| added.lines.len());
         self.parts.get::<CartPart>().is_some_and(|cart| cart.terms.sites.len() > added)
+    }
+
+    /// Returns whether the record is a line that was added for a bundle.
+    pub(in crate::server::ledger) fn is_part(&self) -> bool {
+        matches!(self.parts.get(), Some(BundleLine::Part(_)))
     }
 
     /// Returns whether the record is a hold on a bundle, or on a part of one.
@@ -264,7 +292,7 @@ impl BundleRole {
 }
 
 /// Refuses a new record whose parts leave no room for later ones.
-pub(super) fn check_size(parts: &OwnedParts) -> Checked<()> {
+pub(in crate::server::ledger) fn check_size(parts: &OwnedParts) -> Checked<()> {
     let fits = parts.borrowed().bytes().len() <= PLACED_PARTS_BYTES_MAX;
     require(fits, "lines", "must be fewer: with its seats and parts, the cart is too large")
 }

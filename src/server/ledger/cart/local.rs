@@ -38,7 +38,7 @@ impl Distance {
 }
 
 /// The items of a cart that were found to be local so far.
-struct LocalItems<'a> {
+pub(in crate::server::ledger) struct LocalItems<'a> {
     ledger: &'a Ledger,
     /// The longest life that all of them allow, in ms.
     life_ms: u64,
@@ -47,7 +47,7 @@ struct LocalItems<'a> {
 }
 
 impl LocalItems<'_> {
-    fn of(ledger: &Ledger) -> LocalItems<'_> {
+    pub(in crate::server::ledger) fn of(ledger: &Ledger) -> LocalItems<'_> {
         LocalItems { ledger, life_ms: u64::MAX, halls: Vec::new() }
     }
 

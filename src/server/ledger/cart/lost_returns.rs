@@ -50,7 +50,7 @@ fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Optio
         if after_shipment && proven.units() > hold.shipped() {
             // Named units ship together.
             let shipped = hold.facts.as_ref()?.units.is_none().then_some(proven.units());
-            let ship = Ship { hold: hold.id, tenant: tenant.clone(), shipped };
+            let ship = Ship { hold: hold.id, tenant: tenant.clone(), shipped, line_count: None };
             ledgers[shard].decide_now(Command::Ship(ship));
         }
         for (units, write_off) in proven.with(known, u64::saturating_sub).by_write_off() {
@@ -82,6 +82,8 @@ fn seen_by(
     let seen = match after_shipment {
         // Only an orphan has receipts. Its parcel proves nothing about the other parts.
         true if record.operations.len() > 0 => return None,
+        // Such a part restocks the units that its bundle has written off.
+        true if bundle.ships() && !record.ships() => return None,
         true => record.came_back_totals(),
         false => unshipped,
     };

@@ -24,7 +24,7 @@ mod expansion;
 pub(super) mod index;
 pub(super) mod line_check;
 mod line_set;
-mod local;
+pub(super) mod local;
 mod lost_returns;
 pub(super) mod new_lines;
 mod recovery;
@@ -35,6 +35,7 @@ mod whole;
 
 pub(crate) use self::attached::AttachedLine;
 pub(crate) use self::broken::{BrokenCart, CartHold, is_lost_line};
+pub(super) use self::bundle::check_size;
 pub(crate) use self::bundle::{BundleFacts, BundleLine, BundlePart, BundleRole, PART_UNITS_MAX};
 pub(crate) use self::driver::{
     CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal,
@@ -208,20 +209,30 @@ impl HoldView {
             && (self.requested_lines() > 0 || (self.cart().is_some() && has_kept()))
     }
 
-    /// Returns a cart's lines, in the order of the request.
+    /// Returns the number of the lines and parts that a cart was placed with.
+    pub(crate) fn placed_lines(&self) -> usize {
+        self.cart().map_or(0, |cart| cart.terms.sites.len())
+    }
+
+    /// Iterates over the sites of those lines, and then of the ones that changes have appended.
+    pub(crate) fn sites(&self) -> impl Iterator<Item = LineSite> {
+        let placed = self.cart().into_iter().flat_map(|cart| cart.terms.sites.iter().copied());
+        placed.chain(self.appended_lines().iter().map(|line| line.site))
+    }
+
+    /// Returns a cart's lines, in the order of their numbers.
     pub(crate) fn lines(&self) -> Vec<LineRef> {
-        let sites = self.cart().into_iter().flat_map(|cart| cart.terms.sites.iter().copied());
         let line = |(number, site)| LineRef {
             site,
             buyer: self.buyer.clone().unwrap_or_default(),
             key: line_key(&self.id, number),
         };
-        sites.enumerate().map(line).collect()
+        self.sites().enumerate().map(line).collect()
     }
 
     /// Returns the number of each of a cart's remaining `lines`. A bucket's lines go together.
     pub(crate) fn numbers_of(&self, lines: &[HoldView]) -> Vec<usize> {
-        let mut sites = self.cart().into_iter().flat_map(|cart| &cart.terms.sites).enumerate();
+        let mut sites = self.sites().enumerate();
         let number = |&HoldView { id: HoldId { home, item, bucket, .. }, .. }| {
             Some(sites.find(|(_, site)| site.bucket == BucketRef { home, item, bucket })?.0)
         };

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::bundle::Expansion;
+use super::bundle::{AddedLine, Expansion, fingerprint};
 use super::line_check::{BucketCredit, Exemptions, LineClaim};
 use super::{BundleRole, CartRole, CartTerms, LinePart, RecordAddress, line_key};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::StoredItem;
-use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::page::tagged::is_default;
+use crate::server::ledger::page::value;
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::seats::holds::HoldUnits;
 use crate::server::ledger::validate::{Checked, require};
@@ -35,7 +35,7 @@ pub struct WholeLine {
 }
 
 impl WholeLine {
-    pub(super) fn of(line: &Place) -> WholeLine {
+    pub(crate) fn of(line: &Place) -> WholeLine {
         WholeLine {
             item: line.name.item.clone(),
             quantity: line.quantity,
@@ -50,6 +50,18 @@ impl WholeLine {
     /// Iterates over the items that the line may take, the preferred one first.
     pub(crate) fn items(&self) -> impl Iterator<Item = &str> + Clone {
         std::iter::once(&self.item).chain(self.alternatives.iter().flatten()).map(String::as_str)
+    }
+
+    /// Returns a hash of the line as it was requested. Receipts store it, so it never changes.
+    pub(in crate::server::ledger) fn fingerprint(&self) -> u64 {
+        let (names, filter) = match &self.choice {
+            Some(UnitChoice::Named(ids)) => (ids.sorted(), None),
+            Some(UnitChoice::Best(filter)) => (Vec::new(), Some(filter)),
+            None => (Vec::new(), None),
+        };
+        let items = Vec::from_iter(self.items());
+        let line = (items, self.quantity, &self.region, &self.reference, names, filter);
+        xxhash_rust::xxh3::xxh3_64(&value::to_bytes(&line).unwrap_or_default())
     }
 
     pub(super) fn has_from(&self) -> bool {
@@ -125,6 +137,28 @@ impl PlacePlan {
 }
 
 impl Ledger {
+    /// Returns the requested lines, followed by the parts of this shard's bundles among them.
+    pub(crate) fn with_parts(
+        &self,
+        tenant: &str,
+        requested: &[WholeLine],
+    ) -> (Vec<WholeLine>, Expansion) {
+        let (mut lines, mut expansion) = (requested.to_vec(), Expansion::default());
+        for (number, line) in (0..=u8::MAX).zip(requested) {
+            let parts = self.includes_of(NameRef { tenant, item: &line.item }).unwrap_or_default();
+            let role = |includes| Box::new(BundleRole::Line { includes, parts: Vec::new() });
+            lines[usize::from(number)].bundle = fingerprint(parts).map(role);
+            for part in parts {
+                let (item, quantity) =
+                    (part.item.clone(), line.quantity.saturating_mul(part.quantity));
+                let bundle = Some(Box::new(BundleRole::Part));
+                lines.push(WholeLine { item, quantity, bundle, ..WholeLine::default() });
+                expansion.lines.push(AddedLine { of: Some(number), each: part.quantity });
+            }
+        }
+        (lines, expansion)
+    }
+
     /// Adds the lines to the plan of their cart. Sets the site of each line with `from`.
     pub(in crate::server::ledger) fn plan_lines(
         &self,
@@ -144,13 +178,12 @@ impl Ledger {
             plan.lines.push(own.map_err(|answer| answer.of_line(number, &line.item))?);
         }
         for (number, line) in new.lines.iter().enumerate().filter(|(_, line)| line.has_from()) {
-            let own = self.choose_location(new.tenant, (number, line), |item| {
-                let name = NameRef { tenant: new.tenant, item };
-                let bucket = first_bucket(self.item_named(name)?.0);
-                let options = &self.options_of_line(new, number, bucket, terms);
-                let place = PlaceRef { name, options, ..new.placement(line, &key) };
-                self.check_beside(plan, (place, bucket), plan.credit_in(bucket), new.exemptions)
-            })?;
+            let own =
+                self.choose_location(new.tenant, (number, line), plan, |name, bucket, credit| {
+                    let options = &self.options_of_line(new, number, bucket, terms);
+                    let place = PlaceRef { name, options, ..new.placement(line, &key) };
+                    self.check_beside(plan, (place, bucket), credit, new.exemptions)
+                })?;
             terms.sites[number].bucket = own.location.bucket;
             plan.lines.insert(number, own);
         }

@@ -15,7 +15,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::bundle::{BundleFacts, BundleLine, PartSite};
+use super::bundle::{BundleFacts, PartSite};
 use super::{LinePart, LineRef, LineSet, line_key};
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
@@ -138,7 +138,7 @@ impl HoldRecord<'_> {
         is_orphan: bool,
     ) -> Checked<()> {
         let Some(LinePart { cart, .. }) = self.parts.get() else { return Ok(()) };
-        if matches!(self.parts.get(), Some(BundleLine::Part(_))) {
+        if self.is_part() {
             return if is_orphan { Ok(()) } else { refuse(Refusal::PartOfBundle { cart }) };
         }
         if options.lines { refuse(Refusal::PartOfCart { cart }) } else { Ok(()) }
@@ -215,14 +215,15 @@ impl HoldView {
         let mut lines = Vec::new();
         if let Some(is_written_off) = owed.whole {
             let totals = ReturnTotals::of(u64::MAX, is_written_off);
-            let mut requested = self.lines();
-            requested.truncate(self.requested_lines());
+            let requested =
+                self.lines().into_iter().enumerate().filter(|it| self.has_requested(it.0));
             let mut parcels = PartParcels::default();
             if !self.has_own_units() {
                 parcels.came_back = came_back.scaled(u64::MAX, u64::saturating_mul);
             }
-            let message = |line| ReturnLine { line, totals, parcels };
-            lines.extend(requested.into_iter().map(message).enumerate());
+            lines.extend(requested.map(|(at, line)| {
+                (at, ReturnLine { line, totals, parcels, bundle_never_ships: false })
+            }));
         }
         let shipped = if came_back.units() > 0 { self.shipped() } else { 0 };
         for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0 || shipped > 0)
@@ -231,7 +232,8 @@ impl HoldView {
                 [owed.own, came_back].map(|it| it.scaled(part.each, u64::saturating_mul));
             let parcels = PartParcels { shipped: shipped.saturating_mul(part.each), came_back };
             let line = self.line_of(part);
-            lines.push((usize::from(part.line), ReturnLine { line, totals, parcels }));
+            let message = ReturnLine { line, totals, parcels, bundle_never_ships: !self.ships() };
+            lines.push((usize::from(part.line), message));
         }
         let tenant = self.name.tenant.clone();
         Some(ReturnDelivery { lines, hold: self.id, tenant, owed, came_back: came_back.units() })

@@ -9,6 +9,7 @@ use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::order::typed::HoldKind;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
+use crate::server::ledger::shelf::shipments::NeverShips;
 use crate::server::ledger::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
 use crate::server::ledger::{
     Answer, HoldId, Ledger, NameRef, Place, PlacePlan, PlaceRef, Refusal, UnixMs,
@@ -100,6 +101,9 @@ impl Ledger {
                 let expires = planted(Fault::LineExpires);
                 plan.expires_at = Some(if expires { part.latest.0 } else { u64::MAX });
             }
+        }
+        if !item.ships() {
+            plan.parts.set(&NeverShips);
         }
         place
             .options

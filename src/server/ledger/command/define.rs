@@ -74,11 +74,12 @@ impl Handler for Define {
 
 impl Define {
     /// Returns the new definition of an existing item. A caller that does not know of the item's
-    /// retention must not make it forget its sales.
+    /// retention must not make it forget its sales, and likewise for `ships`.
     fn definition_for(&self, item: &StoredItem) -> Definition {
         let mut definition = self.definition.clone();
         let retention = &mut definition.settings.sold_retention_ms;
         *retention = retention.or(item.settings().sold_retention_ms);
+        definition.settings.ships = definition.settings.ships.or(item.settings().ships);
         definition
     }
 }

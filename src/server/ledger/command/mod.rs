@@ -14,6 +14,7 @@ mod adjust_many;
 mod advance;
 mod archive;
 mod batch;
+mod change_order;
 mod configure;
 mod confirm;
 mod copy_answered;
@@ -84,8 +85,8 @@ pub use self::{
     webhook_reached::*,
 };
 pub use self::{
-    adjust_many::*, archive::*, lines_returned::*, return_line::*, set_limits::*, set_link::*,
-    set_order_book::*,
+    adjust_many::*, archive::*, change_order::*, lines_returned::*, return_line::*, set_limits::*,
+    set_link::*, set_order_book::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
 
@@ -308,6 +309,8 @@ commands! {
     8 FinalAdjust(Box<FinalAdjust>),
     /// Ends a key whose payment was refunded (the key's shard).
     8 RecordRefund(RecordRefund),
+    /// Returns units of a paid order, and appends lines to it.
+    8 ChangeOrder(Box<ChangeOrder>),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

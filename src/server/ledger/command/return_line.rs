@@ -16,6 +16,9 @@ pub struct ReturnLine {
     pub(crate) totals: ReturnTotals,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) parcels: PartParcels,
+    /// Whether the line is a part of a bundle with `ships: false`, whose write-off means the parts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) bundle_never_ships: bool,
 }
 
 /// A line's share of its bundle's or order's shipments. Empty until a parcel has come back.
@@ -37,7 +40,13 @@ impl Handler for ReturnLine {
     type Plan = Option<RecordAddress>;
 
     fn since(returned: &Self) -> SchemaVersion {
-        if is_default(&returned.parcels) { SchemaVersion::SIXTH } else { SchemaVersion::SEVENTH }
+        if returned.bundle_never_ships {
+            SchemaVersion::EIGHTH
+        } else if is_default(&returned.parcels) {
+            SchemaVersion::SIXTH
+        } else {
+            SchemaVersion::SEVENTH
+        }
     }
 
     fn destination(returned: &Self) -> Destination<'_> {
@@ -112,6 +121,13 @@ impl ReturnLine {
         unshipped.with(ReturnTotals { restocked, written_off }, u64::saturating_add)
     }
 
+    /// Returns the totals that apply to a line. The write-off of a parcel restocks the units that
+    /// were not in it, such as the cents of a gift card.
+    fn share_of(&self, line: &HoldRef<'_>, totals: ReturnTotals) -> ReturnTotals {
+        let follows = line.record.ships() || self.bundle_never_ships;
+        if follows { totals } else { ReturnTotals::of(totals.units(), false) }
+    }
+
     /// Plans the shipment that a part has not heard of.
     fn shipment_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<ShipPlan> {
         let shipped = self.parcels.shipped.min(hold.record.shippable());
@@ -125,7 +141,9 @@ impl ReturnLine {
         options: ReturnOptions,
         ledger: &Ledger,
     ) -> Option<(u64, Option<OwnedParts>)> {
-        let due = self.parcels.came_back.with(hold.record.came_back_totals(), u64::saturating_sub);
+        let due = self
+            .share_of(hold, self.parcels.came_back)
+            .with(hold.record.came_back_totals(), u64::saturating_sub);
         let due = if options.write_off { due.written_off } else { due.restocked };
         let units = Some(due.min(hold.record.with_buyer())).filter(|units| *units > 0)?;
         ledger.check_returnable(hold, units, options).ok()?;
@@ -148,6 +166,7 @@ impl ReturnLine {
         let is_repeated = planted(Fault::PartReturnsTwice);
         let due =
             if is_repeated { self.totals } else { self.totals.with(seen, u64::saturating_sub) };
+        let due = self.share_of(hold, due);
         // If too few units are left, the damaged ones come first, so that fewer go on sale.
         let damaged = due.written_off.min(record.unshipped());
         let units = ReturnTotals {
@@ -175,7 +194,7 @@ impl Ledger {
     }
 
     /// Returns sold units without leaving a receipt.
-    fn return_at(
+    pub(in crate::server::ledger) fn return_at(
         &mut self,
         at: RecordAddress,
         units: u64,

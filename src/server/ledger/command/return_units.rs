@@ -3,10 +3,10 @@
 use super::prelude::*;
 use crate::server::ledger::cart::ReturnTotals;
 use crate::server::ledger::hold::transitions::{HoldEffect, Transition};
+use crate::server::ledger::order::typed::OrderRef;
 use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
 use crate::server::ledger::seats::UnitIds;
-use crate::server::ledger::shelf::shipments::Shipped;
 
 /// Brings sold units back to stock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,8 +67,10 @@ impl Handler for Return {
 
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let Return { hold, tenant, key, quantity, units, options, .. } = returned;
-        if ledger.hold(hold, tenant).is_ok_and(|hold| hold.order().is_some()) {
-            return returned.plan_order(ledger);
+        if let Ok(hold) = ledger.hold(hold, tenant)
+            && let Some(order) = hold.order()
+        {
+            return ledger.plan_order_return(order, returned);
         }
         let rule = "cannot be combined with `quantity` or `units`: it returns the whole cart";
         require(!options.lines || quantity.is_none(), "lines", rule)?;
@@ -81,41 +83,15 @@ impl Handler for Return {
     }
 
     fn apply(returned: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        if ledger.head_at(plan.at).is_some_and(|head| OrderRef { head: &head }.acts_at_once(ledger))
+        {
+            return ledger.return_order(plan.at, returned).unwrap_or_else(|answer| *answer);
+        }
         ledger.take_back(plan.at, returned.options, |ledger| ledger.transition(plan, None))
     }
 }
 
 impl Return {
-    /// Checks the return of a whole order. After shipment, it takes back unshipped lines too.
-    fn plan_order(&self, ledger: &Ledger) -> Checked<Transition> {
-        let rule =
-            "must be left out for an order: to return a part, send it for the lines, in a batch";
-        require(self.units.is_none(), "units", rule)?;
-        require(self.quantity.is_none(), "quantity", rule)?;
-        let options = ReturnOptions { lines: true, ..self.options };
-        let arguments = HoldOperation::Return { quantity: 0, options };
-        let (order, operation) =
-            ledger.operation(&self.hold, &self.tenant, &self.key, arguments)?;
-        let record = order.record;
-        // The parcel of an order whose rest was cancelled can still come back.
-        let has_parcel =
-            options.after_shipment && record.has_kept_lines() && record.came_back() == 0;
-        if record.status != RecordStatus::Sold && !has_parcel {
-            return ledger.ended(&order);
-        } else if !options.after_shipment && order.order().is_some_and(|it| it.has_shipped(ledger))
-        {
-            return refuse(Refusal::HoldShipped { hold: ledger.view_of(&order) });
-        }
-        // The lines may have shipped one by one, which the order does not know.
-        let shipped = options.after_shipment.then(|| record.parts.with(&Shipped(1)));
-        let totals = ReturnTotals::of(1, options.write_off);
-        let parts = ledger.parts_after_return(&order, shipped, totals, options);
-        Ok(Transition {
-            parts,
-            ..order.change(operation, HoldEffect::Return { units: record.sold })
-        })
-    }
-
     /// Checks the command. `named` selects units by their bits in the hold's list.
     fn plan(&self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
         let Return { quantity, options, is_orphan, .. } = *self;

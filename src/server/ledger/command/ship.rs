@@ -6,6 +6,8 @@
 use super::prelude::*;
 use crate::server::ledger::cart::RecordAddress;
 use crate::server::ledger::hold::transitions::HoldRef;
+use crate::server::ledger::order::typed::HoldKind;
+use crate::server::ledger::page::tagged::is_default;
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::shelf::shipments::Shipped;
@@ -18,13 +20,21 @@ pub struct Ship {
     pub tenant: String,
     /// The units that have shipped so far; all sold units when absent.
     pub shipped: Option<u64>,
+    /// The number of lines that an order had when it was packed (`order/shipping.rs`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub line_count: Option<usize>,
 }
 
 /// A record and its new parts.
-pub(super) type ShipPlan = (RecordAddress, OwnedParts);
+pub(in crate::server::ledger) type ShipPlan = (RecordAddress, OwnedParts);
 
 impl Handler for Ship {
-    type Plan = ShipPlan;
+    /// `None` for an order that ships with its lines.
+    type Plan = Option<ShipPlan>;
+
+    fn since(ship: &Self) -> SchemaVersion {
+        ship.line_count.map_or(SchemaVersion::SIXTH, |_| SchemaVersion::EIGHTH)
+    }
 
     fn destination(ship: &Self) -> Destination<'_> {
         Destination::of_hold(&ship.hold, &ship.tenant)
@@ -34,6 +44,21 @@ impl Handler for Ship {
         validate::name("tenant", &ship.tenant)?;
         let hold = ledger.hold(&ship.hold, &ship.tenant)?;
         let record = hold.record;
+        match hold.kind() {
+            HoldKind::Order(order) if ship.shipped.is_none() && order.acts_at_once(ledger) => {
+                if order.is_settled(ledger) {
+                    ledger.plan_order_shipment(order, ship.line_count)?;
+                }
+                return Ok(None);
+            }
+            HoldKind::Order(order) => {
+                let is_whole = ship.line_count.is_none_or(|count| count == order.line_count());
+                require(is_whole, "line_count", "must be the `line_count` of the order")?;
+            }
+            HoldKind::Single | HoldKind::Cart | HoldKind::Line(_) => {
+                require(ship.line_count.is_none(), "line_count", "can only be used for an order")?;
+            }
+        }
         // The report of a parcel may be repeated after that parcel has come back.
         if record.status != RecordStatus::Sold && record.came_back() == 0 {
             return ledger.ended(&ledger.sale_instead_of(&hold)?.unwrap_or(hold));
@@ -52,17 +77,25 @@ impl Handler for Ship {
         }
         let is_whole = hold.bucket.hall.is_none() || shipped == all;
         require(is_whole, "shipped", "must be all sold units: named units ship together")?;
-        Ok(ledger.plan_shipment(&hold, shipped))
+        Ok(Some(ledger.plan_shipment(&hold, shipped)))
     }
 
-    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+    fn apply(ship: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Some(plan) = plan else {
+            let answer = ledger.ship_order(ship.hold.address(), ship.line_count);
+            return answer.unwrap_or(Answer::Refused(Refusal::HoldNotFound));
+        };
         ledger.record_shipment(plan)
     }
 }
 
 impl Ledger {
     /// Plans a sold hold's new running total.
-    pub(super) fn plan_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> ShipPlan {
+    pub(in crate::server::ledger) fn plan_shipment(
+        &self,
+        hold: &HoldRef<'_>,
+        shipped: u64,
+    ) -> ShipPlan {
         let mut parts = hold.record.parts.with(&Shipped(shipped));
         if let Some(until) = self.kept_for_retry(hold) {
             parts.set(&until);
@@ -70,7 +103,7 @@ impl Ledger {
         (hold.address(), parts)
     }
 
-    pub(super) fn record_shipment(&mut self, (at, parts): ShipPlan) -> Answer {
+    pub(in crate::server::ledger) fn record_shipment(&mut self, (at, parts): ShipPlan) -> Answer {
         let answer = self.change_at(at, Some(&parts), |_| {});
         self.schedule_forgetting(at.0);
         answer

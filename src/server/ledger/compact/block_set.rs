@@ -50,6 +50,13 @@ impl<K: Ord + Copy> BlockSet<K> {
         }
     }
 
+    /// Iterates over the keys above `start`, the least first.
+    pub(crate) fn ascending_after(&self, start: K) -> impl Iterator<Item = K> {
+        let first = self.0.range(..=start).next_back().map_or(start, |(bound, _)| *bound);
+        let keys = self.0.range(first..).flat_map(|(_, block)| block.iter().copied());
+        keys.skip_while(move |key| *key <= start)
+    }
+
     /// Iterates over the keys below `end`, the greatest first.
     pub(crate) fn descending_from(&self, end: K) -> impl Iterator<Item = K> {
         let keys = self.0.range(..end).flat_map(|(_, block)| block.iter().copied());
@@ -94,6 +101,7 @@ mod tests {
                 tree.remove(&key);
             }
             assert!(set.descending_from(end).take(3).eq(tree.range(..end).rev().take(3).copied()));
+            assert!(set.ascending_after(end).take(3).eq(tree.range(end + 1..).take(3).copied()));
             assert!(set.0.values().all(|it| it.capacity() <= it.len() + SPARE_KEYS), "{step}");
             if step % 3_000 == 1_999 {
                 let loaded = BlockSet::from_iter(tree.iter().chain(&tree).copied());

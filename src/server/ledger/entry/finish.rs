@@ -97,6 +97,7 @@ impl Ledger {
             self.schedule_window_event(key);
             self.share_terms(key);
         }
+        self.list_noted_orders();
         self.pass_window_events();
         let (meta, old) = (self.meta(), self.meta_digest_share);
         let hash = self.context.hash(PageId::META, |out| value::encode(&meta, out));

@@ -36,6 +36,10 @@
 //! | an unsold order, or the void of its key | forgotten with the receipts | kept like a sale |
 //! | the repeat of an expired order | refused, or a new order | can renew it |
 //! | a paid order and its lines | forgotten by their own items | forgotten by `Archive` |
+//! | the shipment of a local order | marks its head; the caller ships the lines | ships the lines |
+//! | its return | reaches parts only through their bundles | reaches every part |
+//! | the buyer of an edit | that of the old order | any |
+//! | `from` and the credit of a short item | takes it in its turn | takes it last |
 
 use serde::{Deserialize, Serialize};
 

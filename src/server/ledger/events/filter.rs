@@ -17,10 +17,11 @@ pub(crate) enum EventKind {
     ItemDeleted,
     Gathering,
     Shipped,
+    Changed,
 }
 
 /// Every kind with its name, in the order of their numbers.
-const KINDS: [(EventKind, &str); 12] = [
+const KINDS: [(EventKind, &str); 13] = [
     (EventKind::Waiting, "hold.waiting"),
     (EventKind::Placed, "hold.placed"),
     (EventKind::Extended, "hold.extended"),
@@ -33,6 +34,7 @@ const KINDS: [(EventKind, &str); 12] = [
     (EventKind::ItemDeleted, "item.deleted"),
     (EventKind::Gathering, "hold.gathering"),
     (EventKind::Shipped, "hold.shipped"),
+    (EventKind::Changed, "hold.changed"),
 ];
 
 impl EventKind {
@@ -56,7 +58,7 @@ impl EventKinds {
     /// Describes the text that [`EventKinds::parse`] accepts.
     pub(crate) const RULE: &str = "a comma-separated list of hold, hold.waiting, hold.gathering, \
         hold.placed, hold.extended, hold.confirmed, hold.released, hold.expired, hold.returned, \
-        hold.shipped, stock, stock.changed, item, item.changed or item.deleted";
+        hold.shipped, hold.changed, stock, stock.changed, item, item.changed or item.deleted";
 
     /// Parses a comma-separated list of types, such as `hold.placed`, and groups, such as `hold`.
     pub(crate) fn parse(text: &str) -> Option<EventKinds> {

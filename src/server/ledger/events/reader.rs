@@ -6,7 +6,8 @@
 //!
 //! A successor may lie in an earlier slot than its predecessor, whose event must come first. The
 //! successors that an entry places therefore follow all other holds, in the order of the commands.
-//! The lines of a successor go with it, because they take the units that were given back.
+//! The lines of a successor go with it, because they take the units that were given back. So do
+//! the lines that a change appends.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,7 @@ use super::{EventFilter, EventKind, form, tag};
 use crate::server::ledger::cart::LinePart;
 use crate::server::ledger::hold::replace::Predecessor;
 use crate::server::ledger::hold::view::hold_view;
+use crate::server::ledger::order::change::AddedBy;
 use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::VarintReader;
 use crate::server::ledger::record::{HoldOperation, HoldRecord};
@@ -115,7 +117,8 @@ impl HoldNote<'_> {
         // A successor's facts have no old form, so most records need no decoding.
         self.facts.is_some_and(|(first, _)| first & tag::TAGGED != 0)
             && self.kind == EventKind::Placed
-            && HoldRecord::decode(self.record).is_some_and(|it| it.parts.has::<Predecessor>())
+            && HoldRecord::decode(self.record)
+                .is_some_and(|it| it.parts.has::<Predecessor>() || it.parts.has::<AddedBy>())
     }
 }
 

@@ -11,6 +11,7 @@ use super::figures::StockFigures;
 use super::{EventKind, form, tag};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::{ItemKey, ItemRecord};
+use crate::server::ledger::order::change::OrderChanges;
 use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
@@ -29,6 +30,7 @@ pub(in crate::server::ledger) struct HoldMark {
     sold: u64,
     shipped: u64,
     came_back: u64,
+    changes: u8,
     expires_at: u64,
     revision: u64,
 }
@@ -39,7 +41,8 @@ impl HoldMark {
         // The stored state counts, even past the deadline.
         let is_gathering = record.is_gathering(0);
         let (shipped, came_back) = (record.shipped(), record.came_back());
-        HoldMark { status, is_gathering, sold, shipped, came_back, expires_at, revision }
+        let changes = record.parts.get().map_or(0, |it: OrderChanges| it.count);
+        HoldMark { status, is_gathering, sold, shipped, came_back, changes, expires_at, revision }
     }
 
     /// Returns the event that leads from `before` to this state.
@@ -50,6 +53,9 @@ impl HoldMark {
             RecordStatus::Held if self.is_gathering => EventKind::Gathering,
             RecordStatus::Held if stays => EventKind::Extended,
             RecordStatus::Held => EventKind::Placed,
+            RecordStatus::Sold if before.is_some_and(|it| it.changes < self.changes) => {
+                EventKind::Changed
+            }
             RecordStatus::Sold if before.is_some_and(|it| it.shipped < self.shipped) => {
                 EventKind::Shipped
             }

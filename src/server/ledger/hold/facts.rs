@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::replace::{Predecessor, Successor};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{AttachedLine, BundleFacts, CartPart, LinePart};
+use crate::server::ledger::order::change::{AddedBy, OrderChanges};
 use crate::server::ledger::order::payment::PayBy;
 use crate::server::ledger::order::renewal::Renews;
 use crate::server::ledger::page::tagged::is_default;
@@ -46,6 +47,17 @@ pub struct HoldFacts {
     /// The id that an order had before its renewal.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) renews: Option<HoldId>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) changes: Option<Box<OrderChanges>>,
+    /// The number of the change that has added this line, from 1.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) added_by: Option<u8>,
+    /// Whether the hold is a cart or a line whose item had `ships: false`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) never_ships: bool,
+    /// Only in the answer to an order's shipment: whether the buyer waits for further units.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) leaves_lines: bool,
 }
 
 impl HoldFacts {
@@ -68,8 +80,13 @@ impl HoldFacts {
             lines,
             pay_by,
             renews,
+            changes,
+            added_by,
+            never_ships,
+            leaves_lines,
         } = self;
-        if pay_by.is_some() || renews.is_some() {
+        let is_changed = changes.is_some() || added_by.is_some();
+        if pay_by.is_some() || renews.is_some() || is_changed || *never_ships || *leaves_lines {
             SchemaVersion::EIGHTH
         } else if *came_back > 0 || replaced_by.is_some() || lines.is_some() {
             SchemaVersion::SEVENTH
@@ -99,7 +116,11 @@ impl Ledger {
         if facts.cart.is_some() {
             facts.pay_by = record.parts.get().map(|PayBy(at)| UnixMs(at));
             facts.renews = record.parts.get().map(|Renews(id)| id);
+            facts.changes = record.parts.get().map(Box::new);
+        } else if facts.line.is_some() {
+            facts.added_by = record.parts.get().map(|AddedBy(change)| change);
         }
+        facts.never_ships = !record.ships();
         facts.bundle = BundleFacts::of(record);
         bucket.describe_units(record, &mut facts);
         facts

@@ -55,8 +55,7 @@ impl ReturnedUnits {
 
     /// Returns [`Predecessor::request`]. The order of the names does not matter.
     fn fingerprint(&self, confirm: bool) -> u64 {
-        let mut names: Vec<&str> = self.units.iter().flat_map(UnitIds::iter).collect();
-        names.sort_unstable();
+        let names = self.units.as_ref().map(UnitIds::sorted).unwrap_or_default();
         let hash = xxh3_64_with_seed(names.join("\n").as_bytes(), self.quantity);
         match [self.write_off, self.after_shipment, confirm].map(u8::from) {
             // The records of version 6 have this hash.

@@ -168,7 +168,8 @@ impl Ledger {
             HoldOperation::Confirm { .. } if sale.record.sold > 0 => self.already_done(&sale),
             HoldOperation::Confirm { .. }
             | HoldOperation::Extend { .. }
-            | HoldOperation::Return { .. } => self.ended(&sale),
+            | HoldOperation::Return { .. }
+            | HoldOperation::Change { .. } => self.ended(&sale),
             // Only a release would change the hold, so only its refusal is a rule of the log.
             HoldOperation::Release { .. } if self.has_v7_rules() => self.ended(&sale),
             HoldOperation::Release { .. } => Ok(()),

@@ -42,6 +42,10 @@ impl<'a> HoldRef<'a> {
         Some(HoldRef { location, sequence, item, bucket, record })
     }
 
+    pub(crate) fn id(&self, ledger: &Ledger) -> HoldId {
+        ledger.id_of(self.bucket, self.location.slot, self.sequence, self.record.placed_at)
+    }
+
     pub(crate) fn address(&self) -> RecordAddress {
         (self.location.bucket, self.location.slot, self.sequence)
     }
@@ -191,7 +195,7 @@ impl Ledger {
             HoldOperation::Extend { .. } => status == RecordStatus::Held,
             HoldOperation::Confirm { .. } => status == RecordStatus::Sold,
             HoldOperation::Release { .. } => status == RecordStatus::Released,
-            HoldOperation::Return { .. } => {
+            HoldOperation::Return { .. } | HoldOperation::Change { .. } => {
                 matches!(status, RecordStatus::Sold | RecordStatus::Returned)
             }
         };

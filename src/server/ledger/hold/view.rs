@@ -119,6 +119,16 @@ impl HoldView {
         self.shippable().saturating_sub(self.shipped())
     }
 
+    /// Returns false for a line that its order's shipment skips.
+    pub(crate) fn ships(&self) -> bool {
+        self.facts.as_ref().is_none_or(|facts| !facts.never_ships)
+    }
+
+    /// Returns the units that belong on a pick list.
+    pub(crate) fn units_to_ship(&self) -> u64 {
+        if self.ships() { self.unshipped() } else { 0 }
+    }
+
     /// Returns the hold's latest successor.
     pub fn replaced_by(&self) -> Option<HoldId> {
         self.facts.as_ref()?.replaced_by

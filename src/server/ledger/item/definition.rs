@@ -96,11 +96,12 @@ impl Definition {
             buyer_required,
             opens_at: _,
             closes_at: _,
-            settings:
-                ItemSettings { draw, waiting, includes, sold_retention_ms, hold_for_payment_ms },
+            settings,
             metadata: _,
         } = self;
-        if hold_for_payment_ms.is_some() {
+        let ItemSettings { draw, waiting, includes, sold_retention_ms, hold_for_payment_ms, ships } =
+            settings;
+        if hold_for_payment_ms.is_some() || ships.is_some() {
             SchemaVersion::EIGHTH
         } else if sold_retention_ms.is_some() {
             SchemaVersion::SEVENTH
@@ -128,6 +129,7 @@ impl StoredDefinition {
     pub(crate) fn new(mut definition: Definition) -> StoredDefinition {
         definition.settings.includes.take_if(|parts| parts.is_empty());
         definition.settings.sold_retention_ms.take_if(|ms| *ms == 0);
+        definition.settings.ships.take_if(|ships| *ships);
         let metadata = std::mem::take(&mut definition.metadata).into_iter().collect();
         StoredDefinition { terms: Arc::new(definition), metadata }
     }

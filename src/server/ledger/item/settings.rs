@@ -26,6 +26,10 @@ pub struct ItemSettings {
     /// The longest time for which a payment holds an order's units, in ms. Only a book has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_for_payment_ms: Option<u64>,
+    /// False if the units are never sent. A [`Define`] without it keeps the item's value. True is
+    /// not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ships: Option<bool>,
 }
 
 impl ItemSettings {
@@ -39,6 +43,10 @@ impl StoredItem {
     pub(in crate::server::ledger) fn settings(&self) -> &ItemSettings {
         &self.record.definition.terms.settings
     }
+
+    pub(in crate::server::ledger) fn ships(&self) -> bool {
+        self.settings().ships != Some(false)
+    }
 }
 
 impl Ledger {
@@ -50,8 +58,14 @@ impl Ledger {
         buckets: usize,
     ) -> Checked<()> {
         let definition = &define.definition;
-        let ItemSettings { draw, waiting, includes: _, sold_retention_ms, hold_for_payment_ms } =
-            &definition.settings;
+        let ItemSettings {
+            draw,
+            waiting,
+            includes: _,
+            sold_retention_ms,
+            hold_for_payment_ms,
+            ships: _,
+        } = &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;
         let fits = hold_for_payment_ms.is_none_or(|ms| ms <= PAYMENT_MS_MAX);

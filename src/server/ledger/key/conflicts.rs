@@ -63,6 +63,9 @@ impl Ledger {
                 let all = if has_receipts { returnable_before(record, known, options) } else { 0 };
                 HoldOperation::Return { quantity: or_default(quantity, all), options }
             }
+            HoldOperation::Change { request, .. } => {
+                HoldOperation::Change { request, is_refused: false }
+            }
             HoldOperation::Release { .. } => arguments,
         };
         operation_differs(explicit(arguments), explicit(known.arguments))
@@ -123,6 +126,7 @@ fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'
             }
         }
         (Op::Return { .. }, Op::Return { .. }) => "quantity",
+        (Op::Change { .. }, Op::Change { .. }) => "body",
         (_, _) => "operation",
     })
 }

@@ -17,7 +17,7 @@ use crate::server::ledger::{HoldView, KeyScope, Ledger};
 /// An operation, other than a placement, that was done under a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeyUse {
-    /// `extend`, `confirm`, `release`, `return`, `adjustment` or `transfer`.
+    /// `extend`, `confirm`, `release`, `return`, `change`, `adjustment` or `transfer`.
     pub(crate) operation: &'static str,
     /// The hold as it is now; `None` for an adjustment or transfer.
     pub(crate) hold: Option<Box<HoldView>>,
@@ -87,6 +87,7 @@ impl Ledger {
                 HoldOperation::Confirm { .. } => "confirm",
                 HoldOperation::Release { .. } => "release",
                 HoldOperation::Return { .. } => "return",
+                HoldOperation::Change { .. } => "change",
             };
             let hold = Some(self.view(item, bucket, number, sequence, &record));
             Some(KeyUse { operation, hold })

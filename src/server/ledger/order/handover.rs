@@ -7,6 +7,7 @@
 //! |---|---|
 //! | an order, in `replaces` | its lines that are still held, even if it has expired |
 //! | a sold hold, line or bundle, in `returns` | the units named, and the parts that come back |
+//! | the order's own lines, in a change (`change.rs`) | the same, for each return |
 //!
 //! The credited units come back within the command, whatever the entry's budget, so no waiting list
 //! sees them.
@@ -60,7 +61,7 @@ impl OrderHandover {
         OrderHandover { reference: old.reference.map(str::to_owned), ..OrderHandover::default() }
     }
 
-    fn add(
+    pub(super) fn add(
         &mut self,
         hold: &HoldRef<'_>,
         back: ReturnTotals,
@@ -129,7 +130,8 @@ impl Ledger {
     ) -> Checked<Succession> {
         let (record, now) = (&old.record, self.now().0);
         let Some(edited) = old.order() else { return invalid("replaces", OF_AN_ORDER) };
-        require(order.buyer == record.buyer, "buyer", "must be that of the order in `replaces`")?;
+        let may_take = order.buyer == record.buyer || self.has_v8_rules();
+        require(may_take, "buyer", "must be that of the order in `replaces`")?;
         if record.is_gathering(now) {
             return refuse(Refusal::Gathering);
         } else if let Some(sale) = self.sale_instead_of(old)? {
@@ -191,17 +193,22 @@ impl Ledger {
         let seats = old.handed_over(succession.parts.as_ref()).filter(|_| !returned.write_off);
         handover.add(old, back, order.buyer).seats.extend(seats);
         let parts = succession.parts.as_ref().map_or(parts, |after| after.borrowed());
-        let after = self.full_view(&HoldRef { record: HoldRecord { parts, ..old.record }, ..*old });
-        for (_, message) in after.owed_returns().iter().flat_map(|delivery| &delivery.lines) {
-            if let Some(part) = self.line_hold(&message.line).filter(|it| it.bucket.hall.is_none())
-            {
-                let back = message.effect_on(&part, self);
-                let back =
-                    if returned.write_off { ReturnTotals::of(back.units(), true) } else { back };
-                handover.add(&part, back, order.buyer);
-            }
+        let after = HoldRef { record: HoldRecord { parts, ..old.record }, ..*old };
+        for (part, back) in self.returning_parts(&after) {
+            let back = if returned.write_off { ReturnTotals::of(back.units(), true) } else { back };
+            handover.add(&part, back, order.buyer);
         }
         Ok(succession)
+    }
+
+    /// Returns the units that the parts of a bundle give back for the returns that it owes them.
+    pub(super) fn returning_parts(&self, bundle: &HoldRef<'_>) -> Vec<(HoldRef<'_>, ReturnTotals)> {
+        let messages = self.full_view(bundle).owed_returns().into_iter().flat_map(|it| it.lines);
+        let parts = messages.filter_map(|(_, message)| {
+            let part = self.line_hold(&message.line).filter(|it| it.bucket.hall.is_none())?;
+            Some((part, message.effect_on(&part, self)))
+        });
+        parts.collect()
     }
 
     /// Ends an order's predecessor. `insert` adds the order as the next record of its slot.

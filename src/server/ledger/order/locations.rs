@@ -2,10 +2,15 @@
 //!
 //! Replicas choose when they apply the entry. Such lines choose after all others have been planned,
 //! so that none takes the units which a line without a choice needs.
+//!
+//! The units that an order gives back to a short item are not there. From schema version 8 on, a
+//! line takes them only if no other item can serve it.
 
 use crate::server::ledger::cart::WholeLine;
+use crate::server::ledger::cart::line_check::BucketCredit;
+use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::validate::{Checked, refuse, require};
-use crate::server::ledger::{Answer, Ledger, NameRef, PlacePlan, Refusal};
+use crate::server::ledger::{Answer, BucketRef, Ledger, NameRef, PlacePlan, Refusal};
 
 /// The most items of one `from`.
 pub(crate) const LOCATIONS_MAX: usize = 8;
@@ -17,7 +22,8 @@ impl Ledger {
         &self,
         tenant: &str,
         (number, line): (usize, &WholeLine),
-        plan: impl Fn(&str) -> Checked<PlacePlan>,
+        order: &PlacePlan,
+        plan: impl Fn(NameRef<'_>, BucketRef, Option<&BucketCredit>) -> Checked<PlacePlan>,
     ) -> Checked<PlacePlan> {
         require(line.items().count() <= LOCATIONS_MAX, "from", "must have at most 8 elements")?;
         // A shop must find a wrong item before the others have sold out.
@@ -27,16 +33,33 @@ impl Ledger {
             let is_counted = self.hall(key).is_none() && !stored.is_bundle();
             require(is_counted, "from", &rule).map_err(|it| it.of_line(number, item))?;
         }
-        let mut best = None;
+        let (mut best, mut last_resort) = (None, None);
         for item in line.items() {
-            let mut answer = match plan(item) {
-                Ok(plan) => return Ok(plan),
+            let name = NameRef { tenant, item };
+            let bucket = first_bucket(self.item_named(name)?.0);
+            let credit = order.credit_in(bucket);
+            let needs_missing_units = |&BucketCredit { allowance, .. }: &BucketCredit| {
+                let no_units = BucketCredit { allowance, ..BucketCredit::default() };
+                self.has_v8_rules()
+                    && self
+                        .buckets
+                        .get(&bucket)
+                        .is_some_and(|it| it.short(it.live(self.now().0)) > 0)
+                    && plan(name, bucket, Some(&no_units)).is_err()
+            };
+            let mut answer = match plan(name, bucket, credit) {
+                Ok(own) if credit.is_some_and(needs_missing_units) => {
+                    last_resort.get_or_insert(own);
+                    continue;
+                }
+                Ok(own) => return Ok(own),
+                Err(_) if last_resort.is_some() => continue,
                 Err(answer) => answer,
             };
             if let Answer::Refused(
                 why @ (Refusal::SoldOut { .. } | Refusal::SoldOutWithList { .. }),
             ) = &mut *answer
-                && let Some((key, stored)) = self.named(NameRef { tenant, item })
+                && let Some((key, stored)) = self.named(name)
                 && let Some(bucket) = self.buckets_of(key).next()
             {
                 // The units of the order's own lines do not come back for its retry.
@@ -47,7 +70,8 @@ impl Ledger {
                 best = Some((hope, answer.of_line(number, item)));
             }
         }
-        best.map_or_else(|| refuse(Refusal::ItemNotFound), |(_, answer)| Err(answer))
+        let refused = || best.map_or_else(|| refuse(Refusal::ItemNotFound), |(_, why)| Err(why));
+        last_resort.map_or_else(refused, Ok)
     }
 }
 

@@ -16,8 +16,12 @@
 //! | `handover.rs` | edits and exchanges | yes |
 //! | `late.rs` | the confirm of an expired order | yes |
 //! | `locations.rs` | a line's choice among items | yes |
+//! | `change.rs` | the change of a paid order | yes |
+//! | `shipping.rs`, `returns.rs` | the shipment and the return of an order | for one command |
+//! | `unshipped.rs` | the list of the orders to ship | yes |
 
 mod book;
+pub(super) mod change;
 pub(super) mod handover;
 mod late;
 mod locations;
@@ -25,8 +29,11 @@ pub(super) mod payment;
 pub(super) mod placement;
 pub(super) mod references;
 pub(super) mod renewal;
+mod returns;
 mod rows;
+mod shipping;
 pub(super) mod typed;
+pub(super) mod unshipped;
 
 pub use self::book::OrderBook;
 pub(crate) use self::locations::LOCATIONS_MAX;

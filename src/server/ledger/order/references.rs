@@ -5,8 +5,10 @@
 use std::collections::BTreeMap;
 
 use super::OrderBook;
+use super::typed::OrderRef;
 use crate::server::ledger::cart::RecordAddress;
 use crate::server::ledger::compact::BlockSet;
+use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::key::hashes::{SlotHasher, full_sequence};
 use crate::server::ledger::record::HoldRecord;
@@ -16,7 +18,7 @@ use crate::server::ledger::{BucketRef, HoldView, Ledger};
 const PAGE_LINES_MAX: usize = 1_000;
 
 /// The position of an order in a search. It means the same on every replica; newer is greater.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OrderPosition {
     pub(crate) placed_at: u64,
     pub(crate) slot: u16,
@@ -36,6 +38,13 @@ struct ReferenceKey {
 }
 
 impl OrderPosition {
+    pub(in crate::server::ledger) fn of(
+        (_, slot, sequence): RecordAddress,
+        head: &HoldRecord<'_>,
+    ) -> OrderPosition {
+        OrderPosition { placed_at: head.placed_at, slot, sequence }
+    }
+
     fn under(self, hash: u32) -> ReferenceKey {
         ReferenceKey {
             hash,
@@ -47,7 +56,7 @@ impl OrderPosition {
     }
 }
 
-/// One page of a search, newest first. The lines on the book's shard are attached.
+/// One page of a search. The lines on the book's shard are attached.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct FoundOrders {
     pub(crate) orders: Vec<HoldView>,
@@ -61,11 +70,11 @@ pub(in crate::server::ledger) struct ReferenceShare([Option<ReferenceKey>; 2]);
 
 impl ReferenceShare {
     pub(in crate::server::ledger) fn of(
-        (_, slot, sequence): RecordAddress,
+        at: RecordAddress,
         record: &HoldRecord<'_>,
         hasher: &SlotHasher,
     ) -> ReferenceShare {
-        let position = OrderPosition { placed_at: record.placed_at, slot, sequence };
+        let position = OrderPosition::of(at, record);
         ReferenceShare(references(record).map(|text| Some(position.under(hash_of(text?, hasher)))))
     }
 }
@@ -106,6 +115,7 @@ impl Ledger {
             let keys = BlockSet::from_iter(shares.flat_map(|share| share.0).flatten());
             context.references.0.extend((!keys.is_empty()).then_some((book.key, keys)));
         }
+        self.list_noted_orders();
     }
 
     /// Returns up to `limit` of a tenant's orders that are older than `before`.
@@ -115,28 +125,37 @@ impl Ledger {
         before: Option<OrderPosition>,
         limit: usize,
     ) -> FoundOrders {
-        let mut found = FoundOrders::default();
         let book = self.named(OrderBook::of(tenant)).map(|(key, _)| first_bucket(key));
         let book =
             book.and_then(|key| self.buckets.get(&key).zip(self.context.references.0.get(&key)));
-        let Some((book, keys)) = book else { return found };
+        let Some((book, keys)) = book else { return FoundOrders::default() };
         let (hash, oldest) = (hash_of(reference, &self.context.hasher), OrderPosition::default());
         let before = before.unwrap_or(OrderPosition { placed_at: u64::MAX, ..oldest });
-        let (mut lines, mut last) = (0_usize, None);
         let keys = keys.descending_from(before.under(hash)).take_while(|key| key.hash == hash);
-        for ReferenceKey { slot, sequence_low, .. } in keys {
+        let heads = keys.filter_map(|ReferenceKey { slot, sequence_low, .. }| {
             let sequence = full_sequence(sequence_low, book.holds.slots.next_sequence(slot));
-            let Some(record) = book.record(slot, sequence) else { continue };
-            if !references(&record).contains(&Some(reference)) {
-                continue;
-            } else if found.orders.len() == limit || lines >= PAGE_LINES_MAX {
+            let head = self.hold_at((book.key, slot, sequence))?;
+            references(&head.record).contains(&Some(reference)).then_some(head)
+        });
+        self.page_of(heads, limit, |_| true)
+    }
+
+    /// Returns the wanted ones among the first orders. The lines of the others count as work too.
+    pub(super) fn page_of<'a>(
+        &self,
+        heads: impl Iterator<Item = HoldRef<'a>>,
+        limit: usize,
+        is_wanted: impl Fn(OrderRef<'_>) -> bool,
+    ) -> FoundOrders {
+        let (mut found, mut lines, mut last) = (FoundOrders::default(), 0_usize, None);
+        for head in heads {
+            if found.orders.len() == limit || lines >= PAGE_LINES_MAX {
                 return FoundOrders { next: last, ..found };
             }
-            let Some(mut order) = self.view_at((book.key, slot, sequence)) else { continue };
-            self.attach_lines(&mut order);
-            lines = lines.saturating_add(order.cart().map_or(0, |cart| cart.terms.sites.len()));
-            last = Some(OrderPosition { placed_at: record.placed_at, slot, sequence });
-            found.orders.push(*order);
+            let order = OrderRef { head: &head };
+            lines = lines.saturating_add(order.line_count());
+            last = Some(OrderPosition::of(head.address(), &head.record));
+            found.orders.extend(is_wanted(order).then(|| *self.view_with_lines(&head)));
         }
         found
     }

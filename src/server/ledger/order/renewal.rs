@@ -139,8 +139,7 @@ impl Ledger {
 
     fn plan_renewal(&self, place: PlaceRef<'_>, old: &HoldRef<'_>) -> Checked<PlacePlan> {
         let parts = old.record.parts;
-        let id = self.id_of(old.bucket, old.location.slot, old.sequence, old.record.placed_at);
-        let renews = parts.get().filter(|_| !was_gathered(old)).unwrap_or(Renews(id));
+        let renews = parts.get().filter(|_| !was_gathered(old)).unwrap_or(Renews(old.id(self)));
         // The expired order has ended its predecessor.
         let options = &PlaceOptions {
             replaces: None,

@@ -1,6 +1,7 @@
 //! The kinds of holds, and an order with its lines. A rule of orders takes an [`OrderRef`], so it
 //! cannot be given another kind of hold.
 
+use super::change::OrderChanges;
 use crate::server::ledger::cart::{
     BundleLine, CartPart, LinePart, LineRef, RecordAddress, line_key,
 };
@@ -63,18 +64,14 @@ impl<'a> OrderedLine<'a> {
 }
 
 impl OrderRef<'_> {
-    pub(in crate::server::ledger) fn id(self, ledger: &Ledger) -> HoldId {
-        let HoldRef { bucket, location, sequence, record, .. } = self.head;
-        ledger.id_of(bucket, location.slot, *sequence, record.placed_at)
-    }
-
     /// Identifies every line and part, in the sequence of their numbers.
     pub(in crate::server::ledger) fn line_refs(
         self,
         ledger: &Ledger,
     ) -> impl Iterator<Item = LineRef> {
-        let (id, record) = (self.id(ledger), &self.head.record);
-        let sites = record.parts.get::<CartPart>().into_iter().flat_map(|cart| cart.terms.sites);
+        let (id, record) = (self.head.id(ledger), &self.head.record);
+        let placed = record.parts.get::<CartPart>().into_iter().flat_map(|cart| cart.terms.sites);
+        let sites = placed.chain(self.changes().lines.into_iter().map(|line| line.site));
         sites.enumerate().map(move |(number, site)| LineRef {
             site,
             buyer: record.buyer.unwrap_or_default().to_owned(),
@@ -109,6 +106,15 @@ impl OrderRef<'_> {
 
     /// Returns the number of lines and parts, including those that are gone.
     pub(in crate::server::ledger) fn line_count(self) -> usize {
+        self.placed_lines().saturating_add(self.changes().lines.len())
+    }
+
+    pub(super) fn changes(self) -> OrderChanges {
+        self.head.record.parts.get().unwrap_or_default()
+    }
+
+    /// Returns the number of lines and parts that the order was paid with.
+    pub(super) fn placed_lines(self) -> usize {
         self.head.record.parts.get::<CartPart>().map_or(0, |cart| cart.terms.sites.len())
     }
 
@@ -122,17 +128,32 @@ impl OrderRef<'_> {
             && ledger.items_of_local_lines(record).all(is_here)
     }
 
-    /// Returns whether a sold order has shipped: as a whole or, if it is local, line by line.
-    pub(in crate::server::ledger) fn has_shipped(self, ledger: &Ledger) -> bool {
-        let lines = if self.is_local(ledger) { self.lines(ledger) } else { Vec::new() };
-        let lines = || lines.iter().flat_map(OrderedLine::holds).map(|it| it.record);
-        self.head.record.shipped() > 0
-            || (lines().all(|it| it.unshipped() == 0 && it.open() == 0)
-                && lines().any(|it| it.with_buyer() > 0))
+    /// Returns whether one command ships, changes or returns all lines. A changed order stays so if
+    /// one of its items is spread later, because a line never leaves its shard.
+    pub(in crate::server::ledger) fn acts_at_once(self, ledger: &Ledger) -> bool {
+        ledger.has_v8_rules()
+            && (self.head.record.parts.has::<OrderChanges>() || self.is_local(ledger))
+    }
+
+    /// Returns false if a sale or a return has not reached all lines within its entry's budget.
+    pub(in crate::server::ledger) fn is_settled(self, ledger: &Ledger) -> bool {
+        let owing = &ledger.context.carts.owing;
+        let owes = |hold: HoldRef<'_>| owing.contains_key(&hold.address());
+        owing.is_empty() || !(owes(*self.head) || self.holds(ledger).any(owes))
     }
 }
 
 impl Ledger {
+    /// Lets the lines of a local order, and their parts, catch up with it.
+    pub(in crate::server::ledger) fn settle_order(&mut self, at: RecordAddress) {
+        let Some(head) = &self.head_at(at) else { return };
+        let order = OrderRef { head };
+        if !order.is_settled(self) {
+            let lines = Vec::from_iter(order.holds(self).map(|line| line.address()));
+            std::iter::once(at).chain(lines).for_each(|at| self.settle_at_once(at));
+        }
+    }
+
     /// Finds the head of an order. Reads no record of any other bucket.
     pub(in crate::server::ledger) fn head_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
         self.buckets.get(&at.0).filter(|bucket| bucket.is_book).and_then(|_| self.hold_at(at))

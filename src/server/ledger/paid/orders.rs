@@ -44,7 +44,7 @@ impl CartMember {
     }
 }
 
-/// Returns a cart's own hold and then its lines.
+/// Returns a cart's own hold and then the lines that it was paid with.
 pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember> {
     let parts = |of: Option<usize>| -> Vec<(usize, u64)> {
         let parts = cart.parts_of(of.and_then(|at| u8::try_from(at).ok()));
@@ -61,7 +61,7 @@ pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember
         is_part: line.is_some_and(|at| at >= cart.requested_lines()),
     };
     let mut members = vec![member(None, Some(cart.name.clone()), Some(cart.clone()))];
-    for (at, line) in cart.lines().iter().enumerate() {
+    for (at, line) in cart.lines().iter().take(cart.placed_lines()).enumerate() {
         let hold = ledgers.at(line.site.shard, |it| it.line_view(line));
         let name = ledgers.find(|ledger| ledger.name_at(line.site.bucket));
         let mut member = member(Some(at), name, hold.map(|hold| *hold));
@@ -78,6 +78,12 @@ pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember
         members.push(member);
     }
     members
+}
+
+/// Returns the lines that changes have added to an order. No row stands for them.
+pub(super) fn appended_to(ledgers: Shards<'_>, order: &HoldView) -> Vec<HoldView> {
+    let lines = order.lines().into_iter().skip(order.placed_lines());
+    lines.filter_map(|line| Some(*ledgers.at(line.site.shard, |it| it.line_view(&line))?)).collect()
 }
 
 /// Returns a hold and, if it is a bundle, its parts: each with its units in one unit of the hold.

@@ -87,8 +87,17 @@ impl PaidSale {
             let lack = |(hold, each): (HoldId, u64)| {
                 let (shard, view) = hold_by_id(ledgers, hold, tenant)?;
                 let total = units.saturating_mul(each).min(view.shippable());
-                (view.state == HoldState::Sold && view.shipped() < total)
-                    .then(|| (shard, Ship { hold, tenant: tenant.clone(), shipped: Some(total) }))
+                (view.state == HoldState::Sold && view.shipped() < total).then(|| {
+                    (
+                        shard,
+                        Ship {
+                            hold,
+                            tenant: tenant.clone(),
+                            shipped: Some(total),
+                            line_count: None,
+                        },
+                    )
+                })
             };
             let lacking = Vec::from_iter(with_parts(ledgers, &hold).into_iter().filter_map(lack));
             (!lacking.is_empty()).then_some(RowShipment { hold, units, lacking })

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::book::{check_order, reference_of};
-use super::orders::{OrderCarts, without};
+use super::orders::{OrderCarts, appended_to, without};
 use super::shards::{Shards, hold_of, is_cancelled, receipt, seats_of, unit_ids};
 use super::{LostSale, PaidSale, RowResult, SalesMatch};
 use crate::server::collect::CollectTree;
@@ -84,7 +84,8 @@ impl<'a> SalesMatch<'a> {
             it.substitute(ledgers).or_else(|| Some(hold_of(ledgers, &it.scope)?.1))
         });
         let members = carts.members.iter().filter_map(|(member, ..)| member.hold.clone());
-        let holds: Vec<_> = members.chain(own.map(|hold| *hold)).collect();
+        let later = carts.order.iter().flat_map(|(_, order)| appended_to(ledgers, order));
+        let holds: Vec<_> = members.chain(later).chain(own.map(|hold| *hold)).collect();
         self.claimed.extend(holds.iter().map(|hold| hold.id));
         // An order stays sold when its lines come back one by one.
         let has_lines = carts.members.iter().all(|(member, ..)| member.hold.is_some());

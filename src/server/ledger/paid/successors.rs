@@ -3,7 +3,7 @@
 //! Without it, the predecessor would keep those units: a hold until its deadline, a sale for good.
 
 use super::PaidSale;
-use super::orders::members_of;
+use super::orders::{appended_to, members_of};
 use super::shards::{Shards, hold_by_id, hold_of, is_sold, order_of, seats_of, unit_ids};
 use crate::server::ledger::seats::UnitChoice;
 use crate::server::ledger::{
@@ -74,6 +74,7 @@ impl SalePredecessor {
         };
         lines
             .filter_map(|it| it.hold)
+            .chain(appended_to(ledgers, order).into_iter().filter(|it| !it.is_part()))
             .filter(|it| it.name == *name)
             .max_by_key(has_units)
             .map(Box::new)

@@ -7,6 +7,7 @@
 use std::ops::Bound;
 
 use super::find::HoldFilter;
+use crate::server::ledger::cart::LinePart;
 use crate::server::ledger::key::hashes::slot_of;
 use crate::server::ledger::{BucketId, HoldState, HoldView, Ledger};
 
@@ -99,8 +100,9 @@ impl Ledger {
                         }
                         left = left.saturating_sub(1);
                         if filter.names(&record, self.context.now.0)
-                            && (!only_unshipped || record.unshipped() > 0)
+                            && (!only_unshipped || record.awaits_shipment())
                             && let Some(item) = self.items.get(&key)
+                            && (!only_unshipped || item.ships() || record.parts.has::<LinePart>())
                         {
                             left = left.saturating_sub(HOLD_COST);
                             holds.push(*self.view(item, bucket, slot, sequence, &record));

@@ -41,6 +41,9 @@ const NOTE: u8 = 0x80;
 const NAMED_UNITS: u8 = 5;
 /// The kind of a return whose options, as bits, precede its quantity (schema version 6).
 const RETURN_WITH: u8 = 6;
+/// The kinds of a change and of its final refusal (schema version 8).
+const CHANGE: u8 = 7;
+const REFUSED_CHANGE: u8 = 8;
 
 /// A record's encoded receipts, plus at most one that is not yet encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,12 +70,16 @@ impl<'a> OperationReceipts<'a> {
         let written = std::iter::from_fn(move || decode_operation(&mut reader));
         let only_returns = self.only_returns;
         let counts = move |it: &OperationReceipt| {
-            !only_returns || matches!(it.arguments, HoldOperation::Return { .. })
+            !only_returns
+                || matches!(
+                    it.arguments,
+                    HoldOperation::Return { .. } | HoldOperation::Change { .. }
+                )
         };
         written.filter(counts).take(self.count).chain(self.new)
     }
 
-    /// Drops the encoded receipts other than those of returns.
+    /// Drops the encoded receipts other than those of returns and changes.
     pub(crate) fn of_returns(self) -> OperationReceipts<'a> {
         let returns = OperationReceipts { only_returns: true, new: None, ..self };
         OperationReceipts { count: returns.iter().count(), new: self.new, ..returns }
@@ -293,6 +300,10 @@ fn encode_operation(operation: &OperationReceipt, out: &mut Vec<u8>) {
             put_u64(out, quantity);
             put_u64(out, reference);
         }
+        HoldOperation::Change { request, is_refused } => {
+            out.push(if is_refused { REFUSED_CHANGE } else { CHANGE });
+            put_u64(out, request);
+        }
         HoldOperation::Release { reason } => {
             out.push(3);
             put_u64(out, reason);
@@ -323,6 +334,9 @@ fn decode_operation(reader: &mut VarintReader<'_>) -> Option<OperationReceipt> {
         },
         3 => HoldOperation::Release { reason: reader.u64()? },
         4 => HoldOperation::Return { quantity: reader.u64()?, options: ReturnOptions::default() },
+        CHANGE | REFUSED_CHANGE => {
+            HoldOperation::Change { request: reader.u64()?, is_refused: kind == REFUSED_CHANGE }
+        }
         RETURN_WITH => {
             let bits = reader.u8().filter(|bits| (1..=7).contains(bits))?;
             let [write_off, lines, after_shipment] = [1, 2, 4].map(|bit| bits & bit != 0);

@@ -82,6 +82,13 @@ pub(super) enum HoldOperation {
         quantity: u64,
         options: ReturnOptions,
     },
+    /// The change of an order. Its receipt is kept like that of a return.
+    Change {
+        /// A hash of the returns and the lines.
+        request: u64,
+        /// Whether the key has a final refusal instead of an effect.
+        is_refused: bool,
+    },
 }
 
 /// A hold or a voided key.

@@ -32,10 +32,14 @@ pub(crate) enum PartTag {
     PayBy = 13,
     Renews = 14,
     Retained = 15,
+    Changes = 16,
+    ShippedLines = 17,
+    NeverShips = 18,
+    AddedBy = 19,
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 15;
+const TAG_MAX: u8 = 19;
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.
 pub(crate) trait RecordPart: Serialize + DeserializeOwned {
@@ -60,6 +64,10 @@ impl<'a> RecordParts<'a> {
 
     pub(crate) fn bytes(self) -> &'a [u8] {
         self.0
+    }
+
+    pub(crate) fn owned(self) -> OwnedParts {
+        OwnedParts(self.0.to_vec())
     }
 
     pub(crate) fn is_empty(self) -> bool {
@@ -96,6 +104,16 @@ impl<'a> RecordParts<'a> {
         out.push(P::TAG as u8);
         value::encode_with_length(part, &mut out);
         copy(&mut out, Ordering::Greater);
+        OwnedParts(out)
+    }
+
+    /// Returns a copy that lacks a part.
+    pub(crate) fn without<P: RecordPart>(self) -> OwnedParts {
+        let mut out = Vec::with_capacity(self.0.len());
+        for (tag, bytes) in self.entries().filter(|(tag, _)| *tag != P::TAG as u8) {
+            out.push(tag);
+            put_bytes(&mut out, bytes);
+        }
         OwnedParts(out)
     }
 

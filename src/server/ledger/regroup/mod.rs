@@ -19,6 +19,7 @@ use super::page::{PageId, PageKind};
 use super::record::HoldRecord;
 use super::record::parts::OwnedParts;
 use super::{HomeRule, Homes, Ledger, PageKey, ROSTER_SHARD, Settings, ShardId, Turn};
+use crate::server::ledger::order::change::OrderChanges;
 
 /// The pages that are encoded at a time.
 const CUT_PAGES: usize = 1_024;
@@ -53,8 +54,13 @@ impl HomeSwap {
             has_moved |= std::mem::replace(&mut site.shard, to) != to;
         };
         let parts = if let Some(mut cart) = record.parts.get::<CartPart>() {
-            cart.terms.sites.iter_mut().for_each(follow);
-            record.parts.with(&cart)
+            cart.terms.sites.iter_mut().for_each(&mut follow);
+            let mut parts = record.parts.with(&cart);
+            if let Some(mut changes) = record.parts.get::<OrderChanges>() {
+                changes.lines.iter_mut().for_each(|line| follow(&mut line.site));
+                parts.set(&changes);
+            }
+            parts
         } else if let Some(BundleLine::Bundle(mut parts)) = record.parts.get() {
             parts.iter_mut().for_each(|part| follow(&mut part.site));
             record.parts.with(&BundleLine::Bundle(parts))

@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::server::ledger::cart::{BundleLine, CartPart, LineSite};
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::item::lookup::bucket_ref;
+use crate::server::ledger::order::change::OrderChanges;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{BucketRef, Homes, ItemName, Ledger, ShardId};
 
@@ -81,6 +82,8 @@ fn sites_of(record: &HoldRecord<'_>) -> Vec<LineSite> {
     let mut sites = record.parts.get::<CartPart>().map(|it| it.terms.sites).unwrap_or_default();
     if let Some(BundleLine::Bundle(parts)) = record.parts.get() {
         sites.extend(parts.iter().map(|part| part.site));
+    } else if let Some(OrderChanges { lines, .. }) = record.parts.get() {
+        sites.extend(lines.iter().map(|line| line.site));
     }
     sites
 }

@@ -37,6 +37,13 @@ impl UnitIds {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.split('\n')
     }
+
+    /// Returns the ids in the form in which retries are compared.
+    pub(in crate::server::ledger) fn sorted(&self) -> Vec<&str> {
+        let mut ids = Vec::from_iter(self.iter());
+        ids.sort_unstable();
+        ids
+    }
 }
 
 /// Restricts the search for the best units.

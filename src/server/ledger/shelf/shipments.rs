@@ -34,7 +34,25 @@ impl RecordPart for CameBack {
     const TAG: PartTag = PartTag::CameBack;
 }
 
+/// The record part of a cart or a line whose item had `ships: false` at its placement.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(in crate::server::ledger) struct NeverShips;
+
+impl RecordPart for NeverShips {
+    const TAG: PartTag = PartTag::NeverShips;
+}
+
 impl HoldRecord<'_> {
+    pub(in crate::server::ledger) fn ships(&self) -> bool {
+        !self.parts.has::<NeverShips>()
+    }
+
+    /// Returns whether the hold has units that belong on a pick list.
+    #[inline]
+    pub(in crate::server::ledger) fn awaits_shipment(&self) -> bool {
+        self.sold > 0 && self.unshipped() > 0 && self.ships()
+    }
+
     #[inline]
     pub(in crate::server::ledger) fn shipped(&self) -> u64 {
         self.parts.get::<Shipped>().map_or(0, |shipped| shipped.0)

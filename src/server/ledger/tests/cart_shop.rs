@@ -64,7 +64,7 @@ pub(super) fn take_back(hold: HoldId, quantity: Option<u64>, options: ReturnOpti
 }
 
 pub(super) fn ship(hold: HoldId, shipped: u64) -> Command {
-    Command::Ship(Ship { hold, tenant: "t".into(), shipped: Some(shipped) })
+    Command::Ship(Ship { hold, tenant: "t".into(), shipped: Some(shipped), line_count: None })
 }
 
 /// The items that a bundle includes, each with its units.

@@ -1,11 +1,15 @@
 //! Orders and joint adjustments. `orders/model.rs` has random ones.
 
 #[cfg(test)]
+mod changes;
+#[cfg(test)]
 mod model;
 #[cfg(test)]
 mod restored;
 #[cfg(test)]
 mod rows;
+#[cfg(test)]
+mod shipping;
 #[cfg(test)]
 mod shop;
 #[cfg(test)]

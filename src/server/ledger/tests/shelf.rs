@@ -27,7 +27,7 @@ struct Order {
 impl Order {
     fn shipment(&self) -> Command {
         let shipped = Some(self.left + self.came_back);
-        Command::Ship(Ship { hold: self.id, tenant: name().tenant, shipped })
+        Command::Ship(Ship { hold: self.id, tenant: name().tenant, shipped, line_count: None })
     }
 }
 

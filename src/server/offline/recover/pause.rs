@@ -56,7 +56,7 @@ pub(super) fn pause_all(
     }
 }
 
-/// Pauses the order books of `tenants`. Creates a missing one, because the lost log may have had orders.
+/// Pauses the order books of `tenants`. Creates a missing one, which the lost log may have had.
 /// Call this after the lost numbers are set aside, so that a new book takes none of them.
 pub(super) fn pause_order_books(ledgers: &mut [Ledger], tenants: &BTreeSet<String>) {
     for tenant in tenants {

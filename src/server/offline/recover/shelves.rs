@@ -16,7 +16,8 @@ pub(super) fn warnings(ledgers: &[Ledger], before: &BTreeMap<ItemName, u64>) -> 
     let warn = |(name, units): (ItemName, u64)| {
         let why = format!(
             "its paid sales are recorded although it lacks {units} of their units, which `short` \
-             shows. Repeat its lost deliveries, transfers and allowances, or count it"
+             shows. Repeat its lost returns, changes of orders, deliveries, transfers and \
+             allowances, or count it"
         );
         (before.get(&name) < Some(&units)).then(|| ItemWarning::new(&name, units, why))
     };

@@ -228,7 +228,7 @@ impl Gateway {
     ) -> Result<Vec<HoldView>, FailedReply> {
         let Some(order) = order else { return Ok(Vec::new()) };
         let lines = self.read_lines(order, Consistency::Leader, deadline).await?;
-        Ok(lines.into_iter().flatten().filter(|line| !line.is_part()).collect())
+        Ok(lines.into_iter().flatten().filter(|it| !it.is_part() && !it.is_appended()).collect())
     }
 }
 

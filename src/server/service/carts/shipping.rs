@@ -34,6 +34,7 @@ impl ShipReach {
     /// Returns whether a shipment of `hold` leaves out some of its lines or parts.
     pub(crate) fn leaves_lines_of(self, hold: &HoldView) -> bool {
         (self.of(hold) != ShipReach::Whole && hold.requested_lines() > 0)
+            || hold.facts.as_ref().is_some_and(|facts| facts.leaves_lines)
             || (self == ShipReach::Own && !hold.bundle_parts().is_empty())
     }
 }
@@ -64,11 +65,15 @@ impl Gateway {
         } else {
             return;
         };
+        if hold.facts.as_ref().is_some_and(|it| it.lines.is_some() || it.changes.is_some()) {
+            // The ledger has decided for the lines too.
+            return;
+        }
         let deadline = deadline - REPLY_MARGIN;
         let count = if reach.of(hold) == ShipReach::Whole { hold.requested_lines() } else { 0 };
         let requested = (0..=u8::MAX).zip(hold.lines()).take(count);
         let lines = join_all(requested.map(|line| self.ship_requested(hold, line, deadline)));
-        let (parts, lines) = join(self.ship_parts(hold, deadline), lines).await;
+        let (parts, lines) = join(self.ship_parts(hold, hold.shipped(), deadline), lines).await;
         reply.outcome = match lines.into_iter().fold(own.max(parts), Ord::max) {
             Absent | Returned => return,
             Unknown => Outcome::Unknown,
@@ -86,7 +91,10 @@ impl Gateway {
         deadline: Instant,
     ) -> LineShipment {
         match self.ship_line(line, u64::MAX, deadline).await {
-            (own, Some(line)) => own.max(self.ship_parts(&line, deadline).await),
+            (own, Some(line)) => {
+                let units = if line.ships() { line.shipped() } else { line.shippable() };
+                own.max(self.ship_parts(&line, units, deadline).await)
+            }
             (LineShipment::Absent, None) => {
                 // The parts of a pre-order can outlive their bundle.
                 let parts = cart.parts_of(Some(number)).into_iter();
@@ -97,10 +105,10 @@ impl Gateway {
         }
     }
 
-    /// Brings the parts of a bundle up to its shipped units.
-    async fn ship_parts(&self, bundle: &HoldView, deadline: Instant) -> LineShipment {
-        let parts = bundle.bundle_parts().into_iter().filter(|_| bundle.shipped() > 0);
-        let totals = parts.map(|it| (bundle.line_of(it), bundle.shipped().saturating_mul(it.each)));
+    /// Brings the parts of a bundle up to this many of its units.
+    async fn ship_parts(&self, bundle: &HoldView, units: u64, deadline: Instant) -> LineShipment {
+        let parts = bundle.bundle_parts().into_iter().filter(|_| units > 0);
+        let totals = parts.map(|it| (bundle.line_of(it), units.saturating_mul(it.each)));
         self.ship_all(totals.collect(), deadline).await
     }
 
@@ -110,7 +118,7 @@ impl Gateway {
     }
 
     /// Raises the running total of a sold cart's line to `most`, or to all its units if they are
-    /// fewer. Returns the line too, if it has shipped.
+    /// fewer. Returns the line too, if it has shipped or never ships.
     async fn ship_line(
         &self,
         line: LineRef,
@@ -129,7 +137,7 @@ impl Gateway {
                     let total = most.min(hold.shippable());
                     if total == 0 {
                         return (LineShipment::Returned, None);
-                    } else if hold.shipped() >= total {
+                    } else if hold.shipped() >= total || !hold.ships() {
                         return (result, Some(hold));
                     }
                     result = LineShipment::Recorded;
@@ -137,6 +145,7 @@ impl Gateway {
                         hold: hold.id,
                         tenant: hold.name.tenant,
                         shipped: Some(total),
+                        line_count: None,
                     })
                 }
                 // A refusal means that the line has changed since it was read.

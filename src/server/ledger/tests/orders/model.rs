@@ -1,4 +1,4 @@
-//! Random orders, edits, late confirms, exchanges and moves, among waits and due holds.
+//! Random orders, edits, late confirms, changes, exchanges and moves, among waits and due holds.
 //!
 //! The model predicts each decision from the holds that a caller could read before it.
 
@@ -48,7 +48,9 @@ fn request(
         (0..=random.below(2)).map(|_| format!("{}*{}", random.pick(&ITEMS), 1 + random.below(2)));
     let text = Vec::from_iter(lines).join(" ");
     let unsold = old.filter(|it| matches!(it.state, Held | Expired));
-    let buyer = unsold.and_then(|it| it.buyer.as_deref()).unwrap_or(*random.pick(&BUYERS));
+    let changed = old.filter(|it| it.state == Sold && random.chance(60));
+    let buyer =
+        unsold.or(changed).and_then(|it| it.buyer.as_deref()).unwrap_or(*random.pick(&BUYERS));
     let order = shop.order(buyer, &text);
     let wanted =
         order.lines.iter().map(|it| (it.name.item.clone(), it.quantity as i64, it.buyer.clone()));
@@ -67,7 +69,10 @@ fn request(
         let parts = sale.bundle_parts().into_iter().map(|it| &lines[usize::from(it.line)]);
         changes
             .extend(parts.filter(|it| it.unshipped() > 0).chain([sale]).map(|it| change(it, -1)));
-        ("exchange", shop.exchange(sale.id, RESTOCK, buyer, &text))
+        match changed {
+            Some(old) => ("change", shop.change(old, &sale.id.to_string(), &text).into()),
+            None => ("exchange", shop.exchange(sale.id, RESTOCK, buyer, &text)),
+        }
     } else {
         ("order", order.whole())
     };
@@ -92,7 +97,10 @@ fn background(shop: &OrderShop, old: Option<&HoldView>, random: &mut Random) -> 
 }
 
 fn check_laws(shop: &OrderShop, orders: &[HoldView]) {
+    let listed = listed_ids(&shop.ledger);
     for order in orders {
+        let has_units = shop.lines(order).iter().any(|line| line.unshipped() > 0);
+        assert_eq!(listed.contains(&order.id), has_units, "{order:?}");
         let allowed: &[HoldState] = match order.state {
             Held | Waiting => &[Held],
             Sold | Returned => &[Sold, Returned],
@@ -138,5 +146,5 @@ fn order_is_granted_exactly_if_its_credits_and_the_free_units_cover_it() {
             seen.insert((kind, is_granted));
         }
     }
-    assert_eq!(seen.len(), 9, "every kind but a timely confirm is also refused: {seen:?}");
+    assert_eq!(seen.len(), 11, "every kind but a timely confirm is also refused: {seen:?}");
 }

@@ -11,7 +11,7 @@ fn with_pre_order() -> OrderShop {
     shop
 }
 
-fn count(shop: &OrderShop, item: &str, on_hand: i64) -> Command {
+pub(super) fn count(shop: &OrderShop, item: &str, on_hand: i64) -> Command {
     let (name, key, reason) = (named(item), shop.key(), "count".into());
     let if_revision = shop.ledger.named(name.borrowed()).expect("an item").1.record.revision;
     let report =

@@ -1,7 +1,7 @@
 //! A shop of one shard. A follower that has just restarted applies each entry too.
 
 use super::*;
-use crate::server::ledger::cart::BundlePart;
+use crate::server::ledger::cart::{BundlePart, WholeLine};
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
@@ -84,6 +84,9 @@ impl OrderShop {
             Ledger::load(ShardId(0), settings, pages.into_iter()).expect("its pages");
         let (theirs, ours) = (&follower.context, &self.ledger.context);
         assert_eq!((&theirs.references, &theirs.forget), (&ours.references, &ours.forget));
+        let [loaded, running] =
+            [&follower, &self.ledger].map(|it| it.unshipped_orders("t", None, 1));
+        assert_eq!(loaded.orders, running.orders);
         follower.apply_without_answers(LogIndex(1), &entry);
         let answers = entry.0.expand(self.ledger.apply_entry(LogIndex(1), &entry));
         assert_eq!(follower.digest(), self.ledger.digest(), "{:?}", entry.0);
@@ -196,6 +199,43 @@ impl OrderShop {
         order.whole()
     }
 
+    /// Returns a change. A return reads like a line, after `<` if it has shipped and `!` if it is
+    /// written off.
+    pub(super) fn change(&self, order: &HoldView, returns: &str, lines: &str) -> ChangeOrder {
+        let returned = |text: &str| {
+            let Place { name, quantity, options, .. } =
+                line("", text.trim_start_matches(['<', '!']));
+            let units =
+                if let Some(UnitChoice::Named(ids)) = options.choice { Some(ids) } else { None };
+            let line = name.item.parse().map_or(LineSelector::Item(name.item), LineSelector::Hold);
+            ChangedUnits {
+                line,
+                quantity,
+                units,
+                write_off: text.contains('!'),
+                after_shipment: text.contains('<'),
+            }
+        };
+        ChangeOrder {
+            order: order.id,
+            tenant: "t".into(),
+            key: self.key(),
+            returns: returns.split_whitespace().map(returned).collect(),
+            lines: lines.split_whitespace().map(|it| WholeLine::of(&line("", it))).collect(),
+            ..ChangeOrder::default()
+        }
+    }
+
+    #[track_caller]
+    pub(super) fn changed(&mut self, order: &HoldView, returns: &str, lines: &str) -> HoldView {
+        self.grant(self.change(order, returns, lines).into())
+    }
+
+    /// Returns a figure of each line that an order has now.
+    pub(super) fn each(&self, order: &HoldView, figure: fn(&HoldView) -> u64) -> Vec<u64> {
+        self.lines(&self.read(order.id)).iter().map(figure).collect()
+    }
+
     pub(super) fn adjustment(&self, changes: &[(&str, i64)]) -> AdjustMany {
         let change = |&(item, delta): &(&str, i64)| ItemDelta {
             item: item.into(),
@@ -244,4 +284,21 @@ pub(super) fn pay(order: &HoldView) -> Command {
 pub(super) fn cancel(order: &HoldView) -> Command {
     let (tenant, key) = ("t".into(), "cancel".into());
     Command::Release(Release { hold: order.id, tenant, key, reason: None })
+}
+
+pub(super) fn ship_order(order: &HoldView, line_count: Option<usize>) -> Command {
+    Command::Ship(Ship { hold: order.id, tenant: "t".into(), shipped: None, line_count })
+}
+
+/// Returns the orders to ship, from pages of two.
+pub(super) fn listed_ids(ledger: &Ledger) -> Vec<HoldId> {
+    let page = |after| ledger.unshipped_orders("t", after, 2);
+    let pages = std::iter::successors(Some(page(None)), |last| Some(page(Some(last.next?))));
+    pages.flat_map(|page| page.orders).map(|order| order.id).collect()
+}
+
+impl From<ChangeOrder> for Command {
+    fn from(change: ChangeOrder) -> Command {
+        Command::ChangeOrder(Box::new(change))
+    }
 }

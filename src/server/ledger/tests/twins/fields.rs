@@ -57,6 +57,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         digest: _,
         totals: _,
         waiting: _,
+        shipping: _,
         // Derived.
         references,
         due,

@@ -110,9 +110,15 @@ impl Twins {
         self.compare_query(Query::SoldOut { tenant: tenant.into(), after: None, limit: 100 });
         self.agree(tenant, |it| it.tenants_with_items().any(|name| name == tenant));
         self.agree(tenant, |it| (it.has_book(tenant), it.find_orders((tenant, "o7"), None, 9)));
+        self.agree(tenant, |it| it.unshipped_orders(tenant, None, 100).orders);
         self.agree(tenant, |it| it.shards_with_copies(tenant));
         let pass = NameRef { tenant, item: "Pass" };
         self.agree(tenant, |it| (it.bundles_at_home(tenant), it.includes_of(pass)));
+        let line = [crate::server::ledger::cart::WholeLine::of(&Place {
+            name: pass.owned(),
+            ..Place::default()
+        })];
+        self.agree(tenant, |it| it.with_parts(tenant, &line));
         self.agree(tenant, |it| {
             (it.remembered_holds(tenant), it.names_at_home(tenant, "", None, 99))
         });

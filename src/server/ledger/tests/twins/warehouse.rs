@@ -20,7 +20,15 @@ impl Market {
         let (hold, tenant, some) = (view.id, view.name.tenant.clone(), self.chance(3).then_some(1));
         let (ships, after_shipment) = (!self.chance(4), self.chance(3));
         if ships {
-            self.send(shard, Command::Ship(Ship { hold, tenant: tenant.clone(), shipped: some }));
+            self.send(
+                shard,
+                Command::Ship(Ship {
+                    hold,
+                    tenant: tenant.clone(),
+                    shipped: some,
+                    line_count: None,
+                }),
+            );
         }
         if !ships || after_shipment {
             let options = ReturnOptions { write_off: !ships, after_shipment, lines: false };

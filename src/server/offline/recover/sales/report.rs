@@ -122,7 +122,8 @@ fn warnings(withheld: &BTreeMap<ItemName, BTreeSet<usize>>) -> Vec<ItemWarning> 
         let why = format!(
             "{count} of the paid sales that may need it could not be recorded, the first in row \
              {first}. Read each row's reason first: a misspelt or repeated row may mean a sale \
-             that is recorded. Record the others with `holdfast sales record`, or refund them"
+             that is recorded, and a lost return or change of an order may free the units. \
+             Record the others with `holdfast sales record`, or refund them"
         );
         ItemWarning::new(name, 0, why)
     };

@@ -44,7 +44,15 @@ fn life() -> Vec<(u16, Command)> {
     log.extend([
         (book, Command::Confirm(order.paid_confirm())),
         (other, order.lines().remove(0).end(true)),
-        (other, Command::Ship(Ship { hold: line.id, tenant: tenant.clone(), shipped: None })),
+        (
+            other,
+            Command::Ship(Ship {
+                hold: line.id,
+                tenant: tenant.clone(),
+                shipped: None,
+                line_count: None,
+            }),
+        ),
         (
             book,
             Command::Return(Return { hold: order.id, tenant, key, options, ..Return::default() }),
