@@ -11,7 +11,7 @@ use super::time::Timestamp;
 ///
 /// A count needs the `shipped` and `revision` from before its units were counted. Store the row if
 /// the stock-take outlasts the process.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct StockRow {
     /// The item.
@@ -75,4 +75,26 @@ pub struct StockRow {
     /// Each bucket's stock; present with `regions`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub buckets: Option<Vec<BucketStock>>,
+}
+
+/// Ignores `as_of` and `mark`, which move while the figures stand still.
+impl PartialEq for StockRow {
+    fn eq(&self, other: &StockRow) -> bool {
+        let figures = |row: &StockRow| {
+            serde_json::to_vec(&StockRow { as_of: None, mark: None, ..row.clone() }).ok()
+        };
+        figures(self) == figures(other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_with_the_same_figures_are_equal_at_any_time() {
+        let row = |sold, ms| StockRow { sold, as_of: Some(Timestamp(ms)), ..StockRow::default() };
+        assert_eq!(row(1, 5), row(1, 6));
+        assert_ne!(row(1, 5), row(2, 5));
+    }
 }
