@@ -85,7 +85,7 @@ impl ShopClient<'_> {
 
     /// Places and confirms an order, with the lamp if that is free.
     async fn place_paid_order(&mut self) -> Option<HoldRow> {
-        let lines = vec![self.new_line(SHIRT), self.new_line(VOUCHER), self.new_line(LAMP)];
+        let lines = [self.new_line(SHIRT), self.new_line(VOUCHER), self.new_line(LAMP)];
         for count in [3, 2] {
             let (key, lines) = (Some(self.worker.fresh_key()), Some(lines[..count].to_vec()));
             let terms = Value {
