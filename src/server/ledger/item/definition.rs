@@ -99,9 +99,15 @@ impl Definition {
             settings,
             metadata: _,
         } = self;
-        let ItemSettings { draw, waiting, includes, sold_retention_ms, hold_for_payment_ms, ships } =
-            settings;
-        if hold_for_payment_ms.is_some() || ships.is_some() {
+        let ItemSettings {
+            draw,
+            waiting,
+            includes,
+            sold_retention_ms,
+            hold_for_payment_ms: payment_ms,
+            ships,
+        } = settings;
+        if payment_ms.is_some() || ships.is_some() {
             SchemaVersion::EIGHTH
         } else if sold_retention_ms.is_some() {
             SchemaVersion::SEVENTH
