@@ -104,7 +104,6 @@ pub(in crate::cli) struct RestoreView {
     /// The webhooks whose cursor belongs to the lost cluster.
     pub(in crate::cli) webhooks: Vec<TenantWebhook>,
     /// The first tenants whose order books are paused.
-    #[serde(rename = "books")]
     pub(in crate::cli) order_books: Vec<String>,
 }
 

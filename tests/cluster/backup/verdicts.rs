@@ -92,8 +92,9 @@ async fn missing_book_is_paused_through_a_second_restore_and_a_lost_edit_buys() 
     exits(&fleet, "backup --to first", 0);
     let first = send(&fleet, "orders", "v1", &basket(), 201).await;
     let edit = with(order(&[("mug", 2)]), json!({"replaces": first["id"]}));
-    let paused =
-        async |it: &Fleet| it.read(1, "/admin/v1/cluster").await.body["restore"]["books"].take();
+    let paused = async |it: &Fleet| {
+        it.read(1, "/admin/v1/cluster").await.body["restore"]["order_books"].take()
+    };
     for (backup, next) in [("first", "second"), ("second", "third")] {
         fleet.kill(1);
         exits(&fleet, &format!("restore {backup} --to {backup}-new --accept-loss"), 0);

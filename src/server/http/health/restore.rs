@@ -17,7 +17,7 @@ pub(crate) struct RestoreHealth {
     /// The webhooks whose cursor is still one of the lost cluster.
     webhooks: Vec<StrandedWebhook>,
     /// The first 100 tenants whose order books are still paused.
-    books: Vec<String>,
+    order_books: Vec<String>,
 }
 
 /// A webhook that needs a new cursor.
@@ -44,6 +44,6 @@ pub(crate) fn survey(state: &HttpState, cluster_id: &str) -> Option<RestoreHealt
     Some(RestoreHealth {
         age_ms: state.access.now().0.saturating_sub(at.0),
         webhooks: hooks.collect(),
-        books: state.gateway.paused_order_books(ORDER_BOOKS_SHOWN_MAX),
+        order_books: state.gateway.paused_order_books(ORDER_BOOKS_SHOWN_MAX),
     })
 }
