@@ -85,12 +85,17 @@ def parse_options() -> argparse.Namespace:
 def find_programs(holdfast: str) -> str:
     """Extends PATH, checks that every program is installed, and returns Holdfast's path."""
     servers.find_postgres()
-    os.environ["PATH"] += os.pathsep + str(HERE.parent.parent / "target/release")
     for program in ("pgbench", "psql", "wrk"):
         if not shutil.which(program):
             raise Failure(f"{program} is missing: install PostgreSQL 15 or later, and wrk")
     if int(re.findall(r"\d+", servers.run("pgbench", "--version"))[0]) < 15:
         raise Failure("pgbench must be version 15 or later")
+    return find_holdfast(holdfast)
+
+
+def find_holdfast(holdfast: str) -> str:
+    """Returns the binary's path, from PATH or target/release."""
+    os.environ["PATH"] += os.pathsep + str(HERE.parent.parent / "target/release")
     if not (binary := shutil.which(holdfast)):
         raise Failure(f"{holdfast} is missing: run `make build`, or name the binary (see --help)")
     return os.path.abspath(binary)

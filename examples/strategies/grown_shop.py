@@ -13,10 +13,11 @@ from typing import Any
 from urllib.request import Request
 
 import servers
-from compare import find_programs, up_to
+from compare import find_holdfast, up_to
+from generator import ITEMS, Order, arrivals, baskets, sell
 from orders import build
 from servers import Cluster, Failure
-from shops import ITEMS, STOCK, HoldfastShop, Load, Order
+from shops import STOCK, HoldfastShop, Load
 
 BATCH = 1_000
 CONNECTIONS = 64
@@ -40,27 +41,29 @@ def send_batch(url: str, operations: list[dict[str, Any]]) -> list[str]:
     return servers.retry(attempt, RESTART_SECONDS_MAX)
 
 
+def order_of(item: str, buyer: str) -> dict[str, Any]:
+    """Returns a batch's operation that orders one unit."""
+    lines = [{"item": item, "quantity": 1}]
+    return {"op": "order", "key": str(uuid.uuid4()), "buyer": buyer, "lines": lines}
+
+
 def grow(cluster: Cluster, items: int, batches: int) -> None:
-    """Adds items, and sales of one unit that are spread evenly over them."""
+    """Adds items, and sold orders of one unit that are spread evenly over them."""
     cluster.call("cluster", "limits", "--items-per-shard", str(max(65_536, items + ITEMS)))
     stock = Path(cluster.folder, "catalogue.csv")
     stock.write_text("item,total\n" + "".join(f"sku-{n},{STOCK}\n" for n in range(items)))
     cluster.call("item", "import", stock.name)
     url = cluster.urls.split(",")[0]
 
-    def sell(batch: int) -> None:
-        keys = [str(uuid.uuid4()) for _ in range(BATCH)]
-        placements = [
-            {"op": "place", "item": f"sku-{n % items}", "quantity": 1, "key": key, "buyer": f"b{n}"}
-            for n, key in enumerate(keys, batch * BATCH)
-        ]
-        holds = send_batch(url, placements)
+    def sell_batch(batch: int) -> None:
+        numbers = range(batch * BATCH, (batch + 1) * BATCH)
+        holds = send_batch(url, [order_of(f"sku-{n % items}", f"b{n}") for n in numbers])
         send_batch(url, [{"op": "confirm", "hold": hold, "key": "pay"} for hold in holds])
         if batch % 500 == 499:
             print(f"{(batch + 1) * BATCH:,} sales", file=sys.stderr)
 
     with ThreadPoolExecutor(3) as pool:
-        list(pool.map(sell, range(batches)))
+        list(pool.map(sell_batch, range(batches)))
 
 
 def sell_beside(shop: HoldfastShop, load: Load, name: str, work: Callable[[], object]) -> int:
@@ -75,7 +78,10 @@ def sell_beside(shop: HoldfastShop, load: Load, name: str, work: Callable[[], ob
     with ThreadPoolExecutor(1) as pool:
         seconds = pool.submit(timed)
         while not (orders and seconds.done()):
-            orders += shop.sell(load, RUN_SECONDS)
+            seed = len(orders)
+            with shop.connect(load.connections) as connections:
+                times = arrivals(load.rate, RUN_SECONDS, seed)
+                orders += sell(connections, times, baskets("mixed", seed))
     ms = sorted((order.end - order.start) * 1000 for order in orders)
     figures = [seconds.result(), ms[len(ms) // 2], ms[len(ms) * 99 // 100], ms[-1]]
     print(f"{name:12}" + "".join(f"{figure:10.1f}" for figure in figures), flush=True)
@@ -89,7 +95,7 @@ def restart(cluster: Cluster) -> None:
     began = time.monotonic()
     for node in cluster.nodes:
         node.start()
-    probes = [{"op": "place", "item": f"i{n}", "quantity": 1, "key": "probe"} for n in range(64)]
+    probes = [order_of(f"i{n}", "probe") for n in range(64)]
     send_batch(cluster.urls.split(",")[0], probes)
     print(f"{'restart':12}{time.monotonic() - began:10.1f}", flush=True)
 
@@ -125,7 +131,7 @@ def main() -> None:
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
     options = parser.parse_args()
     binary, shards = options.build
-    path = find_programs(binary)
+    path = find_holdfast(binary)
     with servers.cluster(options.dir, path, shards=shards, slots=options.slots) as cluster:
         measure(cluster, options)
 

@@ -13,11 +13,12 @@ from statistics import median
 from typing import Any
 
 import servers
-from compare import find_programs, up_to
+from compare import find_holdfast, up_to
+from generator import ITEMS, Form
 from grown_shop import BATCH, CONNECTIONS, send_batch
-from orders import WARM_UP_SECONDS, build, summarize
+from orders import build, take_turn
 from servers import Cluster, Failure
-from shops import ITEMS, HoldfastShop, Load
+from shops import HoldfastShop, Load
 
 SEARCHES = 1_000
 
@@ -26,11 +27,10 @@ def compare_rates(cluster: Cluster, turns: int, seconds: int) -> None:
     """Sells three items at a time, in turns as carts and as orders with a reference."""
     shop = HoldfastShop("", cluster)
 
-    def rate(form: str) -> float:
-        sold = shop.sell(Load(CONNECTIONS), WARM_UP_SECONDS + seconds, form)
-        return summarize(sold, seconds).rate
+    def rate(form: Form, turn: int) -> float:
+        return take_turn(shop, Load(CONNECTIONS), seconds, turn, form).rate
 
-    pairs = [(rate("carts"), rate("orders")) for _ in range(turns)]
+    pairs = [(rate("carts", turn), rate("orders", turn)) for turn in range(turns)]
     ratios = sorted(orders / carts for carts, orders in pairs)
     print(f"orders/s {median(orders for _, orders in pairs):,.0f}")
     print(f"of a cart's rate {median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f})")
@@ -81,7 +81,7 @@ def main() -> None:
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
     options = parser.parse_args()
     binary, shards = options.build
-    path, batches = find_programs(binary), max(1, options.orders // BATCH)
+    path, batches = find_holdfast(binary), max(1, options.orders // BATCH)
     with servers.cluster(options.dir, path, shards=shards, slots=8) as cluster:
         compare_rates(cluster, options.turns, options.seconds)
     with servers.cluster(options.dir, path, shards=shards, slots=8, nodes=1) as cluster:

@@ -3,78 +3,109 @@
 
 import argparse
 import sys
+import time
 from collections import Counter, defaultdict
 from contextlib import ExitStack
-from itertools import product
+from itertools import product, repeat
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
 import servers
-from compare import find_programs, up_to
+from compare import find_holdfast, up_to
+from generator import Form, arrivals, baskets, sell
 from servers import Failure
-from shops import STANDBYS, TUNING, HoldfastShop, Load, Order, PostgresShop, Shop
+from shops import STANDBYS, TUNING, HoldfastShop, Load, PostgresShop, Shop
 
 WARM_UP_SECONDS = 1
+# For each new connection. PostgreSQL plans a statement anew for its first five calls.
+WARM_UP_ORDERS = 8
+# A node that is suspended during a sync would otherwise take its disk for dead, and stop.
+PATIENT_LOG = "log.dead_ms=3600000"
 
 
 class Figures(NamedTuple):
-    """Orders per second, and the time from an order's start to its confirm's response."""
+    """The result of one turn."""
 
     rate: float
-    p50_ms: float
-    p99_ms: float
+    # The time from each order's start to its confirm's response.
+    ms: list[float]
+    # The load generator's processor time for an order.
+    generator_us: float
+    # All acknowledged units, with those of the warm-up.
+    units: int
 
 
 Turns = dict[tuple[Load, Shop], list[Figures]]
 
 
-def summarize(orders: list[Order], seconds: int) -> Figures:
+def take_turn(shop: Shop, load: Load, seconds: int, seed: int, form: Form = "mixed") -> Figures:
     """Omits the warm-up. Orders that end after the time count for the latency, not for the rate."""
-    start = min((order.start for order in orders), default=0) + WARM_UP_SECONDS
+    wanted = baskets(form, seed)
+    with shop.connect(load.connections, form) as connections:
+        at_once = repeat(time.monotonic(), WARM_UP_ORDERS * load.connections)
+        first = sell(connections, at_once, wanted)
+        start, cpu = time.monotonic() + WARM_UP_SECONDS, time.process_time()
+        orders = sell(connections, arrivals(load.rate, WARM_UP_SECONDS + seconds, seed), wanted)
+        cpu = time.process_time() - cpu
     timed = [order for order in orders if order.end > start]
     if not (in_time := sum(order.end <= start + seconds for order in timed)):
         raise Failure("no order was sold after the warm-up: raise --seconds")
-    length = min(seconds, max(order.end for order in timed) - start)
-    # A new connection's first order is slow in PostgreSQL. Far behind its pace, though, a system
-    # only sells orders that were due in the warm-up.
-    warm = [order for order in timed if order.start > start] or timed
-    ms = sorted((order.end - order.start) * 1000 for order in warm)
-    return Figures(in_time / length, ms[len(ms) // 2], ms[len(ms) * 99 // 100])
+    ms = [(order.end - order.start) * 1000 for order in timed]
+    units = sum(order.units for order in first + orders)
+    return Figures(in_time / seconds, ms, cpu * 1e6 / len(orders), units)
 
 
 def measure(shops: list[Shop], options: argparse.Namespace) -> Turns:
     """Runs all turns. Raises `Failure` unless each shop has sold the units that it acknowledged."""
     turns: Turns = defaultdict(list)
     acknowledged: Counter[Shop] = Counter()
-    runs = list(product(options.loads, shops)) * options.turns
-    for number, (load, shop) in enumerate(runs, 1):
-        orders = shop.sell(load, WARM_UP_SECONDS + options.seconds)
-        acknowledged[shop] += sum(order.units for order in orders)
-        figures = summarize(orders, options.seconds)
-        turns[load, shop].append(figures)
-        result = f"load {load}, {shop.name}: {figures.rate:,.0f} orders/s"
-        print(f"[{number}/{len(runs)}] {result}", file=sys.stderr)
+    pids = {shop: shop.pids() for shop in shops}
+    runs = list(product(range(options.turns), options.loads, shops))
+    with ExitStack() as stack:
+        pauses = {shop: stack.enter_context(ExitStack()) for shop in shops}
+        for shop in shops:
+            pauses[shop].enter_context(servers.suspended(pids[shop]))
+        for number, (turn, load, shop) in enumerate(runs, 1):
+            pauses[shop].close()
+            shop.settle()
+            figures = take_turn(shop, load, options.seconds, seed=turn)
+            pauses[shop].enter_context(servers.suspended(pids[shop]))
+            acknowledged[shop] += figures.units
+            turns[load, shop].append(figures)
+            result = f"load {load}, {shop.name}: {figures.rate:,.0f} orders/s"
+            print(f"[{number}/{len(runs)}] {result}", file=sys.stderr)
     for shop, units in acknowledged.items():
-        if (sold := shop.units_sold()) != units:
+        if (sold := servers.retry(shop.units_sold)) != units:
             raise Failure(f"{shop.name} has sold {sold} units, but acknowledged {units}")
     return turns
 
 
-def report(turns: Turns, postgres: Shop) -> None:
+def latency_ms(turns: list[Figures], percentile: int) -> float:
+    """Pools the turns, because one turn of a quiet shop has too few orders."""
+    ms = sorted(each for turn in turns for each in turn.ms)
+    return ms[len(ms) * percentile // 100]
+
+
+def report(turns: Turns, first: Shop) -> None:
     width = max(len(shop.name) for _, shop in turns)
 
     def print_row(load: str, name: str, *cells: str) -> None:
         print(f"{load:10}{name:{width}}" + "".join(f"{cell:>10}" for cell in cells))
 
-    print_row("load", "system", "orders/s", "ratio", "p50 ms", "p99 ms", "slowest", "fastest")
-    for (load, shop), figures in turns.items():
-        rates, p50s, p99s = zip(*figures, strict=True)
-        ratio = median(rates) / median(turn.rate for turn in turns[load, postgres])
-        cells = [f"{median(rates):,.0f}", "-" if load.rate else f"{ratio:.2f}"]
-        cells += [f"{median(p50s):.1f}", f"{median(p99s):.1f}"]
-        print_row(str(load), shop.name, *cells, f"{min(rates):,.0f}", f"{max(rates):,.0f}")
-    print("\nMedians of the turns; the ratio is to PostgreSQL's orders/s.")
+    heads = ["orders/s", "ratio", "p50 ms", "p99 ms", "slowest", "fastest", "load us"]
+    print_row("load", "system", *heads)
+    for (load, shop), own in turns.items():
+        rates, p50, base = [turn.rate for turn in own], latency_ms(own, 50), turns[load, first]
+        if load.rate:
+            ratio = p50 / latency_ms(base, 50)
+        else:
+            ratio = median(rates) / median(turn.rate for turn in base)
+        cells = [f"{median(rates):,.0f}", f"{ratio:.2f}", f"{p50:.2f}"]
+        cells += [f"{latency_ms(own, 99):.1f}", f"{min(rates):,.0f}", f"{max(rates):,.0f}"]
+        print_row(str(load), shop.name, *cells, f"{median(turn.generator_us for turn in own):.0f}")
+    print(f"\nThe ratio is to {first.name}: of orders/s, or of the p50 for a load with a rate.")
+    print("`load us` is the load generator's processor time for an order, in microseconds.")
     print("Each system has sold exactly the units that it acknowledged.")
 
 
@@ -102,9 +133,10 @@ def parse_options() -> argparse.Namespace:
     add(
         "--loads",
         type=loads,
-        default="1,16,64,256,64@300",
+        default="1,16,64,64@300,6@10",
         help="numbers of connections, with @RATE for paced orders per second (%(default)s)",
     )
+    add("--no-postgres", action="store_true", help="compare the binaries with the first of them")
     add("--turns", type=up_to(100), default=3, help="runs of each load on each system (3)")
     add("--seconds", type=up_to(120), default=5, help="length of each timed run (5)")
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
@@ -113,14 +145,18 @@ def parse_options() -> argparse.Namespace:
 
 def main() -> None:
     options = parse_options()
-    paths = {binary: find_programs(binary) for binary, _ in options.builds}
+    paths = {binary: find_holdfast(binary) for binary, _ in options.builds}
     connections = max(load.connections for load in options.loads)
     print("Starting the servers.", file=sys.stderr)
     with ExitStack() as stack:
-        env = stack.enter_context(servers.postgres(options.dir, connections, STANDBYS, *TUNING))
-        shops: list[Shop] = [PostgresShop(env)]
+        shops: list[Shop] = []
+        if not options.no_postgres:
+            servers.find_postgres()
+            env = stack.enter_context(servers.postgres(options.dir, connections, STANDBYS, *TUNING))
+            shops.append(PostgresShop(env))
         for binary, shards in options.builds:
-            nodes = stack.enter_context(servers.cluster(options.dir, paths[binary], shards=shards))
+            cluster = servers.cluster(options.dir, paths[binary], PATIENT_LOG, shards=shards)
+            nodes = stack.enter_context(cluster)
             shops.append(HoldfastShop(f"{binary}:{shards}" if shards else binary, nodes))
         turns = measure(shops, options)
     report(turns, shops[0])

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from itertools import count
 from pathlib import Path
@@ -135,6 +135,36 @@ def postgres(
         yield env
 
 
+@contextmanager
+def suspended(servers: list[int]) -> Iterator[None]:
+    """Keeps these processes and their children off the processors."""
+    # A stopped server starts no child and reaps none, so the children's ids stay theirs.
+    with _stopped(servers), _stopped(children(servers)):
+        yield
+
+
+@contextmanager
+def _stopped(pids: list[int]) -> Iterator[None]:
+    # The shell resumes them when its input closes, so even if this script is killed. Its own
+    # session shields it from Ctrl-C.
+    resume = ["sh", "-c", 'read line; kill -CONT "$@" 2>/dev/null', "resume", *map(str, pids)]
+    with subprocess.Popen(resume, stdin=subprocess.PIPE, start_new_session=True):
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
+        yield
+
+
+def children(parents: list[int]) -> list[int]:
+    found = []
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(OSError):  # The process has ended.
+            stat = Path("/proc", pid, "stat").read_bytes()
+            if int(stat.rpartition(b")")[2].split()[1]) in parents:
+                found.append(int(pid))
+    return found
+
+
 class Process:
     """A child process that runs within a `with` block."""
 
@@ -154,8 +184,12 @@ class Process:
         options: dict[str, Any] = self._options | ({"env": variables} if variables else {})
         self._child = subprocess.Popen(self._command, **options)
 
+    @property
+    def pid(self) -> int:
+        return self._child.pid
+
     def resident_bytes(self) -> int:
-        pages = Path(f"/proc/{self._child.pid}/statm").read_text().split()[1]
+        pages = Path(f"/proc/{self.pid}/statm").read_text().split()[1]
         return int(pages) * os.sysconf("SC_PAGE_SIZE")
 
     def kill(self) -> None:
@@ -202,6 +236,16 @@ class Cluster:
         urls, nodes = self.urls.split(","), self.call("node", "list")["nodes"]
         nodes = [node for node in nodes if f"http://{node['http_addr']}" in urls]
         return sorted(nodes, key=lambda node: 0 not in node.get("leads", []))
+
+    def leaders(self) -> list[int]:
+        """Returns each shard's leader. Raises `Failure` unless all nodes name the same."""
+        views = []
+        for url in self.urls.split(","):
+            with DIRECT.open(f"{url}/admin/v1/cluster") as response:
+                views.append([shard.get("leader") for shard in json.load(response)["shards"]])
+        if None in views[0] or any(view != views[0] for view in views):
+            raise Failure(f"the nodes do not agree on their leaders: {views}")
+        return views[0]
 
     def lose_node(self) -> int:
         """Kills a node that does not lead shard 0, for good. Returns its id."""

@@ -1,28 +1,25 @@
 """One interface to sell a shop's orders in PostgreSQL or in Holdfast, and to count the sales."""
 
-import math
-import os
-import re
-import secrets
-from concurrent.futures import ThreadPoolExecutor
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from itertools import cycle, islice
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
+from generator import ITEMS, Connection, Form, HoldfastConnection, PostgresConnection
 from sellers import HERE, psql
-from servers import Cluster, run, wait_until
+from servers import Cluster, retry, wait_until
 
-ITEMS = 1_000
 STOCK = 10**9
 STANDBYS = 2
 # The data fits into memory, the log forces no checkpoint, and plans for empty tables use indexes.
 TUNING = ["shared_buffers=1GB", "max_wal_size=8GB", "enable_seqscan=off"]
-# Each script with its weight, and the units that it sells.
-SCRIPTS = {"shop-single.sql@2": 1, "shop-cart.sql@1": 3}
-# A thread of pgbench polls all its connections for each response, which is costly with many.
-CONNECTIONS_PER_THREAD = 32
-# The time in which the last orders of a run must be sold.
-DRAIN_SECONDS_MAX = 60
+# Replication outlasts a suspension.
+TUNING += ["wal_sender_timeout=0", "wal_receiver_timeout=0"]
+# More than two of Holdfast's longest election timeouts.
+SETTLE_SECONDS = 1
 
 
 class Load(NamedTuple):
@@ -35,51 +32,62 @@ class Load(NamedTuple):
         return f"{self.connections}@{self.rate}" if self.rate else str(self.connections)
 
 
-class Order(NamedTuple):
-    """An acknowledged order, with Unix times in seconds. A paced order starts when it is due."""
+class Shop(ABC):
+    """Running servers that have the shop's items."""
 
-    start: float
-    end: float
-    units: int
+    name: str
+
+    @contextmanager
+    def connect(self, count: int, form: Form = "mixed") -> Iterator[list[Connection]]:
+        with ExitStack() as stack:
+            connections = list(islice(self.new_connections(form), count))
+            for connection in connections:
+                stack.enter_context(connection.socket)
+            yield connections
+
+    @abstractmethod
+    def new_connections(self, form: Form) -> Iterator[Connection]: ...
+
+    @abstractmethod
+    def pids(self) -> list[int]:
+        """Returns the process of each server."""
+
+    @abstractmethod
+    def settle(self) -> None:
+        """Waits until all servers work together again after a suspension."""
+
+    @abstractmethod
+    def units_sold(self) -> int: ...
 
 
-class PostgresShop:
-    """Sends orders to the primary with pgbench."""
-
-    name = "PostgreSQL"
+class PostgresShop(Shop):
+    """Sends all orders to the primary."""
 
     def __init__(self, env: dict[str, str]) -> None:
-        self.env = env
-        query = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
-        wait_until("the standbys follow", lambda: int(psql(env, "-c", query)) == STANDBYS)
+        self.name, self.env = "PostgreSQL", env
         psql(env, f"-vitems={ITEMS}", f"-vstock={STOCK}", f"-f{HERE}/sql/shop-schema.sql")
 
-    def sell(self, load: Load, seconds: int) -> list[Order]:
-        command = ["pgbench", "--no-vacuum", "--protocol=prepared", f"-c{load.connections}"]
-        command.append(f"-j{math.ceil(load.connections / CONNECTIONS_PER_THREAD)}")
-        # pgbench's time limit includes connecting, which takes seconds with many connections.
-        probe = run(*command, "-t1", "-f-", input="SELECT 1", env=self.env)
-        [connect_ms] = re.findall(r"connection time = ([\d.]+)", probe)
-        command += [f"-T{seconds + round(float(connect_ms) / 1000)}", f"-Ditems={ITEMS}", "--log"]
-        command += [f"-f{HERE}/sql/{script}" for script in SCRIPTS]
-        command += [f"--rate={load.rate}"] if load.rate else []
-        with TemporaryDirectory() as folder:
-            run(*command, cwd=folder, env=self.env)
-            log = "".join(file.read_text() for file in Path(folder).iterdir())
-        orders, units = [], list(SCRIPTS.values())
-        for line in log.splitlines():
-            latency_us, script, end_seconds, end_us = map(int, line.split()[2:6])
-            end = end_seconds + end_us / 1e6
-            orders.append(Order(end - latency_us / 1e6, end, units[script]))
-        return orders
+    def new_connections(self, form: Form) -> Iterator[Connection]:
+        while True:
+            yield PostgresConnection(self.env)
+
+    def pids(self) -> list[int]:
+        folder = Path(psql(self.env, "-c", "SHOW data_directory")).parent
+        return [int(file.read_text().split()[0]) for file in folder.glob("*/postmaster.pid")]
+
+    def settle(self) -> None:
+        time.sleep(SETTLE_SECONDS)
+        query = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'"
+        query += " AND flush_lsn = sent_lsn"
+        wait_until("the standbys follow", lambda: int(psql(self.env, "-c", query)) == STANDBYS)
 
     def units_sold(self) -> int:
         query = "SELECT sum(cardinality(items)) FROM orders WHERE state = 'sold'"
         return int(psql(self.env, "-c", query))
 
 
-class HoldfastShop:
-    """Divides the connections among all nodes, with one wrk for each."""
+class HoldfastShop(Shop):
+    """Divides the connections among all nodes, beginning with the leader of shard 0."""
 
     def __init__(self, name: str, cluster: Cluster) -> None:
         self.name, self.cluster = name, cluster
@@ -87,29 +95,20 @@ class HoldfastShop:
         stock.write_text("item,total\n" + "".join(f"i{n},{STOCK}\n" for n in range(ITEMS)))
         cluster.call("item", "import", stock.name)
 
-    def sell(self, load: Load, seconds: int, form: str = "mixed") -> list[Order]:
-        nodes = self.cluster.members()
+    def new_connections(self, form: Form) -> Iterator[Connection]:
+        for node in cycle(self.cluster.members()):
+            yield HoldfastConnection(node["http_addr"], form)
 
-        def sell_at(n: int) -> str:
-            connections = len(range(n, load.connections, len(nodes)))
-            env = {
-                "PATH": os.environ["PATH"],
-                "FORM": form,
-                "ITEMS": str(ITEMS),
-                "DURATION": str(seconds),
-                "RATE": str(load.rate * connections / load.connections),
-                "SEED": str(secrets.randbits(48)),
-            }
-            command = ["wrk", "-t1", f"-c{connections}", f"-d{seconds + DRAIN_SECONDS_MAX}"]
-            return run(*command, f"-s{HERE}/orders.lua", f"http://{nodes[n]['http_addr']}", env=env)
+    def pids(self) -> list[int]:
+        return [node.pid for node in self.cluster.nodes]
 
-        with ThreadPoolExecutor() as pool:
-            log = "\n".join(pool.map(sell_at, range(min(len(nodes), load.connections))))
-        rows = re.findall(r"(?m)^order (\S+) (\S+) (\d+)$", log)
-        return [Order(float(start), float(end), int(units)) for start, end, units in rows]
+    def settle(self) -> None:
+        def is_steady() -> bool:
+            before = retry(self.cluster.leaders)
+            time.sleep(SETTLE_SECONDS)
+            return retry(self.cluster.leaders) == before
+
+        wait_until("the shards keep their leaders", is_steady)
 
     def units_sold(self) -> int:
         return sum(item["sold"] for item in self.cluster.call("audit")["items"])
-
-
-Shop = PostgresShop | HoldfastShop

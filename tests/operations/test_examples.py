@@ -3,9 +3,13 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
+import time
 import uuid
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -58,20 +62,52 @@ def test_only_the_strategy_without_a_lock_oversells(binary: Path) -> None:
     assert control > 0 and others == [0] * 6
 
 
-@needs("wrk")
-@needs("pgbench")
+@needs("psql")
 def test_both_shops_sell_the_orders_that_they_acknowledge(binary: Path) -> None:
     flags = ["--turns=1", "--seconds=1", "--loads=4,8@50"]
     done = run([sys.executable, "strategies/orders.py", *flags, str(binary)])
     assert done.returncode == 0, done.stdout
     rows = [line.replace(",", "").split() for line in done.stdout.splitlines()[1:5]]
-    postgres, holdfast, *paced = (float(row[-6]) for row in rows)
-    assert float(rows[1][-5]) == pytest.approx(holdfast / postgres, rel=0.05, abs=0.01)
+    postgres, holdfast, *paced = (float(row[-7]) for row in rows)
+    assert float(rows[1][-6]) == pytest.approx(holdfast / postgres, rel=0.05, abs=0.01)
     assert [0 < rate < 120 for rate in paced] == [True, True]
 
 
-@needs("wrk")
-@needs("pgbench")
+def states_in(folder: Path) -> list[str]:
+    """Returns the state of each process that works below the folder. T means stopped."""
+    states = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            if (process / "cwd").readlink().is_relative_to(folder):
+                states.append((process / "stat").read_text().rpartition(")")[2].split()[0])
+    return states
+
+
+def wait_until(is_reached: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 120
+    while not is_reached():
+        assert time.monotonic() < deadline
+        time.sleep(0.05)
+
+
+@pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
+def test_idle_cluster_is_suspended_but_never_left_so(
+    binary: Path, tmp_path: Path, end: signal.Signals
+) -> None:
+    flags = ["--no-postgres", "--loads=1@10", f"--dir={tmp_path}", str(binary), str(binary)]
+    command = [sys.executable, "strategies/orders.py", *flags]
+    with subprocess.Popen(command, cwd=EXAMPLES, start_new_session=True) as script:
+        try:
+            wait_until(lambda: states_in(tmp_path).count("T") == 3)
+            script.send_signal(end)
+            script.wait(60)
+            wait_until(lambda: "T" not in states_in(tmp_path))
+            assert end == signal.SIGKILL or not states_in(tmp_path)
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(script.pid, signal.SIGKILL)
+
+
 def test_grown_shop_keeps_its_sales_through_an_operators_work(binary: Path) -> None:
     flags = ["--items=100", "--sales=1000", "--rate=20", "--seconds=1"]
     done = run([sys.executable, "strategies/grown_shop.py", *flags, str(binary)])
@@ -80,8 +116,6 @@ def test_grown_shop_keeps_its_sales_through_an_operators_work(binary: Path) -> N
     assert phases == ["empty", "grown", "backup", "replacement", "restart"]
 
 
-@needs("wrk")
-@needs("pgbench")
 def test_full_order_book_finds_each_order(binary: Path) -> None:
     flags = ["--orders=1000", "--turns=1", "--seconds=1"]
     done = run([sys.executable, "strategies/order_book.py", *flags, str(binary)])

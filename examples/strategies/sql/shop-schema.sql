@@ -18,8 +18,8 @@ CREATE INDEX ON orders (expires) WHERE state = 'held';
 
 INSERT INTO items SELECT n, :stock FROM generate_series(0, :items - 1) n;
 
--- The caller sorts the items, so that carts cannot deadlock.
-CREATE FUNCTION place(order_key text, order_buyer text, VARIADIC wanted int[]) RETURNS bigint
+-- The caller sorts the items, so that orders cannot deadlock.
+CREATE FUNCTION place(order_key text, order_buyer text, wanted int[]) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
     placed bigint;
