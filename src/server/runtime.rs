@@ -6,7 +6,10 @@ use std::time::Duration;
 
 pub use holdfast_client::runtime::*;
 
+pub(crate) use self::ticks::{IDLE_TICK, next_tick, tick};
+
 pub(crate) mod suspend;
+mod ticks;
 pub(crate) mod vital;
 
 /// Runs blocking I/O on a thread of its own, or inline in the simulator. The thread is detached:

@@ -44,7 +44,7 @@ impl Archiver {
             if occasion.is_none() || (occasion != done && task.search().await.is_some()) {
                 done = occasion;
             }
-            runtime::sleep(POLL_INTERVAL).await;
+            runtime::tick(POLL_INTERVAL).await;
         }
     }
 

@@ -17,7 +17,7 @@ use crate::server::routing::Router;
 use crate::server::runtime;
 use crate::server::shard::{Addressed, Consistency, Hop, Reply, ShardHandle};
 
-/// The interval between checks for ended carts.
+/// The interval between rounds while carts owe their lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The timeout of each step. It bounds the delay that a silent shard causes for the others.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl CartSettlement {
             let carts = if task.shard.leads() { task.next_carts() } else { Vec::new() };
             let has_progressed = !carts.is_empty() && task.settle(carts).await;
             if !has_progressed || task.after.is_none() {
-                runtime::sleep(POLL_INTERVAL).await;
+                task.shard.next_leader_poll(POLL_INTERVAL, |it| it.ledger.has_owing_carts()).await;
             }
         }
     }

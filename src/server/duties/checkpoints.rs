@@ -22,7 +22,7 @@ use crate::server::raft::Group;
 use crate::server::runtime::{self, Instant};
 
 /// Interval between checks for a due checkpoint.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = runtime::IDLE_TICK;
 /// The delay after a failed checkpoint.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -94,7 +94,7 @@ impl CheckpointSchedule {
     pub(crate) async fn run(mut self) {
         while !*self.stop.borrow() {
             self.poll(runtime::now()).await;
-            runtime::sleep(POLL_INTERVAL).await;
+            runtime::tick(POLL_INTERVAL).await;
         }
     }
 

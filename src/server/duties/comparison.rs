@@ -111,7 +111,7 @@ impl Comparison {
             if let Some((leader, index)) = self.next_index().await {
                 self.compare(leader, index).await;
             }
-            runtime::sleep(POLL_INTERVAL).await;
+            runtime::tick(POLL_INTERVAL).await;
         }
     }
 

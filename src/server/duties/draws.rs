@@ -31,7 +31,7 @@ pub(crate) async fn raise_marks(
             // A later poll repeats a command that fails.
             join_all(due_commands(&shard, &mut cursor).into_iter().map(propose)).await;
         }
-        runtime::sleep(POLL_INTERVAL).await;
+        runtime::tick(POLL_INTERVAL).await;
     }
 }
 

@@ -10,11 +10,12 @@ use tokio::sync::watch;
 use super::checkpoints::CheckpointSchedule;
 use super::config::MaintenanceConfig;
 use crate::server::ledger::{Answer, Command, LeaderId};
+use crate::server::raft::AppliedState;
 use crate::server::routing::Router;
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Outcome, ShardHandle, backlog};
+use crate::server::shard::{Outcome, ShardHandle, backlog, millis};
 
-/// The interval between checks for work.
+/// The interval between checks while a deadline is near.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Only entries free the records of a deleted item or of a shorter retention. If the callers'
 /// entries have not done so in this time, the leader proposes its own.
@@ -84,7 +85,7 @@ impl Maintenance {
             self.move_leadership().await;
             let took = runtime::now() - began;
             if !swept_to_the_limit {
-                runtime::sleep(POLL_INTERVAL).await;
+                self.shard.next_leader_poll(POLL_INTERVAL, is_due_soon).await;
             } else if let Some(pause) = backlog::pause_after(self.shard.replica(), took) {
                 runtime::sleep(pause).await;
             } else {
@@ -145,6 +146,14 @@ impl Maintenance {
         }
         self.shard.count_homecoming();
     }
+}
+
+/// Returns whether a deadline may pass before the idle tick, or records wait to be forgotten.
+fn is_due_soon(state: &AppliedState) -> bool {
+    let due = [state.ledger.next_due(), state.ledger.next_turn()].into_iter().flatten().min();
+    let idle_ms = millis(runtime::IDLE_TICK);
+    due.is_some_and(|due| state.time().is_none_or(|now| due.0 <= now.0.saturating_add(idle_ms)))
+        || (state.ledger.has_v6_rules() && state.ledger.has_records_to_forget())
 }
 
 #[cfg(test)]

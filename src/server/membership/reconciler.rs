@@ -186,7 +186,7 @@ impl Reconciler {
                 self.reconcile().await;
                 self.drive().await;
             }
-            runtime::sleep(POLL_INTERVAL).await;
+            runtime::tick(POLL_INTERVAL).await;
         }
     }
 

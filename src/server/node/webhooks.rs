@@ -85,7 +85,7 @@ impl WebhookDuty {
                 let kept = feed.kept_by_each().await;
                 *self.kept_by_each.lock() = kept;
             }
-            runtime::sleep(POLL_INTERVAL).await;
+            runtime::tick(POLL_INTERVAL).await;
         }
     }
 

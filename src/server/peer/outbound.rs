@@ -230,6 +230,11 @@ impl<'a> OutboundConnection<'a> {
         let now = runtime::now();
         self.answered |= frames > 0;
         self.timed_out = false;
+        // Raft's timeouts are so short that each heartbeat's would wake the thread once more.
+        if self.in_flight.is_empty() && self.link.shard.is_some() {
+            self.earliest = None;
+            self.timer.cancel();
+        }
         self.quiet_since = if self.in_flight.is_empty() { None } else { Some(now) };
         self.partial_since = match self.partial_since {
             _ if !self.reader.has_partial_frame() => None,

@@ -17,6 +17,11 @@ pub(super) struct DeadlineTimer {
 }
 
 impl DeadlineTimer {
+    /// Keeps the timer from waking its thread.
+    pub(super) fn cancel(&mut self) {
+        self.armed = None;
+    }
+
     /// Ready when the caller should check its deadlines, of which `earliest` is the first. May be
     /// ready early.
     pub(super) fn poll_due(&mut self, cx: &mut Context<'_>, earliest: Option<Instant>) -> Poll<()> {

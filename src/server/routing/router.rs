@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 
@@ -141,10 +142,10 @@ impl Router {
     fn open_calls(&self) -> Arc<PendingCalls> {
         let senders = self.shards.iter().map(|handle| handle.sender.clone()).collect();
         let fences: Vec<_> = self.shards.iter().map(|handle| Arc::clone(&handle.fence)).collect();
-        let stale = move |shard: ShardId| {
-            fences.get(usize::from(shard.0)).is_some_and(|fence| fence.is_stale())
+        let fresh_for = move |shard: ShardId| {
+            fences.get(usize::from(shard.0)).map_or(Duration::MAX, |fence| fence.fresh_for())
         };
-        let calls = PendingCalls::open(senders, Arc::new(stale));
+        let calls = PendingCalls::open(senders, Arc::new(fresh_for));
         let mut threads = self.threads.lock();
         threads.retain(|calls| !calls.is_closed());
         threads.push(Arc::clone(&calls));

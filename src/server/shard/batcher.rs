@@ -114,7 +114,7 @@ impl Batcher {
                     }
                 }
                 _ = progress.changed(), if self.proposed.iter().any(|entry| entry.in_doubt) => {}
-                () = runtime::sleep(self.next_wakeup()), if self.is_waiting() => {}
+                () = runtime::sleep_until(self.next_wakeup()), if self.is_waiting() => {}
             }
             self.work(&mut proposals).await;
         }
@@ -146,10 +146,18 @@ impl Batcher {
         self.gate.flush_replies();
     }
 
-    /// Returns the time until the batcher must run without a new event.
-    fn next_wakeup(&self) -> Duration {
-        let remaining = self.linger.remaining(runtime::now());
-        if self.under_way().0 == 0 && !remaining.is_zero() { remaining } else { POLL_INTERVAL }
+    /// Returns the moment at which the batcher must run without a new event.
+    fn next_wakeup(&self) -> Instant {
+        let now = runtime::now();
+        let remaining = self.linger.remaining(now);
+        if self.under_way().0 == 0 && !remaining.is_zero() {
+            now + remaining
+        } else if self.queued() > 0 || !self.gate.parked.is_empty() {
+            now + POLL_INTERVAL
+        } else {
+            // A timer that is earlier than all others of its thread costs two system calls.
+            runtime::next_tick(now, runtime::IDLE_TICK)
+        }
     }
 
     fn is_waiting(&self) -> bool {

@@ -75,6 +75,9 @@ struct Pause {
     fresh: u32,
 }
 
+/// The least freshness of a quorum that has just been found fresh.
+const MOMENT: Duration = Duration::from_nanos(1);
+
 /// The number of acknowledgements that end a pause.
 const FRESH_TO_RESUME: u32 = 2;
 
@@ -173,6 +176,15 @@ impl Fence {
     /// Returns whether this node leads and its quorum is not fresh.
     pub(crate) fn is_stale(&self) -> bool {
         self.leadership().is_some_and(|leadership| !self.is_fresh(&leadership))
+    }
+
+    /// Returns the time for which the quorum stays fresh without a further acknowledgement. That is
+    /// zero while [`Fence::is_stale`], and a whole `pause_after` on a follower.
+    pub(crate) fn fresh_for(&self) -> Duration {
+        let Some(leadership) = self.leadership() else { return self.pause_after };
+        let acked = leadership.acked.filter(|_| self.is_fresh(&leadership));
+        let age = acked.map(|at| suspend::elapsed(at, suspend::now()));
+        age.map_or(Duration::ZERO, |age| self.pause_after.saturating_sub(age).max(MOMENT))
     }
 
     /// Returns whether this node is a follower that has heard no leader for a whole lease.

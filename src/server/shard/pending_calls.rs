@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use super::call::{
     Addressed, CallBatch, CallTrace, GateLane, Inbox, QueuedStatement, ReplyAddress, ShardCall,
@@ -24,7 +24,7 @@ use crate::server::peer::Link;
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::{self, Instant};
 
-/// The interval at which the watchdog checks deadlines and quorums.
+/// The longest time for which the watchdog overlooks a timeout or a lost quorum.
 pub(crate) const WATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// The allowance for timer resolution and for delivering the reply.
 const REPLY_MARGIN: Duration = Duration::from_millis(2);
@@ -32,8 +32,8 @@ const REPLY_MARGIN: Duration = Duration::from_millis(2);
 /// The maximum number of pending calls per thread.
 const OUTSTANDING_MAX: usize = 1 << 16;
 
-/// Returns whether a shard is led by this node without a fresh quorum.
-type StaleCheck = Arc<dyn Fn(ShardId) -> bool + Send + Sync>;
+/// Returns a shard's `Fence::fresh_for`.
+type FreshnessCheck = Arc<dyn Fn(ShardId) -> Duration + Send + Sync>;
 
 /// The sending side of a local shard's queue.
 #[derive(Debug, Clone)]
@@ -67,6 +67,8 @@ struct CallSlots {
     outstanding: usize,
     /// A lower bound on the timeouts of all pending calls.
     earliest: Option<Instant>,
+    /// The watchdog's next check. It plans none while no call is pending.
+    next_check: Option<Instant>,
 }
 
 /// A submitted call, and the channel that delivers its replies in order.
@@ -89,24 +91,27 @@ pub(crate) struct PendingCalls {
     slots: Mutex<CallSlots>,
     outbox: Mutex<UnsentStatements>,
     senders: Vec<ShardSender>,
+    /// Makes the watchdog plan its next check again.
+    watchdog: Arc<Notify>,
     /// This thread's forwarding connections to other nodes.
     pub(crate) links: Mutex<BTreeMap<NodeId, Link>>,
 }
 
 impl PendingCalls {
     /// Starts the reply task and the watchdog on this thread's runtime.
-    pub(crate) fn open(senders: Vec<ShardSender>, stale: StaleCheck) -> Arc<Self> {
+    pub(crate) fn open(senders: Vec<ShardSender>, fresh_for: FreshnessCheck) -> Arc<Self> {
         let (sender, answers) = mpsc::channel(OUTSTANDING_MAX);
         let calls = Arc::new(PendingCalls {
             inbox: Inbox { sender },
             slots: Mutex::default(),
             outbox: Mutex::default(),
             senders,
+            watchdog: Arc::default(),
             links: Mutex::default(),
         });
         let receive = Self::receive(Arc::downgrade(&calls), answers);
         runtime::spawn(runtime::vital::task("the reply task", receive));
-        let watch = Self::watch(Arc::downgrade(&calls), stale);
+        let watch = Self::watch(Arc::downgrade(&calls), fresh_for);
         runtime::spawn(runtime::vital::task("the deadline watch", watch));
         calls
     }
@@ -135,6 +140,9 @@ impl PendingCalls {
         let waiting =
             PendingCall { until, call: Arc::clone(&call), replies, missing: count, answer };
         slots.fill(slot.0, waiting);
+        if slots.next_check.is_none_or(|at| at > until + WATCH_INTERVAL) {
+            self.watchdog.notify_one();
+        }
         drop(slots);
         if needs_own_timer(sent_at, deadline) {
             runtime::spawn(PendingCalls::time_out_at(Arc::downgrade(self), slot, until));
@@ -228,17 +236,40 @@ impl PendingCalls {
     }
 
     /// The watchdog: fails calls that are late, or are queued for a shard that has lost its quorum.
-    async fn watch(calls: Weak<Self>, stale: StaleCheck) {
-        loop {
-            runtime::sleep(WATCH_INTERVAL).await;
-            let Some(calls) = calls.upgrade() else { return };
-            let paused: Vec<bool> =
-                calls.senders.iter().map(|sender| stale(sender.shard)).collect();
-            let mut slots = calls.slots.lock();
-            if slots.needs_scan(runtime::now(), &paused) {
-                slots.time_out(runtime::now(), &paused, &calls.senders);
+    async fn watch(calls: Weak<Self>, fresh_for: FreshnessCheck) {
+        while let Some(calls) = calls.upgrade() {
+            let (next, woken) = (calls.check(&fresh_for), Arc::clone(&calls.watchdog));
+            drop(calls);
+            match next {
+                Some(at) => runtime::timeout_at(at, woken.notified()).await.unwrap_or_default(),
+                None => woken.notified().await,
             }
         }
+    }
+
+    /// Runs the watchdog's check if it is due, and returns the time of the next one.
+    fn check(&self, fresh_for: &FreshnessCheck) -> Option<Instant> {
+        let fresh: Vec<_> = self.senders.iter().map(|sender| fresh_for(sender.shard)).collect();
+        let paused: Vec<_> = fresh.iter().map(Duration::is_zero).collect();
+        let (mut slots, now) = (self.slots.lock(), runtime::now());
+        let is_due = slots.next_check.take_if(|at| *at <= now).is_some();
+        if is_due && slots.needs_scan(now, &paused) {
+            slots.time_out(now, &paused, &self.senders);
+        }
+        if slots.outstanding == 0 {
+            slots.earliest = None;
+        }
+        let wait = slots.earliest.map(|at| fresh.into_iter().fold(time_between(now, at), Ord::min));
+        let needed = wait.map(|wait| now + wait.max(WATCH_INTERVAL));
+        slots.next_check = slots.next_check.into_iter().chain(needed).min();
+        slots.next_check
+    }
+}
+
+impl Drop for PendingCalls {
+    /// Ends the watchdog, which keeps the shards alive.
+    fn drop(&mut self) {
+        self.watchdog.notify_one();
     }
 }
 

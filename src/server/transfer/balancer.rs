@@ -64,7 +64,7 @@ impl Balancer {
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
             self.poll(runtime::now());
-            runtime::sleep(POLL_INTERVAL).await;
+            runtime::tick(POLL_INTERVAL).await;
         }
     }
 

@@ -19,10 +19,11 @@ use crate::server::ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
     ItemRef, Refusal, SettleStock, ShardId,
 };
+use crate::server::raft::AppliedState;
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::ShardHandle;
 
-/// The interval at which a leader checks for duties.
+/// The interval between polls while the shard has duties.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The delay before an unacknowledged transfer is repeated. The receiver usually settles it sooner.
 const DELIVER_AFTER: Duration = Duration::from_millis(40);
@@ -90,7 +91,10 @@ impl Delivery {
                 self.attempts = Attempts::default();
                 self.at = DutyCursor::default();
             }
-            runtime::sleep(POLL_INTERVAL).await;
+            let has_work = |AppliedState { ledger, .. }: &AppliedState| {
+                ledger.may_have_duties() || ledger.spread_changes().has_layouts()
+            };
+            self.shard.replica().next_poll(POLL_INTERVAL, has_work).await;
         }
     }
 

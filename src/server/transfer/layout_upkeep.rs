@@ -6,8 +6,8 @@ use crate::server::shard::ShardHandle;
 
 /// The most layouts that one poll caches or examines: about a millisecond of work.
 const LAYOUTS_PER_POLL: usize = 512;
-/// A full cache is searched for deleted items once in this many polls, about once a second.
-const EVICTION_POLLS: u32 = 100;
+/// A full cache is searched for deleted items once in this many polls, at least once a second.
+const EVICTION_POLLS: u32 = 20;
 
 /// Caches the layouts that have changed, and evicts those of deleted items from a full cache.
 #[derive(Debug, Default)]

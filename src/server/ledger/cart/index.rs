@@ -136,6 +136,10 @@ impl Ledger {
         owing.filter_map(|(at, _)| Some((*at, self.view_at(*at)?)))
     }
 
+    pub(crate) fn has_owing_carts(&self) -> bool {
+        !self.context.carts.owing.is_empty()
+    }
+
     /// Returns the number of [`Ledger::owing_carts`], and the time of the oldest debt.
     pub(crate) fn cart_backlog(&self) -> (usize, Option<UnixMs>) {
         let owing = &self.context.carts.owing;

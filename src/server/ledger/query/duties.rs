@@ -92,6 +92,11 @@ impl Ledger {
         Found::Duties(self.next_duties(DutyCursor { bucket: after, item }, limit).0)
     }
 
+    /// Returns false if [`Ledger::next_duties`] would find nothing.
+    pub(crate) fn may_have_duties(&self) -> bool {
+        !self.context.unsettled.is_empty() || !self.context.items_with_duties.is_empty()
+    }
+
     /// Returns the duties of up to `limit` buckets and `limit` items, and the next cursor. The
     /// cursor keeps blocked duties from starving later ones.
     #[doc(hidden)]

@@ -47,7 +47,7 @@ async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
             }
         }
         drop((controller, live));
-        runtime::sleep(POLL_INTERVAL).await;
+        runtime::tick(POLL_INTERVAL).await;
     }
 }
 
@@ -77,7 +77,7 @@ async fn renew_lease(access: Arc<AccessControl>, running: Weak<RunningNode>) {
         service.survey_access(false, runtime::now() + 2 * SURVEY_TIMEOUT).await;
         drop(service);
         let is_current = access.report(false).is_current;
-        runtime::sleep(if is_current { RENEW_INTERVAL } else { POLL_INTERVAL }).await;
+        runtime::tick(if is_current { RENEW_INTERVAL } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -103,7 +103,7 @@ async fn write_ledger(access: Arc<AccessControl>, running: Weak<RunningNode>) {
             }
         }
         drop(service);
-        runtime::sleep(POLL_INTERVAL).await;
+        runtime::tick(POLL_INTERVAL).await;
     }
 }
 

@@ -113,7 +113,7 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
             }
         }
         drop((controller, live));
-        runtime::sleep(QUERY_INTERVAL).await;
+        runtime::tick(QUERY_INTERVAL).await;
     }
 }
 
@@ -152,7 +152,7 @@ async fn follow(
             return controller.leave_cluster(why).await;
         }
         drop(controller);
-        runtime::sleep(POLL_INTERVAL).await;
+        runtime::tick(POLL_INTERVAL).await;
     }
 }
 
@@ -205,7 +205,7 @@ async fn poll_membership(
         }
         first = false;
         drop(live);
-        runtime::sleep(QUERY_INTERVAL).await;
+        runtime::tick(QUERY_INTERVAL).await;
     }
 }
 

@@ -83,7 +83,7 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
             Err(error) => tracing::warn!(%error, "could not read the free disk space"),
         }
         drop(live);
-        runtime::sleep(SPACE_EVERY).await;
+        runtime::tick(SPACE_EVERY).await;
     }
 }
 

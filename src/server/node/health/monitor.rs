@@ -89,7 +89,7 @@ async fn watch_clocks(running: Weak<RunningNode>) {
         // After a full restart the first leaders wait for clock agreement, so poll faster until
         // then.
         let pause = if clocks.agreed().is_some() { QUERY_INTERVAL } else { RETRY_INTERVAL };
-        runtime::sleep(pause).await;
+        runtime::tick(pause).await;
     }
 }
 
@@ -104,7 +104,7 @@ async fn watch_health(
     let mut vacancies = Vec::new();
     let mut hang = HangDetector::default();
     loop {
-        runtime::sleep(POLL_INTERVAL).await;
+        runtime::tick(POLL_INTERVAL).await;
         let Some(live) = running.upgrade() else { return };
         let health = live.log.health();
         let age = health.oldest_unsynced.unwrap_or_default();

@@ -27,7 +27,7 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
 
 async fn supervise(controller: Weak<NodeController>, running: Weak<RunningNode>, group: Group) {
     let cause = loop {
-        runtime::sleep(PROBE_EVERY).await;
+        runtime::tick(PROBE_EVERY).await;
         if running.strong_count() == 0 {
             return;
         }

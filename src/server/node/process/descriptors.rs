@@ -100,7 +100,7 @@ impl DescriptorBudget {
                     self.warn_if_short();
                 }
             }
-            runtime::sleep(REVIEW_EVERY).await;
+            runtime::tick(REVIEW_EVERY).await;
         }
     }
 

@@ -31,6 +31,6 @@ pub(crate) fn warm(bytes: u64) {
 pub(crate) async fn release_unused(node: Weak<NodeController>) {
     while node.strong_count() > 0 {
         drop(std::hint::black_box(Vec::<u8>::with_capacity(OWN_PAGE_BYTES)));
-        runtime::sleep(RELEASE_INTERVAL).await;
+        runtime::tick(RELEASE_INTERVAL).await;
     }
 }

@@ -11,7 +11,7 @@ use super::start::StartOptions;
 use crate::server::ledger::NodeId;
 use crate::server::peer::PeerError;
 use crate::server::raft::network::probe;
-use crate::server::runtime;
+use crate::server::runtime::{self, IDLE_TICK};
 
 /// The turns of each follower. In the first, another voter's lease may not have ended yet.
 const TURNS: usize = 2;
@@ -34,7 +34,13 @@ impl Group {
                     runtime::sleep(election_max).await;
                 }
             } else {
-                runtime::sleep(if silence < lease { lease - silence } else { lease }).await;
+                let wait = if silence < lease { lease - silence } else { lease };
+                let mut until = runtime::now() + wait;
+                if wait > IDLE_TICK {
+                    // An earlier look shares a wake-up, and usually finds the lease renewed.
+                    until = runtime::next_tick(until - IDLE_TICK, IDLE_TICK);
+                }
+                runtime::sleep_until(until).await;
             }
         }
     }

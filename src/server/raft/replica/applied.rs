@@ -1,14 +1,17 @@
-//! Lets requests wait until a replica has applied an entry.
+//! Lets requests and tasks wait until a replica has applied an entry.
 //!
 //! A `watch` channel wakes several waiters in a random order, which the simulator cannot replay. A
 //! `Notify` wakes them in a fixed one.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use super::Replica;
+use super::{AppliedState, Replica};
 use crate::server::ledger::LogIndex;
+use crate::server::runtime;
 use crate::server::storage::LogPosition;
 
 /// A view of a replica's applied index. It does not keep the replica alive.
@@ -37,6 +40,30 @@ impl AppliedIndex {
 impl Replica {
     pub(crate) fn applied_index(&self) -> AppliedIndex {
         AppliedIndex { position: self.progress(), advanced: Arc::clone(&self.advanced) }
+    }
+
+    /// Waits for a background task's next poll: at most `interval` from the moment when the state
+    /// has work for it, and otherwise until the idle tick.
+    pub(crate) async fn next_poll(
+        &self,
+        interval: Duration,
+        has_work: impl Fn(&AppliedState) -> bool,
+    ) {
+        if has_work(&self.read()) {
+            return runtime::sleep(interval).await;
+        }
+        // Entries are applied on the task's own thread, so none can pass unnoticed.
+        let mut idle = pin!(runtime::tick(runtime::IDLE_TICK));
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut idle => return,
+                () = self.advanced.notified() => {}
+            }
+            if has_work(&self.read()) {
+                return runtime::tick(interval).await;
+            }
+        }
     }
 
     pub(super) fn announce_applied(&self, position: Option<LogPosition>) {

@@ -57,7 +57,7 @@ impl Harness {
         alone.apply(&[define(item(1), total)]).await;
         let (handle, batcher, deliveries) =
             assemble(alone.group.clone(), limits, Arc::new(|| None), Default::default());
-        let calls = PendingCalls::open(vec![handle.sender.clone()], Arc::new(|_| false));
+        let calls = PendingCalls::open(vec![handle.sender.clone()], Arc::new(|_| Duration::MAX));
         let proposals = FuturesUnordered::new();
         Harness { alone, handle, batcher, deliveries, proposals, calls }
     }
