@@ -74,13 +74,16 @@ pub(super) enum Workload {
     Seats,
     /// Carts of three items beside single holds, and a race of crossing carts (see --only).
     Carts,
-    /// An ordinary shop: the highest rate of orders whose p99 stays under 50 ms.
+    /// An ordinary shop: the highest rate of orders whose p99 stays under 50 ms. With --shop it
+    /// sells through /v1/orders, otherwise as single holds and carts.
     Shop,
 }
 
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
   holdfast bench shop --shop --cluster 3
+  holdfast bench shop --shop --cluster 3 --client-batching --duration 3 \\
+      --against 'shop --shop --cluster 3 --client-unbatched'
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
   holdfast bench --items 100 --cluster 3 --against unary
@@ -136,6 +139,9 @@ pub(super) struct Bench {
     /// number of callers, who share one client on each thread.
     #[arg(long)]
     client_batching: bool,
+    /// As --client-batching, but the client sends each call in a request of its own.
+    #[arg(long, conflicts_with = "client_batching")]
+    client_unbatched: bool,
     /// Total units of each new item; for `seats`, at most 4,096,000.
     #[arg(long, value_parser = quantity, default_value = "1000000000000")]
     total: u64,
@@ -176,7 +182,8 @@ pub(super) struct Bench {
     /// Start a local cluster with this many nodes, and stop it afterwards.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u16).range(1..=7))]
     cluster: Option<u16>,
-    /// Found the local cluster with --shop: all items of a tenant share a shard.
+    /// Found the local cluster with --shop: all items of a tenant share a shard. The `shop`
+    /// workload then sells through /v1/orders.
     #[arg(long, requires = "cluster")]
     shop: bool,
     /// Number of shards of the local cluster.
@@ -193,6 +200,8 @@ pub(super) struct Bench {
     compare_empty: bool,
     /// Compare with a second workload, given with its flags as one argument. Each gets its own
     /// --cluster and the whole --duration, in turns of a quarter of a second. Reports the ratio.
+    /// The waiting cluster keeps running, which lowers both rates. `shop` runs unpaced here, and
+    /// each order counts as two decisions.
     #[arg(long, value_name = "WORKLOAD", allow_hyphen_values = true)]
     against: Option<String>,
     /// Number of open dashboards whose requests the leader serves beside the load.
@@ -240,6 +249,11 @@ impl Bench {
         self.is_spread() || self.items > 1
     }
 
+    /// Returns whether the load calls the Rust client.
+    fn uses_client(&self) -> bool {
+        self.client_batching || self.client_unbatched
+    }
+
     /// Returns these options with a new directory below `--data`, for one of several clusters.
     fn with_own_data(&self) -> Bench {
         let data = self.data.as_ref().map(|dir| dir.join(format!("{:08x}", rand::random::<u32>())));
@@ -250,11 +264,13 @@ impl Bench {
     fn check_flags(&self) -> Result<(), CliError> {
         use Workload::{Carts, Empty, Preload, Resize, Restart, Rolling, Seats, SoldOut, Tail};
         let mode = self.mode;
+        let takes_client =
+            matches!(mode, Workload::Unary | SoldOut | Tail | Carts | Workload::Shop);
         let rule = if self.items > 1 && matches!(mode, Tail | Empty | Rolling | Resize) {
             "this measurement uses one item: omit --items"
-        } else if self.client_batching && !matches!(mode, Workload::Unary | SoldOut | Tail | Carts)
-        {
-            "--client-batching works with `unary`, `sold-out`, `tail` and `carts`"
+        } else if self.uses_client() && !takes_client {
+            "--client-batching works with `unary`, `sold-out`, `tail`, `carts` and `shop`, as does \
+             --client-unbatched"
         } else if self.dashboards > 0 && matches!(mode, Empty | Rolling | Workload::Waiting) {
             "this measurement takes no --dashboards"
         } else if !self.only.is_empty() && !matches!(mode, Seats | Carts) {
@@ -271,6 +287,7 @@ impl Bench {
 
     pub(super) async fn run(mut self, mut global: GlobalArgs) -> Result<(), CliError> {
         self.check_flags()?;
+        shop::prepare(&mut self)?;
         let _secrets = security::prepare(&mut self, &mut global)?;
         // Ctrl-C drops the run, which kills a local cluster.
         tokio::select! {

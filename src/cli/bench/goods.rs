@@ -1,4 +1,4 @@
-//! The goods of a load (counted units, seats or carts), and the halls that seats are in.
+//! The goods of a load (counted units, seats, carts or orders), and the halls that seats are in.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
@@ -29,6 +29,8 @@ pub(super) enum Goods {
     /// One unit each of [`CART_ITEMS`] items.
     Carts,
     /// One unit of a popular item, or in every third placement of [`CART_ITEMS`] such items.
+    HoldsAndCarts,
+    /// The same units, as the lines of an order.
     Orders,
 }
 
@@ -36,13 +38,17 @@ impl Goods {
     pub(super) fn hall_seats(self) -> Option<u64> {
         match self {
             Goods::NamedSeats(seats) | Goods::BestSeats(seats) => Some(seats),
-            Goods::Counted | Goods::Carts | Goods::Orders => None,
+            Goods::Counted | Goods::Carts | Goods::HoldsAndCarts | Goods::Orders => None,
         }
     }
 
-    /// Returns the index of the item that placement `number` is on.
+    fn is_shop_mix(self) -> bool {
+        matches!(self, Goods::HoldsAndCarts | Goods::Orders)
+    }
+
+    /// Returns the index of the first item of placement `number`.
     pub(super) fn item(self, number: u64, items: u64) -> u64 {
-        if self != Goods::Orders {
+        if !self.is_shop_mix() {
             return number % items;
         }
         // Zipf's law: item k sells about 1/k as often as the first.
@@ -50,9 +56,9 @@ impl Goods {
         ((items as f64 + 1.0).powf(share) as u64).clamp(1, items) - 1
     }
 
-    /// Returns the indexes of the items of its lines. A cart needs [`CART_ITEMS`] `items`.
+    /// Returns the indexes of its further items. A cart needs [`CART_ITEMS`] `items`.
     pub(super) fn lines(self, number: u64, items: u64) -> Vec<u64> {
-        if !(self == Goods::Carts || (self == Goods::Orders && number.is_multiple_of(3))) {
+        if !(self == Goods::Carts || (self.is_shop_mix() && number.is_multiple_of(3))) {
             return Vec::new();
         }
         let mut all = vec![self.item(number, items)];

@@ -46,7 +46,7 @@ pub(super) struct LoadPlan {
     /// Sends each single placement directly to the leader of its buyer's bucket.
     pub(super) routes: Option<Arc<BuyerRoutes>>,
     pub(super) tls: Option<LoadTls>,
-    /// With `--client-batching`, the client of each thread.
+    /// With `--client-batching` or `--client-unbatched`, the client of each thread.
     pub(super) clients: Vec<Client>,
     /// A request to repeat instead of placing holds.
     pub(super) read: Option<Vec<u8>>,

@@ -223,7 +223,8 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Goods::NamedSeats(_) => ", named seats",
         Goods::BestSeats(_) => ", best seats",
         Goods::Carts => ", carts",
-        Goods::Orders => ", a third of them carts",
+        Goods::HoldsAndCarts => ", a third of them carts",
+        Goods::Orders => ", through /v1/orders, a third of them with three lines",
     };
     if bench.items > 1 {
         text += &format!(", {} items", bench.items);
@@ -237,8 +238,13 @@ pub(super) fn describe_run(bench: &Bench) -> String {
     text += if bench.tls { ", TLS" } else { "" };
     text += if bench.token { ", a token" } else { "" };
     let nodes = bench.cluster.map(|nodes| format!(", {nodes} nodes on this machine"));
-    let senders =
-        if bench.client_batching { "callers of the batching client" } else { "connections" };
+    let senders = if bench.client_batching {
+        "callers of the batching client"
+    } else if bench.client_unbatched {
+        "callers of the client without batching"
+    } else {
+        "connections"
+    };
     format!("{text}, {} {senders}{}", bench.connections, nodes.unwrap_or_default())
 }
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use super::goods::{Goods, seat_id};
 use super::items::item_name;
 use super::tally::{KeyRange, LoadTally};
-use crate::client::{Credentials, NewHold, path_segment};
+use crate::client::{Credentials, NewHold, Purchase, Selection, path_segment};
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
 pub(super) const TTL_MS: u64 = 3_600_000;
@@ -77,7 +77,7 @@ impl RequestWriter {
         RequestWriter { goods, items, ..self }
     }
 
-    /// Returns the items of the lines of placement `number`.
+    /// Returns the items of placement `number`, without the first.
     pub(super) fn lines(&self, number: u64) -> impl ExactSizeIterator<Item = String> {
         self.goods.lines(number, self.items).into_iter().map(|index| item_name(&self.item, index))
     }
@@ -118,6 +118,30 @@ impl RequestWriter {
         NewHold { ttl_ms, region, ..NewHold::new(1, self.buyer(number)) }
     }
 
+    /// Returns placement `number` of a shop for the client library.
+    pub(super) fn purchase(&self, number: u64) -> Purchase {
+        let (first, buyer) = (self.item(number), self.buyer(number));
+        let mut purchase = if self.goods == Goods::Orders {
+            Purchase::order(buyer).with_line(first, Selection::any(1))
+        } else {
+            Purchase::of(first, Selection::any(1), buyer)
+        };
+        purchase.ttl_ms = Some(TTL_MS);
+        self.lines(number).fold(purchase, |all, item| all.with_line(item, Selection::any(1)))
+    }
+
+    /// Returns the path of the receipt of placement `number`.
+    pub(super) fn receipt_path(&self, number: u64) -> String {
+        let scope = if self.goods == Goods::Orders {
+            "order=true".to_owned()
+        } else {
+            format!("item={}", path_segment(&self.item(number)))
+        };
+        let (key, buyer) = (self.key(number), self.buyer(number));
+        let region = self.region(number).map(|region| format!("&region={region}"));
+        format!("/v1/receipts/{key}?{scope}&buyer={buyer}{}", region.unwrap_or_default())
+    }
+
     /// Returns the buyer of operation `number`.
     pub(super) fn buyer(&self, number: u64) -> String {
         format!("b{}", self.buyer_number(number))
@@ -145,7 +169,7 @@ impl RequestWriter {
                 region.map(|region| format!(",\"region\":\"{region}\"")).unwrap_or_default()
             }
             Goods::NamedSeats(seats) => [",\"units\":[\"", &seat_id(number, seats), "\"]"].concat(),
-            Goods::Carts | Goods::Orders => {
+            Goods::Carts | Goods::HoldsAndCarts | Goods::Orders => {
                 let line = |item| format!(r#"{{"item":"{item}","quantity":1}}"#);
                 let lines = Vec::from_iter(self.lines(number).map(line)).join(",");
                 if lines.is_empty() { lines } else { format!(",\"lines\":[{lines}]") }
@@ -158,8 +182,11 @@ impl RequestWriter {
         format!("GET {path}{}\r\n", self.head).into_bytes()
     }
 
-    /// Writes a placement of one unit.
+    /// Writes a placement of one unit of each of its items.
     pub(super) fn place(&self, number: u64, out: &mut Vec<u8>) {
+        if self.goods == Goods::Orders {
+            return self.place_order(number, out);
+        }
         let (buyer, extra) = (self.buyer_number(number), self.extra_member(number));
         let length = PLACE_BODY_BYTES + digits(buyer) + digits(TTL_MS) + extra.len();
         out.clear();
@@ -170,6 +197,19 @@ impl RequestWriter {
             out,
             "/holds{}idempotency-key: {}-{number}\r\ncontent-length: {length}\r\n\r\n\
              {{\"quantity\":1,\"buyer\":\"b{buyer}\",\"ttl_ms\":{TTL_MS}{extra}}}",
+            self.head, self.key_prefix
+        )
+        .expect("a Vec takes every write");
+    }
+
+    fn place_order(&self, number: u64, out: &mut Vec<u8>) {
+        let body = serde_json::to_string(&self.purchase(number)).expect("a purchase is JSON");
+        let length = body.len();
+        out.clear();
+        write!(
+            out,
+            "POST /v1/orders{}idempotency-key: {}-{number}\r\n\
+             content-length: {length}\r\n\r\n{body}",
             self.head, self.key_prefix
         )
         .expect("a Vec takes every write");
@@ -330,6 +370,21 @@ mod tests {
             assert!(field_of_head(&head, "idempotency-key").ends_with(&format!("-{number}")));
             assert_eq!(body["buyer"], requests(1).buyer(number));
             assert_eq!(body["quantity"], 1);
+        }
+    }
+
+    #[test]
+    fn order_has_every_item_as_a_line_and_its_receipt_names_none() {
+        let (requests, mut out) = (requests(1).selling(Goods::Orders, 5), Vec::new());
+        for (number, lines) in [(2, 1), (6, 3)] {
+            requests.place(number, &mut out);
+            let (head, body) = split(&out);
+            assert!(head.starts_with("POST /v1/orders HTTP/1.1\r\n"), "{head}");
+            assert_eq!(body["lines"].as_array().map(Vec::len), Some(lines));
+            assert_eq!(body["lines"][0]["item"], requests.item(number));
+            let key = field_of_head(&head, "idempotency-key");
+            let path = format!("/v1/receipts/{key}?order=true&buyer=b{number}");
+            assert_eq!(requests.receipt_path(number), path);
         }
     }
 

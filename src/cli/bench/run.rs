@@ -65,9 +65,9 @@ pub(super) async fn routed_plan(testbed: &Testbed<'_>) -> Result<LoadPlan, CliEr
     if bench.spans_shards() && plan.routes.is_none() {
         plan.requests = plan.requests.forwarded();
     }
-    if bench.client_batching {
+    if bench.uses_client() {
         for _ in 0..bench.threads {
-            plan.clients.push(testbed.selling_client().await?);
+            plan.clients.push(testbed.selling_client().await?.with_batching(bench.client_batching));
         }
     }
     Ok(plan)

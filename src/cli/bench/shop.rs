@@ -1,9 +1,12 @@
 //! `holdfast bench shop`: the highest steady rate of orders at which 99 in 100 take under 50 ms.
 //!
-//! Each order is placed and confirmed with a request of its own, through any node. The search
+//! Each order is placed and then confirmed, through any node or through the Rust client. The search
 //! begins at the rate of an unpaced load, or at `--rate`, and falls in steps. A rate that passes a
 //! short trial must then pass one of the whole duration. Each trial opens its connections in a
 //! warm-up.
+//!
+//! Only a cluster that the run founds with `--shop` gets `/v1/orders`. Any other gets the same
+//! items as single holds and carts: its schema may lack orders, and its order book may be in use.
 
 use std::time::Duration;
 
@@ -16,7 +19,7 @@ use super::report::{BenchReport, describe_run};
 use super::tally::{IDS_MAX, LoadTally};
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
-use super::{Bench, run};
+use super::{Bench, Workload, run};
 use crate::cli::output::format::{duration, grouped, millis};
 use crate::cli::{CliError, GlobalArgs};
 
@@ -70,13 +73,22 @@ impl RateSearch<'_> {
     }
 }
 
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+/// Checks the flags of `shop`, and chooses its goods and nodes. Leaves other workloads unchanged.
+pub(super) fn prepare(bench: &mut Bench) -> Result<(), CliError> {
+    if bench.mode != Workload::Shop {
+        return Ok(());
+    }
     if bench.items < CART_ITEMS || bench.is_spread() || bench.kill_leader || bench.compare_empty {
         let flags = "--buckets, --regions, --kill-leader and --compare-empty";
         let rule = format!("`shop` needs at least {CART_ITEMS} --items, and takes none of {flags}");
         return Err(CliError::Usage(rule));
     }
-    let bench = &Bench { goods: Goods::Orders, any_node: true, ..bench.clone() };
+    bench.goods = if bench.shop { Goods::Orders } else { Goods::HoldsAndCarts };
+    bench.any_node = bench.any_node || !bench.uses_client();
+    Ok(())
+}
+
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
     let testbed = Box::pin(Testbed::open(bench, global)).await?;
     let (plan, pids) = (run::routed_plan(&testbed).await?, testbed.pids());
     let mut search = RateSearch { testbed, plan, all: LoadTally::new(IDS_MAX) };

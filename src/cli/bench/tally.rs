@@ -28,7 +28,7 @@ pub(super) struct LoadTally {
     pub(super) unknown: Vec<KeyRange>,
     /// Holds acknowledged in the whole run.
     pub(super) placed: u64,
-    /// The lines of those holds.
+    /// The units of those holds beyond the first of each.
     pub(super) lines: u64,
     /// In `shop`, the time from the moment when an order was due to its confirmation.
     pub(super) orders: Latencies,

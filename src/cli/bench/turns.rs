@@ -2,6 +2,9 @@
 //!
 //! A machine's speed drifts by more than most differences between two settings. It hardly drifts
 //! within a second, so the ratio of neighbouring turns is steady where that of two runs is not.
+//!
+//! A waiting cluster is not suspended, because a turn is as long as an election timeout. Its idle
+//! work and its checkpoints take CPU time from the other load, so only the ratio is a result.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +21,7 @@ use super::machine::CpuReading;
 use super::report::{OTHERS_MAX, describe_run, per_second, rounded};
 use super::tally::LoadTally;
 use super::testbed::Testbed;
-use super::{Bench, Workload, run, security};
+use super::{Bench, Workload, run, security, shop};
 use crate::cli::error::usage_cause;
 use crate::cli::output::progress::bar;
 use crate::cli::{CliError, GlobalArgs};
@@ -193,14 +196,16 @@ fn parse(arguments: &str, first: &Bench) -> Result<Bench, CliError> {
     }
     let other = Bench::from_arg_matches(&matches).map_err(malformed)?;
     let (cluster, data) = (other.cluster.or(first.cluster), other.data.clone());
-    let other = Bench { cluster, data: data.or_else(|| first.data.clone()), ..other };
+    let mut other = Bench { cluster, data: data.or_else(|| first.data.clone()), ..other };
     other.check_flags()?;
+    shop::prepare(&mut other)?;
     for bench in [first, &other] {
-        use Workload::{Batch, LifeCycle, NotAdmitted, SoldOut, Unary};
-        let is_steady = matches!(bench.mode, Unary | Batch | SoldOut | NotAdmitted | LifeCycle);
+        use Workload::{Batch, LifeCycle, NotAdmitted, Shop, SoldOut, Unary};
+        let is_steady =
+            matches!(bench.mode, Unary | Batch | SoldOut | NotAdmitted | LifeCycle | Shop);
         if !is_steady || bench.kill_leader || bench.compare_empty || other.against.is_some() {
-            let rule = "--against compares two of `unary`, `batch`, `sold-out`, `not-admitted` \
-                        and `life-cycle`, without --kill-leader and --compare-empty";
+            let rule = "--against compares two of `unary`, `batch`, `sold-out`, `not-admitted`, \
+                        `life-cycle` and `shop`, without --kill-leader and --compare-empty";
             return Err(CliError::Usage(rule.into()));
         }
     }

@@ -33,7 +33,7 @@ const IN_FLIGHT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(super) struct BenchVerdict {
     pub(super) audit: Value,
-    /// Units held or sold that the tally does not count: earlier holds, and the lines of carts.
+    /// Units held or sold that the tally does not count: earlier holds, and further lines.
     pub(super) before: u64,
     /// Unknown keys that created a hold.
     pub(super) unknown_made: u64,
@@ -58,14 +58,7 @@ impl BenchVerdict {
         let numbers = tally.unknown.iter().flat_map(|keys| keys.first..keys.first + keys.count);
         for number in numbers.take(UNKNOWN_LOOKUPS_MAX as usize) {
             indicator.inc(1);
-            let region = requests.region(number).map(|region| format!("&region={region}"));
-            let path = format!(
-                "/v1/receipts/{}?item={}&buyer={}{}",
-                requests.key(number),
-                path_segment(&requests.item(number)),
-                requests.buyer(number),
-                region.unwrap_or_default()
-            );
+            let path = requests.receipt_path(number);
             if made_a_hold(&testbed.client, &path).await? {
                 self.unknown_made += 1;
                 self.before += requests.lines(number).len() as u64;
@@ -87,13 +80,16 @@ impl BenchVerdict {
         let stride = tally.ids.len().div_ceil(LOOKUPS_MAX).max(1);
         let sample: Vec<_> = tally.ids.iter().step_by(stride).collect();
         let indicator = bar(sample.len() as u64, "looking up acknowledged holds");
+        // `shop` keeps only the ids of confirmed orders.
+        let may_be_held = testbed.bench.mode != Workload::Shop;
         for id in sample {
             self.looked_up += 1;
             indicator.inc(1);
             match testbed.client.get(&format!("/v1/holds/{}", path_segment(id))).await {
                 Ok(answer) => {
                     let state = answer.body["state"].as_str().unwrap_or("?");
-                    if !matches!(state, "held" | "sold") {
+                    let is_intact = state == "sold" || (may_be_held && state == "held");
+                    if !is_intact {
                         self.faults.push(format!("the acknowledged hold {id} is {state}"));
                     }
                 }

@@ -19,6 +19,8 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
         ("unary --itmes 3", "--itmes"),
         ("restart", "compares two of"),
         ("--duration 9", "outside"),
+        ("shop --items 2", "at least 3"),
+        ("batch --client-unbatched", "works with"),
     ] {
         let refused = compare(&[], against);
         assert!(
@@ -26,6 +28,27 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
             "{}",
             refused.output()
         );
+    }
+}
+
+#[test]
+fn shop_takes_turns_with_and_without_the_client_and_its_batching() {
+    let small = "shop --cluster 1 --items 5 --connections 8";
+    for (first, second, named) in [
+        ("--client-batching", "--shop --client-unbatched", "without batching"),
+        ("--token", "--client-batching", "carts"),
+    ] {
+        let line = format!("bench {small} --shop {first} --duration 0.5 --warm-up 0 --json");
+        let against = format!("{small} {second}");
+        let words = Vec::from_iter(line.split(' ').chain(["--against", against.as_str()]));
+        let done = holdfast_with_cluster(&words);
+        assert_eq!(done.code, Some(0), "{}", done.output());
+        let report: Value = serde_json::from_str(&done.stdout).expect("the output is JSON");
+        assert!(report["what"].as_str().is_some_and(|it| it.contains("/v1/orders")), "{report}");
+        assert!(report["against"].as_str().is_some_and(|it| it.contains(named)), "{report}");
+        for rate in ["decisions_per_s", "against_per_s"] {
+            assert!(report[rate].as_u64() > Some(0), "{report}");
+        }
     }
 }
 

@@ -52,12 +52,14 @@ impl Worker {
 
     /// Sends requests until the load is over, and returns their tally.
     pub(super) async fn run(mut self, client: Option<Client>) -> LoadTally {
-        if let Some(client) = client {
-            self.place_through(&client).await;
-            return self.tally;
-        }
         let shared = Arc::clone(&self.shared);
         let mode = shared.plan.mode;
+        if let Some(client) = &client
+            && mode != Workload::Shop
+        {
+            self.place_through(client).await;
+            return self.tally;
+        }
         while let Some(_permit) = shared.next_request().await {
             if shared.plan.read.is_some() {
                 self.read().await;
@@ -66,7 +68,7 @@ impl Worker {
             } else if mode == Workload::LifeCycle {
                 self.life_cycle().await;
             } else if mode == Workload::Shop {
-                self.order().await;
+                self.order(client.as_ref()).await;
             } else if let Some(id) = self.place(shared.take_keys(1)).await {
                 self.tally.keep(&id);
             }
@@ -300,7 +302,7 @@ impl Worker {
 
     /// Waits until the next order is due, then places and confirms it. Its time counts from then,
     /// so a wait for a free connection is included.
-    async fn order(&mut self) {
+    async fn order(&mut self, client: Option<&Client>) {
         let (key, plan) = (self.shared.take_keys(2), &self.shared.plan);
         let after = |rate| Duration::from_secs_f64(((key - plan.first_key) / 2) as f64 / rate);
         let begun = self.shared.measure_from - plan.warm_up;
@@ -308,16 +310,27 @@ impl Worker {
         if plan.rate.is_some() {
             sleep_until(due.min(self.shared.until)).await;
         }
-        if due < self.shared.until
-            && let Some(id) = self.place(key).await
-            && self.change(&id, "confirm", key + 1).await
-        {
+        if due >= self.shared.until {
+            return;
+        }
+        let sold = match client {
+            Some(client) => Box::pin(self.sell_through(client, key)).await,
+            None => self.sell(key).await,
+        };
+        if let Some(id) = sold {
             if due >= self.shared.measure_from {
                 self.tally.orders.record(now() - due);
             }
             self.tally.confirmed += 1;
             self.tally.keep(&id);
         }
+    }
+
+    /// Places an order and confirms it. Returns its id if both were acknowledged.
+    async fn sell(&mut self, key: u64) -> Option<String> {
+        let id = self.place(key).await?;
+        let is_sold = self.change(&id, "confirm", key + 1).await;
+        is_sold.then_some(id)
     }
 
     /// Changes a hold. Returns whether the change was acknowledged.

@@ -1,9 +1,9 @@
-//! `--client-batching`: a worker that calls the client library instead of owning a connection.
+//! A worker that calls the client library instead of owning a connection.
 
 use super::Worker;
 use crate::cli::bench::tally::KeyRange;
-use crate::client::{Client, HoldOrder, Placing, Selection};
-use crate::server::runtime::now;
+use crate::client::{CallError, Client, ConfirmOptions, HoldOrder, Placing, Selection};
+use crate::server::runtime::{Instant, now};
 
 impl Worker {
     /// Places single units or carts through a shared client until the load is over.
@@ -46,6 +46,46 @@ impl Worker {
                 }
                 Placing::Invalid(message) => return self.tally.fault(message),
             }
+        }
+    }
+
+    /// Places an order and confirms it. Returns its id if both were acknowledged.
+    pub(super) async fn sell_through(&mut self, client: &Client, number: u64) -> Option<String> {
+        let shared = self.shared.clone();
+        let requests = &shared.plan.requests;
+        let (purchase, key, begun) = (requests.purchase(number), requests.key(number), now());
+        let placed = client.reserve(&purchase, &key, client.deadline()).await;
+        if matches!(placed, Err(CallError::Unknown { .. })) {
+            self.tally.unknown.push(KeyRange { first: number, count: 1 });
+        }
+        let id = placed.map_err(|error| self.record_error(begun, &error)).ok()?.id;
+        self.granted(&(begun..now()), 1, 1);
+        self.tally.lines += requests.lines(number).len() as u64;
+
+        let (options, key, begun) = (ConfirmOptions::default(), requests.key(number + 1), now());
+        if let Err(error) = client.confirm(&id, &options, &key, client.deadline()).await {
+            self.tally.unknown_changes += u64::from(matches!(error, CallError::Unknown { .. }));
+            self.record_error(begun, &error);
+            return None;
+        }
+        self.measure(&(begun..now()), 1);
+        Some(id)
+    }
+
+    /// Records a definite failure of a call. The caller records an unknown outcome.
+    fn record_error(&mut self, begun: Instant, error: &CallError) {
+        match error {
+            CallError::Refused(problem) if matches!(problem.status, 409 | 410) => {
+                self.refused(&(begun..now()), &problem.slug);
+            }
+            CallError::Refused(problem) if problem.status == 429 => {
+                self.tally.refused(&problem.slug, 1);
+            }
+            CallError::Refused(_) | CallError::Invalid(_) => {
+                self.tally.fault(format!("an order failed with {error}"));
+            }
+            CallError::Unavailable(_) => self.tally.refused("gave up", 1),
+            CallError::Unknown { .. } => {}
         }
     }
 }
