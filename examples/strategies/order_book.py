@@ -21,6 +21,7 @@ from servers import Cluster, Failure
 from shops import HoldfastShop, Load
 
 SEARCHES = 1_000
+PAGE = 100
 
 
 def compare_rates(cluster: Cluster, turns: int, seconds: int) -> None:
@@ -70,6 +71,23 @@ def search(url: str, orders: int) -> None:
     print(f"search ms: p50 {median(ms):.1f}, p99 {sorted(ms)[SEARCHES * 99 // 100]:.1f}")
 
 
+def list_to_ship(url: str, orders: int) -> None:
+    """Times the first pages of orders to ship. Raises `Failure` unless each has new orders."""
+    ms, cursor, seen = [], "", set[str]()
+    for _ in range(min(SEARCHES, orders // PAGE)):
+        began = time.monotonic()
+        with servers.DIRECT.open(f"{url}/v1/orders?unshipped=true&limit={PAGE}{cursor}") as answer:
+            body = answer.read()
+        ms.append((time.monotonic() - began) * 1000)
+        page = json.loads(body)
+        ids = {order["id"] for order in page["orders"]}
+        if not ids or ids & seen:
+            raise Failure(f"after {len(seen)} orders to ship, a page is empty or repeats one")
+        seen |= ids
+        cursor = f"&cursor={page.get('next_cursor')}"
+    print(f"page to ship ms: p50 {median(ms):.1f}, p99 {sorted(ms)[len(ms) * 99 // 100]:.1f}")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
@@ -87,6 +105,8 @@ def main() -> None:
     with servers.cluster(options.dir, path, shards=shards, slots=8, nodes=1) as cluster:
         fill(cluster, batches, options.lines)
         search(cluster.urls, batches * BATCH)
+        if shards in (None, 1):
+            list_to_ship(cluster.urls, batches * BATCH)
 
 
 if __name__ == "__main__":

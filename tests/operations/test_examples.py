@@ -121,3 +121,4 @@ def test_full_order_book_finds_each_order(binary: Path) -> None:
     done = run([sys.executable, "strategies/order_book.py", *flags, str(binary)])
     assert done.returncode == 0, done.stdout
     assert "of a cart's rate" in done.stdout and "search ms" in done.stdout
+    assert "page to ship ms" in done.stdout
