@@ -114,6 +114,16 @@ impl LedgerContext {
         }
     }
 
+    /// Returns false in the tests' twin, against which the faster paths are compared.
+    #[inline]
+    pub(super) fn takes_shortcuts(&self) -> bool {
+        #[cfg(test)]
+        if self.one_by_one {
+            return false;
+        }
+        true
+    }
+
     /// Hashes one record: its name, followed by the bytes that `encode` appends.
     pub(super) fn hash(&mut self, name: PageId, encode: impl FnOnce(&mut Vec<u8>)) -> u128 {
         self.scratch.clear();

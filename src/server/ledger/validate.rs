@@ -1,6 +1,6 @@
 //! Validates the fields of commands, independently of the HTTP layer and of ledger state.
 
-use super::cart::is_line_key;
+use super::cart::{UNPLACED_LINE_KEY, is_line_key};
 use super::{Answer, Definition, HoldRules, KeyScope, NameRef, Obstacle, QUANTITY_MAX, Refusal};
 use crate::server::printable::is_printable;
 
@@ -81,7 +81,11 @@ pub(super) fn placing(region: Option<&str>, buyer: Option<&str>, key: &str) -> C
     if let Some(buyer) = buyer {
         wide_name("buyer", buyer)?;
     }
-    if is_key(key) || is_line_key(key) { Ok(()) } else { self::key(key) }
+    if key == UNPLACED_LINE_KEY || is_key(key) || is_line_key(key) {
+        Ok(())
+    } else {
+        self::key(key)
+    }
 }
 
 /// Validates a hold's reference or reason.

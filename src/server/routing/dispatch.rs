@@ -141,10 +141,11 @@ impl Router {
         handle.meter.forwarded(count);
         let statements: Vec<_> =
             statements.into_iter().map(|one| (one.statement, one.consistency)).collect();
+        let schema = handle.replica.schema.version();
         let replies = match Recorder::current() {
-            None => forward(&link, shard, &statements, deadline).await,
+            None => forward(&link, shard, &statements, deadline, schema).await,
             Some(recorder) => {
-                let (began, schema) = (runtime::now(), handle.replica.schema.version());
+                let began = runtime::now();
                 let (replies, timings) =
                     Box::pin(forward_traced(&link, shard, &statements, deadline, schema)).await;
                 recorder.hop(leader.node, shard, began, timings);

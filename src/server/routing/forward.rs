@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::compact::{CompactReply, CompactStatement};
 use crate::server::codec;
 use crate::server::ledger::{PauseReason, SchemaVersion, ShardId};
 use crate::server::peer::{Link, PeerError};
@@ -20,6 +20,8 @@ use crate::server::trace::SpanTimings;
 pub const FORWARD_FRAME: u16 = 32;
 /// As [`FORWARD_FRAME`], but the leader's timings follow its replies.
 pub(crate) const TRACED_FORWARD_FRAME: u16 = 48;
+/// As [`FORWARD_FRAME`], in the forms of `compact.rs`. From schema version 8 on.
+pub(crate) const COMPACT_FORWARD_FRAME: u16 = 49;
 
 /// A request to the leader of a shard, as it travels between nodes.
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,6 +38,10 @@ impl<T: Serialize> ShardEnvelope<T> {
         codec::encode_in_one_pass(&ShardEnvelope { left_ms, shard, request }).ok().map(Bytes::from)
     }
 
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> ShardEnvelope<U> {
+        ShardEnvelope { left_ms: self.left_ms, shard: self.shard, request: convert(self.request) }
+    }
+
     /// Returns the deadline on the receiver's clock, at most one minute from now.
     pub(crate) fn deadline(&self) -> Instant {
         runtime::now() + Duration::from_millis(self.left_ms.min(60_000))
@@ -48,8 +54,21 @@ pub(crate) async fn forward(
     shard: ShardId,
     statements: &[(Statement, Consistency)],
     deadline: Instant,
+    schema: SchemaVersion,
 ) -> Vec<Reply> {
-    one_for_each(exchange(link, FORWARD_FRAME, shard, statements, deadline).await, statements)
+    let may_be_cart = matches!(statements, [(Statement::Command(first), _), ..]
+        if first.has_options() || !first.is_place());
+    if !may_be_cart || schema < SchemaVersion::EIGHTH {
+        let response = exchange(link, FORWARD_FRAME, shard, statements, deadline).await;
+        return one_for_each(response.and_then(|bytes| decode(&bytes)), statements);
+    }
+    let compact = Vec::from_iter(statements.iter().map(|it| (CompactStatement::of(&it.0), it.1)));
+    let response = exchange(link, COMPACT_FORWARD_FRAME, shard, compact, deadline).await;
+    let replies = response.and_then(|bytes| {
+        let replies: Vec<CompactReply<'_>> = decode(&bytes)?;
+        Ok(replies.into_iter().map(CompactReply::into_reply).collect())
+    });
+    one_for_each(replies, statements)
 }
 
 /// As [`forward`], with the leader's timings if every member can return them. An older build would
@@ -62,32 +81,33 @@ pub(super) async fn forward_traced(
     schema: SchemaVersion,
 ) -> (Vec<Reply>, SpanTimings) {
     if schema < SchemaVersion::TRACED_FORWARD {
-        return (forward(link, shard, statements, deadline).await, SpanTimings::default());
+        return (forward(link, shard, statements, deadline, schema).await, SpanTimings::default());
     }
-    let (result, timings) =
-        match exchange(link, TRACED_FORWARD_FRAME, shard, statements, deadline).await {
-            Ok((replies, timings)) => (Ok(replies), timings),
-            Err(outcome) => (Err(outcome), SpanTimings::default()),
-        };
+    let response = exchange(link, TRACED_FORWARD_FRAME, shard, statements, deadline).await;
+    let (result, timings) = match response.and_then(|bytes| decode(&bytes)) {
+        Ok((replies, timings)) => (Ok(replies), timings),
+        Err(outcome) => (Err(outcome), SpanTimings::default()),
+    };
     (one_for_each(result, statements), timings)
 }
 
-/// Sends one frame and decodes its response. A failure is the outcome of every statement.
-async fn exchange<T: DeserializeOwned>(
+/// Sends one frame and returns its response. A failure is the outcome of every statement.
+async fn exchange(
     link: &Link,
     kind: u16,
     shard: ShardId,
-    statements: &[(Statement, Consistency)],
+    statements: impl Serialize,
     deadline: Instant,
-) -> Result<T, Outcome> {
+) -> Result<Bytes, Outcome> {
     let body = ShardEnvelope::encode(shard, statements, deadline).ok_or(Outcome::Overloaded)?;
-    match link.send(kind, body, deadline).await {
-        Ok(bytes) => codec::decode(&bytes).or(Err(Outcome::Unknown)),
-        Err(error) => {
-            tracing::debug!(%error, "a forwarded question was not answered");
-            Err(failure_outcome(&error))
-        }
-    }
+    link.send(kind, body, deadline).await.map_err(|error| {
+        tracing::debug!(%error, "a forwarded question was not answered");
+        failure_outcome(&error)
+    })
+}
+
+fn decode<'a, T: Deserialize<'a>>(response: &'a [u8]) -> Result<T, Outcome> {
+    codec::decode(response).or(Err(Outcome::Unknown))
 }
 
 fn one_for_each(

@@ -1,6 +1,7 @@
 //! Finds the shard and the node that a statement belongs to, and sends it there.
 
 mod bucket_rpc;
+mod compact;
 mod directory;
 mod dispatch;
 mod forward;
@@ -15,9 +16,10 @@ pub(crate) use bucket_rpc::{
     BUCKET_RPC_FRAME, BucketRequest, BucketResponse, Pull, StockFinding, WaitingUnits,
 };
 pub use bucket_rpc::{Rank, TransferRequest};
+pub(crate) use compact::{CompactReply, CompactStatement};
 pub(crate) use directory::{SpreadLayout, item_of};
 pub use forward::FORWARD_FRAME;
-pub(crate) use forward::{ShardEnvelope, TRACED_FORWARD_FRAME};
+pub(crate) use forward::{COMPACT_FORWARD_FRAME, ShardEnvelope, TRACED_FORWARD_FRAME};
 pub use leader_preference::LeaderPreference;
 pub use member::{MemberSpec, uuid_bytes, uuid_hex};
 pub(crate) use replies::{Positioned, Routed, ShardGroups, is_dry, is_misrouted, no_such_shard};

@@ -8,13 +8,13 @@ use serde::Serialize;
 use super::access::ACCESS_FRAME;
 use super::entrance::Service;
 use super::reports::REPORT_FRAME;
-use crate::server::codec;
+use crate::server::codec::{self, CodecError};
 use crate::server::feed::{EVENTS_FRAME, UNKNOWN_FRAME};
 use crate::server::membership::MEMBER_RPC_FRAME;
 use crate::server::peer::{Conversation, ReplyTo};
 use crate::server::routing::{
-    BUCKET_RPC_FRAME, BucketRequest, BucketResponse, FORWARD_FRAME, ShardEnvelope,
-    TRACED_FORWARD_FRAME,
+    BUCKET_RPC_FRAME, BucketRequest, BucketResponse, COMPACT_FORWARD_FRAME, CompactReply,
+    CompactStatement, FORWARD_FRAME, ShardEnvelope, TRACED_FORWARD_FRAME,
 };
 use crate::server::runtime;
 use crate::server::shard::{Consistency, Statement};
@@ -40,7 +40,9 @@ impl Conversation for ForwardConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply_to: ReplyTo) {
         let service = Arc::clone(&self.service);
         match kind {
-            FORWARD_FRAME | TRACED_FORWARD_FRAME => serve_forwarded(service, kind, &body, reply_to),
+            FORWARD_FRAME | COMPACT_FORWARD_FRAME | TRACED_FORWARD_FRAME => {
+                serve_forwarded(service, kind, &body, reply_to)
+            }
             BUCKET_RPC_FRAME => serve_bucket_rpc(service, &body, reply_to),
             MEMBER_RPC_FRAME => serve_member_rpc(service, &body, reply_to),
             ACCESS_FRAME => serve_access(&service, &body, reply_to),
@@ -55,7 +57,7 @@ impl Conversation for ForwardConversation {
 }
 
 fn serve_forwarded(service: Arc<Service>, kind: u16, body: &Bytes, reply_to: ReplyTo) {
-    let call: ShardEnvelope<Vec<(Statement, Consistency)>> = match codec::decode(body) {
+    let call = match decode_forwarded(kind, body) {
         Ok(call) => call,
         Err(error) => return reply_to.refuse(error.to_string()),
     };
@@ -67,10 +69,26 @@ fn serve_forwarded(service: Arc<Service>, kind: u16, body: &Bytes, reply_to: Rep
         let answer = || service.answer_forwarded(call.shard, call.request, deadline);
         if kind == TRACED_FORWARD_FRAME {
             respond(reply_to, &Recorder::record(Box::pin(answer())).await);
+            return;
+        }
+        let replies = answer().await;
+        if kind == COMPACT_FORWARD_FRAME {
+            respond(reply_to, &Vec::from_iter(replies.iter().map(CompactReply::of)));
         } else {
-            respond(reply_to, &answer().await);
+            respond(reply_to, &replies);
         }
     });
+}
+
+fn decode_forwarded(
+    kind: u16,
+    body: &[u8],
+) -> Result<ShardEnvelope<Vec<(Statement, Consistency)>>, CodecError> {
+    if kind != COMPACT_FORWARD_FRAME {
+        return codec::decode(body);
+    }
+    let call: ShardEnvelope<Vec<(CompactStatement<'_>, Consistency)>> = codec::decode(body)?;
+    Ok(call.map(|all| all.into_iter().map(|it| (it.0.into_statement(), it.1)).collect()))
 }
 
 fn serve_bucket_rpc(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {

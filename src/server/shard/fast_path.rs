@@ -33,6 +33,10 @@ impl ShardHandle {
             Statement::Query { .. } | Statement::Command(_) => return None,
         };
         let state = self.replica.try_read()?;
+        // A follower answers only for a draw, and would check every line in vain.
+        if command.has_options() && !state.ledger.has_draws() && !self.is_leader() {
+            return None;
+        }
         let key = flight_key(&state.ledger, command.scope())?;
         if self.filter.may_hold(key) {
             return None;

@@ -458,6 +458,33 @@ mod tests {
     }
 
     #[test]
+    fn watchdog_rests_without_calls_and_wakes_for_an_earlier_deadline_or_a_lost_quorum() {
+        crate::server::raft::fixtures::run(async {
+            let (hour, soon) = (Duration::from_secs(3_600), 5 * WATCH_INTERVAL);
+            let lost = Outcome::Paused(PauseReason::QuorumLost);
+            for (fresh, limit, outcome) in [(hour, soon, Outcome::Late), (soon, hour, lost)] {
+                // The shard's thread is stuck: nothing reads its queue.
+                let (deliveries, _unread) = mpsc::channel(9);
+                let (shard, lanes) = (ShardId(0), LaneLimits { all_max: 9, kept_for_finishes: 1 });
+                let sender = ShardSender { shard, deliveries, meter: Arc::default(), lanes };
+                let stale_at = runtime::now() + fresh;
+                let fresh_for = move |_| time_between(runtime::now(), stale_at);
+                let calls = PendingCalls::open(vec![sender], Arc::new(fresh_for));
+                let send = |limit| {
+                    let (statement, consistency) = (Command::Advance.into(), Consistency::Leader);
+                    let statements = vec![Addressed { shard, statement, consistency }];
+                    calls.send(statements, runtime::now() + limit).expect("a slot")
+                };
+                assert_eq!(calls.check(&(Arc::new(fresh_for) as FreshnessCheck)), None);
+                let _first = send(hour);
+                runtime::sleep(WATCH_INTERVAL).await;
+                let replies = runtime::timeout(hour / 60, send(limit).answers).await;
+                assert_eq!(replies, Ok(Ok(vec![Reply::bare(outcome)])));
+            }
+        });
+    }
+
+    #[test]
     fn thousands_of_waiting_slots_cost_nothing_until_one_is_late_or_a_quorum_is_lost() {
         crate::server::raft::fixtures::run(async {
             let now = runtime::now();

@@ -72,7 +72,9 @@ impl Timestamp {
             .ok_or("must be in the years 1970 to 9999, like 2026-12-23T10:00:00+01:00")
     }
 
-    fn wire_form(self) -> [u8; 24] {
+    /// Returns the text of the time, in ASCII.
+    #[doc(hidden)]
+    pub fn wire_form(self) -> [u8; 24] {
         let all = self.0.min(TIMESTAMP_MAX.0);
         let ((year, month, day), ms) = (civil(all / DAY_MS), all % DAY_MS);
         let numbers = [year, month, day, ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60, ms];

@@ -92,7 +92,7 @@ fn read_members<'a>(fields: &mut Fields<'a>, listed: Vec<Json<'a>>) -> Vec<Membe
     }
     let mut members: Vec<MemberSpec> = Vec::new();
     for (at, member) in listed.into_iter().take(MEMBERS_MAX).enumerate() {
-        if let Some(Some(member)) = fields.nested(&format!("members.{at}"), member, read_member) {
+        if let Some(Some(member)) = fields.element(("members", at), member, read_member) {
             if members.iter().any(|known| known.node == member.node) {
                 fields.reject(&format!("members.{at}.node"), "must be unique among the members");
             }

@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use crate::api::Timestamp;
 use crate::server::http::access::positions::Positions;
+use crate::server::http::holds::HoldResult;
+use crate::server::http::response::raw_json::{number, text, time};
 use crate::server::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
 
 /// Serialises grants and caches the fragments that consecutive grants share.
@@ -35,11 +36,11 @@ impl CachedTerms {
     fn new(of: &Arc<HoldTerms>, positions: Positions) -> CachedTerms {
         let mut out = b",\"region\":".to_vec();
         text(&of.region, &mut out);
-        out.extend_from_slice(b",\"placed_at\":\"");
-        out.extend_from_slice(Timestamp(of.placed_at.0).to_string().as_bytes());
-        out.extend_from_slice(b"\",\"expires_at\":\"");
-        out.extend_from_slice(Timestamp(of.expires_at.0).to_string().as_bytes());
-        out.extend_from_slice(b"\",\"expires_in_ms\":");
+        out.extend_from_slice(b",\"placed_at\":");
+        time(of.placed_at, &mut out);
+        out.extend_from_slice(b",\"expires_at\":");
+        time(of.expires_at, &mut out);
+        out.extend_from_slice(b",\"expires_in_ms\":");
         number(of.expires_at.0.saturating_sub(of.placed_at.0), &mut out);
         out.extend_from_slice(b",\"extends_left\":");
         number(u64::from(of.extends_left), &mut out);
@@ -94,28 +95,39 @@ impl GrantWriter {
             text(reference, out);
         }
         out.push(b'}');
-        if let Some(commit) = self.positions.commit(commit.copied()) {
-            if entry.commit.0 != Some(commit) {
-                entry.commit = (Some(commit), format!(",\"commit\":\"{commit}\"").into_bytes());
-            }
-            out.extend_from_slice(&entry.commit.1);
-        }
+        self.write_commit(commit.copied(), out);
         out.push(b'}');
     }
-}
 
-fn number(value: u64, out: &mut Vec<u8>) {
-    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
-}
-
-fn text(value: &str, out: &mut Vec<u8>) {
-    if value.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\') {
-        serde_json::to_writer(out, value).expect("writing to a Vec cannot fail");
-        return;
+    /// Writes the result of a placed or confirmed cart. Returns false if it is no usual one.
+    pub(crate) fn write_cart(
+        &mut self,
+        done: &HoldResult,
+        shows_lines: bool,
+        commit: Option<CommitPoint>,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let Some(cart) = done.cart_writer(self.positions) else {
+            return false;
+        };
+        out.extend_from_slice(b"{\"status\":");
+        number(done.status.as_u16().into(), out);
+        self.write_commit(commit, out);
+        out.extend_from_slice(b",\"hold\":");
+        cart.write(shows_lines, out);
+        out.push(b'}');
+        true
     }
-    out.push(b'"');
-    out.extend_from_slice(value.as_bytes());
-    out.push(b'"');
+
+    #[inline]
+    fn write_commit(&mut self, commit: Option<CommitPoint>, out: &mut Vec<u8>) {
+        let Some(commit) = self.positions.commit(commit) else { return };
+        let entry = &mut self.entries[usize::from(commit.shard.0) % self.entries.len()];
+        if entry.commit.0 != Some(commit) {
+            entry.commit = (Some(commit), format!(",\"commit\":\"{commit}\"").into_bytes());
+        }
+        out.extend_from_slice(&entry.commit.1);
+    }
 }
 
 #[cfg(test)]

@@ -359,7 +359,12 @@ async fn results(
             PendingResult::Invalid(failure) => Err(*failure),
         };
         let result = match result {
-            Ok((done, origin)) => ResultBody::done(done, lines, origin, positions),
+            Ok((done, origin)) => {
+                if grants.write_cart(&done, lines.is_some(), origin.commit, &mut out) {
+                    continue;
+                }
+                ResultBody::done(done, lines, origin, positions)
+            }
             Err(mut failure) => {
                 sent.complete(&mut failure, at);
                 ResultBody::failed(failure, positions)

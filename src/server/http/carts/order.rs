@@ -32,7 +32,7 @@ pub(crate) fn read<'a>(
     };
     let mut ordered = Vec::with_capacity(lines.len());
     for (at, json) in lines.into_iter().enumerate() {
-        ordered.extend(fields.nested(&format!("lines.{at}"), json, read_line).flatten());
+        ordered.extend(fields.element(("lines", at), json, read_line).flatten());
     }
     Ok(cart.map(|cart| CartOrder { cart, lines: ordered }))
 }

@@ -1,6 +1,7 @@
 //! Hold routes: place, read, list, extend, confirm, release, return and ship.
 
 pub(super) mod bodies;
+mod cart_writer;
 pub(super) mod keys;
 pub(super) mod receipts;
 pub(super) mod replacements;
@@ -18,6 +19,7 @@ use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use self::bodies::{HoldBody, HoldPage};
+use self::cart_writer::CartWriter;
 use self::replacements::NOT_REPLACEABLE;
 use self::requests::{ConfirmRequest, PlaceRequest, ReleaseRequest, ReturnRequest, ShipRequest};
 use self::transitions::{Conclusion, Subject};
@@ -77,6 +79,7 @@ impl HoldAction {
 /// The result of a successful operation.
 #[derive(Debug)]
 pub(crate) struct HoldResult {
+    action: HoldAction,
     pub status: StatusCode,
     /// Absent for a key that was voided before it made a hold.
     pub hold: Option<Box<HoldView>>,
@@ -86,6 +89,12 @@ pub(crate) struct HoldResult {
 }
 
 impl HoldResult {
+    /// Returns the writer for a usual cart that the operation has placed or sold.
+    pub(crate) fn cart_writer(&self, positions: Positions) -> Option<CartWriter<'_>> {
+        let is_sale = matches!(self.action, HoldAction::Place | HoldAction::Confirm);
+        CartWriter::of(self.hold.as_ref().filter(|_| is_sale && !self.replayed)?, positions)
+    }
+
     /// Returns the body of the hold. `lines` are those of a cart, if they were read.
     pub(crate) fn into_body(
         self,
@@ -105,6 +114,7 @@ impl HoldResult {
 pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult, HttpError> {
     if let (HoldAction::Void, &Answer::Voided { replayed }) = (action, &answer) {
         return Ok(HoldResult {
+            action,
             status: StatusCode::OK,
             hold: None,
             replayed,
@@ -144,7 +154,7 @@ pub(crate) fn classify(action: HoldAction, answer: Answer) -> Result<HoldResult,
         true if !replayed => StatusCode::CREATED,
         true | false => StatusCode::OK,
     };
-    Ok(HoldResult { status, hold: Some(hold), replayed, leaves_lines: false })
+    Ok(HoldResult { action, status, hold: Some(hold), replayed, leaves_lines: false })
 }
 
 /// The fields of a placement, borrowed from the request body.
@@ -316,7 +326,8 @@ pub(crate) async fn transition(
         transitions::conclude(state, action, subject.as_deref(), reply, deadline).await?;
     let has_time =
         action != HoldAction::Return || state.gateway.settle_returns(&mut answer, deadline).await;
-    if lines.is_none() && has_time {
+    let has_lines = matches!(&answer, Answer::Hold { hold, .. } if hold.plain_lines().is_some());
+    if lines.is_none() && has_time && !has_lines {
         lines = state.gateway.settle_answer(&answer, deadline).await;
     }
     let mut done = classify(action, answer).map_err(|failure| failure.with_origin(origin))?;
@@ -385,11 +396,17 @@ fn write(
     origin: &Origin,
 ) -> HandlerResult {
     let HoldResult { status, replayed, .. } = done;
-    let body = done.into_body(lines, call.positions());
-    let body = body.ok_or_else(|| HttpError::unexpected(&status))?;
-    let mut response = response::json(status, &body, origin);
+    let hold = done.hold.as_ref().ok_or_else(|| HttpError::unexpected(&status))?;
+    let id = hold.id;
+    let body = if let Some(cart) = done.cart_writer(call.positions()) {
+        cart.body()
+    } else {
+        let lines = lines.or_else(|| hold.plain_lines().and_then(|_| hold.attached_lines()));
+        response::to_json(&done.into_body(lines, call.positions()))
+    };
+    let mut response = response::json_bytes(status, body, origin);
     if matches!(status, StatusCode::CREATED | StatusCode::ACCEPTED) {
-        response::set_location(&mut response, format!("/v1/holds/{}", body.id));
+        response::set_location(&mut response, [b"/v1/holds/", id.text().as_bytes()].concat());
     }
     response::mark_replayed(&mut response, replayed);
     Ok(response)

@@ -52,11 +52,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> Option<Vec<BundlePart>> {
         quantity: part.integer("quantity", 1, PART_UNITS_MAX).unwrap_or(1),
     };
     let parts = list.into_iter().enumerate();
-    Some(
-        parts
-            .filter_map(|(at, it)| fields.nested(&format!("includes.{at}"), it, read_part))
-            .collect(),
-    )
+    Some(parts.filter_map(|(at, it)| fields.element(("includes", at), it, read_part)).collect())
 }
 
 /// Refuses a new part that is missing, is a bundle or has sections. The parts are on other shards,

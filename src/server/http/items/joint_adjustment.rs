@@ -144,7 +144,7 @@ fn read(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<AdjustMa
     }
     let changes = list.into_iter().enumerate();
     let changes =
-        changes.filter_map(|(at, it)| fields.nested(&format!("changes.{at}"), it, read_change)?);
+        changes.filter_map(|(at, it)| fields.element(("changes", at), it, read_change)?);
     Some(AdjustMany { tenant, key, changes: changes.collect(), reason: reason?.into_owned() })
 }
 

@@ -70,7 +70,7 @@ fn read_list<T>(
         fields.reject(name, format!("must have at most {ORDER_LINES_MAX} elements"));
         return Vec::new();
     }
-    let element = |(at, json)| fields.nested(&format!("{name}.{at}"), json, &read)?;
+    let element = |(at, json)| fields.element((name, at), json, &read)?;
     list.into_iter().enumerate().filter_map(element).collect()
 }
 

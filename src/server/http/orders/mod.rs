@@ -76,8 +76,7 @@ pub(crate) fn read(
     cart.options.reacquire = fields.flag("reacquire");
     let read_line = |line: &mut Fields<'_>| read_line(line, tenant, key, cart.buyer.as_ref());
     let lines = lines.into_iter().flatten().enumerate();
-    let lines =
-        lines.filter_map(|(at, json)| fields.nested(&format!("lines.{at}"), json, read_line)?);
+    let lines = lines.filter_map(|(at, json)| fields.element(("lines", at), json, read_line)?);
     Ok(Some(CartOrder { lines: lines.collect(), cart }))
 }
 

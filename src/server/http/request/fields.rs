@@ -188,13 +188,23 @@ impl<'a> Fields<'a> {
             self.reject(name, "must be an object");
             return None;
         };
-        let path = format!("{}{name}.", self.path);
+        let path = [&self.path, name, "."].concat();
         let violations = std::mem::take(&mut self.violations);
         let mut inner = Fields { unread, path, violations, next_is_required: false };
         let value = read(&mut inner);
         inner.reject_unread();
         self.violations = inner.violations;
         Some(value)
+    }
+
+    /// As [`Fields::nested`], for the object at a position of a list.
+    pub(crate) fn element<T>(
+        &mut self,
+        (list, at): (&str, usize),
+        json: Json<'a>,
+        read: impl FnOnce(&mut Self) -> T,
+    ) -> Option<T> {
+        self.nested(&[list, ".", itoa::Buffer::new().format(at)].concat(), json, read)
     }
 
     /// Reads a map from plain names to objects. An absent map is empty.

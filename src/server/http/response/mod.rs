@@ -9,6 +9,7 @@
 //! describes an integer without a `format`.
 
 pub(super) mod memo;
+pub(super) mod raw_json;
 
 use axum::body::Body;
 use axum::http::StatusCode;
@@ -47,8 +48,8 @@ pub(crate) fn empty(status: StatusCode) -> Response {
 }
 
 /// Sets `Location` to a path whose names are already percent-encoded.
-pub(crate) fn set_location(response: &mut Response, path: String) {
-    let location = HeaderValue::try_from(path).expect("an encoded path is plain ASCII");
+pub(crate) fn set_location(response: &mut Response, path: impl Into<Vec<u8>>) {
+    let location = HeaderValue::try_from(path.into()).expect("an encoded path is plain ASCII");
     response.headers_mut().insert(header::LOCATION, location);
 }
 

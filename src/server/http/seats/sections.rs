@@ -138,7 +138,7 @@ pub(super) fn read_section(
     let mut mentions_on_request = fields.has("on_request");
     record.on_request.section = fields.flag("on_request");
     for (at, row) in bounded(fields.required(), "rows", SECTION_ROWS_MAX).into_iter().enumerate() {
-        fields.nested(&format!("rows.{at}"), row, |row| {
+        fields.element(("rows", at), row, |row| {
             mentions_on_request |= row.has("on_request");
             read_on_request(row, at, &mut record.on_request);
             read_row(row, &mut record.rows);

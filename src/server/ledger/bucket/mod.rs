@@ -28,6 +28,7 @@ use super::order::OrderPosition;
 use super::order::references::ReferenceShare;
 use super::page::{PageId, PageKind};
 use super::record::parts::OwnedParts;
+use super::record::summary::status_of;
 use super::record::{HoldRecord, RecordStatus};
 use super::seats::{Hall, UnitShare};
 use super::shelf::TrackedShelf;
@@ -184,6 +185,11 @@ impl Bucket {
         self.slot(slot)?.record(sequence)
     }
 
+    /// Returns a record's stored status, without decoding the rest.
+    pub(super) fn status(&self, slot: u16, sequence: u64) -> Option<RecordStatus> {
+        status_of(self.slot(slot)?.bytes(sequence)?)
+    }
+
     /// Marks the counters dirty. Call this before changing them.
     pub(super) fn touch(&mut self, context: &mut LedgerContext) {
         context.waiting.notice(self.key);
@@ -299,7 +305,7 @@ impl Bucket {
         let at = (self.key, slot, sequence);
         context.carts.replace(at, CartShare::default(), CartShare::of(record), context.now);
         if record.awaits_shipment() {
-            context.shipping.note(at, record);
+            context.shipping.note(at, record, true);
         }
         if self.is_book {
             let references = ReferenceShare::of(at, record, &context.hasher);
@@ -389,7 +395,7 @@ impl Bucket {
         }
         context.carts.replace(at, cart, CartShare::of(&record), context.now);
         if record.awaits_shipment() != awaited_shipment {
-            context.shipping.note(at, &record);
+            context.shipping.note(at, &record, !awaited_shipment);
         }
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, context.last_encoded());
@@ -421,7 +427,7 @@ impl Bucket {
             context.references.replace(self.key, references, ReferenceShare::default());
             context.shipping.remove(self.key, OrderPosition::of(at, &record));
         } else if record.awaits_shipment() {
-            context.shipping.note(at, &record);
+            context.shipping.note(at, &record, false);
         }
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));

@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::LinePart;
-use super::RecordAddress;
+use super::{LineKeys, LinePart, PlainHoldView, RecordAddress};
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::page::tagged::is_default;
+use crate::server::ledger::record::parts::PartTag;
 use crate::server::ledger::{
     Answer, HoldFacts, HoldId, HoldState, HoldView, ItemName, Ledger, Refusal, UnixMs,
 };
@@ -13,63 +13,27 @@ use crate::server::ledger::{
 /// The view of a line, without the fields that follow from its cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AttachedLine {
-    id: HoldId,
-    item: String,
-    region: String,
-    state: HoldState,
-    quantity: u64,
-    sold: u64,
-    placed_at: UnixMs,
-    revision: u64,
+    pub(super) id: HoldId,
+    pub(super) item: String,
+    pub(super) region: String,
+    pub(super) state: HoldState,
+    pub(super) quantity: u64,
+    pub(super) sold: u64,
+    pub(super) placed_at: UnixMs,
+    pub(super) revision: u64,
     #[serde(skip_serializing_if = "is_default")]
-    reference: Option<String>,
+    pub(super) reference: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
-    note: Option<String>,
+    pub(super) note: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
-    facts: Option<Box<HoldFacts>>,
+    pub(super) facts: Option<Box<HoldFacts>>,
 }
 
 impl AttachedLine {
-    fn of(line: HoldView) -> AttachedLine {
-        // Exhaustive, so that a new field must travel here or follow from the cart.
-        let HoldView {
-            id,
-            name: ItemName { item, tenant: _ },
-            region,
-            buyer: _,
-            state,
-            quantity,
-            sold,
-            placed_at,
-            expires_at: _,
-            now: _,
-            extends_left: _,
-            revision,
-            reference,
-            note,
-            mut facts,
-        } = line;
-        facts.take_if(|facts| {
-            facts.line = None;
-            is_default(&**facts)
-        });
-        AttachedLine {
-            id,
-            item,
-            region,
-            state,
-            quantity,
-            sold,
-            placed_at,
-            revision,
-            reference,
-            note,
-            facts,
-        }
-    }
-
     fn view(&self, cart: &HoldView, part: LinePart) -> HoldView {
-        let mut view = HoldView {
+        let facts = self.facts.as_deref().cloned().unwrap_or_default();
+        // Exhaustive, so that a new field must travel here or follow from the cart.
+        HoldView {
             id: self.id,
             name: ItemName { tenant: cart.name.tenant.clone(), item: self.item.clone() },
             region: self.region.clone(),
@@ -82,19 +46,23 @@ impl AttachedLine {
             revision: self.revision,
             reference: self.reference.clone(),
             note: self.note.clone(),
-            ..HoldView::default()
-        };
-        let facts = self.facts.as_deref().cloned().unwrap_or_default();
-        view.set_facts(HoldFacts { line: Some(part), ..facts });
-        view
+            expires_at: part.latest,
+            extends_left: 0,
+            facts: Some(Box::new(HoldFacts { line: Some(part), ..facts })),
+        }
     }
 }
 
 impl HoldView {
+    /// Returns the deadline that a cart's lines show: the latest that the cart can get.
+    pub(crate) fn deadline_of_lines(&self) -> UnixMs {
+        UnixMs(self.placed_at.0.saturating_add(self.cart().map_or(0, |it| it.terms.life_ms)))
+    }
+
     /// Returns the lines that existed when a cart's answer was made, if it has them.
     pub(crate) fn attached_lines(&self) -> Option<Vec<HoldView>> {
         let lines = self.facts.as_ref()?.lines.as_ref()?;
-        let latest = UnixMs(self.placed_at.0.saturating_add(self.cart()?.terms.life_ms));
+        let latest = self.deadline_of_lines();
         Some(lines.iter().map(|line| line.view(self, LinePart { cart: self.id, latest })).collect())
     }
 }
@@ -124,8 +92,35 @@ impl Ledger {
         {
             return;
         }
-        let views = cart.lines().into_iter().filter_map(|line| self.line_view(&line));
-        let lines = views.map(|view| AttachedLine::of(*view)).collect();
+        let (mut keys, buyer) = (LineKeys::of(&cart.id), cart.buyer.as_deref().unwrap_or_default());
+        let mut lines = Vec::with_capacity(cart.placed_lines());
+        lines.extend(cart.sites().enumerate().filter_map(|(number, site)| {
+            let at = self.locate_line_key(site, buyer, keys.nth(number))?;
+            self.attached(&self.hold_at((at.bucket, at.slot, at.sequence?))?)
+        }));
         cart.facts.get_or_insert_default().lines = Some(lines);
+    }
+
+    /// Returns `None` for a voided key.
+    fn attached(&self, line: &HoldRef<'_>) -> Option<AttachedLine> {
+        let record = &line.record;
+        let view = PlainHoldView {
+            id: line.id(self),
+            item: &line.item.record.name.item,
+            region: &line.item.region_name(line.location.region),
+            state: record.status_at(self.now().0).hold_state()?,
+            quantity: record.quantity,
+            sold: record.sold,
+            placed_at: UnixMs(record.placed_at),
+            revision: record.revision,
+            reference: record.reference,
+            note: record.note,
+        };
+        let mut attached = view.attached();
+        if !record.parts.are_among(&[PartTag::Line]) {
+            let facts = HoldFacts { line: None, ..self.facts_of(line.bucket, record) };
+            attached.facts = (!is_default(&facts)).then(|| Box::new(facts));
+        }
+        Some(attached)
     }
 }

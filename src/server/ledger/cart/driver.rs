@@ -13,8 +13,8 @@ use crate::server::ledger::order::placement::{CartLimits, OrderHash};
 use crate::server::ledger::page::value;
 use crate::server::ledger::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::server::ledger::{
-    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, Place, PlaceOptions,
-    PlaceRef, Refusal, UnixMs,
+    Answer, Command, Gathered, HoldState, HoldView, ItemName, Place, PlaceOptions, PlaceRef,
+    Refusal, UnixMs,
 };
 use crate::server::planted::{Fault, planted};
 
@@ -28,7 +28,7 @@ impl Place {
 
     /// Returns a command that takes nothing, and is refused if this line would be.
     pub(crate) fn probe(&self) -> Command {
-        self.command(&line_key(&HoldId::default(), 0), CartRole::Probe { request: 0 })
+        self.command(super::UNPLACED_LINE_KEY, CartRole::Probe { request: 0 })
     }
 
     pub(crate) fn wish(&self) -> UnitWish<'_> {
@@ -37,7 +37,8 @@ impl Place {
 
     fn hash(&self, seed: u64) -> u64 {
         let line = (&self.name.item, &self.region, self.quantity, &self.reference);
-        let mut bytes = value::to_bytes(&line).unwrap_or_default();
+        let mut bytes = Vec::with_capacity(64);
+        value::encode(&line, &mut bytes);
         PlaceOptions { bundle: None, paid: false, ..self.options.clone() }
             .write_identity(&mut bytes);
         xxh3_64_with_seed(&bytes, seed)
@@ -96,8 +97,14 @@ impl CartOrder {
 
     /// Returns the command that places the whole cart, if it is local.
     pub(crate) fn whole(&self) -> Command {
+        Command::Place(Place { options: self.whole_options(), ..self.cart.clone() })
+    }
+
+    /// Returns the options of [`CartOrder::whole`].
+    pub(crate) fn whole_options(&self) -> PlaceOptions {
         let lines = self.lines.iter().map(WholeLine::of).collect();
-        self.cart.command(&self.cart.key, CartRole::Whole { request: self.hash(), lines })
+        let cart = Some(Box::new(CartRole::Whole { request: self.hash(), lines }));
+        PlaceOptions { cart, ..self.cart.options.clone() }
     }
 
     /// Returns the items of which one part could take the units that another needs.

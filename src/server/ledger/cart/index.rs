@@ -4,6 +4,7 @@
 //! Either is unfinished again until its lines have acknowledged a return (`returns.rs`).
 //! An unfinished record is not forgotten, and its item cannot be deleted.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
@@ -89,14 +90,17 @@ impl CartIndex {
             *count = count.saturating_add(1);
         }
         if let Some(hour) = old.unfinished
-            && let Some(count @ 2..) = self.unfinished.remove(&(at.0, hour))
+            && let Entry::Occupied(mut count) = self.unfinished.entry((at.0, hour))
         {
-            self.unfinished.insert((at.0, hour), count.saturating_sub(1));
+            match count.get().saturating_sub(1) {
+                0 => count.remove(),
+                fewer => count.insert(fewer),
+            };
         }
         if new.owes {
             self.owing.insert(at, now);
             self.newly_owing.push_back(at);
-        } else {
+        } else if old.owes {
             self.owing.remove(&at);
         }
     }
@@ -121,6 +125,9 @@ impl Ledger {
     pub(in crate::server::ledger) fn view_at(&self, at: RecordAddress) -> Option<Box<HoldView>> {
         let (key, slot, sequence) = at;
         let (item, bucket) = (self.items.get(&(key.home, key.item))?, self.buckets.get(&key)?);
+        if self.context.unanswered {
+            return (bucket.status(slot, sequence)? != RecordStatus::Voided).then(Box::default);
+        }
         let record =
             bucket.record(slot, sequence).filter(|it| it.status != RecordStatus::Voided)?;
         Some(self.view(item, bucket, slot, sequence, &record))

@@ -27,6 +27,7 @@ mod line_set;
 pub(super) mod local;
 mod lost_returns;
 pub(super) mod new_lines;
+mod plain;
 mod recovery;
 mod returns;
 mod rules;
@@ -44,12 +45,11 @@ pub(crate) use self::index::RecordAddress;
 pub(crate) use self::line_set::LineSet;
 pub(crate) use self::lost_returns::{LostReturn, reconcile_returns};
 pub(crate) use self::new_lines::WholeLine;
+pub(crate) use self::plain::{PlainCart, PlainCartView, PlainHoldView};
 pub(crate) use self::recovery::{RECOVERY_NOTE, reconcile_carts};
 #[cfg(test)]
 pub(crate) use self::returns::LineReceipt;
 pub(crate) use self::returns::{OwedReturns, ReturnDebt, ReturnDelivery, ReturnTotals};
-
-use std::fmt::Write;
 
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,6 @@ use super::record::{HoldRecord, RecordStatus};
 use super::{
     BucketRef, Command, EndLine, HoldId, HoldState, HoldView, LinesEnded, ReadLine, ShardId, UnixMs,
 };
-use crate::server::ledger::page::value;
 use crate::server::planted::{Fault, planted};
 
 /// The most lines of one cart.
@@ -69,6 +68,8 @@ const GATHERING_MS_MAX: u64 = 30_000;
 const LINE_KEY_BYTES_MAX: usize = 54;
 /// Separates the cart's id from the line's number in a line's key. No caller's key contains it.
 const KEY_SEPARATOR: char = '\u{1f}';
+/// The key of a line whose cart has no id yet: the first one of the id 0, which no record has.
+pub(super) const UNPLACED_LINE_KEY: &str = "hld_00000000000000000000000000000000\u{1f}0";
 
 /// The bucket that owns a line's buyer. Buyers never change buckets, nor buckets shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -135,15 +136,16 @@ impl RecordPart for CartPart {
 
 /// The last two fields of a [`CartPart`], a byte each. Every change of a cart reads them several
 /// times, and need not decode the lines for that.
-#[derive(Deserialize)]
 struct CartProgress {
     is_gathered: bool,
     lines_ended: bool,
 }
 
 impl CartProgress {
+    #[inline]
     fn of(record: &HoldRecord<'_>) -> Option<CartProgress> {
-        value::decode(record.parts.encoded::<CartPart>()?.last_chunk::<2>()?)
+        let [is_gathered, lines_ended] = *record.parts.encoded::<CartPart>()?.last_chunk()?;
+        Some(CartProgress { is_gathered: is_gathered == 1, lines_ended: lines_ended == 1 })
     }
 }
 
@@ -167,11 +169,31 @@ pub(crate) struct LineRef {
     pub(super) key: String,
 }
 
+/// Writes the keys of one cart's lines into one buffer.
+struct LineKeys {
+    key: String,
+    number_at: usize,
+}
+
+impl LineKeys {
+    fn of(cart: &HoldId) -> LineKeys {
+        let mut key = String::with_capacity(LINE_KEY_BYTES_MAX);
+        key.push_str(str::from_utf8(cart.text().as_bytes()).expect("an id is ASCII"));
+        key.push(KEY_SEPARATOR);
+        LineKeys { number_at: key.len(), key }
+    }
+
+    fn nth(&mut self, number: usize) -> &str {
+        self.key.truncate(self.number_at);
+        self.key.push_str(itoa::Buffer::new().format(number));
+        &self.key
+    }
+}
+
 pub(super) fn line_key(cart: &HoldId, number: usize) -> String {
-    // `format!` would grow the string twice.
-    let mut key = String::with_capacity(LINE_KEY_BYTES_MAX);
-    write!(key, "{cart}{KEY_SEPARATOR}{number}").expect("a String takes every write");
-    key
+    let mut keys = LineKeys::of(cart);
+    keys.nth(number);
+    keys.key
 }
 
 /// Returns whether `key` has the form of a line's key.

@@ -4,7 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use super::bundle::{AddedLine, Expansion, fingerprint};
 use super::line_check::{BucketCredit, Exemptions, LineClaim};
-use super::{BundleRole, CartRole, CartTerms, LinePart, RecordAddress, line_key};
+use super::{
+    BundleRole, CartRole, CartTerms, LineKeys, LinePart, RecordAddress, UNPLACED_LINE_KEY,
+};
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::item::StoredItem;
 use crate::server::ledger::page::tagged::is_default;
@@ -21,17 +23,17 @@ use crate::server::ledger::{
 #[serde(default)]
 pub struct WholeLine {
     pub(crate) item: String,
-    quantity: u64,
+    pub(super) quantity: u64,
     #[serde(skip_serializing_if = "is_default")]
-    region: Option<String>,
+    pub(super) region: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
-    reference: Option<String>,
+    pub(super) reference: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) choice: Option<UnitChoice>,
     #[serde(skip_serializing_if = "is_default")]
-    bundle: Option<Box<BundleRole>>,
+    pub(super) bundle: Option<Box<BundleRole>>,
     #[serde(skip_serializing_if = "is_default")]
-    alternatives: Option<Box<[String]>>,
+    pub(super) alternatives: Option<Box<[String]>>,
 }
 
 impl WholeLine {
@@ -166,13 +168,11 @@ impl Ledger {
         terms: &mut CartTerms,
         plan: &mut PlacePlan,
     ) -> Checked<()> {
-        // The cart may have no id yet. No record has this key, as none has the line's real one.
-        let key = line_key(&HoldId::default(), 0);
         plan.lines.reserve_exact(new.lines.len());
         for (number, line) in new.lines.iter().enumerate().filter(|(_, line)| !line.has_from()) {
             let bucket = terms.sites[number].bucket;
             let options = &self.options_of_line(new, number, bucket, terms);
-            let place = PlaceRef { options, ..new.placement(line, &key) };
+            let place = PlaceRef { options, ..new.placement(line, UNPLACED_LINE_KEY) };
             let own =
                 self.check_beside(plan, (place, bucket), plan.credit_in(bucket), new.exemptions);
             plan.lines.push(own.map_err(|answer| answer.of_line(number, &line.item))?);
@@ -181,7 +181,8 @@ impl Ledger {
             let own =
                 self.choose_location(new.tenant, (number, line), plan, |name, bucket, credit| {
                     let options = &self.options_of_line(new, number, bucket, terms);
-                    let place = PlaceRef { name, options, ..new.placement(line, &key) };
+                    let place =
+                        PlaceRef { name, options, ..new.placement(line, UNPLACED_LINE_KEY) };
                     self.check_beside(plan, (place, bucket), credit, new.exemptions)
                 })?;
             terms.sites[number].bucket = own.location.bucket;
@@ -271,11 +272,16 @@ impl Ledger {
         plans: &mut [PlacePlan],
         inserted: impl Fn(&mut Ledger, RecordAddress),
     ) -> Option<()> {
+        let mut keys = LineKeys::of(&link.cart);
         for ((line, plan), number) in new.lines.iter().zip(plans).zip(usize::from(new.first)..) {
-            let key = line_key(&link.cart, number);
+            let key = keys.nth(number);
             plan.parts.set(&link);
-            let (sequence, _) =
-                self.insert_record(new.placement(line, &key), self.hashes(new.buyer, &key), plan)?;
+            let (sequence, _) = self.insert_record(
+                new.placement(line, key),
+                self.hashes(new.buyer, key),
+                plan,
+                None,
+            )?;
             inserted(self, (plan.location.bucket, plan.location.slot, sequence));
         }
         Some(())

@@ -17,6 +17,11 @@ use crate::server::ledger::{
 use crate::server::planted::{Fault, planted};
 
 impl HoldRecord<'_> {
+    pub(in crate::server::ledger) fn sell_all(&mut self) {
+        self.status = RecordStatus::Sold;
+        (self.sold, self.confirmed) = (self.quantity, self.quantity);
+    }
+
     /// Refuses a retry whose lines differ from those of the first request.
     pub(in crate::server::ledger) fn check_same_lines(
         &self,
@@ -192,6 +197,22 @@ impl Ledger {
         parts: Option<&OwnedParts>,
         change: impl FnOnce(&mut HoldRecord<'_>),
     ) -> Answer {
+        self.revise_at(at, parts, change);
+        self.answer_at(at, false)
+    }
+
+    pub(in crate::server::ledger) fn answer_at(&self, at: RecordAddress, replayed: bool) -> Answer {
+        let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
+        Answer::Hold { hold, replayed }
+    }
+
+    /// As [`Ledger::change_at`], without the answer.
+    pub(in crate::server::ledger) fn revise_at(
+        &mut self,
+        at: RecordAddress,
+        parts: Option<&OwnedParts>,
+        change: impl FnOnce(&mut HoldRecord<'_>),
+    ) {
         let revision = self.context.index.0;
         if let Some(bucket) = self.buckets.get_mut(&at.0) {
             bucket.update_with(at.1, at.2, None, parts, &mut self.context, |record| {
@@ -199,8 +220,6 @@ impl Ledger {
                 record.revision = revision;
             });
         }
-        let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
-        Answer::Hold { hold, replayed: false }
     }
 
     /// Replaces a record's parts without a new revision, so that the change is no event.
@@ -215,10 +234,7 @@ impl Ledger {
     }
 
     pub(in crate::server::ledger) fn sell_at(&mut self, at: RecordAddress) -> Answer {
-        self.change_at(at, None, |record| {
-            record.status = RecordStatus::Sold;
-            (record.sold, record.confirmed) = (record.quantity, record.quantity);
-        })
+        self.change_at(at, None, |record| record.sell_all())
     }
 
     pub(in crate::server::ledger) fn release_at(&mut self, at: RecordAddress) -> Answer {
@@ -227,14 +243,21 @@ impl Ledger {
 
     /// Finds the place of a line's key. Returns `None` if this shard does not have the line's item.
     pub(in crate::server::ledger) fn locate_line(&self, line: &LineRef) -> Option<KeyLocation> {
-        let key = line.site.bucket;
-        let item = (key.home, key.item);
+        self.locate_line_key(line.site, &line.buyer, &line.key)
+    }
+
+    pub(super) fn locate_line_key(
+        &self,
+        site: LineSite,
+        buyer: &str,
+        key: &str,
+    ) -> Option<KeyLocation> {
+        let item = (site.bucket.home, site.bucket.item);
         self.live_item(item)?;
-        let (bucket, buyer) = (self.buckets.get(&key)?, Some(line.buyer.as_str()));
-        let hashes = self.hashes(buyer, &line.key);
-        let sequence = self.known_placement(bucket, hashes, buyer, &line.key).map(|(_, at)| at);
+        let (bucket, hashes) = (self.buckets.get(&site.bucket)?, self.hashes(Some(buyer), key));
+        let sequence = self.known_placement(bucket, hashes, Some(buyer), key).map(|(_, at)| at);
         let region = bucket.stock.region;
-        Some(KeyLocation { item, bucket: key, region, slot: hashes.slot, sequence })
+        Some(KeyLocation { item, bucket: site.bucket, region, slot: hashes.slot, sequence })
     }
 
     /// Returns whether this replica shows that a line is ended, or can no longer be placed.
@@ -243,8 +266,8 @@ impl Ledger {
     }
 
     pub(super) fn has_ended_at(&self, at: KeyLocation) -> bool {
-        let record = || self.buckets.get(&at.bucket)?.record(at.slot, at.sequence?);
-        record().is_some_and(|it| it.status != RecordStatus::Held)
+        let status = || self.buckets.get(&at.bucket)?.status(at.slot, at.sequence?);
+        status().is_some_and(|status| status != RecordStatus::Held)
     }
 
     /// Returns a line's site and the longest life that its item allows, in ms, if this shard has

@@ -4,8 +4,10 @@
 //! outlives its entry, so a restarted replica does the same. `duties/carts.rs` gets the lines on
 //! other shards, and the carts beyond the entry's budget.
 
-use super::{CartPart, LineRef, RecordAddress, line_key};
-use crate::server::ledger::record::RecordStatus;
+use super::{CartPart, LineKeys, LineSite, RecordAddress};
+use crate::server::ledger::hold::transitions::Transition;
+use crate::server::ledger::record::parts::OwnedParts;
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::{Answer, Ledger};
 
 /// The most lines that one entry settles, at a few microseconds each. Part of the log format.
@@ -14,7 +16,40 @@ pub(super) const SETTLED_LINES_MAX: usize = 4_096;
 /// next entries; the duty would need a command for each line. Part of the log format.
 const SWEPT_LINES_MAX: usize = 1_024;
 
+/// The lines of a cart that have not followed its end yet.
+struct OpenLines {
+    buyer: String,
+    keys: LineKeys,
+    sites: Vec<LineSite>,
+    is_sold: bool,
+    /// The cart's parts after step 6, if all lines are on this shard.
+    finished: Option<OwnedParts>,
+}
+
 impl Ledger {
+    /// Applies a checked confirm of a held cart, with the effect that [`Ledger::settled`] would add,
+    /// and writes the cart once instead of twice. Changes nothing if it returns `None`.
+    pub(in crate::server::ledger) fn sell_with_lines(
+        &mut self,
+        confirm: &Transition,
+        note: Option<&str>,
+    ) -> Option<Answer> {
+        let (at, now) = (confirm.at, self.now().0);
+        let is_next = self.has_v7_rules() && self.context.carts.newly_owing.is_empty();
+        (is_next && confirm.parts.is_none() && self.context.takes_shortcuts()).then_some(())?;
+        // The second write would drop the receipts of a nearly full record.
+        let mut lines = self.open_lines(at, |cart| {
+            cart.status_at(now) == RecordStatus::Held && cart.has_spare_receipts()
+        })?;
+        let parts = Some(lines.finished.take()?);
+        self.spend_on_lines(lines.sites.len())?;
+        self.apply_transition(Transition { parts, ..*confirm }, note);
+        lines.is_sold = true;
+        self.end_lines(&mut lines);
+        self.schedule_forgetting(at.0);
+        Some(self.answer_with_lines(at))
+    }
+
     /// Settles carts after a command, and shows the result in its answer.
     #[inline]
     pub(in crate::server::ledger) fn settled(&mut self, mut answer: Answer) -> Answer {
@@ -83,34 +118,42 @@ impl Ledger {
 
     /// Runs step 5 for the lines on this shard, and step 6 if there are no others.
     fn end_local_lines(&mut self, at: RecordAddress) -> Option<()> {
-        let bucket = self.buckets.get(&at.0)?;
-        let record = bucket.record(at.1, at.2).filter(|it| it.status != RecordStatus::Held)?;
-        let mut cart = record.parts.get::<CartPart>().filter(|cart| !cart.lines_ended)?;
-        let (id, is_sold) =
-            (self.id_of(bucket, at.1, at.2, record.placed_at), record.confirmed > 0);
-        let buyer = record.buyer.unwrap_or_default();
-        let sites =
-            cart.terms.sites.iter().enumerate().filter(|(_, it)| it.shard == self.context.shard);
-        let lines: Vec<_> = sites
-            .map(|(number, &site)| LineRef {
-                site,
-                buyer: buyer.to_owned(),
-                key: line_key(&id, number),
-            })
-            .collect();
-        cart.lines_ended = self.has_all_lines(&cart);
-        let finished = cart.lines_ended.then(|| record.parts.with(&cart));
-        self.spend_on_lines(lines.len())?;
-        let unanswered = std::mem::replace(&mut self.context.unanswered, true);
-        for line in &lines {
-            if let Some(location) = self.locate_line(line).filter(|it| !self.has_ended_at(*it)) {
-                self.end_line(line, location, is_sold);
-            }
-        }
-        self.context.unanswered = unanswered;
-        self.set_parts(at, Some(&finished?));
+        let mut lines = self.open_lines(at, |cart| cart.status != RecordStatus::Held)?;
+        let local = lines.sites.iter().filter(|site| site.shard == self.context.shard);
+        self.spend_on_lines(local.count())?;
+        self.end_lines(&mut lines);
+        self.set_parts(at, Some(&lines.finished?));
         self.schedule_forgetting(at.0);
         Some(())
+    }
+
+    fn open_lines(
+        &self,
+        at: RecordAddress,
+        is_wanted: impl FnOnce(&HoldRecord<'_>) -> bool,
+    ) -> Option<OpenLines> {
+        let bucket = self.buckets.get(&at.0)?;
+        let record = bucket.record(at.1, at.2).filter(is_wanted)?;
+        let mut cart = record.parts.get::<CartPart>().filter(|cart| !cart.lines_ended)?;
+        cart.lines_ended = self.has_all_lines(&cart);
+        Some(OpenLines {
+            buyer: record.buyer.unwrap_or_default().to_owned(),
+            keys: LineKeys::of(&self.id_of(bucket, at.1, at.2, record.placed_at)),
+            is_sold: record.confirmed > 0,
+            finished: cart.lines_ended.then(|| record.parts.with(&cart)),
+            sites: cart.terms.sites,
+        })
+    }
+
+    fn end_lines(&mut self, OpenLines { buyer, keys, sites, is_sold, .. }: &mut OpenLines) {
+        let own = self.context.shard;
+        for (number, site) in sites.iter().enumerate().filter(|(_, site)| site.shard == own) {
+            let key = keys.nth(number);
+            let location = self.locate_line_key(*site, buyer, key);
+            if let Some(location) = location.filter(|it| !self.has_ended_at(*it)) {
+                self.end_line((buyer, key), location, *is_sold);
+            }
+        }
     }
 
     /// Runs step 2 of `returns.rs` for the lines on this shard, and step 3 if there are no others.

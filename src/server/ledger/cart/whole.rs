@@ -94,6 +94,16 @@ impl Ledger {
         answer
     }
 
+    /// Returns whether a cart can be written once, because step 3 needs no other record.
+    fn is_gathered_at_once(&self, plan: &PlacePlan) -> bool {
+        let may_outlive_lines = |item: &StoredItem| item.settings().hold_for_payment_ms.is_some();
+        self.context.takes_shortcuts()
+            && plan.succession.is_none()
+            && plan.handover.is_none()
+            && plan.repeat.is_none()
+            && !self.items.get(&plan.location.item).is_some_and(may_outlive_lines)
+    }
+
     fn insert_whole(
         &mut self,
         cart: PlaceRef<'_>,
@@ -101,15 +111,17 @@ impl Ledger {
         mut plan: PlacePlan,
     ) -> Option<Answer> {
         let part = CartPart { is_gathered: true, ..plan.parts.borrowed().get::<CartPart>()? };
-        let (sequence, _) = self.insert_record(cart, hashes, &plan)?;
+        let parts = plan.parts.borrowed().with(&part);
+        let gathered = self.is_gathered_at_once(&plan).then_some((&parts, part.terms.life_ms));
+        let (sequence, _) = self.insert_record(cart, hashes, &plan, gathered)?;
         let (at, now) = ((plan.location.bucket, plan.location.slot, sequence), self.now().0);
         let id = self.id_of(self.buckets.get(&at.0)?, at.1, at.2, now);
         let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(part.terms.life_ms)) };
         self.insert_lines(cart.new_lines(), link, &mut plan.lines, |_, _| {})?;
-        plan.parts.set(&part);
         Some(match plan.inherited_life() {
-            None => self.complete_cart(at, &plan.parts, part.terms.life_ms),
-            Some(life) => self.change_deadline(at, &plan.parts, |record| {
+            None if gathered.is_some() => self.answer_at(at, false),
+            None => self.complete_cart(at, &parts, part.terms.life_ms),
+            Some(life) => self.change_deadline(at, &parts, |record| {
                 record.expires_at = life.expires_at;
                 record.rules.hold.lifetime_ms_max =
                     link.latest.0.saturating_sub(life.held_since).min(life.longest_ms);

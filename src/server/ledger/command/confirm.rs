@@ -64,7 +64,9 @@ impl Handler for Confirm {
         if plan.grant.is_some() && ledger.head_at(plan.at).is_some() {
             return ledger.confirm_late(confirm, plan).unwrap_or_else(|answer| *answer);
         }
-        ledger.transition(plan, confirm.reference.as_deref())
+        let note = confirm.reference.as_deref();
+        let sold = if plan.is_cart { ledger.sell_with_lines(&plan, note) } else { None };
+        sold.unwrap_or_else(|| ledger.transition(plan, note))
     }
 }
 

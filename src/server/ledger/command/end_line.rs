@@ -1,7 +1,7 @@
 //! Ends a line as its cart has ended.
 
 use super::prelude::*;
-use crate::server::ledger::cart::{LineRef, is_line_key};
+use crate::server::ledger::cart::{LineRef, RecordAddress, is_line_key};
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::record::RecordStatus;
 
@@ -33,33 +33,34 @@ impl Handler for EndLine {
     }
 
     fn apply(end: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
-        location.map_or(Answer::Noted, |at| ledger.end_line(&end.line, at, end.is_sold))
+        let LineRef { buyer, key, .. } = &end.line;
+        let ended = location.and_then(|at| ledger.end_line((buyer, key), at, end.is_sold));
+        ended.map_or(Answer::Noted, |at| ledger.answer_at(at, false))
     }
 }
 
 impl Ledger {
-    /// Ends a line that is held or was not placed.
+    /// Ends a line that is held, and returns its address, or one that was not placed.
     pub(in crate::server::ledger) fn end_line(
         &mut self,
-        line: &LineRef,
+        (buyer, key): (&str, &str),
         location: KeyLocation,
         is_sold: bool,
-    ) -> Answer {
+    ) -> Option<RecordAddress> {
         let Some(sequence) = location.sequence else {
             if !planted(Fault::LateLineHeld) {
-                self.void_key(location, Some(&line.buyer), &line.key);
+                self.void_key(location, Some(buyer), key);
             }
-            return Answer::Noted;
+            return None;
         };
         let at = (location.bucket, location.slot, sequence);
-        let answer = if is_sold {
-            self.sell_at(at)
-        } else if self.is_line_of_late_order(at) {
-            self.change_at(at, None, |record| record.status = RecordStatus::Expired)
-        } else {
-            self.release_at(at)
-        };
+        let expires = !is_sold && self.is_line_of_late_order(at);
+        self.revise_at(at, None, |record| match (is_sold, expires) {
+            (true, _) => record.sell_all(),
+            (false, true) => record.status = RecordStatus::Expired,
+            (false, false) => record.status = RecordStatus::Released,
+        });
         self.schedule_forgetting(location.bucket);
-        answer
+        Some(at)
     }
 }

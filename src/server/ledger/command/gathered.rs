@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use crate::server::ledger::cart::{CartPart, RecordAddress};
-use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::OwnedParts;
+use crate::server::ledger::record::{HoldRecord, RecordStatus};
 
 /// Gives a gathering cart its full lifetime if it `has_all` its lines, and ends it otherwise.
 /// Answers with the cart.
@@ -50,12 +50,16 @@ impl Ledger {
         parts: &OwnedParts,
         life_ms: u64,
     ) -> Answer {
-        self.change_deadline(at, parts, |record| {
-            let rules = &mut record.rules.hold;
-            let ttl_ms =
-                if record.ttl_requested == 0 { rules.ttl_ms } else { record.ttl_requested };
-            rules.lifetime_ms_max = life_ms;
-            record.expires_at = record.placed_at.saturating_add(ttl_ms.min(life_ms));
-        })
+        self.change_deadline(at, parts, |record| record.begin_full_life(life_ms))
+    }
+}
+
+impl HoldRecord<'_> {
+    /// Replaces the short deadline of a cart that was gathering.
+    pub(super) fn begin_full_life(&mut self, life_ms: u64) {
+        let rules = &mut self.rules.hold;
+        let ttl_ms = if self.ttl_requested == 0 { rules.ttl_ms } else { self.ttl_requested };
+        rules.lifetime_ms_max = life_ms;
+        self.expires_at = self.placed_at.saturating_add(ttl_ms.min(life_ms));
     }
 }

@@ -368,13 +368,15 @@ impl Ledger {
         }
     }
 
-    /// Inserts a checked hold, and returns its sequence and deadline.
+    /// Inserts a checked hold, and returns its sequence and deadline. With `gathered`, the parts
+    /// and the life of a complete cart, the hold is stored as it would be after step 3.
     #[inline]
     pub(in crate::server::ledger) fn insert_record(
         &mut self,
         place: PlaceRef<'_>,
         hashes: KeyHashes,
         plan: &PlacePlan,
+        gathered: Option<(&OwnedParts, u64)>,
     ) -> Option<(u64, u64)> {
         let fits_extensions = self.has_v6_rules();
         let Ledger { buckets, items, context, .. } = self;
@@ -390,14 +392,23 @@ impl Ledger {
             bucket.reclaim_units(plan.parts.borrowed(), context);
             bucket.reclaim(place.quantity, context);
         }
-        let expires_at = plan.expires_at.unwrap_or(record.expires_at);
-        (record.expires_at, record.parts) = (expires_at, plan.parts.borrowed());
+        record.expires_at = plan.expires_at.unwrap_or(record.expires_at);
+        record.parts = plan.parts.borrowed();
         if fits_extensions {
             record.fit_extensions();
         }
+        if let Some((parts, life_ms)) = gathered {
+            if let Some(events) = &mut context.events {
+                let sequence = bucket.holds.slots.get_or_new(hashes.slot).next;
+                events.hold((bucket.key, hashes.slot, sequence), None, &record);
+            }
+            record.parts = parts.borrowed();
+            record.begin_full_life(life_ms);
+            record.await_payment(0);
+        }
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.
         let is_first = bucket.holds.generations.is_empty();
-        let sequence = bucket.insert(hashes, record, context);
+        let (expires_at, sequence) = (record.expires_at, bucket.insert(hashes, record, context));
         if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
             self.schedule_forgetting(location.bucket);
         }
@@ -411,7 +422,7 @@ impl Ledger {
     }
 
     fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
-        let Some((sequence, expires_at)) = self.insert_record(place, hashes, plan) else {
+        let Some((sequence, expires_at)) = self.insert_record(place, hashes, plan, None) else {
             return Answer::Refused(Refusal::NotOwner);
         };
         let location = plan.location;

@@ -168,8 +168,7 @@ impl Ledger {
         members: &mut Vec<RunMember<'a>>,
         answers: &mut AnswerSink,
     ) -> usize {
-        #[cfg(test)]
-        if self.context.one_by_one {
+        if !self.context.takes_shortcuts() {
             return 0;
         }
         let second = prefetched.get(1).and_then(|_| batch.placing(from.saturating_add(1)));

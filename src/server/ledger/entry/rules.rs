@@ -121,6 +121,10 @@ impl Ledger {
         self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
         self.context.sweeps_left = self.context.budget.swept_holds;
         self.context.carts.begin_entry();
+        let may_omit = self.has_v8_rules() && self.context.takes_shortcuts();
+        if let Some(events) = &mut self.context.events {
+            events.omits_usual_facts = may_omit;
+        }
     }
 
     /// Sets the sweep budget that the gate assumes for the next entry.

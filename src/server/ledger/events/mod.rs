@@ -48,7 +48,8 @@ mod tag {
     pub(super) const PLACED: u8 = 7;
     /// As `PLACED`, followed by the reference.
     pub(super) const PLACED_WITH_REFERENCE: u8 = 8;
-    /// The facts of a hold with parts, after the offset at which its `HOLD` note ends.
+    /// The facts of a hold with parts, after the offset at which its `HOLD` note ends. Without
+    /// this note, they follow from the record.
     pub(super) const FACTS: u8 = 9;
     /// Added to `ITEM`, `DELETED` and `FACTS` if the value has no old form, and is tagged.
     pub(super) const TAGGED: u8 = 0x80;

@@ -337,6 +337,8 @@ impl<'a> EntryEvents<'a> {
         let mut view = hold_view(id, name, note.region, &record, self.time);
         if let Some((first, facts)) = hold.facts {
             view.set_facts(form::decode(first, facts)?);
+        } else if !record.parts.is_empty() {
+            view.set_facts(record.own_facts(self.time));
         }
         let returned = record.operations.iter().find_map(|receipt| {
             let HoldOperation::Return { quantity, .. } = receipt.arguments else { return None };

@@ -15,6 +15,7 @@ use crate::server::ledger::order::change::OrderChanges;
 use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::{put_bytes, put_u64};
 use crate::server::ledger::record::encoding::{OperationReceipts, RecordTemplate};
+use crate::server::ledger::record::parts::PartTag;
 use crate::server::ledger::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
 use crate::server::ledger::shelf::signed;
 use crate::server::ledger::{BucketRef, Ledger, ReturnOptions};
@@ -118,6 +119,9 @@ pub(in crate::server::ledger) struct EventRecorder {
     scratch: Vec<u8>,
     selected: Option<BucketRef>,
     has_events: bool,
+    /// Whether readers derive the facts of a usual cart or line. Before schema version 8 they may
+    /// be of an older build, which does not.
+    pub(in crate::server::ledger) omits_usual_facts: bool,
     /// The records in `holds` whose facts must still be looked up.
     with_parts: BTreeMap<BucketRef, Vec<Range<usize>>>,
     /// In the order of their first changes, in which the entry also summarises them.
@@ -167,7 +171,8 @@ impl EventRecorder {
         for (kind, units) in mark.movements_since(before).into_iter().filter(|it| it.1 != 0) {
             self.causes.push(bucket, CauseNote::new(kind, units, Some(end)));
         }
-        if !record.parts.is_empty() {
+        let is_usual = record.parts.are_among(&[PartTag::Cart, PartTag::Line, PartTag::PayBy]);
+        if !(record.parts.is_empty() || (is_usual && self.omits_usual_facts)) {
             self.with_parts
                 .entry(bucket)
                 .or_default()

@@ -42,6 +42,26 @@ pub(in crate::server::ledger) fn assert_both_forms_keep((command, answer): (&Com
     assert_eq!(Command::from_tagged(&bytes).as_ref(), Ok(command));
     let bytes = write_tagged(&|out| Answer::serialize(answer, out)).expect("a tagged form");
     assert_eq!(Answer::from_tagged(&bytes).as_ref(), Ok(answer));
+    assert_plain_forms_keep((command, answer));
+}
+
+/// Asserts that the short encodings lose nothing of the values that they accept.
+pub(in crate::server::ledger) fn assert_plain_forms_keep((command, answer): (&Command, &Answer)) {
+    use crate::server::ledger::cart::{PlainCart, PlainCartView};
+    if let Some(cart) = command.placing().and_then(PlainCart::of) {
+        let mut bytes = Vec::new();
+        assert!(cart.write(&mut bytes));
+        let (mut place, options) = PlainCart::read(&mut &bytes[..]).expect("its bytes").split();
+        place.options = &options;
+        assert_eq!(Some(place), command.placing());
+    }
+    if let Answer::Hold { hold, .. } = answer
+        && let Some(view) = PlainCartView::of(hold)
+    {
+        let bytes = crate::server::codec::encode(&view).expect("small");
+        let view: PlainCartView<'_> = crate::server::codec::decode(&bytes).expect("its bytes");
+        assert_eq!(view.into_view(), *hold);
+    }
 }
 
 /// The ledger never gives these two, so no history has them.

@@ -105,24 +105,32 @@ impl Ledger {
         bucket: &Bucket,
         record: &HoldRecord<'_>,
     ) -> HoldFacts {
-        let (ahead, wait) = (self.ahead_of(bucket.key, record), record.parts.get());
-        let (cart, line) = (record.parts.get(), record.parts.get());
-        let is_gathering = record.is_gathering(self.now().0);
-        let mut facts = HoldFacts { cart, is_gathering, line, ahead, wait, ..HoldFacts::default() };
-        facts.shipped = record.shipped();
-        facts.replaces = record.parts.get::<Predecessor>().map(|it| it.hold);
-        facts.came_back = record.came_back();
-        facts.replaced_by = record.parts.get().map(|Successor(id)| id);
-        if facts.cart.is_some() {
-            facts.pay_by = record.parts.get().map(|PayBy(at)| UnixMs(at));
-            facts.renews = record.parts.get().map(|Renews(id)| id);
-            facts.changes = record.parts.get().map(Box::new);
-        } else if facts.line.is_some() {
-            facts.added_by = record.parts.get().map(|AddedBy(change)| change);
-        }
-        facts.never_ships = !record.ships();
-        facts.bundle = BundleFacts::of(record);
+        let mut facts = record.own_facts(self.now());
+        facts.ahead = self.ahead_of(bucket.key, record);
         bucket.describe_units(record, &mut facts);
+        facts
+    }
+}
+
+impl HoldRecord<'_> {
+    /// Collects the facts that need no ledger: all but the names of seats and the place in a list.
+    pub(in crate::server::ledger) fn own_facts(&self, now: UnixMs) -> HoldFacts {
+        let (cart, line, wait) = (self.parts.get(), self.parts.get(), self.parts.get());
+        let is_gathering = self.is_gathering(now.0);
+        let mut facts = HoldFacts { cart, is_gathering, line, wait, ..HoldFacts::default() };
+        facts.shipped = self.shipped();
+        facts.replaces = self.parts.get::<Predecessor>().map(|it| it.hold);
+        facts.came_back = self.came_back();
+        facts.replaced_by = self.parts.get().map(|Successor(id)| id);
+        if facts.cart.is_some() {
+            facts.pay_by = self.parts.get().map(|PayBy(at)| UnixMs(at));
+            facts.renews = self.parts.get().map(|Renews(id)| id);
+            facts.changes = self.parts.get().map(Box::new);
+        } else if facts.line.is_some() {
+            facts.added_by = self.parts.get().map(|AddedBy(change)| change);
+        }
+        facts.never_ships = !self.ships();
+        facts.bundle = BundleFacts::of(self);
         facts
     }
 }

@@ -8,7 +8,7 @@
 
 use super::grant::KeyLocation;
 use crate::server::ledger::bucket::Bucket;
-use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::cart::{CartPart, RecordAddress};
 use crate::server::ledger::item::{ItemKey, StoredItem};
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{
@@ -51,8 +51,8 @@ impl<'a> HoldRef<'a> {
     }
 
     pub(crate) fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
-        let at = self.address();
-        Transition { at, operation, effect, replayed: false, grant: None, parts: None }
+        let (at, is_cart) = (self.address(), self.record.parts.has::<CartPart>());
+        Transition { at, is_cart, operation, effect, replayed: false, grant: None, parts: None }
     }
 }
 
@@ -60,6 +60,7 @@ impl<'a> HoldRef<'a> {
 #[derive(Debug, Clone)]
 pub(crate) struct Transition {
     pub(crate) at: RecordAddress,
+    pub(crate) is_cart: bool,
     pub(crate) operation: OperationReceipt,
     pub(crate) effect: HoldEffect,
     /// Whether the operation is a no-op.
@@ -241,14 +242,26 @@ impl Ledger {
         change: Transition,
         note: Option<&str>,
     ) -> Answer {
+        let Transition { at, replayed, .. } = change;
+        let applied = self.apply_transition(change, note);
+        applied.map_or(Answer::Refused(Refusal::NotOwner), |()| self.answer_at(at, replayed))
+    }
+
+    /// As [`Ledger::transition`], without the answer.
+    pub(in crate::server::ledger) fn apply_transition(
+        &mut self,
+        change: Transition,
+        note: Option<&str>,
+    ) -> Option<()> {
         let note = note.filter(|_| self.has_v4_rules() && !change.replayed);
         let Ledger { buckets, context, .. } = self;
-        let Transition { at: at @ (key, slot, sequence), operation, effect, .. } = change;
-        let Some(bucket) = buckets.get_mut(&key) else {
-            return Answer::Refused(Refusal::NotOwner);
-        };
+        let Transition { at: (key, slot, sequence), operation, effect, .. } = change;
+        let bucket = buckets.get_mut(&key)?;
         let now = context.now.0;
-        if bucket.record(slot, sequence).is_some_and(|record| record.is_due(now)) {
+        let summary = bucket.slot(slot).and_then(|records| records.summary(sequence));
+        if summary.is_some_and(|it| it.expires_at <= now)
+            && bucket.record(slot, sequence).is_some_and(|record| record.is_due(now))
+        {
             bucket.sweep(slot, sequence, context);
         }
         if let Some(grant) = change.grant {
@@ -273,8 +286,7 @@ impl Ledger {
             }
             record.remember(operation);
         });
-        let Some(hold) = self.view_at(at) else { return Answer::Refused(Refusal::HoldNotFound) };
-        Answer::Hold { hold, replayed: change.replayed }
+        Some(())
     }
 }
 

@@ -51,6 +51,16 @@ impl HoldView {
     }
 }
 
+impl HoldRecord<'_> {
+    /// Holds an order until its payment is due, within its lifetime or else `allowed_ms`.
+    pub(in crate::server::ledger) fn await_payment(&mut self, allowed_ms: u64) {
+        let Some(PayBy(pay_by)) = self.parts.get() else { return };
+        let longest_ms = self.rules.hold.lifetime_ms_max.max(allowed_ms);
+        let latest = self.held_since().saturating_add(longest_ms);
+        self.expires_at = self.expires_at.max(pay_by.min(latest));
+    }
+}
+
 impl Ledger {
     /// As [`Ledger::change_at`] for a complete cart, and then holds its units for its payment.
     pub(in crate::server::ledger) fn change_deadline(
@@ -59,22 +69,20 @@ impl Ledger {
         parts: &OwnedParts,
         change: impl FnOnce(&mut HoldRecord<'_>),
     ) -> Answer {
-        let Some(PayBy(pay_by)) = parts.borrowed().get() else {
+        if !parts.borrowed().has::<PayBy>() {
             return self.change_at(at, Some(parts), change);
-        };
+        }
         let allowed_ms = self.head_at(at).and_then(|mut head| {
             head.record.parts = parts.borrowed();
             let is_local = |_: &u64| OrderRef { head: &head }.is_local(self);
             head.item.settings().hold_for_payment_ms.filter(is_local)
         });
-        let answer = self.change_at(at, Some(parts), |record| {
+        self.revise_at(at, Some(parts), |record| {
             change(record);
-            let longest_ms = record.rules.hold.lifetime_ms_max.max(allowed_ms.unwrap_or(0));
-            let latest = record.held_since().saturating_add(longest_ms);
-            record.expires_at = record.expires_at.max(pay_by.min(latest));
+            record.await_payment(allowed_ms.unwrap_or(0));
         });
-        let lengthened = self.lengthen_lines(at).and_then(|()| self.view_at(at));
-        lengthened.map_or(answer, |hold| Answer::Hold { hold, replayed: false })
+        self.lengthen_lines(at);
+        self.answer_at(at, false)
     }
 
     /// Lets an order's lines show a deadline beyond that of their items. Returns `None` if the

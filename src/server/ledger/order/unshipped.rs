@@ -18,16 +18,33 @@ use crate::server::ledger::{BucketRef, Ledger};
 pub(in crate::server::ledger) struct ShippingIndex {
     orders: BTreeMap<BucketRef, BlockSet<OrderPosition>>,
     /// The orders and carts to judge.
-    noted: Vec<RecordAddress>,
+    noted: Vec<(RecordAddress, ShippingChange)>,
+}
+
+/// A change of [`HoldRecord::awaits_shipment`]. The least of an order's changes decides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ShippingChange {
+    Ceased,
+    /// Unless a record has ceased, this line still waits, and no line need be read.
+    LineBegan,
+    HeadBegan,
 }
 
 impl ShippingIndex {
     /// Notes a record whose [`HoldRecord::awaits_shipment`] has changed.
     #[inline]
-    pub(in crate::server::ledger) fn note(&mut self, at: RecordAddress, record: &HoldRecord<'_>) {
-        if !record.parts.is_empty() {
-            self.noted.push(record.parts.get().map_or(at, |LinePart { cart, .. }| cart.address()));
-        }
+    pub(in crate::server::ledger) fn note(
+        &mut self,
+        at: RecordAddress,
+        record: &HoldRecord<'_>,
+        has_begun: bool,
+    ) {
+        let (order, began) = match record.parts.get() {
+            Some(LinePart { cart, .. }) => (cart.address(), ShippingChange::LineBegan),
+            None if record.parts.is_empty() => return,
+            None => (at, ShippingChange::HeadBegan),
+        };
+        self.noted.push((order, if has_begun { began } else { ShippingChange::Ceased }));
     }
 
     /// Takes an order off the list.
@@ -59,11 +76,12 @@ impl Ledger {
             return;
         }
         noted.sort_unstable();
-        noted.dedup();
-        for at in noted {
+        noted.dedup_by_key(|(at, _)| *at);
+        for (at, change) in noted {
             let Some(head) = &self.head_at(at) else { continue };
             let (order, position) = (OrderRef { head }, OrderPosition::of(at, &head.record));
-            if order.awaits_shipment(self) {
+            let is_sold = head.record.status == RecordStatus::Sold;
+            if (is_sold && change == ShippingChange::LineBegan) || order.awaits_shipment(self) {
                 self.context.shipping.orders.entry(at.0).or_default().insert(position);
             } else {
                 self.context.shipping.remove(at.0, position);

@@ -28,12 +28,26 @@ pub(crate) fn encode<T: Serialize>(record: &T, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends a value after its length, like `put_bytes`. A value above the limit is written empty.
-pub(crate) fn encode_with_length<T: Serialize>(value: &T, out: &mut Vec<u8>) {
-    let length = options().serialized_size(value).unwrap_or(0);
-    out.reserve((length as usize).saturating_add(3));
-    put_u64(out, length);
+/// Appends a value after its length, like `put_bytes`, and returns that length. A value above the
+/// limit is written empty.
+pub(crate) fn encode_with_length<T: Serialize>(value: &T, out: &mut Vec<u8>) -> usize {
+    let at = out.len();
+    out.push(0);
     encode(value, out);
+    put_length_at(out, at)
+}
+
+/// Replaces the byte at `at` by the length of the bytes after it, and returns that length.
+fn put_length_at(out: &mut Vec<u8>, at: usize) -> usize {
+    let length = out.len().saturating_sub(at).saturating_sub(1);
+    if length < 0x80 {
+        out[at] = length as u8;
+    } else {
+        let mut bytes = Vec::new();
+        put_u64(&mut bytes, length as u64);
+        out.splice(at..=at, bytes);
+    }
+    length
 }
 
 /// Decodes a value from exactly these bytes.

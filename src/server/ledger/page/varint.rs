@@ -39,13 +39,18 @@ impl<'a> VarintReader<'a> {
     }
 
     /// Reads an integer.
-    #[inline]
+    #[inline(always)] // A call would cost more than reading the usual single byte.
     pub(crate) fn u64(&mut self) -> Option<u64> {
         let (first, rest) = self.rest.split_first()?;
         if *first < 0x80 {
             self.rest = rest;
             return Some(u64::from(*first));
         }
+        self.long_u64(*first, rest)
+    }
+
+    #[inline]
+    fn long_u64(&mut self, first: u8, rest: &'a [u8]) -> Option<u64> {
         // Nine bytes cannot overflow.
         let mut value = u64::from(first & 0x7f);
         let mut bytes = rest.iter();
@@ -69,6 +74,7 @@ impl<'a> VarintReader<'a> {
     }
 
     /// Reads a length and that many bytes.
+    #[inline]
     pub(crate) fn bytes(&mut self) -> Option<&'a [u8]> {
         let length = usize::try_from(self.u64()?).ok()?;
         self.take(length)

@@ -199,18 +199,15 @@ impl<'a> HoldRecord<'a> {
         record.revision = revision;
         record.compacted = head & COMPACTED != 0;
         if head & PLAIN == 0 {
-            record = record.decode_more(has_note, &mut reader)?;
+            record.decode_more(has_note, &mut reader)?;
         }
         record.parts = RecordParts::read(reader.rest())?;
         Some(record)
     }
 
     /// Decodes the fields that a plain record omits.
-    fn decode_more(
-        mut self,
-        has_note: bool,
-        reader: &mut VarintReader<'a>,
-    ) -> Option<HoldRecord<'a>> {
+    #[inline(always)] // Otherwise the record is built on the stack, and copied.
+    fn decode_more(&mut self, has_note: bool, reader: &mut VarintReader<'a>) -> Option<()> {
         self.sold = reader.u64()?;
         self.confirmed = reader.u64()?;
         self.extends_used = u16::try_from(reader.u64()?).ok()?;
@@ -226,8 +223,8 @@ impl<'a> HoldRecord<'a> {
             decode_operation(reader)?;
         }
         let written = written.get(..written.len().saturating_sub(reader.rest().len()))?;
-        let operations = OperationReceipts { written, count, ..OperationReceipts::NONE };
-        Some(HoldRecord { operations, ..self })
+        self.operations = OperationReceipts { written, count, ..OperationReceipts::NONE };
+        Some(())
     }
 }
 

@@ -154,11 +154,6 @@ impl<'a> HoldRecord<'a> {
         }
     }
 
-    /// Returns whether the record is the receipt for this buyer and key.
-    pub(super) fn answers(&self, buyer: Option<&str>, key: &str) -> bool {
-        self.key == key && self.buyer == buyer
-    }
-
     /// Returns the number of receipts, plus the number that would fit in the space of the parts.
     /// The limits on receipts apply to this sum, so parts do not raise a record's maximum size.
     pub(super) fn receipts_used(&self) -> usize {
@@ -182,6 +177,11 @@ impl<'a> HoldRecord<'a> {
         if self.receipts_used() < OPERATIONS_MAX {
             self.operations = self.operations.and(operation);
         }
+    }
+
+    /// Returns whether [`HoldRecord::make_room`] would keep all receipts after one more operation.
+    pub(super) fn has_spare_receipts(&self) -> bool {
+        self.receipts_used() < NO_OP_RECEIPTS_MAX
     }
 
     /// Keeps a nearly full sale within its share of a page. A shipment or an exchange adds parts

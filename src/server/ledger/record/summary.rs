@@ -1,4 +1,4 @@
-//! Decodes only the fields that counting, sweeping and forgetting need.
+//! Decodes only the fields that lookups, counting, sweeping and forgetting need.
 //!
 //! For valid bytes, the result agrees with `HoldRecord::decode`.
 
@@ -76,4 +76,18 @@ impl RecordSummary {
             quantity: record.quantity,
         }
     }
+}
+
+/// Returns the status of an encoded record.
+pub(crate) fn status_of(bytes: &[u8]) -> Option<RecordStatus> {
+    decode_status(bytes.first()? & STATUS)
+}
+
+/// Returns the key and the buyer of an encoded record.
+pub(crate) fn key_and_buyer_of(bytes: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
+    let mut reader = VarintReader::new(bytes);
+    let (head, key, buyer) = (reader.u8()?, reader.u8()?, reader.u8()?);
+    reader.take(usize::from(head & REFERENCE != 0))?;
+    let (key, buyer) = (reader.take(key.into())?, reader.take(buyer.into())?);
+    Some((key, Some(buyer).filter(|buyer| !buyer.is_empty())))
 }

@@ -73,9 +73,10 @@ pub(crate) fn append(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
 
 pub(crate) fn replace(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     let Some(old) = entry(chunk, position) else { return };
-    let mut head = Vec::with_capacity(HEAD_BYTES_MAX);
-    put_u64(&mut head, position);
-    put_u64(&mut head, record.len() as u64);
+    // A position takes one byte, and a record's length at most two.
+    let (low, high) = (record.len() as u8 & 0x7f, (record.len() >> 7) as u8);
+    let head: &[u8] =
+        if high == 0 { &[position as u8, low] } else { &[position as u8, low | 0x80, high] };
     let body = old.start.saturating_add(head.len());
     let end = body.saturating_add(record.len());
     let length = chunk.len();
@@ -86,7 +87,7 @@ pub(crate) fn replace(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     chunk.resize(length.saturating_add(more), 0);
     chunk.copy_within(old.end..length, end);
     chunk.truncate(length.saturating_sub(old.end).saturating_add(end));
-    chunk[old.start..body].copy_from_slice(&head);
+    chunk[old.start..body].copy_from_slice(head);
     chunk[body..end].copy_from_slice(record);
 }
 

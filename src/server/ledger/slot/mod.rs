@@ -28,7 +28,7 @@ use super::compact::LazyBox;
 use super::key::hashes::{KeyIndex, full_sequence};
 use super::page::dirty::CutStatus;
 use super::record::HoldRecord;
-use super::record::summary::RecordSummary;
+use super::record::summary::{RecordSummary, key_and_buyer_of};
 
 /// The maximum number of one buyer's holds checked for expiry. The rest count as unexpired.
 const BUYERS_HOLDS_MAX: usize = 1_024;
@@ -249,7 +249,8 @@ impl HoldSlot {
     /// Finds the sequence of the record with this buyer and key.
     #[inline]
     pub(super) fn find(&self, fragment: u32, buyer: Option<&str>, key: &str) -> Option<u64> {
-        let answers = |sequence| self.record(sequence).is_some_and(|it| it.answers(buyer, key));
+        let wanted = Some((key.as_bytes(), buyer.map(str::as_bytes)));
+        let answers = |sequence| self.bytes(sequence).and_then(key_and_buyer_of) == wanted;
         match &self.form {
             Small(small) => small.with_key(fragment).find(|sequence| answers(*sequence)),
             Large(large) => large.index.find(fragment, self.next, answers),

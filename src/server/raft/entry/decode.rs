@@ -6,10 +6,11 @@
 use std::num::NonZeroU32;
 
 use super::encode::{
-    BUDGET_BYTES, BUYER, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE, REGION,
-    TERMS, TTL, UNUSED, VERSION_BYTES,
+    BUDGET_BYTES, BUYER, CART, LONG, NUMBER_BYTES, PLACE, PLACE_NUMBER, QUANTITY, REFERENCE,
+    REGION, TERMS, TTL, VERSION_BYTES,
 };
 use crate::server::codec::{self, CodecError};
+use crate::server::ledger::cart::PlainCart;
 use crate::server::ledger::frozen::PlaceRef;
 use crate::server::ledger::{
     self, Command, Commands, EntryBudget, NameRef, PlaceOptions, SchemaVersion, UnixMs,
@@ -102,6 +103,17 @@ impl<'a> Unpacked<'a> {
             stamp: self.stamp,
             commands: (0..self.count()).filter_map(command).collect(),
         }
+    }
+
+    fn add_cart(&mut self, cart: PlainCart<'a>) {
+        let (place, options) = cart.split();
+        let ledger::PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, .. } = place;
+        let terms = self.terms.len() as u32;
+        self.terms.push((name, region, ttl_ms));
+        self.options.push((ttl_ms, options));
+        let options = NonZeroU32::new(self.options.len() as u32);
+        let placement = DecodedPlacement { key, buyer, reference, quantity, terms, options };
+        self.commands.push(DecodedCommand::Place(placement));
     }
 
     /// Adds a placement, reusing the previous terms if they are equal.
@@ -233,8 +245,10 @@ pub(crate) fn read_rows(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
         let flags = rest.split_off_first().ok_or_else(truncated)?;
         if *flags == 0 {
             return read_command(rest, into);
+        } else if *flags == CART {
+            return PlainCart::read(rest).map(|cart| into.add_cart(cart)).ok_or_else(no_placement);
         }
-        let is_place = flags & PLACE != 0 && flags & UNUSED == 0;
+        let is_place = flags & PLACE != 0 && flags & CART == 0;
         let place = is_place.then(|| read_compact(*flags, before, rest)).flatten();
         into.add(place.ok_or_else(no_placement)?);
         before = into.terms.last().copied();

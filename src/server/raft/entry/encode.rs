@@ -8,7 +8,7 @@
 //! first, so a later version can change everything before them.
 //!
 //! A command without an old form is written in the long form too, as a tagged value
-//! (`ledger/frozen/codec.rs`).
+//! (`ledger/frozen/codec.rs`). From version 8 on, the usual order is a [`PlainCart`] instead.
 //!
 //! [`BatchOf`]: crate::server::ledger::frozen::BatchOf
 
@@ -17,6 +17,7 @@ use bytes::Bytes;
 use super::packed::{PackedCommand, PackedPlace};
 use super::{Payload, TAG_BATCH, TAG_BUDGETED, TAG_ROWS, TAG_VERSIONED};
 use crate::server::codec;
+use crate::server::ledger::cart::PlainCart;
 use crate::server::ledger::frozen::PlaceRef;
 use crate::server::ledger::{EntryBudget, NameRef, SchemaVersion, UnixMs};
 use crate::server::planted::{Fault, planted};
@@ -70,8 +71,8 @@ pub(crate) const BUYER: u8 = 0x10;
 pub(crate) const REFERENCE: u8 = 0x20;
 /// A quantity other than 1 is present.
 pub(crate) const QUANTITY: u8 = 0x40;
-/// Reserved; must be clear.
-pub(crate) const UNUSED: u8 = 0x80;
+/// Stands alone, before a [`PlainCart`].
+pub(crate) const CART: u8 = 0x80;
 
 /// A length byte that announces a four-byte length.
 pub(crate) const LONG: u8 = u8::MAX;
@@ -106,6 +107,7 @@ impl EntryBuilder {
         let before = self.bytes.len();
         let encoded = match command {
             PackedCommand::Place(place) if self.write_old_place(place) => true,
+            PackedCommand::Place(place) if self.write_cart(place) => true,
             PackedCommand::Place(_) | PackedCommand::Other(_) => {
                 if self.is_compact {
                     self.bytes.push(0);
@@ -175,6 +177,18 @@ impl EntryBuilder {
             write_place(&place, &mut self.bytes);
         }
         true
+    }
+
+    /// Writes a placement. Returns `false`, and writes nothing, unless it is a [`PlainCart`].
+    fn write_cart(&mut self, packed: &PackedPlace) -> bool {
+        let before = self.bytes.len();
+        self.bytes.push(CART);
+        let is_written = self.version >= Some(SchemaVersion::EIGHTH)
+            && PlainCart::of(packed.borrowed()).is_some_and(|cart| cart.write(&mut self.bytes));
+        if !is_written {
+            self.bytes.truncate(before);
+        }
+        is_written
     }
 
     /// Writes `place`, the old form of `packed`, in the compact form.
@@ -250,6 +264,7 @@ fn write_place(place: &PlaceRef<'_>, out: &mut Vec<u8>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::ledger::cart::CartOrder;
     use crate::server::ledger::frozen::{self, Freeze};
     use crate::server::ledger::{
         Batch, Command, Commands, ItemName, Place, PlaceOptions, PlaceRef, Release,
@@ -305,6 +320,25 @@ mod tests {
             assert!(builder.push(&packed(command.clone())));
         }
         builder.finish(UnixMs(5))
+    }
+
+    #[test]
+    fn usual_cart_is_short_only_when_every_node_reads_that() {
+        let cart = |lines, reference: &str| {
+            let line = Place { reference: Some(reference.to_owned()), ..placing() };
+            let mut cart = Place { region: Some("r".to_owned()), ..placing() };
+            (cart.options.pay_within_ms, cart.options.reacquire) = (Some(7), true);
+            CartOrder { cart, lines: vec![line; lines] }.whole()
+        };
+        let (hold, long) = (Command::Place(placing()), "ä".repeat(999));
+        let commands = [cart(1, "a"), hold.clone(), cart(9, &long), cart(99, &long), hold];
+        for (version, flags) in [(SchemaVersion::SEVENTH, 0), (SchemaVersion::EIGHTH, CART)] {
+            let mut builder = EntryBuilder::new(1 << 20, version);
+            assert!(commands.iter().all(|command| builder.push(&packed(command.clone()))));
+            let payload = builder.finish(UnixMs(5));
+            assert_eq!(payload.0[BATCH_HEADER_BYTES], flags);
+            assert_eq!(payload.decode().expect("a batch").whole().commands, commands);
+        }
     }
 
     #[test]

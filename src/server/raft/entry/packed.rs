@@ -62,6 +62,16 @@ fn length(text: &str) -> u32 {
 }
 
 impl Packer {
+    #[inline]
+    fn of(place: PlaceRef<'_>) -> Packer {
+        /// Enough for the strings of most placements.
+        const TEXT_BYTES: usize = 128;
+        let text = String::with_capacity(TEXT_BYTES);
+        let mut rows = Packer { text, rows: Vec::with_capacity(1), options: Vec::new() };
+        rows.add(place);
+        rows
+    }
+
     /// Adds a placement. Panics if the buffer reaches 4 GiB, which no request does.
     pub fn add(&mut self, place: PlaceRef<'_>) {
         let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options } = place;
@@ -163,12 +173,16 @@ impl PackedPlace {
 
     /// Packs one placement.
     pub fn of(place: PlaceRef<'_>) -> PackedPlace {
-        /// Enough for the strings of most placements.
-        const TEXT_BYTES: usize = 128;
-        let text = String::with_capacity(TEXT_BYTES);
-        let mut rows = Packer { text, rows: Vec::with_capacity(1), options: Vec::new() };
-        rows.add(place);
-        PackedPlace { all: Arc::new(rows), at: 0 }
+        PackedPlace { all: Arc::new(Packer::of(place)), at: 0 }
+    }
+
+    /// Packs one placement with other options, which are not copied.
+    pub(crate) fn with(place: PlaceRef<'_>, options: PlaceOptions) -> PackedPlace {
+        let mut all = Packer::of(PlaceRef { options: PlaceOptions::none(), ..place });
+        if !options.is_empty() {
+            (all.options, all.rows[0].options) = (vec![options], Some(0));
+        }
+        PackedPlace { all: Arc::new(all), at: 0 }
     }
 
     /// Borrows the placement's fields.

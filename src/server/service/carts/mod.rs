@@ -16,8 +16,9 @@ use std::time::Duration;
 use super::gateway::{FailedReply, Gateway, Origin};
 use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
 use crate::server::ledger::{Answer, Command, HoldState, HoldView, Ledger, Refusal};
+use crate::server::raft::{PackedCommand, PackedPlace};
 use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
+use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// The pause before an unanswered step is repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
@@ -134,7 +135,9 @@ impl Gateway {
         if !has_no_steps && self.read_local(home, is_local) != Some(true) {
             return Ok(None);
         }
-        let reply = self.forward(order.whole().into(), Consistency::Leader, deadline).await;
+        let whole = PackedPlace::with(order.cart.borrowed(), order.whole_options());
+        let statement = Statement::Command(PackedCommand::Place(whole));
+        let reply = self.forward(statement, Consistency::Leader, deadline).await;
         let origins = StepOrigins::Whole(Origin::of(&reply));
         if let Outcome::Answered(answer) = reply.outcome {
             if let Answer::Refused(Refusal::Line { line, item, .. }) = &answer {

@@ -102,8 +102,7 @@ pub(super) fn read_rows(fields: &mut Fields<'_>, tenant: &str) -> Option<Vec<Pai
         fields.reject("rows", format!("must have 1 to {CHECKED_ROWS_MAX} elements"));
         return None;
     }
-    let read =
-        |(at, json)| fields.nested(&format!("rows.{at}"), json, |it| read_row(it, tenant, at))?;
+    let read = |(at, json)| fields.element(("rows", at), json, |it| read_row(it, tenant, at))?;
     let sales: Vec<_> = list.into_iter().enumerate().filter_map(read).collect();
     let (mut numbers, purchases) = (BTreeSet::new(), purchases(&sales));
     if !sales.iter().all(|sale| numbers.insert(sale.row)) {

@@ -1,7 +1,10 @@
-//! A shop of one shard. A follower that has just restarted applies each entry too.
+//! A shop of one shard. A follower that has just restarted applies each entry too, without
+//! shortcuts.
 
 use super::*;
 use crate::server::ledger::cart::{BundlePart, WholeLine};
+use crate::server::ledger::events::{EntryEvents, EventData, EventFilter, EventKinds};
+use crate::server::ledger::frozen::tests::assert_plain_forms_keep;
 use crate::server::ledger::item::lookup::first_bucket;
 use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
@@ -43,6 +46,31 @@ pub(super) fn line(buyer: &str, text: &str) -> Place {
         place.options.choice = Some(UnitChoice::Named(UnitIds(seats.replace(',', "\n"))));
     }
     place
+}
+
+/// Compares the events of the last entry, and stops recording.
+fn assert_same_events(ledgers: [&mut Ledger; 2]) {
+    let notes = ledgers.map(|ledger| {
+        let mut notes = Vec::new();
+        ledger.take_events(&mut notes);
+        ledger.context.events = None;
+        notes
+    });
+    let filter = EventFilter { tenant: "t".into(), item: None, kinds: EventKinds::ALL };
+    let key = settings().tag_key;
+    let entries = notes.each_ref().map(|notes| EntryEvents::parse(1, notes, &filter, &key));
+    assert_eq!(entries[0].is_none(), notes[0].is_empty());
+    let [mut slow, mut fast] =
+        entries.each_ref().map(|entry| Vec::from_iter(entry.iter().flat_map(|it| it.events(0))));
+    for event in slow.iter_mut().chain(&mut fast) {
+        // No event shows whether the lines have followed yet.
+        if let EventData::Hold { view, .. } = &mut event.as_mut().expect("a record").data
+            && let Some(cart) = view.facts.as_mut().and_then(|facts| facts.cart.as_mut())
+        {
+            cart.lines_ended = false;
+        }
+    }
+    assert_eq!(slow, fast);
 }
 
 impl OrderShop {
@@ -87,10 +115,14 @@ impl OrderShop {
         let [loaded, running] =
             [&follower, &self.ledger].map(|it| it.unshipped_orders("t", None, 1));
         assert_eq!(loaded.orders, running.orders);
+        follower.context.one_by_one = true;
+        [&mut follower, &mut self.ledger].into_iter().for_each(Ledger::record_events);
         follower.apply_without_answers(LogIndex(1), &entry);
         let answers = entry.0.expand(self.ledger.apply_entry(LogIndex(1), &entry));
         assert_eq!(follower.digest(), self.ledger.digest(), "{:?}", entry.0);
         assert_eq!(follower.figures().invariant_broken, 0, "{:?}", entry.0);
+        assert_same_events([&mut follower, &mut self.ledger]);
+        entry.0.commands.iter().zip(&answers).for_each(assert_plain_forms_keep);
         answers
     }
 

@@ -1,0 +1,113 @@
+//! Serialises the usual cart or order straight from the ledger's answer.
+//!
+//! That spares each line a view and a [`HoldBody`]. A debug build checks that both ways give the
+//! same bytes, so every test that sells an order compares them.
+
+use super::bodies::HoldBody;
+use crate::server::http::access::positions::Positions;
+use crate::server::http::response::raw_json::{number, quoted, text, time};
+use crate::server::ledger::cart::PlainHoldView;
+use crate::server::ledger::{HoldState, HoldView, UnixMs};
+
+/// The approximate size of a serialised cart or line.
+const HOLD_BYTES: usize = 448;
+
+/// A cart that has [`HoldView::plain_lines`].
+pub(crate) struct CartWriter<'a> {
+    cart: &'a HoldView,
+    positions: Positions,
+}
+
+impl<'a> CartWriter<'a> {
+    pub(crate) fn of(cart: &'a HoldView, positions: Positions) -> Option<CartWriter<'a>> {
+        cart.plain_lines().map(|_| CartWriter { cart, positions })
+    }
+
+    /// Returns the cart with its lines.
+    pub(super) fn body(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(HOLD_BYTES * (1 + self.cart.placed_lines()));
+        self.write(true, &mut out);
+        out
+    }
+
+    pub(crate) fn write(&self, shows_lines: bool, out: &mut Vec<u8>) {
+        let (cart, begin) = (self.cart, out.len());
+        let deadline = (cart.expires_at, cart.extends_left);
+        self.begin_hold(PlainHoldView::of(cart), !cart.has_own_units(), deadline, out);
+        if let Some((pay_by, pay_in_ms)) = cart.open_payment() {
+            time(pay_by, after(br#","pay_by":"#, out));
+            number(pay_in_ms, after(br#","pay_in_ms":"#, out));
+        }
+        number(cart.placed_lines() as u64, after(br#","line_count":"#, out));
+        if shows_lines {
+            self.write_lines(after(br#","lines":"#, out));
+        }
+        out.push(b'}');
+        if cfg!(dev_profile) {
+            let lines = cart.attached_lines().filter(|_| shows_lines);
+            let body = HoldBody::with_lines(cart.clone(), lines, self.positions);
+            let expected = serde_json::to_string(&body).expect("our own types serialise");
+            assert_eq!(String::from_utf8_lossy(&out[begin..]), expected);
+        }
+    }
+
+    fn write_lines(&self, out: &mut Vec<u8>) {
+        let cart = self.cart;
+        let (id, latest) = (cart.id.text(), cart.deadline_of_lines());
+        let is_paid_order = !cart.has_own_units() && cart.state == HoldState::Sold;
+        out.push(b'[');
+        for line in cart.plain_lines().into_iter().flatten() {
+            self.begin_hold(line, false, (latest, 0), out);
+            quoted(id.as_bytes(), after(br#","cart":"#, out));
+            if is_paid_order {
+                number(line.sold, after(br#","to_ship":"#, out));
+            }
+            out.extend_from_slice(b"},");
+        }
+        out.pop_if(|last| *last == b',');
+        out.push(b']');
+    }
+
+    /// Writes the members that every hold has, and leaves the object open.
+    fn begin_hold(
+        &self,
+        hold: PlainHoldView<'_>,
+        is_order: bool,
+        (expires_at, extends_left): (UnixMs, u32),
+        out: &mut Vec<u8>,
+    ) {
+        quoted(hold.id.text().as_bytes(), after(br#"{"id":"#, out));
+        if is_order {
+            out.extend_from_slice(br#","item":"","order":true"#);
+        } else {
+            text(hold.item, after(br#","item":"#, out));
+        }
+        quoted(hold.state.word().as_bytes(), after(br#","state":"#, out));
+        number(hold.quantity, after(br#","quantity":"#, out));
+        number(hold.sold, after(br#","sold":"#, out));
+        if let Some(buyer) = &self.cart.buyer {
+            text(buyer, after(br#","buyer":"#, out));
+        }
+        text(hold.region, after(br#","region":"#, out));
+        time(hold.placed_at, after(br#","placed_at":"#, out));
+        time(expires_at, after(br#","expires_at":"#, out));
+        let is_held = hold.state == HoldState::Held;
+        let left_ms = if is_held { expires_at.0.saturating_sub(self.cart.now.0) } else { 0 };
+        number(left_ms, after(br#","expires_in_ms":"#, out));
+        number(extends_left.into(), after(br#","extends_left":"#, out));
+        number(self.positions.index(hold.revision).visible(), after(br#","revision":"#, out));
+        if let Some(reference) = hold.reference.or(hold.note) {
+            text(reference, after(br#","reference":"#, out));
+        }
+        if let Some(note) = hold.note {
+            text(note, after(br#","confirm_reference":"#, out));
+        }
+    }
+}
+
+/// Appends a member's name, and returns the body for its value.
+#[inline]
+fn after<'a, const N: usize>(name: &[u8; N], out: &'a mut Vec<u8>) -> &'a mut Vec<u8> {
+    out.extend_from_slice(name);
+    out
+}

@@ -1,0 +1,28 @@
+//! Appends JSON values to a body, for the writers of the most frequent answers.
+
+use crate::api::Timestamp;
+use crate::server::ledger::UnixMs;
+
+pub(crate) fn number(value: u64, out: &mut Vec<u8>) {
+    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+}
+
+pub(crate) fn text(value: &str, out: &mut Vec<u8>) {
+    if value.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\') {
+        serde_json::to_writer(out, value).expect("writing to a Vec cannot fail");
+    } else {
+        quoted(value.as_bytes(), out);
+    }
+}
+
+pub(crate) fn time(at: UnixMs, out: &mut Vec<u8>) {
+    quoted(&Timestamp(at.0).wire_form(), out);
+}
+
+/// Appends a string that needs no escapes.
+#[inline]
+pub(crate) fn quoted(bytes: &[u8], out: &mut Vec<u8>) {
+    out.push(b'"');
+    out.extend_from_slice(bytes);
+    out.push(b'"');
+}

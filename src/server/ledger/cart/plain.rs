@@ -1,0 +1,282 @@
+//! Short encodings of the usual cart or order, from schema version 8 on.
+//!
+//! A tagged value spells the name of each field, and reading those names costs more than checking
+//! the order. These two forms are encoded by position, so they never gain a field. A value that has
+//! more stays tagged.
+
+use serde::{Deserialize, Serialize};
+
+use super::{AttachedLine, CartPart, CartRole, WholeLine};
+use crate::server::ledger::page::value;
+use crate::server::ledger::page::varint::VarintReader;
+use crate::server::ledger::{
+    HoldFacts, HoldId, HoldState, HoldView, ItemName, NameRef, PlaceOptions, PlaceRef, UnixMs,
+};
+
+/// The placement of a whole cart without seats, bundles, `from` or a predecessor.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PlainCart<'a> {
+    tenant: &'a str,
+    buyer: &'a str,
+    key: &'a str,
+    own: PlainLine<'a>,
+    ttl_ms: Option<u64>,
+    pay_within_ms: Option<u64>,
+    reacquire: bool,
+    request: u64,
+    lines: Vec<PlainLine<'a>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct PlainLine<'a> {
+    item: &'a str,
+    quantity: u64,
+    region: Option<&'a str>,
+    reference: Option<&'a str>,
+}
+
+impl<'a> PlainLine<'a> {
+    fn of(line: &'a WholeLine) -> Option<PlainLine<'a>> {
+        let WholeLine { item, quantity, region, reference, choice, bundle, alternatives } = line;
+        let (region, reference) = (region.as_deref(), reference.as_deref());
+        (choice.is_none() && bundle.is_none() && alternatives.is_none()).then_some(PlainLine {
+            item,
+            quantity: *quantity,
+            region,
+            reference,
+        })
+    }
+
+    fn owned(&self) -> WholeLine {
+        WholeLine {
+            item: self.item.to_owned(),
+            quantity: self.quantity,
+            region: self.region.map(str::to_owned),
+            reference: self.reference.map(str::to_owned),
+            ..WholeLine::default()
+        }
+    }
+}
+
+impl<'a> PlainCart<'a> {
+    /// Returns `None` unless this form holds all of the placement.
+    pub(crate) fn of(place: PlaceRef<'a>) -> Option<PlainCart<'a>> {
+        let PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options } = place;
+        let PlaceOptions {
+            choice: None,
+            wait_ms: None,
+            cart: Some(ref role),
+            replaces: None,
+            returns: None,
+            bundle: None,
+            confirm: false,
+            paid: false,
+            alternatives: None,
+            pay_within_ms,
+            reacquire,
+            renews: None,
+        } = *options
+        else {
+            return None;
+        };
+        let CartRole::Whole { request, ref lines } = **role else { return None };
+        let (tenant, buyer) = (name.tenant, buyer?);
+        let own = PlainLine { item: name.item, quantity, region, reference };
+        let lines = lines.iter().map(PlainLine::of).collect::<Option<_>>()?;
+        Some(PlainCart {
+            tenant,
+            buyer,
+            key,
+            own,
+            ttl_ms,
+            pay_within_ms,
+            reacquire,
+            request,
+            lines,
+        })
+    }
+
+    /// Returns the placement without its options, and those options.
+    pub(crate) fn split(self) -> (PlaceRef<'a>, PlaceOptions) {
+        let PlainCart { tenant, buyer, key, own, ttl_ms, pay_within_ms, reacquire, request, lines } =
+            self;
+        let PlainLine { item, quantity, region, reference } = own;
+        let lines = lines.iter().map(PlainLine::owned).collect();
+        let cart = Some(Box::new(CartRole::Whole { request, lines }));
+        let (name, buyer, options) = (NameRef { tenant, item }, Some(buyer), PlaceOptions::none());
+        (
+            PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options },
+            PlaceOptions { cart, pay_within_ms, reacquire, ..PlaceOptions::default() },
+        )
+    }
+
+    /// Appends the cart to a log entry. Returns false if it exceeds 64 KiB.
+    pub(crate) fn write(&self, out: &mut Vec<u8>) -> bool {
+        value::encode_with_length(self, out) > 0
+    }
+
+    /// Reads a cart from the start of `rest`, and advances the slice past it.
+    pub(crate) fn read(rest: &mut &'a [u8]) -> Option<PlainCart<'a>> {
+        let mut reader = VarintReader::new(rest);
+        let cart = value::decode(reader.bytes()?);
+        *rest = reader.rest();
+        cart
+    }
+}
+
+/// A view that has [`HoldView::plain_lines`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PlainCartView<'a> {
+    tenant: &'a str,
+    buyer: Option<&'a str>,
+    own: PlainHoldView<'a>,
+    expires_at: UnixMs,
+    now: UnixMs,
+    extends_left: u32,
+    part: CartPart,
+    pay_by: Option<UnixMs>,
+    lines: Vec<PlainHoldView<'a>>,
+}
+
+/// The fields that a cart and each of its lines have for themselves.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct PlainHoldView<'a> {
+    pub(crate) id: HoldId,
+    pub(crate) item: &'a str,
+    pub(crate) region: &'a str,
+    pub(crate) state: HoldState,
+    pub(crate) quantity: u64,
+    pub(crate) sold: u64,
+    pub(crate) placed_at: UnixMs,
+    pub(crate) revision: u64,
+    pub(crate) reference: Option<&'a str>,
+    pub(crate) note: Option<&'a str>,
+}
+
+impl PlainHoldView<'_> {
+    pub(crate) fn of(hold: &HoldView) -> PlainHoldView<'_> {
+        let HoldView { id, state, quantity, sold, placed_at, revision, .. } = *hold;
+        let (item, region) = (&hold.name.item, &hold.region);
+        let (reference, note) = (hold.reference.as_deref(), hold.note.as_deref());
+        PlainHoldView {
+            id,
+            item,
+            region,
+            state,
+            quantity,
+            sold,
+            placed_at,
+            revision,
+            reference,
+            note,
+        }
+    }
+
+    fn of_line(line: &AttachedLine) -> PlainHoldView<'_> {
+        let AttachedLine { id, state, quantity, sold, placed_at, revision, .. } = *line;
+        let (item, region) = (&line.item, &line.region);
+        let (reference, note) = (line.reference.as_deref(), line.note.as_deref());
+        PlainHoldView {
+            id,
+            item,
+            region,
+            state,
+            quantity,
+            sold,
+            placed_at,
+            revision,
+            reference,
+            note,
+        }
+    }
+
+    pub(super) fn attached(&self) -> AttachedLine {
+        AttachedLine {
+            id: self.id,
+            item: self.item.to_owned(),
+            region: self.region.to_owned(),
+            state: self.state,
+            quantity: self.quantity,
+            sold: self.sold,
+            placed_at: self.placed_at,
+            revision: self.revision,
+            reference: self.reference.map(str::to_owned),
+            note: self.note.map(str::to_owned),
+            facts: None,
+        }
+    }
+}
+
+impl HoldView {
+    /// Returns the attached lines of a cart that is wholly held or sold, and has no further facts
+    /// than the deadline of its payment.
+    pub(crate) fn plain_lines(&self) -> Option<impl Iterator<Item = PlainHoldView<'_>>> {
+        // Exhaustive, so that a new fact cannot get lost.
+        let HoldFacts {
+            cart: Some(_),
+            is_gathering: false,
+            line: None,
+            units: None,
+            adjacent: None,
+            ahead: None,
+            wait: None,
+            shipped: 0,
+            replaces: None,
+            bundle: None,
+            came_back: 0,
+            replaced_by: None,
+            lines: Some(lines),
+            pay_by: _,
+            renews: None,
+            changes: None,
+            added_by: None,
+            never_ships: false,
+            leaves_lines: false,
+        } = self.facts.as_deref()?
+        else {
+            return None;
+        };
+        let is_plain = matches!(self.state, HoldState::Held | HoldState::Sold)
+            && lines.iter().all(|line| line.facts.is_none() && line.state == self.state);
+        is_plain.then(|| lines.iter().map(PlainHoldView::of_line))
+    }
+}
+
+impl PlainCartView<'_> {
+    pub(crate) fn of(cart: &HoldView) -> Option<PlainCartView<'_>> {
+        Some(PlainCartView {
+            lines: cart.plain_lines()?.collect(),
+            tenant: &cart.name.tenant,
+            buyer: cart.buyer.as_deref(),
+            own: PlainHoldView::of(cart),
+            expires_at: cart.expires_at,
+            now: cart.now,
+            extends_left: cart.extends_left,
+            part: cart.cart()?.clone(),
+            pay_by: cart.facts.as_ref()?.pay_by,
+        })
+    }
+
+    pub(crate) fn into_view(self) -> Box<HoldView> {
+        let PlainCartView { own, part, pay_by, .. } = self;
+        let lines = Some(self.lines.iter().map(PlainHoldView::attached).collect());
+        let facts = HoldFacts { cart: Some(part), lines, pay_by, ..HoldFacts::default() };
+        Box::new(HoldView {
+            id: own.id,
+            name: ItemName { tenant: self.tenant.to_owned(), item: own.item.to_owned() },
+            region: own.region.to_owned(),
+            buyer: self.buyer.map(str::to_owned),
+            state: own.state,
+            quantity: own.quantity,
+            sold: own.sold,
+            placed_at: own.placed_at,
+            expires_at: self.expires_at,
+            now: self.now,
+            extends_left: self.extends_left,
+            revision: own.revision,
+            reference: own.reference.map(str::to_owned),
+            note: own.note.map(str::to_owned),
+            facts: Some(Box::new(facts)),
+        })
+    }
+}
