@@ -6,7 +6,7 @@ use std::time::Duration;
 
 pub use holdfast_client::runtime::*;
 
-pub(crate) use self::ticks::{IDLE_TICK, next_tick, tick};
+pub(crate) use self::ticks::{IDLE_TICK, REST_TICK, keep_next_tick, next_tick, tick};
 
 pub(crate) mod suspend;
 mod ticks;

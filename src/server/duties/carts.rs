@@ -40,7 +40,8 @@ impl CartSettlement {
             let carts = if task.shard.leads() { task.next_carts() } else { Vec::new() };
             let has_progressed = !carts.is_empty() && task.settle(carts).await;
             if !has_progressed || task.after.is_none() {
-                task.shard.next_leader_poll(POLL_INTERVAL, |it| it.ledger.has_owing_carts()).await;
+                let intervals = (POLL_INTERVAL, runtime::REST_TICK);
+                task.shard.replica().next_poll(intervals, |it| it.ledger.has_owing_carts()).await;
             }
         }
     }

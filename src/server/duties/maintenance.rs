@@ -12,7 +12,7 @@ use super::config::MaintenanceConfig;
 use crate::server::ledger::{Answer, Command, LeaderId};
 use crate::server::raft::AppliedState;
 use crate::server::routing::Router;
-use crate::server::runtime::{self, Instant};
+use crate::server::runtime::{self, IDLE_TICK, Instant};
 use crate::server::shard::{Outcome, ShardHandle, backlog, millis};
 
 /// The interval between checks while a deadline is near.
@@ -84,8 +84,11 @@ impl Maintenance {
             let swept_to_the_limit = self.advance_time().await;
             self.move_leadership().await;
             let took = runtime::now() - began;
-            if !swept_to_the_limit {
-                self.shard.next_leader_poll(POLL_INTERVAL, is_due_soon).await;
+            if !self.shard.is_leader() {
+                runtime::tick(IDLE_TICK).await;
+            } else if !swept_to_the_limit {
+                // Each poll also shows the fence the acknowledgements that end a pause.
+                self.shard.replica().next_poll((POLL_INTERVAL, IDLE_TICK), is_due_soon).await;
             } else if let Some(pause) = backlog::pause_after(self.shard.replica(), took) {
                 runtime::sleep(pause).await;
             } else {
@@ -151,7 +154,7 @@ impl Maintenance {
 /// Returns whether a deadline may pass before the idle tick, or records wait to be forgotten.
 fn is_due_soon(state: &AppliedState) -> bool {
     let due = [state.ledger.next_due(), state.ledger.next_turn()].into_iter().flatten().min();
-    let idle_ms = millis(runtime::IDLE_TICK);
+    let idle_ms = millis(IDLE_TICK);
     due.is_some_and(|due| state.time().is_none_or(|now| due.0 <= now.0.saturating_add(idle_ms)))
         || (state.ledger.has_v6_rules() && state.ledger.has_records_to_forget())
 }

@@ -24,8 +24,8 @@ use super::progress::{enter_step, leaver, next_step, removes_next, step_status};
 use super::report::{ClusterView, quorum};
 use crate::server::collect::CollectTree;
 use crate::server::ledger::{
-    LeaderId, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode, RosterRole,
-    UnixMs,
+    LeaderId, LogIndex, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode,
+    RosterRole, UnixMs,
 };
 use crate::server::raft::{Member, MemberChange, Membership};
 use crate::server::runtime::{self, Instant};
@@ -64,6 +64,8 @@ pub struct Reconciler {
     readers_need: Option<ReadersCheck>,
     /// The last log message, kept to suppress repeats.
     last_logged: String,
+    /// The last [`Reconciler::inputs`] that called for nothing.
+    settled: Option<(LeaderId, LogIndex, u64)>,
 }
 
 /// The addresses that a leadership replicates to. openraft keeps a member's first address until the
@@ -168,8 +170,17 @@ impl Reconciler {
         coordinator: Arc<Coordinator>,
         stop: watch::Receiver<bool>,
     ) -> Reconciler {
-        let (driven_at, targets, last_logged) = Default::default();
-        Reconciler { shard, coordinator, stop, driven_at, targets, readers_need: None, last_logged }
+        let (driven_at, targets, last_logged, settled) = Default::default();
+        Reconciler {
+            shard,
+            coordinator,
+            stop,
+            driven_at,
+            targets,
+            readers_need: None,
+            last_logged,
+            settled,
+        }
     }
 
     /// Lets the readers of events delay the removal of a running node.
@@ -181,13 +192,26 @@ impl Reconciler {
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
             // This runs without a fresh quorum too: the moved member may be the missing vote.
-            self.resign_if_member_moved().await;
+            if !self.is_settled() {
+                self.resign_if_member_moved().await;
+            }
             if self.shard.leads() {
                 self.reconcile().await;
                 self.drive().await;
             }
             runtime::tick(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns the leadership, the membership's position and the roster's revision.
+    fn inputs(&self) -> Option<(LeaderId, LogIndex, u64)> {
+        let group = self.shard.group();
+        let (leader, at) = (group.leadership()?.id, group.committed_membership_at()?);
+        Some((leader, at.index, self.coordinator.with_roster(|roster| roster.revision)))
+    }
+
+    fn is_settled(&self) -> bool {
+        self.settled.is_some() && self.settled == self.inputs()
     }
 
     fn log_once(&mut self, message: String) {
@@ -228,8 +252,13 @@ impl Reconciler {
     /// Applies the next membership change that the roster requires.
     async fn reconcile(&mut self) {
         // Check the local roster first: that is cheap, and usually no change is due.
-        let membership = self.shard.group().membership();
+        if self.is_settled() {
+            return;
+        }
+        let (inputs, membership) = (self.inputs(), self.shard.group().membership());
         if self.coordinator.with_roster(|roster| due(roster, &membership)).is_none() {
+            self.settled =
+                inputs.filter(|it| self.targets.stale_target(it.0, &membership.members).is_none());
             return;
         }
         let Some(leadership) = self.shard.group().leadership() else { return };

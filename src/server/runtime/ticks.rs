@@ -9,10 +9,26 @@ use super::Instant;
 
 /// The poll interval of a task without work. Longer intervals should be multiples of it.
 pub(crate) const IDLE_TICK: Duration = Duration::from_millis(50);
+/// The poll interval of a task that is woken for its work.
+pub(crate) const REST_TICK: Duration = Duration::from_secs(1);
 
 /// Sleeps until the next multiple of `interval` on the grid, which is at most `interval` away.
 pub(crate) async fn tick(interval: Duration) {
     super::sleep_until(next_tick(super::now(), interval)).await;
+}
+
+/// Keeps a timer for the idle tick after the present one, as long as `lasts` says.
+///
+/// tokio makes a system call for each new timer that is earlier than all which it knew when the
+/// thread woke. Without this task, that is the next timer of every task that a tick has woken.
+pub(crate) async fn keep_next_tick(lasts: impl Fn() -> bool) {
+    let lasts = &lasts;
+    let every_other = |offset: Duration| async move {
+        while lasts() {
+            super::sleep_until(next_tick(super::now() + offset, 2 * IDLE_TICK) - offset).await;
+        }
+    };
+    futures_util::future::join(every_other(Duration::ZERO), every_other(IDLE_TICK)).await;
 }
 
 /// Returns the first multiple of `interval` after `now`.

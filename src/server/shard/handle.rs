@@ -21,7 +21,7 @@ use super::pending_calls::ShardSender;
 use super::quotas::Quotas;
 use super::status::{DigestStatus, ShardStatus};
 use crate::server::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
-use crate::server::raft::{AppliedState, Group, Replica};
+use crate::server::raft::{Group, Replica};
 use crate::server::runtime::{self, Instant};
 
 /// The longest time for which the status reuses the size of the page databases.
@@ -130,19 +130,6 @@ impl ShardHandle {
     /// Returns whether this node leads with a fresh quorum and an open gate.
     pub fn leads(&self) -> bool {
         self.fence.may_propose().is_ok()
-    }
-
-    /// As [`Replica::next_poll`], for a task that has no work on a follower.
-    pub(crate) async fn next_leader_poll(
-        &self,
-        interval: Duration,
-        has_work: impl Fn(&AppliedState) -> bool,
-    ) {
-        if self.is_leader() {
-            self.replica.next_poll(interval, has_work).await;
-        } else {
-            runtime::tick(runtime::IDLE_TICK).await;
-        }
     }
 
     /// Sets or clears one cause's reason for not answering.

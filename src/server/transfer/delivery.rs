@@ -94,7 +94,7 @@ impl Delivery {
             let has_work = |AppliedState { ledger, .. }: &AppliedState| {
                 ledger.may_have_duties() || ledger.spread_changes().has_layouts()
             };
-            self.shard.replica().next_poll(POLL_INTERVAL, has_work).await;
+            self.shard.replica().next_poll((POLL_INTERVAL, runtime::REST_TICK), has_work).await;
         }
     }
 

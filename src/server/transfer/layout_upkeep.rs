@@ -1,18 +1,21 @@
 //! Keeps a node's cache of layouts in step with its replica of one home shard.
 
+use std::time::Duration;
+
 use crate::server::ledger::ItemRef;
 use crate::server::routing::Router;
+use crate::server::runtime::{self, Instant};
 use crate::server::shard::ShardHandle;
 
 /// The most layouts that one poll caches or examines: about a millisecond of work.
 const LAYOUTS_PER_POLL: usize = 512;
-/// A full cache is searched for deleted items once in this many polls, at least once a second.
-const EVICTION_POLLS: u32 = 20;
+/// The interval at which a full cache is searched for deleted items.
+const EVICT_EVERY: Duration = runtime::REST_TICK;
 
 /// Caches the layouts that have changed, and evicts those of deleted items from a full cache.
 #[derive(Debug, Default)]
 pub(super) struct LayoutUpkeep {
-    polls: u32,
+    evict_at: Option<Instant>,
     /// The item at which the search for deleted ones continues.
     next: Option<ItemRef>,
 }
@@ -27,8 +30,9 @@ impl LayoutUpkeep {
                 router.learn_locally(shard.shard(), item);
             }
         }
-        self.polls = self.polls.wrapping_add(1);
-        if self.polls.is_multiple_of(EVICTION_POLLS) {
+        let now = runtime::now();
+        if self.evict_at.is_none_or(|at| at <= now) {
+            self.evict_at = Some(runtime::next_tick(now, EVICT_EVERY));
             let is_gone =
                 |item| router.directory.home_of(item) == shard.shard() && is_deleted(item);
             self.next = router.directory.evict_deleted(self.next, LAYOUTS_PER_POLL, is_gone);

@@ -92,15 +92,25 @@ fn shard_thread_count(wanted: u16, shards: u16) -> u16 {
 
 /// Returns the placement of shards on `threads` threads. Each starts on first use, and pre-faults
 /// `warm_bytes`.
-fn shard_threads(threads: u16, warm_bytes: u64) -> PlaceOf {
+fn shard_threads(threads: u16, warm_bytes: u64, stopped: watch::Receiver<bool>) -> PlaceOf {
     let started = Mutex::new(vec![None; usize::from(threads)]);
     Arc::new(move |shard| {
         let at = usize::from(shard.0 % threads);
         match &mut started.lock()[at] {
             Some(thread) => Ok(Spawner::clone(thread)),
-            vacant => Ok(vacant.insert(thread(format!("shard-{at}"), warm_bytes)?).clone()),
+            vacant => {
+                let new = thread(format!("shard-{at}"), warm_bytes)?;
+                Ok(vacant.insert(ticking(new, &stopped)).clone())
+            }
         }
     })
+}
+
+/// Runs [`runtime::keep_next_tick`] on a thread until the node is gone.
+fn ticking(thread: Spawner, stopped: &watch::Receiver<bool>) -> Spawner {
+    let stopped = stopped.clone();
+    thread(Box::pin(runtime::keep_next_tick(move || stopped.has_changed().is_ok())));
+    thread
 }
 
 fn spawner(handle: Handle) -> Spawner {
@@ -134,17 +144,18 @@ impl Node {
         let page_worker =
             PageWorker::start().map_err(|e| NodeError::io("starting the page worker", e))?;
         let limits = limits::peer(&config);
+        let (stop, stopped) = watch::channel(false);
+        let warm_bytes = config.memory.warm_bytes / u64::from(threads);
         let parts = Parts {
             disk,
             pages: Arc::new(sled_pages),
             desk: page_worker,
             network: network_factory(limits, tls.peer.clone()),
             clock: WallClock::system(),
-            place: shard_threads(threads, config.memory.warm_bytes / u64::from(threads)),
+            place: shard_threads(threads, warm_bytes, stopped.clone()),
             random: Arc::new(rand::random),
         };
-        let (stop, stopped) = watch::channel(false);
-        let control = spawner(Handle::current());
+        let control = ticking(spawner(Handle::current()), &stopped);
         let (controller, members) =
             NodeController::prepare(config.clone(), parts, Arc::clone(&control))?;
         controller.configure_access(members.is_some())?;

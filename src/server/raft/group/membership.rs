@@ -91,6 +91,14 @@ impl Group {
         }
     }
 
+    /// Returns the position of the membership, unless a change is still uncommitted.
+    pub(crate) fn committed_membership_at(&self) -> Option<LogPosition> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let at = metrics.membership_config.log_id();
+        at.as_ref().filter(|_| at == metrics.committed_membership_config.log_id()).map(position_of)
+    }
+
     /// Blocks membership changes until the guard is dropped. Returns `None` while a change is
     /// incomplete. A leadership transfer needs the guard, so that its target is not demoted
     /// meanwhile.

@@ -43,17 +43,17 @@ impl Replica {
     }
 
     /// Waits for a background task's next poll: at most `interval` from the moment when the state
-    /// has work for it, and otherwise until the idle tick.
+    /// has work for it, and otherwise until the next tick of `rest`.
     pub(crate) async fn next_poll(
         &self,
-        interval: Duration,
+        (interval, rest): (Duration, Duration),
         has_work: impl Fn(&AppliedState) -> bool,
     ) {
         if has_work(&self.read()) {
             return runtime::sleep(interval).await;
         }
         // Entries are applied on the task's own thread, so none can pass unnoticed.
-        let mut idle = pin!(runtime::tick(runtime::IDLE_TICK));
+        let mut idle = pin!(runtime::tick(rest));
         loop {
             tokio::select! {
                 biased;
