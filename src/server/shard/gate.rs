@@ -68,8 +68,9 @@ impl Intake {
     /// Looks up all placements of the chunk in the ledger.
     fn prefetch(&mut self, ledger: &Ledger) {
         let Intake { statements, seen, keys, prechecks } = self;
-        let places: SmallVec<[_; PREFETCH_MAX]> =
-            statements.iter().map(QueuedStatement::placing).collect();
+        // `collect` would copy the whole array, even for one statement.
+        let mut places = SmallVec::<[_; PREFETCH_MAX]>::new();
+        places.extend(statements.iter().map(QueuedStatement::placing));
         let places = || places.iter().copied();
         ledger.prefetch_places(places(), seen);
         let mut names = ledger.key_names();

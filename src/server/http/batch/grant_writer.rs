@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use crate::server::http::access::positions::Positions;
-use crate::server::http::holds::HoldResult;
+use crate::server::http::holds::{HoldAction, HoldResult};
 use crate::server::http::response::raw_json::{number, text, time};
 use crate::server::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
 
@@ -103,7 +103,6 @@ impl GrantWriter {
     pub(crate) fn write_cart(
         &mut self,
         done: &HoldResult,
-        shows_lines: bool,
         commit: Option<CommitPoint>,
         out: &mut Vec<u8>,
     ) -> bool {
@@ -114,7 +113,7 @@ impl GrantWriter {
         number(done.status.as_u16().into(), out);
         self.write_commit(commit, out);
         out.extend_from_slice(b",\"hold\":");
-        cart.write(shows_lines, out);
+        cart.write(done.action == HoldAction::Place, out);
         out.push(b'}');
         true
     }

@@ -302,7 +302,10 @@ async fn results(
 ) -> Vec<u8> {
     /// The approximate size of a serialised grant.
     const GRANT_BYTES: usize = 384;
-    let mut out = Vec::with_capacity(pending.len().saturating_mul(GRANT_BYTES).saturating_add(32));
+    const USUAL_LINES: usize = 3;
+    let carts = pending.iter().filter(|it| matches!(it, PendingResult::Cart { .. })).count();
+    let holds = pending.len() + carts * USUAL_LINES;
+    let mut out = Vec::with_capacity(holds.saturating_mul(GRANT_BYTES).saturating_add(32));
     let positions = call.positions();
     let (mut grants, mut replies) = (GrantWriter::new(positions), replies.into_iter());
     let mut places = places.borrowed();
@@ -360,7 +363,7 @@ async fn results(
         };
         let result = match result {
             Ok((done, origin)) => {
-                if grants.write_cart(&done, lines.is_some(), origin.commit, &mut out) {
+                if grants.write_cart(&done, origin.commit, &mut out) {
                     continue;
                 }
                 ResultBody::done(done, lines, origin, positions)

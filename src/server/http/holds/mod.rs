@@ -79,7 +79,7 @@ impl HoldAction {
 /// The result of a successful operation.
 #[derive(Debug)]
 pub(crate) struct HoldResult {
-    action: HoldAction,
+    pub action: HoldAction,
     pub status: StatusCode,
     /// Absent for a key that was voided before it made a hold.
     pub hold: Option<Box<HoldView>>,
@@ -326,8 +326,7 @@ pub(crate) async fn transition(
         transitions::conclude(state, action, subject.as_deref(), reply, deadline).await?;
     let has_time =
         action != HoldAction::Return || state.gateway.settle_returns(&mut answer, deadline).await;
-    let has_lines = matches!(&answer, Answer::Hold { hold, .. } if hold.plain_lines().is_some());
-    if lines.is_none() && has_time && !has_lines {
+    if lines.is_none() && has_time && !answer.has_plain_lines() {
         lines = state.gateway.settle_answer(&answer, deadline).await;
     }
     let mut done = classify(action, answer).map_err(|failure| failure.with_origin(origin))?;

@@ -328,9 +328,11 @@ impl Bucket {
     ) -> Option<u64> {
         if context.carts.keeps(self.key, hour) || (compacted && self.keeps_sales_of(hour)) {
             return None;
+        } else if !compacted {
+            return Some(retention.over(hour, compacted));
         }
         let latest = self.holds.kept_until.range((hour, 0)..=(hour, u64::MAX)).next_back();
-        let kept_until = latest.filter(|_| compacted).map_or(0, |((_, until), _)| *until);
+        let kept_until = latest.map_or(0, |((_, until), _)| *until);
         Some(retention.over(hour, compacted).max(kept_until))
     }
 

@@ -53,11 +53,12 @@ pub(crate) use self::returns::{OwedReturns, ReturnDebt, ReturnDelivery, ReturnTo
 
 use serde::{Deserialize, Serialize};
 
-use super::record::parts::{PartTag, RecordPart};
+use super::record::parts::{OwnedParts, PartTag, RecordPart, RecordParts};
 use super::record::{HoldRecord, RecordStatus};
 use super::{
     BucketRef, Command, EndLine, HoldId, HoldState, HoldView, LinesEnded, ReadLine, ShardId, UnixMs,
 };
+use crate::server::ledger::page::value;
 use crate::server::planted::{Fault, planted};
 
 /// The most lines of one cart.
@@ -134,6 +135,14 @@ impl RecordPart for CartPart {
     const TAG: PartTag = PartTag::Cart;
 }
 
+impl CartPart {
+    /// Returns the parts of a cart after step 3, and its longest life in ms. Decodes no line.
+    fn gathered(parts: RecordParts<'_>) -> Option<(OwnedParts, u64)> {
+        let (_request, life_ms): (u64, u64) = value::decode_head(parts.encoded::<CartPart>()?)?;
+        Some((CartProgress { is_gathered: true, lines_ended: false }.written(parts)?, life_ms))
+    }
+}
+
 /// The last two fields of a [`CartPart`], a byte each. Every change of a cart reads them several
 /// times, and need not decode the lines for that.
 struct CartProgress {
@@ -146,6 +155,11 @@ impl CartProgress {
     fn of(record: &HoldRecord<'_>) -> Option<CartProgress> {
         let [is_gathered, lines_ended] = *record.parts.encoded::<CartPart>()?.last_chunk()?;
         Some(CartProgress { is_gathered: is_gathered == 1, lines_ended: lines_ended == 1 })
+    }
+
+    /// Returns a copy of a cart's parts that has this progress.
+    fn written(self, parts: RecordParts<'_>) -> Option<OwnedParts> {
+        parts.with_ending::<CartPart>(&[self.is_gathered.into(), self.lines_ended.into()])
     }
 }
 

@@ -10,7 +10,8 @@ use super::{AttachedLine, CartPart, CartRole, WholeLine};
 use crate::server::ledger::page::value;
 use crate::server::ledger::page::varint::VarintReader;
 use crate::server::ledger::{
-    HoldFacts, HoldId, HoldState, HoldView, ItemName, NameRef, PlaceOptions, PlaceRef, UnixMs,
+    Answer, HoldFacts, HoldId, HoldState, HoldView, ItemName, NameRef, PlaceOptions, PlaceRef,
+    UnixMs,
 };
 
 /// The placement of a whole cart without seats, bundles, `from` or a predecessor.
@@ -239,6 +240,12 @@ impl HoldView {
         let is_plain = matches!(self.state, HoldState::Held | HoldState::Sold)
             && lines.iter().all(|line| line.facts.is_none() && line.state == self.state);
         is_plain.then(|| lines.iter().map(PlainHoldView::of_line))
+    }
+}
+
+impl Answer {
+    pub(crate) fn has_plain_lines(&self) -> bool {
+        matches!(self, Answer::Hold { hold, .. } if hold.plain_lines().is_some())
     }
 }
 

@@ -4,7 +4,7 @@
 //! outlives its entry, so a restarted replica does the same. `duties/carts.rs` gets the lines on
 //! other shards, and the carts beyond the entry's budget.
 
-use super::{CartPart, LineKeys, LineSite, RecordAddress};
+use super::{CartPart, CartProgress, LineKeys, LineSite, RecordAddress};
 use crate::server::ledger::hold::transitions::Transition;
 use crate::server::ledger::record::parts::OwnedParts;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
@@ -134,13 +134,13 @@ impl Ledger {
     ) -> Option<OpenLines> {
         let bucket = self.buckets.get(&at.0)?;
         let record = bucket.record(at.1, at.2).filter(is_wanted)?;
-        let mut cart = record.parts.get::<CartPart>().filter(|cart| !cart.lines_ended)?;
-        cart.lines_ended = self.has_all_lines(&cart);
+        let cart = record.parts.get::<CartPart>().filter(|cart| !cart.lines_ended)?;
+        let ended = CartProgress { is_gathered: cart.is_gathered, lines_ended: true };
         Some(OpenLines {
             buyer: record.buyer.unwrap_or_default().to_owned(),
             keys: LineKeys::of(&self.id_of(bucket, at.1, at.2, record.placed_at)),
             is_sold: record.confirmed > 0,
-            finished: cart.lines_ended.then(|| record.parts.with(&cart)),
+            finished: ended.written(record.parts).filter(|_| self.has_all_lines(&cart)),
             sites: cart.terms.sites,
         })
     }

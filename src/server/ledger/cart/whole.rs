@@ -110,17 +110,16 @@ impl Ledger {
         hashes: KeyHashes,
         mut plan: PlacePlan,
     ) -> Option<Answer> {
-        let part = CartPart { is_gathered: true, ..plan.parts.borrowed().get::<CartPart>()? };
-        let parts = plan.parts.borrowed().with(&part);
-        let gathered = self.is_gathered_at_once(&plan).then_some((&parts, part.terms.life_ms));
+        let (parts, life_ms) = CartPart::gathered(plan.parts.borrowed())?;
+        let gathered = self.is_gathered_at_once(&plan).then_some((&parts, life_ms));
         let (sequence, _) = self.insert_record(cart, hashes, &plan, gathered)?;
         let (at, now) = ((plan.location.bucket, plan.location.slot, sequence), self.now().0);
         let id = self.id_of(self.buckets.get(&at.0)?, at.1, at.2, now);
-        let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(part.terms.life_ms)) };
+        let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(life_ms)) };
         self.insert_lines(cart.new_lines(), link, &mut plan.lines, |_, _| {})?;
         Some(match plan.inherited_life() {
             None if gathered.is_some() => self.answer_at(at, false),
-            None => self.complete_cart(at, &parts, part.terms.life_ms),
+            None => self.complete_cart(at, &parts, life_ms),
             Some(life) => self.change_deadline(at, &parts, |record| {
                 record.expires_at = life.expires_at;
                 record.rules.hold.lifetime_ms_max =

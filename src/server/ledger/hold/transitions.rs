@@ -112,7 +112,8 @@ impl Ledger {
         let is_match = |record: &HoldRecord<'_>| {
             record.status != RecordStatus::Voided
                 && bucket.stock.region == id.region
-                && self.tag_of(id, record.placed_at) == id.tag
+                // Without a recovery, `has_tag` has checked the only tag.
+&& (self.recoveries.get().is_empty() || self.tag_of(id, record.placed_at) == id.tag)
         };
         let Some(record) = record.filter(is_match) else { return refuse(Refusal::HoldNotFound) };
         let location = KeyLocation {

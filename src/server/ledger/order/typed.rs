@@ -7,6 +7,7 @@ use crate::server::ledger::cart::{
 };
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::StoredItem;
+use crate::server::ledger::record::summary::RecordSummary;
 use crate::server::ledger::{HoldId, Ledger};
 
 /// The kind of a record.
@@ -152,6 +153,11 @@ impl Ledger {
             let lines = Vec::from_iter(order.holds(self).map(|line| line.address()));
             std::iter::once(at).chain(lines).for_each(|at| self.settle_at_once(at));
         }
+    }
+
+    /// As [`Ledger::head_at`], and decodes only the summary.
+    pub(super) fn head_summary_at(&self, at: RecordAddress) -> Option<RecordSummary> {
+        self.buckets.get(&at.0).filter(|bucket| bucket.is_book)?.slot(at.1)?.summary(at.2)
     }
 
     /// Finds the head of an order. Reads no record of any other bucket.

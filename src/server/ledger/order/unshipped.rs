@@ -11,6 +11,7 @@ use super::{FoundOrders, OrderBook, OrderPosition};
 use crate::server::ledger::cart::{LinePart, RecordAddress};
 use crate::server::ledger::compact::BlockSet;
 use crate::server::ledger::item::lookup::first_bucket;
+use crate::server::ledger::record::summary::RecordSummary;
 use crate::server::ledger::record::{HoldRecord, RecordStatus};
 use crate::server::ledger::{BucketRef, Ledger};
 
@@ -78,10 +79,14 @@ impl Ledger {
         noted.sort_unstable();
         noted.dedup_by_key(|(at, _)| *at);
         for (at, change) in noted {
-            let Some(head) = &self.head_at(at) else { continue };
-            let (order, position) = (OrderRef { head }, OrderPosition::of(at, &head.record));
-            let is_sold = head.record.status == RecordStatus::Sold;
-            if (is_sold && change == ShippingChange::LineBegan) || order.awaits_shipment(self) {
+            let ((_, slot, sequence), head) = (at, self.head_summary_at(at));
+            let Some(RecordSummary { status, placed_at, .. }) = head else { continue };
+            let position = OrderPosition { placed_at, slot, sequence };
+            if (status == RecordStatus::Sold && change == ShippingChange::LineBegan)
+                || self
+                    .head_at(at)
+                    .is_some_and(|head| OrderRef { head: &head }.awaits_shipment(self))
+            {
                 self.context.shipping.orders.entry(at.0).or_default().insert(position);
             } else {
                 self.context.shipping.remove(at.0, position);

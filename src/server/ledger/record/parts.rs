@@ -138,6 +138,15 @@ impl<'a> RecordParts<'a> {
         OwnedParts { bytes: out, tags: self.tags | P::TAG.bit() }
     }
 
+    /// Returns a copy in which `ending` replaces the last bytes of a part.
+    pub(crate) fn with_ending<P: RecordPart>(self, ending: &[u8]) -> Option<OwnedParts> {
+        let mut reader = VarintReader::new(self.bytes);
+        while (reader.u8()?, reader.bytes()?).0 != P::TAG as u8 {}
+        let (end, mut copy) = (self.bytes.len().checked_sub(reader.rest().len())?, self.owned());
+        copy.bytes.get_mut(end.checked_sub(ending.len())?..end)?.copy_from_slice(ending);
+        Some(copy)
+    }
+
     /// Returns a copy that lacks a part.
     pub(crate) fn without<P: RecordPart>(self) -> OwnedParts {
         let mut out = Vec::with_capacity(self.bytes.len());

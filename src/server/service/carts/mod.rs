@@ -49,7 +49,7 @@ impl StepOrigins {
 /// The result of a request to place a cart.
 #[derive(Debug)]
 pub(crate) enum CartDecision {
-    /// This request completed the cart.
+    /// This request completed the cart. Its [`HoldView::plain_lines`] are not copied to `lines`.
     Placed {
         cart: Box<HoldView>,
         lines: Vec<HoldView>,
@@ -142,6 +142,12 @@ impl Gateway {
         if let Outcome::Answered(answer) = reply.outcome {
             if let Answer::Refused(Refusal::Line { line, item, .. }) = &answer {
                 order.prefer(*line, item);
+            }
+            if !order.cart.options.paid
+                && answer.has_plain_lines()
+                && let Answer::Hold { hold: cart, .. } = answer
+            {
+                return Ok(Some((CartOutcome::Gathered { cart, lines: Vec::new() }, origins)));
             }
             return Ok(CartOutcome::of_whole(answer).map(|outcome| (outcome, origins)));
         }
