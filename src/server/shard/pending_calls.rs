@@ -477,7 +477,12 @@ mod tests {
                 };
                 assert_eq!(calls.check(&(Arc::new(fresh_for) as FreshnessCheck)), None);
                 let _first = send(hour);
-                runtime::sleep(WATCH_INTERVAL).await;
+                while matches!(
+                    *calls.slots.lock(),
+                    CallSlots { next_check: None, outstanding: 1, .. }
+                ) {
+                    runtime::yield_now().await;
+                }
                 let replies = runtime::timeout(hour / 60, send(limit).answers).await;
                 assert_eq!(replies, Ok(Ok(vec![Reply::bare(outcome)])));
             }

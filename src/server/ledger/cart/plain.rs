@@ -99,7 +99,7 @@ impl<'a> PlainCart<'a> {
 
     /// Returns the placement without its options, and those options.
     pub(crate) fn split(self) -> (PlaceRef<'a>, PlaceOptions) {
-        let PlainCart { tenant, buyer, key, own, ttl_ms, pay_within_ms, reacquire, request, lines } =
+        let Self { tenant, buyer, key, own, ttl_ms, pay_within_ms, reacquire, request, lines } =
             self;
         let PlainLine { item, quantity, region, reference } = own;
         let lines = lines.iter().map(PlainLine::owned).collect();
@@ -285,5 +285,70 @@ impl PlainCartView<'_> {
             note: own.note.map(str::to_owned),
             facts: Some(Box::new(facts)),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::ledger::cart::{CartTerms, UNPLACED_LINE_KEY, line_key};
+
+    const CART: &[u8] =
+        b"\x1b\x01t\x01b\x01k\x01x\x02\x01\x01r\0\x01\x03\x01\x04\x01\x05\x01\x01y\x06\0\x01\x01n";
+
+    #[test]
+    fn short_forms_keep_the_positions_of_their_fields() {
+        let cart = PlainCart {
+            tenant: "t",
+            buyer: "b",
+            key: "k",
+            own: PlainLine { item: "x", quantity: 2, region: Some("r"), reference: None },
+            ttl_ms: Some(3),
+            pay_within_ms: Some(4),
+            reacquire: true,
+            request: 5,
+            lines: vec![PlainLine { item: "y", quantity: 6, region: None, reference: Some("n") }],
+        };
+        let mut bytes = Vec::new();
+        assert!(cart.write(&mut bytes));
+        assert_eq!(bytes, CART);
+        let own = PlainHoldView {
+            id: HoldId::default(),
+            item: "x",
+            region: "r",
+            state: HoldState::Sold,
+            quantity: 2,
+            sold: 3,
+            placed_at: UnixMs(4),
+            revision: 5,
+            reference: None,
+            note: Some("n"),
+        };
+        let view = PlainCartView {
+            tenant: "t",
+            buyer: Some("b"),
+            own,
+            expires_at: UnixMs(6),
+            now: UnixMs(7),
+            extends_left: 8,
+            part: CartPart { terms: CartTerms::default(), is_gathered: true, lines_ended: false },
+            pay_by: Some(UnixMs(9)),
+            lines: Vec::new(),
+        };
+        let expected = b"\x01t\x01\x01b\0\0\0\0\0\0\0\x01x\x01r\x01\x02\x03\x04\x05\0\x01\x01n\
+            \x06\x07\x08\0\0\0\x01\0\x01\x09\0";
+        assert_eq!(value::to_bytes(&view), Some(expected.to_vec()));
+    }
+
+    #[test]
+    fn cart_that_is_cut_short_or_claims_too_many_lines_is_refused() {
+        assert!((0..CART.len()).all(|end| PlainCart::read(&mut &CART[..end]).is_none()));
+        let hostile = [&[28], &CART[1..20], &[253], &[u8::MAX; 8]].concat();
+        assert!(PlainCart::read(&mut &hostile[..]).is_none());
+    }
+
+    #[test]
+    fn unplaced_line_has_the_key_that_older_nodes_use() {
+        assert_eq!(UNPLACED_LINE_KEY, line_key(&HoldId::default(), 0));
     }
 }

@@ -27,8 +27,8 @@ struct OpenLines {
 }
 
 impl Ledger {
-    /// Applies a checked confirm of a held cart, with the effect that [`Ledger::settled`] would add,
-    /// and writes the cart once instead of twice. Changes nothing if it returns `None`.
+    /// Applies a checked confirm of a held cart, and settles it. Writes the cart once, where
+    /// [`Ledger::settled`] would write it again. Changes nothing if it returns `None`.
     pub(in crate::server::ledger) fn sell_with_lines(
         &mut self,
         confirm: &Transition,

@@ -94,11 +94,12 @@ impl Ledger {
         answer
     }
 
-    /// Returns whether a cart can be written once, because step 3 needs no other record.
-    fn is_gathered_at_once(&self, plan: &PlacePlan) -> bool {
+    /// Returns whether a cart can be written once, because step 3 needs no other record. The events
+    /// of a successor keep the sequence of the steps, even if its predecessor is gone.
+    fn is_gathered_at_once(&self, cart: PlaceRef<'_>, plan: &PlacePlan) -> bool {
         let may_outlive_lines = |item: &StoredItem| item.settings().hold_for_payment_ms.is_some();
         self.context.takes_shortcuts()
-            && plan.succession.is_none()
+            && cart.options.predecessor().is_none()
             && plan.handover.is_none()
             && plan.repeat.is_none()
             && !self.items.get(&plan.location.item).is_some_and(may_outlive_lines)
@@ -111,7 +112,7 @@ impl Ledger {
         mut plan: PlacePlan,
     ) -> Option<Answer> {
         let (parts, life_ms) = CartPart::gathered(plan.parts.borrowed())?;
-        let gathered = self.is_gathered_at_once(&plan).then_some((&parts, life_ms));
+        let gathered = self.is_gathered_at_once(cart, &plan).then_some((&parts, life_ms));
         let (sequence, _) = self.insert_record(cart, hashes, &plan, gathered)?;
         let (at, now) = ((plan.location.bucket, plan.location.slot, sequence), self.now().0);
         let id = self.id_of(self.buckets.get(&at.0)?, at.1, at.2, now);

@@ -49,17 +49,19 @@ impl Replica {
         (interval, rest): (Duration, Duration),
         has_work: impl Fn(&AppliedState) -> bool,
     ) {
+        // Each check follows its subscription, so that no entry passes unnoticed.
+        let mut advanced = self.advanced.notified();
         if has_work(&self.read()) {
             return runtime::sleep(interval).await;
         }
-        // Entries are applied on the task's own thread, so none can pass unnoticed.
         let mut idle = pin!(runtime::tick(rest));
         loop {
             tokio::select! {
                 biased;
                 () = &mut idle => return,
-                () = self.advanced.notified() => {}
+                () = advanced => {}
             }
+            advanced = self.advanced.notified();
             if has_work(&self.read()) {
                 return runtime::tick(interval).await;
             }

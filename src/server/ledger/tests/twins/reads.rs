@@ -94,6 +94,10 @@ impl Twins {
         self.agree("figures", |it| Figures { expired: 0, pages_dirty: 0, ..it.figures() });
         self.agree("waiting holds", |it| it.waiting_figures().totals);
         self.agree("debts", |it| (it.cart_backlog().0, Vec::from_iter(it.owing_carts(None))));
+        self.agree("whether the duties may rest", |it| {
+            assert!(it.may_have_duties() || it.next_duties(DutyCursor::default(), 1).0.is_empty());
+            assert_eq!(it.has_owing_carts(), it.cart_backlog().0 > 0);
+        });
         self.agree("whether the gate looks for draws", |it| it.has_draws());
         self.agree("draws", |it| Vec::from_iter(it.draws_after(None).map(|it| it.item)));
         self.agree("webhooks", |it| Vec::from_iter(it.webhooks()));
