@@ -57,7 +57,7 @@ const BESIDE: [(&str, &str, &str); 2] = [
 ];
 
 /// Crates that only these places of the product may name.
-const CRATES: [(&str, &[&str]); 6] = [
+const CRATES: [(&str, &[&str]); 7] = [
     // Other files use these re-exports, whose paths have floors.
     (
         "holdfast_client",
@@ -73,6 +73,7 @@ const CRATES: [(&str, &[&str]); 6] = [
     ("openraft", &["src/server/raft/"]),
     ("openraft_rt", &["src/server/raft/", "clients/rust/src/runtime"]),
     ("openraft_rt_tokio", &["src/server/raft/", "clients/rust/src/runtime"]),
+    ("lsm_tree", &["src/server/storage/history/lsm.rs"]),
     ("sled", &["src/server/storage/"]),
     ("axum", &["src/server/http/", "src/server/offline/recover/tests/verdicts/wire.rs"]),
 ];

@@ -1,7 +1,10 @@
-//! Finds the orders and keys whose time is over, and proposes `Archive` for them.
+//! Finds the sales and keys whose time is over, and proposes `Archive` for them.
 //!
 //! A search is repeated by a new leader, in each hour of ledger time, and under a new retention.
 //! It keeps nothing but its position, and the ledger checks each row again.
+//!
+//! With history, each command makes a file. Rows are therefore gathered, and the last few wait until
+//! one of them is overdue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,15 +13,23 @@ use tokio::sync::watch;
 
 use crate::server::ledger::cart::LineRef;
 use crate::server::ledger::order::ArchiveCursor;
-use crate::server::ledger::{Answer, Archive, Command, LeaderId, UnixMs};
+use crate::server::ledger::{
+    ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Precheck, UnixMs,
+};
 use crate::server::routing::Router;
 use crate::server::runtime;
-use crate::server::shard::ShardHandle;
+use crate::server::shard::{Outcome, ShardHandle};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The ledger time between two searches, in ms. Records are forgotten by the hour.
 const SEARCH_EVERY_MS: u64 = 3_600_000;
+/// The longest wait of a due row for others, in ms, unless receipts are kept for less.
+const OVERDUE_MS: u64 = 86_400_000;
+/// The volumes that may wait for this node's disk and index. A lookup searches these one by one.
+const UNSAVED_MAX: usize = 3;
+/// The pause before a command that had to wait is tried again.
+const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// The facts whose change calls for a new search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,9 +37,10 @@ struct SearchOccasion {
     leader: LeaderId,
     period: u64,
     sold_retention_ms: u64,
+    history_ms: u64,
 }
 
-/// The task that forgets orders. Every node runs one per shard.
+/// The task that files or forgets rows. Every node runs one per shard.
 pub(crate) struct Archiver {
     shard: ShardHandle,
     router: Arc<Router>,
@@ -56,26 +68,78 @@ impl Archiver {
             leader,
             period: ledger.now().0 / SEARCH_EVERY_MS,
             sold_retention_ms: ledger.capacity().sold_retention_ms,
+            history_ms: ledger.capacity().history_ms,
         })
     }
 
     /// Searches the whole shard. Returns `None` if the search must be repeated.
     async fn search(&self) -> Option<()> {
-        let mut next = Some(ArchiveCursor::default());
+        let empty = || Archive::of(self.shard.shard());
+        let (mut next, mut gathered, mut records) = (Some(ArchiveCursor::default()), empty(), 0);
         while let Some(from) = next.filter(|_| !*self.stop.borrow()) {
             let began = runtime::now();
             let (found, after) = self.shard.replica().read().ledger.due_sales(from);
             next = after;
-            if let Some(archive) = found {
-                let command = Command::Archive(self.without_kept_lines(archive)?);
-                let deadline = runtime::now() + COMMAND_TIMEOUT;
-                let reply = self.router.command_on(self.shard.shard(), command, deadline).await;
-                reply.into_answer().filter(|answer| *answer == Answer::Noted)?;
+            if let Some(found) = found {
+                let found = self.without_kept_lines(found)?;
+                let more = self.records_of(&found, 0).max(found.named());
+                if records + more > ARCHIVED_RECORDS_MAX {
+                    self.propose(std::mem::replace(&mut gathered, empty())).await?;
+                    records = 0;
+                }
+                gathered.sales.extend(found.sales);
+                gathered.adjusted.extend(found.adjusted);
+                records += more;
             }
             // The callers get at least half of the shard's time.
-            runtime::sleep(runtime::now() - began).await;
+            runtime::sleep((runtime::now() - began).min(POLL_INTERVAL)).await;
+        }
+        let limits = self.shard.replica().read().ledger.capacity();
+        let overdue_ms = limits.sold_retention_ms_min.min(OVERDUE_MS);
+        let may_wait = limits.history_ms > 0 && self.records_of(&gathered, overdue_ms) == 0;
+        // A command without rows still forgets the old volumes.
+        self.propose(if may_wait { empty() } else { gathered }).await
+    }
+
+    /// Counts the records that have been due for `ms`.
+    fn records_of(&self, archive: &Archive, ms: u64) -> usize {
+        let ledger = &self.shard.replica().read().ledger;
+        archive.due_records(ledger, UnixMs(ledger.now().0.saturating_sub(ms))).sum()
+    }
+
+    /// Repeats a command until it has no work left. One volume may lack the room for all its rows.
+    async fn propose(&self, archive: Archive) -> Option<()> {
+        let (replica, command) = (self.shard.replica(), Command::Archive(archive));
+        while matches!(replica.read().ledger.precheck(&command), Precheck::Admit(_)) {
+            if *self.stop.borrow() || !self.shard.leads() {
+                return None;
+            } else if replica.read().ledger.history().unsaved().len() >= UNSAVED_MAX {
+                // On a full disk, this lasts until there is room.
+                self.forget_volumes().await;
+                runtime::tick(runtime::IDLE_TICK).await;
+                continue;
+            }
+            let outcome = self.send(command.clone()).await;
+            if outcome == Outcome::Overloaded {
+                runtime::sleep(RETRY_AFTER).await;
+            } else if outcome != Outcome::Answered(Answer::Noted) {
+                return None;
+            }
         }
         Some(())
+    }
+
+    /// A shorter history must free the disk even while nothing can be filed.
+    async fn forget_volumes(&self) {
+        let command = Command::Archive(Archive::of(self.shard.shard()));
+        if matches!(self.shard.replica().read().ledger.precheck(&command), Precheck::Admit(_)) {
+            self.send(command).await;
+        }
+    }
+
+    async fn send(&self, command: Command) -> Outcome {
+        let deadline = runtime::now() + COMMAND_TIMEOUT;
+        self.router.command_on(self.shard.shard(), command, deadline).await.outcome
     }
 
     /// Leaves out the orders of which another shard keeps a line, such as a seat.

@@ -6,6 +6,7 @@ mod checkpoints;
 mod comparison;
 mod config;
 mod draws;
+mod history;
 mod maintenance;
 
 pub(crate) use archive::Archiver;
@@ -13,4 +14,5 @@ pub(crate) use carts::CartSettlement;
 pub use comparison::Comparison;
 pub use config::MaintenanceConfig;
 pub(crate) use draws::raise_marks;
+pub(crate) use history::HistoryKeeper;
 pub use maintenance::Maintenance;

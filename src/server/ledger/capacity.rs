@@ -1,4 +1,4 @@
-//! The limits that an operator can change: a shard's items, and the retention of its sales.
+//! The limits that an operator can change: a shard's items, its retention and its history.
 //!
 //! They are a page of their own. Raising [`ITEMS_MAX`] instead would make a replay accept a
 //! creation that was once refused, and the origin of a checkpoint hashes the cluster's settings.
@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Ledger;
+use super::history::SHOP_HISTORY_MS;
 use super::validate::{Checked, invalid};
 
 /// The maximum number of items of a shard until an operator changes it. Part of the log format.
@@ -22,6 +23,9 @@ pub struct LimitChange {
     /// Counts copies, and deleted items that are not yet erased.
     pub items_max: Option<u64>,
     pub sold_retention_ms: Option<u64>,
+    /// The age up to which a sale is filed instead of forgotten. Zero ends the history.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_ms: Option<u64>,
 }
 
 /// The limits that an operator has set.
@@ -42,6 +46,7 @@ pub(crate) struct ShardCapacity {
     pub(crate) sold_retention_ms: u64,
     /// The least retention of sales: that of receipts.
     pub(crate) sold_retention_ms_min: u64,
+    pub(crate) history_ms: u64,
 }
 
 impl Ledger {
@@ -76,6 +81,16 @@ impl Ledger {
         self.limits.get().0.set.sold_retention_ms.unwrap_or(first)
     }
 
+    pub(super) fn history_ms(&self) -> u64 {
+        let first = if self.homes().rule.is_implied() { 0 } else { SHOP_HISTORY_MS };
+        self.limits.get().0.set.history_ms.unwrap_or(first)
+    }
+
+    /// Returns whether old sales are filed instead of forgotten.
+    pub(super) fn has_history(&self) -> bool {
+        self.history_ms() > 0 && self.has_v8_rules()
+    }
+
     /// Returns the shortest retention of sales that this shard has ever had, in ms.
     pub(crate) fn shortest_retention_ms(&self) -> u64 {
         let first = self.context.settings.sold_retention_ms;
@@ -89,6 +104,7 @@ impl Ledger {
             sales: self.figures().holds_sold,
             sold_retention_ms: self.sold_retention_ms(),
             sold_retention_ms_min: self.context.settings.receipt_retention_ms,
+            history_ms: self.history_ms(),
         }
     }
 
@@ -98,7 +114,11 @@ impl Ledger {
         let (items_max, sold_retention_ms) =
             (of(Ledger::items_max).max(), of(Ledger::sold_retention_ms).max());
         let limits = StoredLimits {
-            set: LimitChange { items_max, sold_retention_ms },
+            set: LimitChange {
+                items_max,
+                sold_retention_ms,
+                history_ms: of(Ledger::history_ms).max(),
+            },
             shortest_retention_ms: of(Ledger::shortest_retention_ms).min(),
         };
         self.limits.update(&mut self.context, |stored| stored.0 = limits);
@@ -110,6 +130,7 @@ impl Ledger {
         self.limits.update(&mut self.context, |stored| {
             let StoredLimits { set, shortest_retention_ms } = &mut stored.0;
             set.items_max = change.items_max.or(set.items_max);
+            set.history_ms = change.history_ms.or(set.history_ms);
             if let Some(ms) = change.sold_retention_ms {
                 (set.sold_retention_ms, *shortest_retention_ms) =
                     (Some(ms), Some(ms.min(shortest_ms)));

@@ -52,6 +52,8 @@ pub(super) struct LedgerContext {
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
     pub(super) touched_items: Vec<ItemKey>,
+    /// A copy of `Ledger::has_v8_rules`, for the buckets.
+    pub(super) has_v8_rules: bool,
     /// The budget of the entry being applied.
     pub(super) budget: EntryBudget,
     /// Holds that this entry's commands may still sweep because they need the units.
@@ -99,6 +101,7 @@ impl LedgerContext {
             waiting: WaitLists::default(),
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
+            has_v8_rules: false,
             budget: EntryBudget::implied(0),
             sweeps_left: SWEPT_FOR_COMMANDS_MAX,
             swept: 0,

@@ -18,6 +18,7 @@
 //! | `draw/` | draws: buyers' numbers and the mark |
 //! | `cart/` | holds on several items that end together |
 //! | `order/` | carts on the order book: search, edits, exchanges, late confirms |
+//! | `history/` | the sales that have left memory for files, and their recall |
 //! | `paid/` | the comparison of a shop's paid sales with all shards |
 //! | `link/` | stock that clusters in several regions trade |
 //! | `key/` | idempotency keys |
@@ -46,6 +47,7 @@ pub(crate) mod draw;
 mod entry;
 pub(crate) mod events;
 pub(crate) mod frozen;
+pub(crate) mod history;
 mod hold;
 mod homes;
 mod ids;
@@ -183,6 +185,7 @@ pub struct Ledger {
     home_rule: Singleton<HomeRule>,
     access: AccessPages,
     webhooks: WebhookPages,
+    volumes: history::VolumeList,
 }
 
 /// The content of the meta page.
@@ -272,6 +275,7 @@ impl Ledger {
             home_rule: Singleton::new(PageKind::Homes),
             access: AccessPages::new(),
             webhooks: WebhookPages::new(PageKind::Webhooks),
+            volumes: history::VolumeList::new(),
         };
         ledger.context.pages.touch(PageId::META, || None);
         ledger.finish_entry();

@@ -175,6 +175,9 @@ pub enum Refusal {
     Final { why: Box<Refusal> },
     /// The order was paid, but its lines have given all their units back.
     Emptied { hold: Box<HoldView> },
+    /// History may have a record that the statement names. Only the gate refuses so, and its own
+    /// node then looks the record up.
+    MayBeFiled,
 }
 
 impl Refusal {

@@ -17,7 +17,7 @@
 //! | 5 | tokens and tenants, webhooks, seats, carts, waiting lists, draws |
 //! | 6 | tagged values; shipments, counts, replacements, bundles, seats on request |
 //! | 7 | lasting keys of returns, returns after shipment, successors, paid sales, movements |
-//! | 8 | lasting verdicts, renewals, deadlines of payments, orders that are forgotten whole |
+//! | 8 | lasting verdicts, renewals, deadlines of payments, whole orders, history |
 
 use std::fmt;
 

@@ -23,7 +23,7 @@ use crate::server::membership::{
     ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
 };
 use crate::server::raft::AppliedIndex;
-use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::routing::{HistoryReader, MemberSpec, uuid_hex};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::{
     Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, ReportWriter, SchemaStatus,
@@ -218,6 +218,10 @@ impl NodeApi for NodeHandle {
 
     fn backups(&self) -> Option<Arc<BackupSource>> {
         self.0.running().map(|running| Arc::clone(&running.backups))
+    }
+
+    fn history(&self) -> Option<HistoryReader> {
+        self.service().map(|service| HistoryReader(Arc::clone(&service.router)))
     }
 
     fn survey_access(

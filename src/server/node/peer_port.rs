@@ -8,6 +8,7 @@ use crate::server::peer::{
 };
 use crate::server::planted::{Fault, planted};
 use crate::server::raft::{Group, PeerDirectory, RaftConversation, SnapshotConversation};
+use crate::server::routing::HistoryConversation;
 use crate::server::service::{ForwardConversation, Lobby, Service};
 use crate::server::storage::PageWorker;
 
@@ -47,7 +48,11 @@ impl ConnectionHandler for PeerService {
                 let group = self.groups.get(shard).ok_or_else(missing)?;
                 let spawner = self.spawners.get(shard).ok_or_else(missing)?;
                 let conversation: Box<dyn Conversation> = if hello.lane == Lane::Snapshot {
-                    Box::new(SnapshotConversation::new(group, self.page_worker.clone()))
+                    Box::new(HistoryConversation {
+                        router: Arc::clone(&self.service.router),
+                        shard: group.shard(),
+                        others: SnapshotConversation::new(group, self.page_worker.clone()),
+                    })
                 } else {
                     Box::new(RaftConversation::new(group))
                 };

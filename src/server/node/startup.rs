@@ -28,6 +28,7 @@ use crate::server::runtime;
 use crate::server::service::{SURVEY_TIMEOUT, Service};
 use crate::server::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
 use crate::server::storage::events::{EVENTS_DIR, EventStore, EventStoreOptions};
+use crate::server::storage::history::HistoryStore;
 use crate::server::storage::{Checkpoints, Identity, NodeLog};
 use crate::server::transfer::SalesRatePolicy;
 
@@ -53,6 +54,7 @@ struct ShardContext<'a> {
     directory: &'a PeerDirectory,
     clocks: &'a Arc<Clocks>,
     events: &'a Arc<EventStore>,
+    history: &'a HistoryStore,
     abstaining: &'a Abstaining,
 }
 
@@ -80,6 +82,7 @@ impl NodeStartup<'_> {
             directory: &directory,
             clocks: &clocks,
             events: &events,
+            history: &self.start_history_store()?,
             abstaining: &abstaining,
         };
         let (shards, spawners) = self.open_shards(context).await?;
@@ -159,6 +162,12 @@ impl NodeStartup<'_> {
         EventStore::start(options).map_err(|error| NodeError::io("the writer of events", error))
     }
 
+    fn start_history_store(&self) -> Result<HistoryStore, NodeError> {
+        let (disk, dir) = (Arc::clone(&self.controller.parts.disk), self.controller.dir());
+        HistoryStore::start(disk, dir.to_path_buf(), self.spare_bytes_min())
+            .map_err(|error| NodeError::io("the threads of history", error))
+    }
+
     fn start_backups(
         &self,
         service: &Service,
@@ -176,7 +185,7 @@ impl NodeStartup<'_> {
         BackupSource::start(parts).map_err(|error| NodeError::io("the reader of backups", error))
     }
 
-    /// Returns the free space at which events and backups give way, well before the disk is full.
+    /// Returns the free space at which events, history and backups give way to the log.
     fn spare_bytes_min(&self) -> u64 {
         let floor_bytes = full_disk::floor_bytes(&self.controller.config);
         floor_bytes.saturating_add(floor_bytes / 2)
@@ -251,8 +260,8 @@ impl NodeStartup<'_> {
         spawner: &Spawner,
         context: ShardContext<'_>,
     ) -> Result<ShardHandle, NodeError> {
-        let ShardContext { log, network, directory, clocks, events, abstaining } = context;
-        let events = Some(events.shard(shard));
+        let ShardContext { log, network, directory, clocks, events, history, abstaining } = context;
+        let files = Some((events.shard(shard), history.shard(shard, &self.identity.settings)));
         let dir = self.controller.dir().join(format!("shard-{shard}"));
         let store = (self.controller.parts.pages)(shard, dir)
             .map_err(|error| NodeError::io(format!("the pages of shard {shard}"), error))?;
@@ -267,7 +276,7 @@ impl NodeStartup<'_> {
         let agreed: AgreedClock = Arc::new(move || clocks.agreed());
         let opened = run_on(spawner, async move {
             let group =
-                start_group_with(log, checkpoints, page_worker, network, options, rule, events)
+                start_group_with(log, checkpoints, page_worker, network, options, rule, files)
                     .await?;
             let service = open_shard(group, limits, agreed, abstaining);
             // A separate cause, so that lifting another one does not make the node electable.

@@ -77,7 +77,9 @@ impl Router {
                 .answer_now(&addressed, deadline)
                 .await
             {
-                Some(reply) => replies.put(at, reply),
+                Some(reply) => {
+                    replies.put(at, self.with_history(&addressed, reply, deadline).await)
+                }
                 None => {
                     positions.push(at);
                     rest.push(addressed);
@@ -101,8 +103,14 @@ impl Router {
         let Some(sent) = self.pending_calls().send(statements, deadline) else {
             return Routed::all(Outcome::Overloaded, count);
         };
-        let Ok(replies) = sent.answers.await else { return Routed::all(Outcome::Unknown, count) };
+        let Ok(mut replies) = sent.answers.await else {
+            return Routed::all(Outcome::Unknown, count);
+        };
         sent.call.record_spans(&replies);
+        if replies.iter().any(Reply::may_be_filed) {
+            Box::pin(self.complete_from_history(&sent.call.statements, &mut replies, deadline))
+                .await;
+        }
         let statement_at = |at: usize| sent.call.statements[at].clone();
         Routed {
             dry: select(&replies, is_dry, statement_at),

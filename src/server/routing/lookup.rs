@@ -64,7 +64,8 @@ impl Router {
             if consistency == Consistency::Local
                 && let Some(reply) = handle.answer_from_memory(&statement, consistency)
             {
-                replies.put(at, reply);
+                let addressed = Addressed { shard: handle.shard(), statement, consistency };
+                replies.put(at, self.with_history(&addressed, reply, deadline).await);
             } else {
                 groups.push(at, Addressed { shard: handle.shard(), statement, consistency });
             }

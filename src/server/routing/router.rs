@@ -90,7 +90,7 @@ impl Router {
             members.into_iter().map(|one| (one.node, one)).collect_tree();
         // Drop the links to members that have left or moved.
         for calls in self.threads.lock().iter() {
-            calls.links.lock().retain(|node, link| {
+            calls.links.lock().retain(|(node, _), link| {
                 members.get(node).is_some_and(|member| link.to() == &address_of(member))
             });
         }
@@ -154,17 +154,23 @@ impl Router {
 
     /// Returns this thread's connection to a member, for forwarding.
     pub(crate) fn link(&self, member: &MemberSpec) -> Link {
+        self.link_for(member, None)
+    }
+
+    /// As [`Router::link`], or for the volumes of a shard, which must not delay a sale.
+    pub(super) fn link_for(&self, member: &MemberSpec, shard: Option<ShardId>) -> Link {
         let calls = self.pending_calls();
         let mut links = calls.links.lock();
         let address = address_of(member);
         // A link that was opened while the member moved may have the old address.
-        if let Some(link) = links.get(&member.node)
+        if let Some(link) = links.get(&(member.node, shard))
             && link.to() == &address
         {
             return link.clone();
         }
-        let link = self.network.link(address, None, Lane::Forward);
-        links.insert(member.node, link.clone());
+        let link =
+            self.network.link(address, shard, shard.map_or(Lane::Forward, |_| Lane::Snapshot));
+        links.insert((member.node, shard), link.clone());
         link
     }
 

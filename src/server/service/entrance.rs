@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use super::reports::ReportHook;
 use crate::server::access::AccessControl;
 use crate::server::duties::{
-    Archiver, CartSettlement, Comparison, Maintenance, MaintenanceConfig, raise_marks,
+    Archiver, CartSettlement, Comparison, HistoryKeeper, Maintenance, MaintenanceConfig,
+    raise_marks,
 };
 use crate::server::feed::EventFeed;
 use crate::server::ledger::{Command, NodeId, ShardId};
@@ -61,7 +62,7 @@ impl Service {
         shard: &ShardHandle,
         config: MaintenanceConfig,
         stop: &watch::Receiver<bool>,
-    ) -> [BoxFuture<'static, ()>; 8] {
+    ) -> [BoxFuture<'static, ()>; 9] {
         let Service { router, exchange, coordinator, .. } = self;
         let (shard, stop) = (|| shard.clone(), || stop.clone());
         let mut reconciler = Reconciler::for_shard(shard(), Arc::clone(coordinator), stop());
@@ -77,6 +78,7 @@ impl Service {
             Box::pin(raise_marks(shard(), Arc::clone(router), stop())),
             Box::pin(CartSettlement::run(shard(), Arc::clone(router), stop())),
             Box::pin(Archiver::run(shard(), Arc::clone(router), stop())),
+            Box::pin(HistoryKeeper::run(shard(), Arc::clone(router), stop())),
             Box::pin(Delivery::for_shard(shard(), Arc::clone(exchange), stop()).run()),
             Box::pin(Balancer::for_shard(shard(), Arc::clone(exchange), stop()).run()),
             Box::pin(reconciler.run()),
@@ -93,6 +95,7 @@ impl Service {
             && let Some(handle) = router.shard(shard)
             && let Some(mut reply) = handle.answer_from_memory(&statement, consistency)
             && !is_misrouted(&reply)
+            && !reply.may_be_filed()
         {
             if !planted(Fault::LocalRefusalIsFree) {
                 handle.count_refusal(&statement, &mut reply);
@@ -109,7 +112,7 @@ impl Service {
         if consistency == Consistency::Local
             && let Some(reply) = router.answer_from_memory(&addressed)
         {
-            return reply;
+            return router.with_history(&addressed, reply, deadline).await;
         }
         let mut replies = self.answer_shard(shard, vec![addressed], deadline, hop).await;
         let reply = replies.pop().unwrap_or_else(Reply::unknown);

@@ -19,7 +19,7 @@ use crate::server::ledger::{
 use crate::server::membership::{
     Admission, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
 };
-use crate::server::routing::MemberSpec;
+use crate::server::routing::{HistoryReader, MemberSpec};
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{Histogram, Reply, Request};
 
@@ -117,6 +117,11 @@ pub trait NodeApi: Send + Sync + 'static {
 
     /// Returns the source of backups of a running node.
     fn backups(&self) -> Option<Arc<BackupSource>> {
+        None
+    }
+
+    /// Returns the access to the filed sales of a running node.
+    fn history(&self) -> Option<HistoryReader> {
         None
     }
 

@@ -65,19 +65,27 @@ impl Gateway {
         Ok(())
     }
 
-    /// Runs `Ledger::find_orders` on this node's replica, if it has one.
-    pub(crate) fn find_orders(
+    /// Runs `Ledger::find_orders` on this node's replica, and adds the filed orders.
+    pub(crate) async fn find_orders(
         &self,
         wanted @ (tenant, _): (&str, &str),
-        before: Option<OrderPosition>,
-        limit: usize,
-    ) -> Option<FoundOrders> {
-        self.read_local(self.home_of(OrderBook::of(tenant)), |it| {
-            it.find_orders(wanted, before, limit)
-        })
+        (before, limit): (Option<OrderPosition>, usize),
+        deadline: Instant,
+    ) -> Result<FoundOrders, FailedReply> {
+        self.read_with_history(
+            (self.home_of(OrderBook::of(tenant)), limit + 1, deadline),
+            |it| {
+                (
+                    it.find_orders(wanted, before, limit),
+                    Some(it.history().terms().orders(wanted, before)),
+                )
+            },
+            |history, found, hits| history.merge_orders(wanted, found, hits, limit),
+        )
+        .await
     }
 
-    /// Runs `Ledger::unshipped_orders` likewise.
+    /// Runs `Ledger::unshipped_orders` on this node's replica, if it has one.
     pub(crate) fn unshipped_orders(
         &self,
         tenant: &str,
@@ -96,15 +104,8 @@ impl Gateway {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Vec<Option<Vec<HoldView>>>, FailedReply> {
-        let mut reads = Vec::with_capacity(orders.len());
-        for order in orders {
-            reads.push(async move {
-                match order.attached_lines() {
-                    None => self.read_lines(order, consistency, deadline).await,
-                    lines => Ok(lines),
-                }
-            });
-        }
+        let reads =
+            Vec::from_iter(orders.iter().map(|it| self.read_lines(it, consistency, deadline)));
         try_join_all(reads).await
     }
 }

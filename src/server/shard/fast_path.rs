@@ -5,6 +5,7 @@ use super::call::Addressed;
 use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
+use super::history::{needs_lookup, outcome_of};
 use super::quotas::{AttemptedItems, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
 use crate::server::ledger::{PauseReason, Precheck, Query};
@@ -50,6 +51,9 @@ impl ShardHandle {
             }
             (None, Precheck::Answer(_) | Precheck::Admit(_)) => return None,
         };
+        if needs_lookup(command, &self.replica, &state.ledger) {
+            return None;
+        }
         let applied = state.applied;
         drop(state);
         // Only the leader counts a buyer's attempts.
@@ -119,7 +123,7 @@ impl ShardHandle {
     /// Reads memory first and checks the fence afterwards. The order matters.
     fn read(&self, query: &Query, consistency: Consistency) -> Reply {
         let state = self.replica.read();
-        let (found, applied) = (state.ledger.run_query(query), state.applied);
+        let (found, applied) = (outcome_of(query, &self.replica, &state.ledger), state.applied);
         drop(state);
         fenced_reply(found, applied, &self.fence, self.shard(), consistency)
     }

@@ -6,8 +6,8 @@
 //! decided: refusing it would not be linearizable, as they may never commit. All others are
 //! admitted.
 //!
-//! A wrong admission is safe, because the ledger checks everything again. The exceptions are a draw
-//! and the pause of a restored book, which only the gate enforces.
+//! A wrong admission is safe, because the ledger checks everything again. The exceptions are a
+//! draw, the pause of a restored book and the keys in history, which only the gate enforces.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 use super::admission::{GateAdmission, may_gain_draw};
 use super::call::{GateLane, Lanes, QueuedStatement, ReplyBuffer};
 use super::fence::Fence;
+use super::history::{MAY_BE_FILED, key_of_archive, outcome_of, use_by};
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
 use super::limits::ShardLimits;
 use super::meter::Meter;
@@ -281,13 +282,18 @@ impl Gate {
     ) -> GateDecision {
         let (key, precheck) = match placing {
             Some((key, precheck)) => (Some(key), Some(precheck)),
-            None => (flight_key(&state.ledger, command.scope()), None),
+            None => (flight_key(&state.ledger, command.scope()).or(key_of_archive(command)), None),
         };
         if let Some(key) = key
             && self.in_flight.holds(key)
             && !planted(Fault::KeyNotJoined)
         {
             return GateDecision::Join(key);
+        }
+        if state.ledger.history().is_in_use()
+            && let Some(decision) = self.judge_history(command, state)
+        {
+            return decision;
         }
         let applied = state.applied;
         let admit = |demand: &Demand| match may_propose {
@@ -319,6 +325,27 @@ impl Gate {
         }
     }
 
+    /// Applies the rules of `history.rs`. Returns `None` if the command may go on.
+    #[inline(never)]
+    fn judge_history(&self, command: &PackedCommand, state: &AppliedState) -> Option<GateDecision> {
+        let (ledger, reply) = (&state.ledger, |it| Some(GateDecision::Reply(Reply::bare(it))));
+        if key_of_archive(command).is_some()
+            && self.places.iter().any(|it| use_by(it.queued.command(), ledger).names_retained)
+        {
+            return reply(Outcome::Overloaded);
+        }
+        let uses = use_by(command, ledger);
+        if self.replica.to_look_up(&uses, ledger).next().is_some() {
+            reply(MAY_BE_FILED)
+        } else if !uses.names_retained {
+            None
+        } else if let Err(reason) = self.fence.may_answer(state.applied) {
+            reply(Outcome::Paused(reason))
+        } else {
+            self.in_flight.holds(FlightKey::ARCHIVE).then_some(GateDecision::Park)
+        }
+    }
+
     /// Replies with an answer from the state at `applied`, if the fence allows it.
     fn reply_from_memory(&self, answer: Answer, applied: Option<LogPosition>) -> GateDecision {
         if let Err(reason) = self.fence.may_answer(applied) {
@@ -330,9 +357,9 @@ impl Gate {
 
     /// Answers a query. A key that has made a hold does not count as in flight while a retry is.
     fn query(&self, query: &Query, consistency: Consistency, state: &AppliedState) -> Reply {
-        let found = state.ledger.run_query(query);
+        let found = outcome_of(query, &self.replica, &state.ledger);
         if let Query::Receipt(scope) = query
-            && !matches!(found, Found::Receipt(Receipt::Committed(_)))
+            && !matches!(found, Outcome::Found(Found::Receipt(Receipt::Committed(_))))
             && flight_key(&state.ledger, Scope::Placing(scope.borrowed()))
                 .is_some_and(|key| self.in_flight.holds(key))
         {
@@ -424,7 +451,7 @@ pub(crate) fn reply_at(outcome: Outcome, shard: ShardId, applied: Option<LogPosi
 /// Builds the reply to a query, after checking the fence if the consistency requires it.
 /// For [`Consistency::Linearizable`], the caller has already waited for a read index.
 pub(super) fn fenced_reply(
-    found: Found,
+    found: Outcome,
     applied: Option<LogPosition>,
     fence: &Fence,
     shard: ShardId,
@@ -435,7 +462,7 @@ pub(super) fn fenced_reply(
         Consistency::Leader => fence.may_answer(applied).map(|_| ()),
     };
     match allowed {
-        Ok(()) => reply_at(Outcome::Found(found), shard, applied),
+        Ok(()) => reply_at(found, shard, applied),
         Err(reason) => Reply::paused(reason),
     }
 }

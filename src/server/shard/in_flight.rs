@@ -82,6 +82,9 @@ impl ScopeBytes {
 }
 
 impl FlightKey {
+    /// The key of every `Archive`.
+    pub(super) const ARCHIVE: FlightKey = FlightKey(NonZeroU64::MAX);
+
     /// Wraps the hash of a placement's key.
     pub(crate) fn placing(hash: u64) -> FlightKey {
         FlightKey(never_zero(hash))

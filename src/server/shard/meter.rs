@@ -55,7 +55,7 @@ refusal_labels! {
     OpenHolds => "open-holds",
     UseAdjustments => "use-adjustments",
     RevisionMismatch => "revision-mismatch",
-    NotOwner | Unexpanded | NotLocal | LinesEnding => "not-owner",
+    NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",

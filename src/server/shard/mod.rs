@@ -13,6 +13,7 @@ mod fence;
 mod gate;
 mod handle;
 mod handover;
+mod history;
 mod in_flight;
 mod ledger_time;
 mod limits;

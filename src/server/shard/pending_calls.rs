@@ -93,8 +93,8 @@ pub(crate) struct PendingCalls {
     senders: Vec<ShardSender>,
     /// Makes the watchdog plan its next check again.
     watchdog: Arc<Notify>,
-    /// This thread's forwarding connections to other nodes.
-    pub(crate) links: Mutex<BTreeMap<NodeId, Link>>,
+    /// This thread's connections to other nodes: for forwarding, and for a shard's history.
+    pub(crate) links: Mutex<BTreeMap<(NodeId, Option<ShardId>), Link>>,
 }
 
 impl PendingCalls {

@@ -7,6 +7,7 @@
 //! ballast       space for one checkpoint on a full disk
 //! log/          the write-ahead log of all shards
 //! events/       this node's record of events
+//! history/      each shard's volumes of old sales, and their index
 //! shard-N/a, b  the two page databases of shard N, with a.seal and b.seal
 //! ```
 //!

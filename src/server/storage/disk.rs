@@ -64,6 +64,12 @@ pub trait Disk: Debug + Send + Sync {
         Duration::ZERO
     }
 
+    /// Returns whether the paths are those of the machine, so that a library can use them too.
+    /// Otherwise the index of history stays in memory.
+    fn has_real_paths(&self) -> bool {
+        false
+    }
+
     /// Returns whether a sync would hang now. Always `false` on a real disk.
     fn is_hung(&self) -> bool {
         false
@@ -192,6 +198,10 @@ pub struct RealDisk;
 pub(super) struct RealFile(pub(super) fs::File);
 
 impl Disk for RealDisk {
+    fn has_real_paths(&self) -> bool {
+        true
+    }
+
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let file =
             fs::OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;

@@ -9,6 +9,7 @@ pub mod checkpoint;
 pub mod data_dir;
 mod disk;
 pub(crate) mod events;
+pub(crate) mod history;
 pub mod identity;
 mod job_lock;
 pub mod log;

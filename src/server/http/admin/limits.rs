@@ -104,7 +104,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     fields.finish()?;
     state.require_schema("a change of the limits", SchemaVersion::SIXTH, call.deadline()?).await?;
     let PutLimits { items_per_shard: items_max, sold_retention_ms } = request;
-    let change = LimitChange { items_max, sold_retention_ms };
+    let change = LimitChange { items_max, sold_retention_ms, history_ms: None };
     let sales_to_forget =
         sold_retention_ms.map(|ms| state.gateway.sales_older_than(ms, state.access.now()));
     let missing = if is_dry_run { Vec::new() } else { propose(state, call, change).await? };

@@ -86,8 +86,9 @@ pub(super) async fn list(
         let buyer = if meaning == PlusMeaning::Space { with_space } else { with_plus };
         let search =
             HoldSearch { tenant, item: item.as_deref(), buyer, state: wanted, only_unshipped };
-        let found = state.gateway.search_holds(&shards, search, &point, limit).await;
-        let found = found.ok_or_else(HttpError::late_read)?;
+        let found =
+            state.gateway.search_holds(&shards, search, &point, limit, call.deadline()?).await;
+        let found = found.map_err(|reply| HttpError::from(reply).for_read())?;
         let is_open = meaning == PlusMeaning::Undecided && with_plus != with_space;
         if is_open && !found.holds.is_empty() {
             meaning = PlusMeaning::Plus;

@@ -39,7 +39,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     state.reach(&origin, call.deadline()?).await?;
     // One extra entry shows whether there is a next page.
     let wanted = limit as usize + 1;
-    let read = state.gateway.adjustments(&item, before, wanted);
+    let read = state.gateway.adjustments(&item, (before, wanted), call.deadline()?).await;
+    let read = read.map_err(|reply| HttpError::from(reply).for_read())?;
     let mut views = read.ok_or_else(|| origin.not_found("item"))?;
     let mut list = AdjustmentList::default();
     list.next_cursor =

@@ -56,18 +56,21 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let book = Query::Item(OrderBook::of(tenant).owned());
     let (_, origin) = state.find(call, book, consistency).await?;
     state.reach(&origin, call.deadline()?).await?;
-    let find = |text, before, limit| state.gateway.find_orders((tenant, text), before, limit);
+    let (deadline, failed) = (call.deadline()?, |reply| HttpError::from(reply).for_read());
+    let find = |text, page| state.gateway.find_orders((tenant, text), page, deadline);
     // A raw `+` is a plus if that finds an order, and a space otherwise.
-    let literal = literal.as_ref().and_then(|it| it.text("reference"));
-    let literal =
-        literal.filter(|text| find(text, None, 1).is_some_and(|it| !it.orders.is_empty()));
-    let found = match literal.or(spaced) {
-        Some(reference) => find(reference, from, limit),
-        None => state.gateway.unshipped_orders(tenant, from, limit),
+    let reference = match literal.as_ref().and_then(|it| it.text("reference")) {
+        Some(text) if !find(text, (None, 1)).await.map_err(failed)?.orders.is_empty() => Some(text),
+        Some(_) | None => spaced,
     };
-    let found = found.ok_or_else(HttpError::late_read)?;
-    let lines = state.gateway.lines_of_all(&found.orders, consistency, call.deadline()?).await;
-    let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
+    let found = match reference {
+        Some(reference) => find(reference, (from, limit)).await.map_err(failed)?,
+        None => {
+            state.gateway.unshipped_orders(tenant, from, limit).ok_or_else(HttpError::late_read)?
+        }
+    };
+    let lines =
+        state.gateway.lines_of_all(&found.orders, consistency, deadline).await.map_err(failed)?;
     let body = |(order, lines)| HoldBody::with_lines(order, lines, call.positions());
     let orders = found.orders.into_iter().zip(lines).map(body).collect();
     let next_cursor = found.next.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence));

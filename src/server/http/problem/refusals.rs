@@ -121,6 +121,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         Refusal::NotOwner
         | Refusal::NotLocal
         | Refusal::LinesEnding
+        | Refusal::MayBeFiled
         | Refusal::UnderWay { .. }
         | Refusal::NotAnswered { .. } => paused("moving"),
         Refusal::NotUnderWay | Refusal::LowerInSteps => {

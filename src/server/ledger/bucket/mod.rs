@@ -9,6 +9,7 @@
 pub(super) mod deadlines;
 pub(super) mod escrow;
 pub(super) mod expiry;
+pub(super) mod floors;
 mod holds;
 pub(super) mod map;
 pub(super) mod pages;
@@ -17,11 +18,11 @@ pub(super) mod retention;
 mod slots;
 
 use self::holds::BucketHolds;
-use self::pages::{FLOORS_PER_PAGE, floor_hash};
 use super::cart::index::{CartShare, RecordAddress};
 use super::compact::{LazyBox, SmallMap};
 use super::context::{LedgerContext, reschedule};
 use super::events::recorder::HoldMark;
+use super::history::Recalled;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
 use super::order::OrderPosition;
@@ -131,6 +132,7 @@ pub(super) struct Contribution {
     deadline: Option<u64>,
     counts: (u8, u8, u8),
     is_retained: bool,
+    is_recalled: bool,
 }
 
 impl Contribution {
@@ -150,7 +152,8 @@ impl Contribution {
         };
         let deadline = (record.status == RecordStatus::Held).then_some(record.expires_at);
         let waiting = record.claimed().saturating_sub(held);
-        Contribution { held, sold: record.sold, waiting, deadline, counts, is_retained }
+        let (sold, is_recalled) = (record.sold, record.parts.has::<Recalled>());
+        Contribution { held, sold, waiting, deadline, counts, is_retained, is_recalled }
     }
 
     fn units(&self) -> u64 {
@@ -159,7 +162,8 @@ impl Contribution {
 
     fn share(&self) -> BuyerShare {
         let live = self.deadline.is_some() || self.waiting > 0;
-        BuyerShare { held: self.held.saturating_add(self.waiting), sold: self.sold, live }
+        let sold = if self.is_recalled { 0 } else { self.sold };
+        BuyerShare { held: self.held.saturating_add(self.waiting), sold, live }
     }
 }
 
@@ -251,7 +255,7 @@ impl Bucket {
         newest: &mut u64,
         context: &mut LedgerContext,
     ) -> Option<()> {
-        let records = self.holds.slots.get_or_new(slot);
+        let records = self.holds.slots.get_or_loaded(slot);
         if slot >= context.settings.slots || body.is_empty() || records.chunk(number).is_some() {
             return None;
         }
@@ -319,6 +323,9 @@ impl Bucket {
         };
         records.next = records.next.max(sequence.saturating_add(1));
         records.insert_key(fragment, sequence);
+        if !record.has_key() {
+            records.remove_key(fragment, sequence);
+        }
         if record.operations.len() > 0 && !planted(Fault::OperationKeysLost) {
             OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
         }
@@ -433,7 +440,6 @@ impl Bucket {
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
         records.remove_key(fragment, sequence);
-        let newest = records.next == sequence.saturating_add(1);
         self.stock.sold_forgotten = self.stock.sold_forgotten.saturating_add(contribution.sold);
         if !contribution.is_retained {
             self.leave_generation(compacted, hour);
@@ -451,22 +457,7 @@ impl Bucket {
                 number,
             ));
         }
-        if newest {
-            self.raise_floor(slot, sequence.saturating_add(1), context);
-        }
-        self.holds.slots.free_if_empty(slot);
-    }
-
-    /// Stores a slot's next sequence after its newest record is forgotten, so ids are never reused.
-    fn raise_floor(&mut self, slot: u16, next: u64, context: &mut LedgerContext) {
-        let page =
-            PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(slot / FLOORS_PER_PAGE));
-        context.pages.touch(page, || self.encode_floors(slot / FLOORS_PER_PAGE));
-        let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
-        let old =
-            floor_hash(name, self.holds.slots.floors.insert(slot, next).unwrap_or(1), context);
-        let new = floor_hash(name, next, context);
-        context.digest.replace(old, new);
+        self.retire_sequence(slot, sequence, context);
     }
 
     /// Moves units between available, held and sold to match a changed record.

@@ -7,6 +7,8 @@
 //! | an unsold record of a book | the end of its receipts | an absent key was never used |
 //! | a final release or void | the end of its receipts | a refunded key never buys |
 //! | a paid order, or its line on the only shard | the end of its sale | they go together |
+//! | a sale that is still on a shelf, or has just changed | the same | it keeps no other |
+//! | with history, any sale | the same | it is filed |
 //!
 //! A retained record belongs to no hour, so it delays no other. It does not count against its
 //! tenant's limit on holds.
@@ -14,10 +16,12 @@
 use serde::{Deserialize, Serialize};
 
 use super::retention::KeptUntil;
-use super::{Bucket, HOUR_MS};
+use super::{Bucket, Contribution, HOUR_MS, shift};
 use crate::server::ledger::cart::LinePart;
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::item::ItemKey;
+use crate::server::ledger::key::hashes::KeyHashes;
+use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
 use crate::server::ledger::{Ledger, OrderBook};
@@ -42,16 +46,24 @@ impl HoldRecord<'_> {
 pub(super) struct RetainRule {
     /// The tenant's book, if its orders have all their lines on this shard.
     book: Option<ItemKey>,
+    has_history: bool,
+    now: u64,
 }
 
 impl RetainRule {
     /// Returns whether a record that would now be forgotten must be retained.
     pub(super) fn covers(self, bucket: &Bucket, record: &HoldRecord<'_>) -> bool {
         let is_ordered = |LinePart { cart, .. }| self.book == Some((cart.home, cart.item));
+        let is_kept = |KeptUntil(until)| self.now < until;
         bucket.keeps_every_key()
+            || (self.has_history && record.compacted)
             || match record.confirmed {
                 0 => record.parts.has::<KeptUntil>(),
-                1.. => record.parts.get().is_some_and(is_ordered),
+                1.. => {
+                    record.parts.get().is_some_and(is_ordered)
+                        || record.parts.get().is_some_and(is_kept)
+                        || bucket.has_on_shelf(record)
+                }
             }
     }
 }
@@ -61,7 +73,8 @@ impl Ledger {
     pub(super) fn retain_rule(&self, item: ItemKey) -> Option<RetainRule> {
         let item = self.live_item(item).filter(|_| self.has_v8_rules())?;
         let book = self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key);
-        Some(RetainRule { book: book.filter(|_| self.keeps_tenants_whole()) })
+        let book = book.filter(|_| self.keeps_tenants_whole());
+        Some(RetainRule { book, has_history: self.has_history(), now: self.now().0 })
     }
 }
 
@@ -73,6 +86,30 @@ impl Bucket {
         let parts = record.parts.with(&Retained);
         self.update_with(slot, sequence, None, Some(&parts), context, |it| it.compact(true));
         self.leave_generation(compacted, hour);
+    }
+
+    /// Undoes [`Bucket::forget`] for a retained record. No event shows that.
+    pub(in crate::server::ledger) fn put_back(
+        &mut self,
+        hashes: KeyHashes,
+        sequence: u64,
+        record: HoldRecord<'_>,
+        context: &mut LedgerContext,
+    ) {
+        let slot = hashes.slot;
+        if self.slot(slot).is_none() {
+            // A load would otherwise continue the slot after this record.
+            self.set_floor(slot, Some(self.holds.slots.next_sequence(slot)), context);
+        }
+        self.touch(context);
+        self.mark(slot, sequence, context);
+        let name = PageId::of_bucket(PageKind::Records, self.key, slot, sequence);
+        context.add_to_digest(name, |out| record.encode(out));
+        self.holds.slots.get_or_new(slot).insert(sequence, context.last_encoded());
+        let contribution = Contribution::of(&record);
+        shift(&mut self.stock.sold_forgotten, 0, record.sold, &mut self.fault);
+        self.count(Contribution::default(), contribution);
+        self.index_record(hashes, sequence, &record, contribution, context);
     }
 
     /// Forgets up to `budget` records of a deleted item that has only retained ones left. Returns

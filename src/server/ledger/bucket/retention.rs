@@ -159,7 +159,7 @@ impl Ledger {
         let is_needed = record.status.is_live()
             || CartShare::of(record) != CartShare::default()
             || (bucket.hall.is_some() && record.confirmed > 0)
-            || (bucket.is_tracked() && record.unshipped() > 0);
+            || bucket.has_on_shelf(record);
         !is_needed
             && self.end_of_key(location.item, since) <= now
             && record.parts.get().is_none_or(|KeptUntil(until)| until <= now)
@@ -326,9 +326,11 @@ impl Bucket {
         retention: Retention,
         context: &LedgerContext,
     ) -> Option<u64> {
-        if context.carts.keeps(self.key, hour) || (compacted && self.keeps_sales_of(hour)) {
+        // From version 8 on, a sale that must be kept is retained, and keeps no other.
+        let is_by_hour = compacted && !context.has_v8_rules;
+        if context.carts.keeps(self.key, hour) || (is_by_hour && self.keeps_sales_of(hour)) {
             return None;
-        } else if !compacted {
+        } else if !is_by_hour {
             return Some(retention.over(hour, compacted));
         }
         let latest = self.holds.kept_until.range((hour, 0)..=(hour, u64::MAX)).next_back();

@@ -1,5 +1,6 @@
 //! A bucket's slots. A slot exists only while it has records; its sequence floor outlives it.
 
+use super::floors::EMPTY_SLOTS;
 use crate::server::ledger::compact::SmallMap;
 use crate::server::ledger::slot::HoldSlot;
 
@@ -9,8 +10,7 @@ pub(in crate::server::ledger) struct Slots {
     used: Vec<(u16, Box<HoldSlot>)>,
     /// The greatest number that was ever used.
     greatest: u16,
-    /// Lower bounds, above 1, for the slots' next sequences. Set when a slot's newest record is
-    /// forgotten, so ids are never reused.
+    /// Lower bounds, above 1, for the slots' next sequences (`floors.rs`).
     pub(in crate::server::ledger) floors: SmallMap<u16, u64>,
 }
 
@@ -32,7 +32,16 @@ impl Slots {
 
     #[inline]
     pub(in crate::server::ledger) fn get_or_new(&mut self, number: u16) -> &mut HoldSlot {
-        let at = self.position(number).unwrap_or_else(|at| self.insert(at, number));
+        let at =
+            self.position(number).unwrap_or_else(|at| self.insert(at, number, self.floor(number)));
+        &mut self.used[at].1
+    }
+
+    /// Returns a slot for its stored records. The floor of the empty slots may have risen since it
+    /// was opened, and does not apply.
+    pub(super) fn get_or_loaded(&mut self, number: u16) -> &mut HoldSlot {
+        let own = self.floors.get(&number).copied().unwrap_or(1);
+        let at = self.position(number).unwrap_or_else(|at| self.insert(at, number, own));
         &mut self.used[at].1
     }
 
@@ -42,17 +51,16 @@ impl Slots {
     }
 
     fn floor(&self, number: u16) -> u64 {
-        self.floors.get(&number).copied().unwrap_or(1)
+        self.floors.get(&number).max(self.floors.get(&EMPTY_SLOTS)).copied().unwrap_or(1)
     }
 
-    fn insert(&mut self, at: usize, number: u16) -> usize {
-        let next = self.floor(number);
+    fn insert(&mut self, at: usize, number: u16, next: u64) -> usize {
         self.used.insert(at, (number, Box::new(HoldSlot::starting_at(next))));
         self.greatest = self.greatest.max(number);
         at
     }
 
-    /// Frees a slot that has no records. Its floor must be up to date.
+    /// Frees a slot that has no records. The caller must store its floor.
     pub(super) fn free_if_empty(&mut self, number: u16) {
         if let Some(at) = self.position(number).ok().filter(|at| self.used[*at].1.is_empty()) {
             self.used.remove(at);

@@ -102,7 +102,7 @@ impl Ledger {
     }
 
     /// Returns `None` for a voided key.
-    fn attached(&self, line: &HoldRef<'_>) -> Option<AttachedLine> {
+    pub(in crate::server::ledger) fn attached(&self, line: &HoldRef<'_>) -> Option<AttachedLine> {
         let record = &line.record;
         let view = PlainHoldView {
             id: line.id(self),

@@ -301,6 +301,11 @@ impl HoldView {
 }
 
 impl LineRef {
+    /// Returns the id of the line's cart.
+    pub(super) fn cart(&self) -> Option<HoldId> {
+        self.key.split_once(KEY_SEPARATOR)?.0.parse().ok()
+    }
+
     /// Returns the command that reads the line.
     pub(crate) fn read(self) -> Command {
         Command::ReadLine(ReadLine(self))

@@ -34,6 +34,7 @@ mod extend;
 mod final_adjust;
 mod final_end;
 mod gathered;
+mod give_up_volume;
 mod irregular;
 mod lines_ended;
 mod lines_returned;
@@ -46,6 +47,7 @@ mod open_bucket;
 mod place;
 mod prelude;
 mod read_line;
+mod recall;
 mod record_actions;
 mod record_refund;
 mod release;
@@ -85,8 +87,8 @@ pub use self::{
     webhook_reached::*,
 };
 pub use self::{
-    adjust_many::*, archive::*, change_order::*, lines_returned::*, return_line::*, set_limits::*,
-    set_link::*, set_order_book::*,
+    adjust_many::*, archive::*, change_order::*, give_up_volume::*, lines_returned::*, recall::*,
+    return_line::*, set_limits::*, set_link::*, set_order_book::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
 
@@ -299,7 +301,7 @@ commands! {
     7 SetOrderBook(SetOrderBook),
     /// Changes the totals of several items together (the only shard).
     7 AdjustMany(AdjustMany),
-    /// Forgets orders and keys whose time is over. The leader proposes it.
+    /// Files or forgets sales and keys whose time is over. The leader proposes it.
     8 Archive(Archive),
     /// Releases a hold, and remembers that as long as a sale.
     8 FinalRelease(Release),
@@ -311,6 +313,10 @@ commands! {
     8 RecordRefund(RecordRefund),
     /// Returns units of a paid order, and appends lines to it.
     8 ChangeOrder(Box<ChangeOrder>),
+    /// Brings a filed sale back into memory. The leader proposes it.
+    8 Recall(Recall),
+    /// Forgets a volume of history that is lost.
+    8 GiveUpVolume(GiveUpVolume),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

@@ -38,6 +38,8 @@
 //! | a paid order and its lines | forgotten by their own items | forgotten by `Archive` |
 //! | the shipment of a local order | marks its head; the caller ships the lines | ships the lines |
 //! | its return | reaches parts only through their bundles | reaches every part |
+//! | a sale that must be kept | keeps the later sales of its item | is retained alone |
+//! | the floors of empty slots | one for each | one for the bucket |
 //! | the buyer of an edit | that of the old order | any |
 //! | `from` and the credit of a short item | takes it in its turn | takes it last |
 
@@ -117,6 +119,10 @@ impl Ledger {
         }
         if let Some(newer) = entry.written_in().filter(|it| it > self.rules_version.get()) {
             self.rules_version.update(&mut self.context, |version| *version = newer);
+            self.context.has_v8_rules = self.has_v8_rules();
+            // An unshipped sale may have stopped the timer of its bucket.
+            let stopped = self.buckets.values().filter(|it| it.has_kept_sales()).map(|it| it.key);
+            Vec::from_iter(stopped).into_iter().for_each(|key| self.schedule_forgetting(key));
         }
         self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
         self.context.sweeps_left = self.context.budget.swept_holds;

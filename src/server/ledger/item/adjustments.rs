@@ -1,7 +1,8 @@
 //! The history of an item's total: how adjustments are stored, forgotten and listed.
 //!
 //! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
-//! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`].
+//! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`]. With history,
+//! the others are filed instead of forgotten, and so are those past the retention of sales.
 //!
 //! A shop may count everything each hour, so consecutive counts that change nothing share one
 //! record. Their revisions make a retry safe without its receipt.
@@ -160,7 +161,11 @@ impl AdjustmentRecord {
     }
 
     /// Returns `None` for a manual transfer or a refusal, which leave the total unchanged.
-    fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
+    pub(in crate::server::ledger) fn view(
+        &self,
+        number: u64,
+        item: &StoredItem,
+    ) -> Option<AdjustmentView> {
         let mut report = ShelfReport::default();
         let (delta, set_total, region) = match &self.change {
             RecordedChange::Total(change)
@@ -301,6 +306,23 @@ impl Ledger {
         Some(stored.filter_map(|(number, one)| one.view(*number, item)).take(limit).collect())
     }
 
+    /// Iterates over an item's oldest adjustments, as far as they are due to be filed at `now`.
+    pub(in crate::server::ledger) fn due_adjustments(
+        &self,
+        key: ItemKey,
+        UnixMs(now): UnixMs,
+    ) -> impl Iterator<Item = (u64, &AdjustmentRecord)> {
+        let item = self.live_item(key).filter(|_| self.has_history());
+        let at_home = item.and_then(|item| Some((item, item.record.home.as_ref()?)));
+        at_home.into_iter().flat_map(move |(item, home)| {
+            let all = item.adjustments.iter().map(|(number, record)| (*number, record));
+            all.take_while(move |(number, record)| {
+                let is_surplus = number.saturating_add(HISTORY_MAX) < home.next_adjustment;
+                (is_surplus && !record.is_receipt()) || self.end_of_key(key, record.at.0) <= now
+            })
+        })
+    }
+
     /// Expires an item's oldest receipts and trims its history, within the entry's budget.
     pub(in crate::server::ledger) fn forget_adjustments(&mut self, key: ItemKey) {
         let Some(item) = self.items.get(&key) else { return };
@@ -309,8 +331,9 @@ impl Ledger {
         let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention_ms);
         let home = item.record.home.as_ref().filter(|_| self.has_v4_rules());
         let history_from = home.map_or(u64::MAX, |home| {
+            let kept = if self.has_history() { u64::MAX } else { HISTORY_MAX };
             // The adjustment that is being applied counts too.
-            home.next_adjustment.saturating_add(1).saturating_sub(HISTORY_MAX)
+            home.next_adjustment.saturating_add(1).saturating_sub(kept)
         });
         let candidates = item.adjustments.iter();
         let changes: Vec<(u64, Option<AdjustmentRecord>)> = candidates

@@ -15,7 +15,7 @@ use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::{BucketRef, HoldView, Ledger};
 
 /// A page ends once its orders have this many lines. The shard waits for the page.
-const PAGE_LINES_MAX: usize = 1_000;
+pub(in crate::server::ledger) const PAGE_LINES_MAX: usize = 1_000;
 
 /// The position of an order in a search. It means the same on every replica; newer is greater.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,7 +162,7 @@ impl Ledger {
 }
 
 /// Many shops number an order only when it is paid, so the confirm's reference counts too.
-fn references<'a>(record: &HoldRecord<'a>) -> [Option<&'a str>; 2] {
+pub(in crate::server::ledger) fn references<'a>(record: &HoldRecord<'a>) -> [Option<&'a str>; 2] {
     [record.reference, record.note.filter(|_| record.confirmed > 0)]
 }
 

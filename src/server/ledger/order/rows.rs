@@ -1,4 +1,4 @@
-//! Decides which records are forgotten together, and when. `Archive` forgets them.
+//! Decides which records leave memory together, and when. `Archive` files or forgets them.
 //!
 //! A *row* is named by its first record. Each of its records must be past its own item's retention.
 //!
@@ -9,16 +9,21 @@
 //! | an unsold order, or a void | its successor |
 //! | an exchange | the sale that it has returned |
 //! | any other retained record, such as a line whose order is gone | |
+//!
+//! With history, a sold cart goes with its lines as an order does, and each record must be retained.
+//! A row that is filed waits for no successor or predecessor, because a call recalls those too.
 
 use super::typed::OrderRef;
 use crate::server::ledger::bucket::Bucket;
 use crate::server::ledger::cart::{LinePart, LineRef, RecordAddress};
 use crate::server::ledger::hold::replace::{Predecessor, Successor};
 use crate::server::ledger::hold::transitions::HoldRef;
-use crate::server::ledger::{ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, Ledger, UnixMs};
+use crate::server::ledger::{
+    ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, ItemRef, Ledger, UnixMs,
+};
 
 /// The buckets, slots and records that one step of a search reads, to keep the read lock short.
-const READS_PER_STEP: usize = 1_024;
+const READS_PER_STEP: usize = 500;
 
 /// The position of a search for due rows. The default is the beginning.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -28,6 +33,7 @@ pub(crate) struct ArchiveCursor(RecordAddress);
 #[derive(Default)]
 struct RowSearch {
     sales: Vec<RecordAddress>,
+    adjusted: Vec<ItemRef>,
     reads: usize,
 }
 
@@ -42,31 +48,39 @@ impl RowSearch {
 const _: () = assert!(READS_PER_STEP + super::ORDER_LINES_MAX < ARCHIVED_RECORDS_MAX);
 
 impl Ledger {
-    /// Returns the records of the row that begins at `at`, if it is due.
+    /// Returns the records of the row that begins at `at`, if it is due at `now`.
     pub(in crate::server::ledger) fn due_row(
         &self,
         at: RecordAddress,
-    ) -> Option<Vec<RecordAddress>> {
-        let first = self.hold_at(at).filter(|it| self.is_past_retention(it, self.now()))?;
+        now: UnixMs,
+    ) -> Option<Vec<HoldRef<'_>>> {
+        let (first, has_history) = (self.hold_at(at)?, self.has_history());
         let (record, tenant) = (&first.record, &first.item.record.name.tenant);
-        let exists = |id| self.hold(&id, tenant).is_ok();
-        let Some(order) = first.order() else {
-            let has_order = record.parts.get().is_some_and(|LinePart { cart, .. }| exists(cart));
-            return (record.is_retained() && !has_order).then(|| vec![at]);
+        let takes_lines = |head: HoldRef<'_>| has_history || head.order().is_some();
+        let has_head = |LinePart { cart, .. }| self.hold(&cart, tenant).is_ok_and(takes_lines);
+        let is_due = |it: &HoldRef<'_>| {
+            (it.record.is_retained() || (!has_history && first.order().is_some()))
+                && self.is_past_retention(it, now)
         };
-        let returned = record.parts.get::<Predecessor>().filter(|_| record.has_returned_units());
-        let successor = record.parts.get().map(|Successor(id)| id);
-        if returned.map(|it| it.hold).into_iter().chain(successor).any(exists) {
+        if !is_due(&first) || record.parts.get().is_some_and(has_head) {
             return None;
         }
-        let mut row = vec![at];
-        for line in self.sold_lines(order).iter().filter_map(|line| self.line_hold(line)) {
-            if !self.is_past_retention(&line, self.now()) {
+        let mut row = vec![first];
+        let lines = takes_lines(first).then(|| self.sold_lines(OrderRef { head: &first }));
+        for line in lines.iter().flatten().filter_map(|line| self.line_hold(line)) {
+            if !is_due(&line) {
                 return None;
             }
-            row.extend(self.keeps_tenants_whole().then(|| line.address()));
+            row.extend(self.keeps_tenants_whole().then_some(line));
         }
-        Some(row)
+        if self.keeps_row(&row, now) {
+            return Ledger::fits_row(&row).then_some(row);
+        }
+        let returned = record.parts.get::<Predecessor>().filter(|_| record.has_returned_units());
+        let successor = record.parts.get().map(|Successor(id)| id);
+        let mut related = returned.map(|it| it.hold).into_iter().chain(successor);
+        (first.order().is_none() || !related.any(|id| self.hold(&id, tenant).is_ok()))
+            .then_some(row)
     }
 
     fn sold_lines(&self, order: OrderRef<'_>) -> Vec<LineRef> {
@@ -87,7 +101,7 @@ impl Ledger {
         self.line_hold(line).is_some_and(|line| !self.is_past_retention(&line, now))
     }
 
-    /// Takes one step of the search for due rows. Returns the command that forgets those found, and
+    /// Takes one step of the search for due rows. Returns the command that takes those found, and
     /// the position of the next step.
     pub(crate) fn due_sales(
         &self,
@@ -103,11 +117,18 @@ impl Ledger {
             } else if let Some(stop) = self.search_bucket(bucket, from, &mut search) {
                 break Some(stop);
             }
+            let BucketRef { home, item, bucket: number } = bucket.key;
+            let due = self.due_adjustments((home, item), self.now()).take(READS_PER_STEP).count();
+            if number == BucketId(0) && due > 0 {
+                search.adjusted.push(ItemRef { home, item });
+                search.spend(due);
+            }
             let after = BucketId(bucket.key.bucket.0.saturating_add(1));
             from = (BucketRef { bucket: after, ..bucket.key }, 0, 0);
         };
-        let archive = Archive { shard: self.context.shard, sales: search.sales };
-        ((!archive.sales.is_empty()).then_some(archive), next.map(ArchiveCursor))
+        let RowSearch { sales, adjusted, .. } = search;
+        let archive = Archive { shard: self.context.shard, sales, adjusted };
+        ((archive.named() > 0).then_some(archive), next.map(ArchiveCursor))
     }
 
     /// Returns the position at which the step has ended, if it has.
@@ -130,10 +151,12 @@ impl Ledger {
                     return Some(at);
                 } else if self.end_of_key(item, summary.placed_at) > self.now().0 {
                     break;
-                } else if let Some(row) = self.due_row(at) {
+                } else if let Some(row) = self.due_row(at, self.now()) {
                     search.sales.push(at);
                     search.spend(row.len().saturating_sub(1));
-                    self.add_versions(at, search);
+                    if !self.has_history() {
+                        self.add_versions(at, search);
+                    }
                 }
             }
         }

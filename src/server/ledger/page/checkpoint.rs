@@ -74,6 +74,7 @@ impl Ledger {
             PageKind::LastChange => self.last_change.encode(),
             PageKind::Limits => self.limits.encode(),
             PageKind::Homes => self.home_rule.encode(),
+            PageKind::History | PageKind::Volumes => self.volumes.encode(page),
             PageKind::Links => self.links.encode(page),
             PageKind::Access => self.access.header.encode(),
             PageKind::Tokens => self.access.tokens.encode(page),
@@ -103,6 +104,7 @@ impl Ledger {
             access.tenants.page_after(page),
             access.actions.page_after(page),
             self.webhooks.page_after(page),
+            self.volumes.page_after(page),
         ];
         let all = singletons.into_iter().chain([self.page_of_item_after(page)]);
         all.flatten().filter(|next| page < *next).min()

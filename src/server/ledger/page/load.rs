@@ -8,6 +8,7 @@ use super::dirty::DirtyPages;
 use super::varint::VarintReader;
 use super::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::server::ledger::bucket::escrow::in_transit;
+use crate::server::ledger::bucket::floors::EMPTY_SLOTS;
 use crate::server::ledger::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use crate::server::ledger::bucket::{Bucket, StockCounters, TransferCounters};
 use crate::server::ledger::item::{
@@ -94,6 +95,7 @@ impl PageLoader {
             limits,
             home_rule,
             access,
+            volumes,
             context,
             ..
         } = &mut self.ledger;
@@ -126,6 +128,7 @@ impl PageLoader {
             PageKind::LastChange => last_change.load(page, body, context, |_| true),
             PageKind::Limits => limits.load(page, body, context, |_| true),
             PageKind::Homes => home_rule.load(page, body, context, |rule| !rule.is_implied()),
+            PageKind::History | PageKind::Volumes => volumes.load(page, body, context),
             PageKind::Links => self.ledger.load_links(page, body),
             PageKind::Access => access.header.load(page, body, context, |_| true),
             PageKind::Tokens => access.tokens.load(page, body, context),
@@ -271,11 +274,13 @@ impl PageLoader {
         while !reader.is_done() {
             let number = u16::try_from(reader.u64()?).ok()?;
             let floor = reader.u64().filter(|floor| *floor > 1)?;
-            let slots = &mut bucket.holds.slots;
+            let (slots, is_shared) = (&mut bucket.holds.slots, number == EMPTY_SLOTS);
             if planted(Fault::IdsReused) {
-                slots.get_or_new(number);
+                for slot in (0..context.settings.slots).filter(|it| is_shared || *it == number) {
+                    slots.get_or_new(slot);
+                }
             }
-            let is_valid = number < context.settings.slots
+            let is_valid = (is_shared || number < context.settings.slots)
                 && u64::from(number / FLOORS_PER_PAGE) == page.number;
             if !is_valid || slots.floors.insert(number, floor).is_some() {
                 return None;
@@ -309,6 +314,7 @@ impl PageLoader {
         ledger.context.now = meta.now;
         ledger.context.carts.owing.values_mut().for_each(|since| *since = meta.now);
         ledger.context.index = meta.index;
+        ledger.context.has_v8_rules = ledger.has_v8_rules();
         ledger.next_item = meta.next_item;
         let hash = ledger.context.hash(PageId::META, |out| value::encode(&meta, out));
         ledger.context.digest.replace_other(0, hash);

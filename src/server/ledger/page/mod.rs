@@ -69,6 +69,10 @@ pub(super) enum PageKind {
     Links = 21,
     /// The rule for the items' homes.
     Homes = 22,
+    /// The header of the list of volumes.
+    History = 23,
+    /// The volumes of history.
+    Volumes = 24,
 }
 
 /// The name of a page or of one record, ordered by item so a scan has locality. `number` counts
@@ -169,6 +173,8 @@ impl PageId {
             PageKind::Limits,
             PageKind::Links,
             PageKind::Homes,
+            PageKind::History,
+            PageKind::Volumes,
         ];
         let u16_at = |at: usize| bytes[at..].first_chunk().copied().map(u16::from_be_bytes);
         let u64_at = |at: usize| bytes[at..].first_chunk().copied().map(u64::from_be_bytes);

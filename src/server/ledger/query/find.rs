@@ -30,7 +30,16 @@ impl Ledger {
     fn find(&self, query: &Query) -> Option<Found> {
         let named = |name: &ItemName| self.named(name.borrowed());
         Some(match query {
-            Query::Hold { id, tenant } => Found::Hold(self.hold_view(id, tenant)?),
+            Query::Hold { id, tenant } => {
+                let hold = self.hold(id, tenant).ok()?;
+                // The lines could be filed before a second read.
+                let is_leaving = hold.record.is_retained() && self.has_history();
+                Found::Hold(if is_leaving {
+                    self.view_with_lines(&hold)
+                } else {
+                    self.view_of(&hold)
+                })
+            }
             Query::Receipt(scope) => Found::Receipt(self.find_receipt(scope)?),
             Query::Item(name) => {
                 let (key, item) = named(name)?;

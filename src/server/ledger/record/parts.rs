@@ -36,6 +36,7 @@ pub(crate) enum PartTag {
     ShippedLines = 17,
     NeverShips = 18,
     AddedBy = 19,
+    Recalled = 20,
 }
 
 impl PartTag {
@@ -46,7 +47,7 @@ impl PartTag {
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 19;
+const TAG_MAX: u8 = 20;
 const _: () = assert!((TAG_MAX as u32) < u32::BITS, "each tag needs a bit");
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.

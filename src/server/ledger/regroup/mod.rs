@@ -192,7 +192,10 @@ impl Ledger {
                 | Kind::RulesVersion
                 | Kind::LastChange
                 | Kind::Limits
-                | Kind::Homes => continue,
+                | Kind::Homes
+                | Kind::History => continue,
+                // Its rows could belong to several new shards. The caller refuses such a cluster.
+                Kind::Volumes => return None,
             };
             shards.get_mut(usize::from(to.0))?.push((key, bytes));
         }

@@ -4,7 +4,7 @@
 //!
 //! A forgotten sale counts as shipped, so forgetting never lowers a bucket's `shipped`. A tracked
 //! bucket therefore must not forget an unshipped sale: its unit would be counted on the shelf and
-//! sold again. It stops forgetting sales at the first hour of placement that has one.
+//! sold again. It retains such a sale. Before schema version 8, it stops forgetting at its hour.
 
 use serde::{Deserialize, Serialize};
 
@@ -113,6 +113,16 @@ impl Bucket {
     /// Returns the units that have left, including those of forgotten sales.
     pub(in crate::server::ledger) fn shipped(&self) -> u64 {
         self.holds.shipped.saturating_add(self.stock.sold_forgotten)
+    }
+
+    /// Returns whether a count would find sold units of this record.
+    pub(in crate::server::ledger) fn has_on_shelf(&self, record: &HoldRecord<'_>) -> bool {
+        self.is_tracked() && record.unshipped() > 0 && !planted(Fault::PreOrderForgotten)
+    }
+
+    /// Returns whether a sale may have to be kept beyond its retention.
+    pub(in crate::server::ledger) fn has_kept_sales(&self) -> bool {
+        (self.is_tracked() && !self.holds.unshipped.is_empty()) || !self.holds.kept_until.is_empty()
     }
 
     /// Returns whether the sales of an hour must be kept beyond their retention.

@@ -71,6 +71,14 @@ pub(crate) fn append(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     put_bytes(chunk, record);
 }
 
+/// Inserts a record at a free position.
+pub(crate) fn insert(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
+    let next = (position..CHUNK_RECORDS).find_map(|later| entry(chunk, later));
+    let later = chunk.split_off(next.map_or(chunk.len(), |next| next.start));
+    append(chunk, position, record);
+    chunk.extend(later);
+}
+
 pub(crate) fn replace(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     let Some(old) = entry(chunk, position) else { return };
     // A position takes one byte, and a record's length at most two.

@@ -183,6 +183,13 @@ impl HoldSlot {
         }
     }
 
+    /// Inserts a retained record at a sequence that it has had before. Its page must be open.
+    pub(super) fn insert(&mut self, sequence: u64, record: &[u8]) {
+        if let Some(chunk) = self.chunk_mut(sequence) {
+            chunk::insert(chunk, position_in_chunk(sequence), record);
+        }
+    }
+
     /// Stores a chunk from a page. The chunk must not exist yet.
     pub(super) fn take_chunk(&mut self, number: u64, bytes: &[u8], plan: CutStatus<'_>) {
         let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);

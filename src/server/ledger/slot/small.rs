@@ -16,7 +16,7 @@ pub(super) struct SmallSlot {
     pub(super) number: u64,
     pub(super) chunk: Vec<u8>,
     pub(super) marks: PageMarks,
-    /// One entry per record, in order.
+    /// One entry per record. The live ones are in order.
     listed: SmallVec<[ListedRecord; 1]>,
 }
 
@@ -64,7 +64,7 @@ impl SmallSlot {
         }
     }
 
-    /// Lists a record, which must be the newest.
+    /// Lists a record, which must be the newest if it is live.
     pub(super) fn list(&mut self, fragment: u32, sequence: u64) {
         let position = position_in_chunk(sequence) as u8;
         self.listed.push(ListedRecord { fragment, position, has_key: true, ..Default::default() });

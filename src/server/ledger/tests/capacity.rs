@@ -5,7 +5,11 @@ use super::*;
 const HOUR_MS: u64 = 3_600_000;
 
 fn limits(items_max: Option<u64>, hours: Option<u64>) -> Command {
-    let change = LimitChange { items_max, sold_retention_ms: hours.map(|it| it * HOUR_MS) };
+    let change = LimitChange {
+        items_max,
+        sold_retention_ms: hours.map(|it| it * HOUR_MS),
+        history_ms: None,
+    };
     Command::SetLimits(SetLimits { shard: ShardId(0), change })
 }
 

@@ -93,7 +93,7 @@ impl HomeShop {
     }
 
     fn limit_items(&mut self, shard: ShardId, most: u64) {
-        let change = LimitChange { items_max: Some(most), sold_retention_ms: None };
+        let change = LimitChange { items_max: Some(most), ..LimitChange::default() };
         self.send(shard, Command::SetLimits(SetLimits { shard, change }));
     }
 

@@ -79,7 +79,7 @@ fn book_is_no_item_and_keeps_its_rules_when_it_is_opened_again() {
     assert_eq!((items, shop.ledger.capacity().items, units_sold, units_available), (4, 4, 2, 29));
     assert_eq!(shop.ledger.names_at_home("t", "", None, 9), ["a", "b", "c", "hall"]);
 
-    shop.ledger.change_limits(LimitChange { items_max: Some(4), sold_retention_ms: None });
+    shop.ledger.change_limits(LimitChange { items_max: Some(4), ..LimitChange::default() });
     let opened = shop.send(Command::SetOrderBook(SetOrderBook::open("u")));
     assert!(matches!(opened, Answer::Item { created: true, .. }), "a full shard takes a book");
     assert!(is_invalid(&shop.refusal(Command::Place(shop.order("ann", "a").cart)), "lines"));

@@ -159,6 +159,8 @@ async fn try_checkpoint(
     if let Some(events) = replica.events.get().filter(|_| !planted(Fault::EventsNotSynced)) {
         events.sync().await;
     }
+    // Nor will it make the earlier volumes again, and those cannot be done without.
+    replica.save_volumes(generation).await?;
     let header = writer.finish(state).await?;
     cut.is_durable = true;
     Ok(header.state.position)

@@ -31,6 +31,7 @@ use crate::server::raft::network::directory::PeerDirectory;
 use crate::server::raft::replica::state_machine::StateMachine;
 use crate::server::raft::replica::{Replica, quiet_span};
 use crate::server::storage::events::ShardEvents;
+use crate::server::storage::history::ShardHistory;
 use crate::server::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
 };
@@ -142,7 +143,7 @@ pub async fn start_group(
     start_group_with(log, checkpoints, page_worker, network, options, HomeRule::Item, None).await
 }
 
-/// Like [`start_group`], for any rule, and records the shard's events.
+/// Like [`start_group`], for any rule, and keeps the shard's events and history.
 pub(crate) async fn start_group_with(
     log: ShardLog,
     checkpoints: Checkpoints,
@@ -150,7 +151,7 @@ pub(crate) async fn start_group_with(
     network: Network,
     options: StartOptions,
     rule: HomeRule,
-    events: Option<ShardEvents>,
+    files: Option<(ShardEvents, Arc<ShardHistory>)>,
 ) -> Result<Group, StartError> {
     let shard = options.shard;
     let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options, rule).await?;
@@ -159,10 +160,11 @@ pub(crate) async fn start_group_with(
     let quiet = quiet_span(&ledger, position);
     let replica = Arc::new(Replica::new(shard, settings, ledger, position, membership));
     replica.set_readable_schemas(options.reads);
-    if let Some(events) = events
-        && events.load(quiet).await
-    {
-        replica.record_events(events);
+    if let Some((events, history)) = files {
+        replica.history.get_or_init(|| history);
+        if events.load(quiet).await {
+            replica.record_events(events);
+        }
     }
     let kept = checkpoints.current().and_then(|(_, header)| header.state.position);
     if log.state().purged.map(|at| at.index) > kept.map(|at| at.index) {

@@ -7,6 +7,7 @@
 pub(super) mod active_schema;
 pub(super) mod applied;
 pub(super) mod digest;
+mod history;
 pub(super) mod leader_contact;
 #[cfg(feature = "sim")]
 pub(super) mod observer;
@@ -37,6 +38,7 @@ use crate::server::ledger::{
 use crate::server::planted::{Fault, planted};
 use crate::server::runtime::{self, Instant};
 use crate::server::storage::events::{EntrySpan, ShardEvents};
+use crate::server::storage::history::ShardHistory;
 use crate::server::storage::pages::PageChange;
 use crate::server::storage::{CheckpointState, LogPosition};
 
@@ -77,6 +79,7 @@ pub struct Replica {
     timer: OnceLock<EntryTimer>,
     /// Receives the events of each entry, if this node records them.
     pub(super) events: OnceLock<ShardEvents>,
+    pub(super) history: OnceLock<Arc<ShardHistory>>,
     /// The schema version in which new entries are written.
     pub(crate) schema: ActiveSchema,
     /// The schema versions that this node reads.
@@ -130,6 +133,7 @@ impl Replica {
             leader_contact: Arc::default(),
             timer: OnceLock::new(),
             events: OnceLock::new(),
+            history: OnceLock::new(),
             schema: ActiveSchema::default(),
             reads: OnceLock::new(),
             beyond: OnceLock::new(),
@@ -336,7 +340,7 @@ impl Replica {
         let began = runtime::now();
         let mut guard = self.state.write();
         let state = &mut *guard;
-        let due = state.ledger.next_due();
+        let (due, volumes) = (state.ledger.next_due(), state.ledger.history().version());
         let answers = if answered {
             state.ledger.apply_entry(position.index, batch)
         } else {
@@ -345,6 +349,9 @@ impl Replica {
         };
         if let Some(events) = self.events.get() {
             events.append(position.index.0, |out| state.ledger.take_events(out));
+        }
+        if state.ledger.history().version() != volumes {
+            self.wake_history();
         }
         let now = state.ledger.now();
         state.applied = Some(position);
@@ -406,6 +413,7 @@ impl Replica {
         state.changed = applied;
         state.membership = membership;
         state.generation += 1;
+        self.wake_history();
         state.stamped = None;
         self.resume_events(&mut state);
         state.digest_marks = DigestMarks::default();
@@ -434,6 +442,7 @@ impl Replica {
         state.digest_marks = marks;
         self.resume_events(&mut state);
         state.generation += 1;
+        self.wake_history();
         Ok(())
     }
 }

@@ -107,6 +107,9 @@ impl Gateway {
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<Option<Vec<HoldView>>, FailedReply> {
+        if let Some(lines) = hold.attached_lines() {
+            return Ok(Some(lines));
+        }
         let lines = hold.lines();
         if lines.is_empty() {
             return Ok(None);

@@ -90,8 +90,7 @@ impl Gateway {
         let search = HoldSearch { tenant, buyer, ..HoldSearch::default() };
         let mut from = SearchPoint::default();
         while runtime::now() < deadline {
-            let page = self.search_holds(&shards, search, &from, PAGE_HOLDS).await;
-            let page = page.ok_or(CartError::NotServing)?;
+            let page = self.search_holds(&shards, search, &from, PAGE_HOLDS, deadline).await?;
             let scope =
                 |it: HoldView| KeyScope { name: it.name, region: Some(it.region), ..order.clone() };
             let sales = page.holds.into_iter().filter(HoldView::is_separate_sale);

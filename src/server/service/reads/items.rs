@@ -9,7 +9,8 @@ use crate::server::ledger::{
     AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, RegionInfo, ShardId,
     WaitingTotals,
 };
-use crate::server::service::gateway::Gateway;
+use crate::server::runtime::Instant;
+use crate::server::service::gateway::{FailedReply, Gateway};
 
 /// An item's stock in this node's replicas.
 #[derive(Debug)]
@@ -42,13 +43,29 @@ impl Gateway {
     }
 
     /// Returns up to `limit` adjustments numbered below `before`, newest first.
-    pub(crate) fn adjustments(
+    pub(crate) async fn adjustments(
         &self,
-        item: &ItemView,
-        before: u64,
-        limit: usize,
-    ) -> Option<Vec<AdjustmentView>> {
-        self.read_local(item.home_shard(), |ledger| ledger.adjustments(&item.name, before, limit))?
+        item @ ItemView { name, .. }: &ItemView,
+        (before, limit): (u64, usize),
+        deadline: Instant,
+    ) -> Result<Option<Vec<AdjustmentView>>, FailedReply> {
+        let read = |ledger: &Ledger| {
+            let views = ledger.adjustments(name, before, limit);
+            let has_room = views.as_ref().is_some_and(|views| views.len() < limit);
+            (views, ledger.history().range_of_adjustments(name, before).filter(|_| has_room))
+        };
+        if self.read_local(item.home_shard(), |_| ()).is_none() && !self.node.has_stopped() {
+            return Ok(None);
+        }
+        self.read_with_history(
+            (item.home_shard(), limit, deadline),
+            read,
+            |history, views, hits| {
+                let filed = hits.iter().filter_map(|hit| history.adjustment(name, hit));
+                Some(views?.into_iter().chain(filed).take(limit).collect())
+            },
+        )
+        .await
     }
 
     /// Returns up to `limit` names from each shard that begin with `prefix`, all in order.

@@ -9,31 +9,38 @@ use crate::server::collect::CollectTree;
 use crate::server::ledger::{
     BucketRef, FoundHolds, HoldId, HoldSearch, HoldView, Ledger, SearchPoint, ShardId,
 };
-use crate::server::runtime;
-use crate::server::service::gateway::Gateway;
+use crate::server::runtime::{self, Instant};
+use crate::server::service::gateway::{FailedReply, Gateway};
 
 /// The steps of a page after each shard's first. They cover about 32,000 items.
 const STEPS_MAX: usize = 32;
+/// The filed holds of one step. Each may take the read of a volume.
+const FILED_MAX: usize = 64;
 
 impl Gateway {
-    /// Returns up to `limit` holds from `from` on, and perhaps none although more follow. Returns
-    /// `None` if the node lacks a replica.
+    /// Returns up to `limit` holds from `from` on, and perhaps none although more follow.
     pub(crate) async fn search_holds(
         &self,
         shards: &[ShardId],
         search: HoldSearch<'_>,
         from: &SearchPoint,
         limit: usize,
-    ) -> Option<FoundHolds> {
+        deadline: Instant,
+    ) -> Result<FoundHolds, FailedReply> {
+        let start = runtime::now();
+        let until = start + (deadline.max(start) - start) / 2;
         let mut unfinished: BTreeSet<_> =
             shards.iter().map(|shard| (from.clone(), *shard)).collect_tree();
         let mut found: BTreeMap<SearchPoint, HoldView> = BTreeMap::new();
-        for _ in 0..shards.len() + STEPS_MAX {
-            if unfinished.first().is_some_and(|(point, _)| found.range(..point).count() > limit) {
+        for steps in 0..shards.len() + STEPS_MAX {
+            let is_late = steps >= shards.len() && runtime::now() > until;
+            if is_late
+                || unfinished.first().is_some_and(|(point, _)| found.range(..point).count() > limit)
+            {
                 break;
             }
             let Some((point, shard)) = unfinished.pop_first() else { break };
-            let step = self.read_local(shard, |ledger| ledger.search_holds(search, &point))?;
+            let step = self.search_step(shard, search, &point, deadline).await?;
             let holds = step.holds.into_iter().filter(|hold| self.has_item_of(hold, shard));
             found.extend(holds.map(|hold| (search.point_of(&hold), hold)));
             unfinished.extend(step.next.map(|next| (next, shard)));
@@ -44,7 +51,25 @@ impl Gateway {
         let next = searched_to.into_iter().chain(found.keys().nth(limit).cloned()).min();
         let is_on_page = |point: &SearchPoint| next.as_ref().is_none_or(|next| point < next);
         let holds = found.into_iter().take_while(|(point, _)| is_on_page(point));
-        Some(FoundHolds { holds: holds.map(|(_, hold)| hold).collect(), next })
+        Ok(FoundHolds { holds: holds.map(|(_, hold)| hold).collect(), next })
+    }
+
+    async fn search_step(
+        &self,
+        shard: ShardId,
+        search: HoldSearch<'_>,
+        from: &SearchPoint,
+        deadline: Instant,
+    ) -> Result<FoundHolds, FailedReply> {
+        let read = |ledger: &Ledger| {
+            let step = ledger.search_holds(search, from);
+            let range = ledger.history().range_of_step(search, from, &step);
+            (step, range)
+        };
+        self.read_with_history((shard, FILED_MAX + 1, deadline), read, |history, step, hits| {
+            history.merge_step(search, step, hits, FILED_MAX)
+        })
+        .await
     }
 
     /// Returns whether a hold's item exists. A deleted item's copies are erased later.

@@ -7,8 +7,10 @@ impl Market {
     pub(super) fn grow(&mut self) {
         if self.chance(2) {
             let (shard, hours) = (self.any_shard(), 1 + self.below(5));
-            let change =
-                LimitChange { items_max: None, sold_retention_ms: Some(hours * 3_600_000) };
+            let change = LimitChange {
+                sold_retention_ms: Some(hours * 3_600_000),
+                ..LimitChange::default()
+            };
             self.send(shard, Command::SetLimits(SetLimits { shard, change }));
             return;
         }

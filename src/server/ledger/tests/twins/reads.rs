@@ -81,6 +81,7 @@ impl Twins {
         self.agree("rows", |it| {
             (it.has_v8_rules(), it.retained_records(), it.due_sales(Default::default()))
         });
+        self.agree("history", |it| (it.history().version(), it.history().figures()));
         self.agree("shortest retention", |it| it.shortest_retention_ms());
         self.agree("paused order books", |it| {
             (it.paused_order_books().count(), it.is_book_paused("t"))

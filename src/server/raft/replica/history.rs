@@ -1,0 +1,50 @@
+//! Connects a replica's ledger to this node's files of its history.
+
+use std::io;
+use std::sync::Arc;
+
+use super::Replica;
+use crate::server::ledger::Ledger;
+use crate::server::ledger::history::{HistoryUse, Sought, VolumeName};
+use crate::server::storage::history::ShardHistory;
+
+impl Replica {
+    /// Returns `None` for a group that a program has started by itself.
+    pub(crate) fn history(&self) -> Option<&Arc<ShardHistory>> {
+        self.history.get()
+    }
+
+    /// Notes that the list of volumes has changed.
+    pub(super) fn wake_history(&self) {
+        self.history().inspect(|files| files.has_work.notify_one());
+    }
+
+    /// Iterates over the absent records that only a lookup can exclude from the ledger's history.
+    pub(crate) fn to_look_up(
+        &self,
+        uses: &HistoryUse,
+        ledger: &Ledger,
+    ) -> impl Iterator<Item = Sought> {
+        let is_open = |sought: &Sought| {
+            self.history().is_none_or(|it| !it.excludes(*sought, ledger.history()))
+        };
+        uses.absent.iter().copied().filter(is_open)
+    }
+
+    /// Makes every volume durable that the ledger of this generation has made so far.
+    pub(in crate::server::raft) async fn save_volumes(&self, generation: u64) -> io::Result<()> {
+        let unsaved = Some(self.read())
+            .filter(|state| state.generation == generation)
+            .map(|state| Vec::from_iter(state.ledger.history().unsaved().cloned()));
+        for volume in unsaved.ok_or_else(|| io::Error::other("the ledger was replaced"))? {
+            let missing = || io::Error::other("this group has no place for its history");
+            self.history().ok_or_else(missing)?.save(volume).await?;
+        }
+        Ok(())
+    }
+
+    /// See [`Ledger::drop_saved_volumes`].
+    pub(crate) fn drop_saved_volumes(&self, saved: &[VolumeName]) {
+        self.state.write().ledger.drop_saved_volumes(saved);
+    }
+}

@@ -1,0 +1,44 @@
+//! Completes a search of this node's replica with the filed records.
+
+use crate::server::ledger::history::{FiledHit, HistoryView, IndexRange};
+use crate::server::ledger::{Ledger, ShardId};
+use crate::server::runtime::{self, Instant};
+use crate::server::service::gateway::{FailedReply, Gateway};
+use crate::server::shard::{Outcome, Reply};
+
+fn failure(outcome: Outcome) -> FailedReply {
+    FailedReply(Box::new(Reply::bare(outcome)))
+}
+
+impl Gateway {
+    /// Calls `read`, which names the candidates that complete its result, and `merge` with the
+    /// first `limit` of them. The result is that of one state of the replica, and never a part.
+    pub(in crate::server::service) async fn read_with_history<T>(
+        &self,
+        (shard, limit, deadline): (ShardId, usize, Instant),
+        read: impl Fn(&Ledger) -> (T, Option<IndexRange>),
+        merge: impl for<'a> Fn(HistoryView<'a>, T, &'a [FiledHit]) -> T,
+    ) -> Result<T, FailedReply> {
+        let at_point = |ledger: &Ledger| {
+            let ((found, range), history) = (read(ledger), ledger.history());
+            (found, range.filter(|_| !history.is_empty()), history.point())
+        };
+        while let Some((found, range, point)) = self.read_local(shard, at_point) {
+            let Some(range) = range else { return Ok(found) };
+            let lacking =
+                if self.node.has_stopped() { Outcome::Late } else { Outcome::Unsupported };
+            let reader = self.node.history().ok_or_else(|| failure(lacking))?;
+            let hits = Box::pin(reader.0.filed_records(point, range, limit, deadline)).await;
+            if let Some(hits) = hits.map_err(|outcome| failure(*outcome))? {
+                let (mut found, mut merged) = (Some(found), None);
+                self.node.read_replica(shard, &mut |ledger, _| {
+                    merged = found.take().map(|found| merge(ledger.history(), found, &hits));
+                });
+                return merged.ok_or_else(|| failure(Outcome::Late));
+            } else if runtime::now() >= deadline {
+                break;
+            }
+        }
+        Err(failure(Outcome::Late))
+    }
+}

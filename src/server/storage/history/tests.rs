@@ -1,0 +1,1 @@
+//! Tests of the files, the filter and both indexes.
