@@ -1,12 +1,15 @@
-//! Counts the heap bytes that a ledger keeps for an ended or abandoned key after its first day.
+//! Counts the heap bytes that a ledger keeps for an ended or abandoned key after its first day,
+//! and for a forgotten sale.
 //!
-//! The allocator counts for the whole process, so this binary has only one test. For a profile, run
+//! The allocator counts for the whole process, so the tests here take turns. For a profile, run
 //! `KEPT_KEYS=20000 cargo test --test kept_keys -- --nocapture`.
 #![allow(missing_docs)]
 
+use std::sync::Mutex;
+
 use holdfast::server::ledger::{
-    Answer, Command, Define, HoldId, ItemName, KeyScope, Ledger, LogIndex, OrderBook, PageKey,
-    Place, Release, SchemaVersion, SetOrderBook, Settings, ShardId, Turn, UnixMs, Void,
+    Answer, Command, Confirm, Define, HoldId, ItemName, KeyScope, Ledger, LogIndex, OrderBook,
+    PageKey, Place, Release, SchemaVersion, SetOrderBook, Settings, ShardId, Turn, UnixMs, Void,
 };
 use holdfast::server::raft::{EntryBuilder, packed};
 use peak_alloc::PeakAlloc;
@@ -14,6 +17,7 @@ use serde_json::json;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
+static TURN: Mutex<()> = Mutex::new(());
 
 const KEY_BYTES_MAX: usize = 200;
 /// These keys fill the ledger's buffers. Only the further ones count.
@@ -56,8 +60,8 @@ fn release(hold: HoldId) -> Release {
 }
 
 impl Shop {
-    fn open() -> Shop {
-        let ledger = Ledger::new(ShardId(0), SETTINGS);
+    fn open(settings: Settings) -> Shop {
+        let ledger = Ledger::new(ShardId(0), settings);
         let mut shop = Shop { ledger, now_ms: 1_800_000_000_000, keys: 0 };
         for name in ITEMS.map(name) {
             shop.send(Command::Define(Define { name, total: Some(1 << 40), ..Define::default() }));
@@ -135,7 +139,7 @@ fn heap_bytes(ledger: Ledger) -> usize {
 
 /// Returns the bytes of the pages, of the running ledger and of a loaded one, two days later.
 fn measure(fate: Fate, keys: usize) -> [usize; 3] {
-    let (mut shop, mut kept) = (Shop::open(), 0);
+    let (mut shop, mut kept) = (Shop::open(SETTINGS), 0);
     while kept < keys {
         kept += shop.serve(kept, fate);
     }
@@ -152,6 +156,7 @@ fn measure(fate: Fate, keys: usize) -> [usize; 3] {
 
 #[test]
 fn ended_or_abandoned_key_costs_at_most_200_bytes_after_its_first_day() {
+    let _turn = TURN.lock();
     let keys = std::env::var("KEPT_KEYS").map_or(900, |it| it.parse().expect("a number"));
     let fates = [Fate::Abandoned, Fate::Released, Fate::Edited, Fate::Voided, Fate::ReleasedHold];
     let costs = fates.map(|fate| {
@@ -161,4 +166,50 @@ fn ended_or_abandoned_key_costs_at_most_200_bytes_after_its_first_day() {
         running.max(loaded)
     });
     assert!(costs.iter().all(|bytes| *bytes <= KEY_BYTES_MAX), "{costs:?}");
+}
+
+/// Returns the bytes of the running ledger and of a loaded one, after it has forgotten these orders
+/// of 70 items. Each buyer has also abandoned a later basket, which leaves a floor in its slot.
+fn measure_forgotten(orders: usize) -> [usize; 2] {
+    let settings = Settings { slots: 64, ..SETTINGS };
+    let (mut shop, mut rows) = (Shop::open(settings.clone()), Vec::new());
+    let items = Vec::from_iter((0..70).map(|number| format!("sku{number}")));
+    for name in items.iter().map(|item| name(item)) {
+        shop.send(Command::Define(Define { name, total: Some(1 << 40), ..Define::default() }));
+    }
+    for (number, item) in items.iter().cycle().take(orders).enumerate() {
+        let (name, buyer) = (OrderBook::of("t").owned(), Some(number.to_string()));
+        let mut order =
+            Place { name, reference: buyer.clone(), buyer, quantity: 1, ..Place::default() };
+        let role = json!({"Whole": {"request": 1, "lines": [{"item": item, "quantity": 1}]}});
+        order.options.cart = serde_json::from_value(role).expect("the role of an order");
+        let (ids, tenant, key) = ([(); 2].map(|()| shop.place(&order)), "t".into(), "pay".into());
+        shop.send(Command::Confirm(Confirm { hold: ids[0], tenant, key, ..Confirm::default() }));
+        rows.extend(ids.map(|HoldId { home, item, bucket, slot, sequence, .. }| {
+            json!([{"home": home, "item": item, "bucket": bucket}, slot, sequence])
+        }));
+    }
+    shop.now_ms += 92 * DAY_MS;
+    (0..orders / 10).for_each(|_| _ = shop.send(Command::Advance));
+    for sales in rows.chunks(200) {
+        let archive = serde_json::from_value(json!({"shard": 0, "sales": sales}));
+        shop.send(Command::Archive(archive.expect("a command")));
+    }
+    let figures = shop.ledger.figures();
+    assert_eq!(
+        (figures.holds_sold, figures.holds_ended, figures.units_sold),
+        (0, 0, orders as u64)
+    );
+    let [_, pages] = [Turn::A, Turn::B].map(|turn| shop.checkpoint(turn));
+    let loaded = Ledger::load(ShardId(0), settings, pages.into_iter()).expect("its own pages");
+    [heap_bytes(shop.ledger), heap_bytes(loaded)]
+}
+
+#[test]
+fn forgotten_orders_leave_no_memory_behind() {
+    let _turn = TURN.lock();
+    // The first orders fill the ledger's buffers, and give the slots of the book their floors.
+    let (first, all) = (measure_forgotten(600), measure_forgotten(2_100));
+    println!("running and loaded: {first:?} bytes after 600 orders, {all:?} after 2,100");
+    assert!([0, 1].iter().all(|at| all[*at] < first[*at] + 1_500), "a byte for each further order");
 }

@@ -366,6 +366,15 @@ fn orders_of_a_shop_are_whole_and_sell_once_beside_a_spread_line_under_all_fault
 }
 
 #[test]
+fn filed_orders_are_found_and_come_back_once_under_faults() {
+    let runs = play_seeds("history", number("SIM_ORDER_SEEDS").unwrap_or(9));
+    let again = stage::scene("history", 1, Trace::new(false)).expect("there is such a scene");
+    assert_eq!(runs[0].hash, again.hash, "the same seed again");
+    assert_reached(&runs, &["filed order", "recalled order"]);
+    assert_reached(&runs, &["lookup of an old order", "return of an old order"]);
+}
+
+#[test]
 fn draw_grants_only_below_a_mark_that_never_falls_under_all_faults() {
     let runs = play_seeds("draws", 9);
     assert_reached(&runs, &["before the value", "above the mark", "raise"]);

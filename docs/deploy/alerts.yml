@@ -168,6 +168,40 @@ groups:
           summary: Node {{ $labels.instance }} accepts calls from the network without a token.
           runbook_url: docs/operations.md#access-open
 
+      - alert: HoldfastHistoryLost
+        expr: min by (job, shard) (holdfast_history_volumes_lost) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No running node has a volume of shard {{ $labels.shard }}'s history.
+          runbook_url: docs/operations.md#history-lost
+
+      # A new node is silent here while it makes progress. The index may trail by eight volumes.
+      - alert: HoldfastHistoryIncomplete
+        expr: |
+          group by (job, instance) (
+            holdfast_history_failed > 0
+            or (holdfast_history_volumes_missing > 0 and delta(holdfast_history_volumes_missing[5m]) >= 0)
+            or (holdfast_history_volumes_unindexed > 8 and delta(holdfast_history_volumes_unindexed[5m]) >= 0)
+          )
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} cannot complete its history.
+          runbook_url: docs/operations.md#history-incomplete
+
+      # The second term covers damage that a start finds before the first scrape.
+      - alert: HoldfastHistoryDamaged
+        expr: |
+          group by (job, instance) (
+            increase(holdfast_history_damages_total[1h]) > 0
+            or (holdfast_history_damages_total > 0 and on (job, instance) holdfast_uptime_seconds < 3600)
+          )
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.instance }} has found damaged files of history.
+          runbook_url: docs/operations.md#history-damaged
+
       - alert: HoldfastWebhookStuck
         expr: max by (job) (holdfast_webhooks{state="stopped"} > 0 or holdfast_webhook_lag_seconds > 600)
         for: 5m

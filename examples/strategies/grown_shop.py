@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Times orders on three nodes: empty, with a grown shop's data, and during an operator's work."""
+"""Times orders on three nodes: empty, with a grown shop's data, and during an operator's work.
+
+With --filed, it compares one node that has filed so many old orders with one that has none.
+"""
 
 import argparse
 import json
@@ -12,14 +15,14 @@ from pathlib import Path
 from typing import Any
 from urllib.request import Request
 
+import filed_orders
 import servers
+from aged_node import LINES, SETTINGS, AgedNode
 from compare import find_holdfast, up_to
-from generator import ITEMS, Order, arrivals, baskets, sell
 from orders import build
 from servers import Cluster, Failure
-from shops import STOCK, HoldfastShop, Load
+from shops import BATCH, HoldfastShop, Load, import_catalogue, sell_beside
 
-BATCH = 1_000
 CONNECTIONS = 64
 # Orders are sold in runs of this length, until the work beside them ends.
 RUN_SECONDS = 5
@@ -49,10 +52,7 @@ def order_of(item: str, buyer: str) -> dict[str, Any]:
 
 def grow(cluster: Cluster, items: int, batches: int) -> None:
     """Adds items, and sold orders of one unit that are spread evenly over them."""
-    cluster.call("cluster", "limits", "--items-per-shard", str(max(65_536, items + ITEMS)))
-    stock = Path(cluster.folder, "catalogue.csv")
-    stock.write_text("item,total\n" + "".join(f"sku-{n},{STOCK}\n" for n in range(items)))
-    cluster.call("item", "import", stock.name)
+    import_catalogue(cluster, items)
     url = cluster.urls.split(",")[0]
 
     def sell_batch(batch: int) -> None:
@@ -66,26 +66,12 @@ def grow(cluster: Cluster, items: int, batches: int) -> None:
         list(pool.map(sell_batch, range(batches)))
 
 
-def sell_beside(shop: HoldfastShop, load: Load, name: str, work: Callable[[], object]) -> int:
+def time_orders(shop: HoldfastShop, load: Load, name: str, work: Callable[[], object]) -> int:
     """Prints the times of the orders that are sold during `work`. Returns their units."""
-
-    def timed() -> float:
-        began = time.monotonic()
-        work()
-        return time.monotonic() - began
-
-    orders: list[Order] = []
-    with ThreadPoolExecutor(1) as pool:
-        seconds = pool.submit(timed)
-        while not (orders and seconds.done()):
-            seed = len(orders)
-            with shop.connect(load.connections) as connections:
-                times = arrivals(load.rate, RUN_SECONDS, seed)
-                orders += sell(connections, times, baskets("mixed", seed))
-    ms = sorted((order.end - order.start) * 1000 for order in orders)
-    figures = [seconds.result(), ms[len(ms) // 2], ms[len(ms) * 99 // 100], ms[-1]]
+    run = sell_beside(shop, load, work, RUN_SECONDS)
+    figures = [run.seconds, run.p50_ms, run.p99_ms, run.max_ms]
     print(f"{name:12}" + "".join(f"{figure:10.1f}" for figure in figures), flush=True)
-    return sum(order.units for order in orders)
+    return run.units
 
 
 def restart(cluster: Cluster) -> None:
@@ -104,19 +90,17 @@ def measure(cluster: Cluster, options: argparse.Namespace) -> None:
     """Raises `Failure` unless the cluster has sold exactly the units that it acknowledged."""
     shop, load = HoldfastShop("", cluster), Load(CONNECTIONS, options.rate)
     print(f"{'':12}{'seconds':>10}{'p50 ms':>10}{'p99 ms':>10}{'max ms':>10}")
-    units = sell_beside(shop, load, "empty", lambda: time.sleep(options.seconds))
+    units = time_orders(shop, load, "empty", lambda: time.sleep(options.seconds))
     grow(cluster, options.items, options.sales // BATCH)
     units += options.sales // BATCH * BATCH
-    units += sell_beside(shop, load, "grown", lambda: time.sleep(options.seconds))
-    units += sell_beside(shop, load, "backup", lambda: cluster.call("backup", "--to", "backup"))
+    units += time_orders(shop, load, "grown", lambda: time.sleep(options.seconds))
+    units += time_orders(shop, load, "backup", lambda: cluster.call("backup", "--to", "backup"))
     lost = cluster.lose_node()
     with cluster.empty_node() as url:
         verb = ["node", "replace", str(lost), "--machine", url]
-        units += sell_beside(shop, load, "replacement", lambda: cluster.call(*verb))
+        units += time_orders(shop, load, "replacement", lambda: cluster.call(*verb))
         restart(cluster)
-        if (sold := servers.retry(shop.units_sold)) != units:
-            raise Failure(f"the cluster has sold {sold} units, but acknowledged {units}")
-    print("\nThe cluster has sold exactly the units that it acknowledged.")
+        shop.require_sold(units)
 
 
 def main() -> None:
@@ -125,15 +109,30 @@ def main() -> None:
     add("build", nargs="?", type=build, default="holdfast", metavar="BINARY[:SHARDS]")
     add("--items", type=up_to(10**6), default=100_000, help="size of the catalogue (100000)")
     add("--sales", type=up_to(10**8), default=5_000_000, help="in whole thousands (5000000)")
-    add("--slots", type=up_to(1024), default=8, help="cluster.slots, as for a catalogue (8)")
+    add("--slots", type=up_to(1024), help="cluster.slots (8, or 256 with --filed)")
     add("--rate", type=up_to(10**5), default=300, help="orders per second (300)")
     add("--seconds", type=up_to(3600), default=60, help="length of the undisturbed runs (60)")
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
+    add = parser.add_argument_group("history, in place of --sales; needs libfaketime").add_argument
+    add("--filed", type=up_to(10**8), help="old orders of three lines, rounded up to a wave")
+    add("--recent", type=up_to(10**6), default=50_000, help="orders that stay in memory (50000)")
+    add("--wave", type=up_to(10**6), default=100_000, help="orders filed at a time (100000)")
+    add("--load-seconds", type=up_to(10**6), default=3600, help="no wave follows later (3600)")
     options = parser.parse_args()
     binary, shards = options.build
     path = find_holdfast(binary)
-    with servers.cluster(options.dir, path, shards=shards, slots=options.slots) as cluster:
-        measure(cluster, options)
+    if not options.filed:
+        with servers.cluster(options.dir, path, shards=shards, slots=options.slots or 8) as cluster:
+            measure(cluster, options)
+    elif options.items < LINES or shards not in (None, 1):
+        parser.error(f"--filed needs at least {LINES} items, and BINARY or BINARY:1")
+    else:
+        slots, load = options.slots or 256, Load(CONNECTIONS, options.rate)
+        with servers.cluster(
+            options.dir, path, *SETTINGS, shards=shards, slots=slots, nodes=1
+        ) as cluster:
+            filed_orders.compare(AgedNode(cluster, options.items), load, options)
+    print("\nThe cluster has sold exactly the units that it acknowledged.")
 
 
 if __name__ == "__main__":

@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Any
 
 import servers
+from aged_node import clock_of
 from compare import up_to
-from grown_shop import BATCH, send_batch
+from grown_shop import send_batch
 from servers import Cluster, Failure
+from shops import BATCH
 
 ITEMS = ["mug", "cap", "pen"]
 SETTLE_SECONDS = 3
@@ -55,15 +57,11 @@ def metric(cluster: Cluster, name: str) -> float:
 
 def memory_on(cluster: Cluster, day: int, keys: int) -> int:
     """Returns the bytes of a node that starts on `day`, once its checkpoints have only `keys`."""
-    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
-    if library is None:
-        raise Failure("libfaketime was not found: install it")
     node = cluster.nodes[0]
 
     def restart() -> None:
         node.kill()
-        clock = {"FAKETIME": f"+{day}d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-        node.start(LD_PRELOAD=str(library), MIMALLOC_PURGE_DELAY="0", **clock)
+        node.start(MIMALLOC_PURGE_DELAY="0", **clock_of(day))
         servers.retry(lambda: cluster.call("item", "show", ITEMS[0]))
 
     def has_only_keys() -> bool:

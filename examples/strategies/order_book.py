@@ -15,10 +15,10 @@ from typing import Any
 import servers
 from compare import find_holdfast, up_to
 from generator import ITEMS, Form
-from grown_shop import BATCH, CONNECTIONS, send_batch
+from grown_shop import CONNECTIONS, send_batch
 from orders import build, take_turn
 from servers import Cluster, Failure
-from shops import HoldfastShop, Load
+from shops import BATCH, HoldfastShop, Load
 
 SEARCHES = 1_000
 PAGE = 100

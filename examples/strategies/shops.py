@@ -2,17 +2,30 @@
 
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import cycle, islice
 from pathlib import Path
 from typing import NamedTuple
 
-from generator import ITEMS, Connection, Form, HoldfastConnection, PostgresConnection
+from generator import (
+    ITEMS,
+    Connection,
+    Form,
+    HoldfastConnection,
+    Order,
+    PostgresConnection,
+    arrivals,
+    baskets,
+    sell,
+)
 from sellers import HERE, psql
-from servers import Cluster, retry, wait_until
+from servers import Cluster, Failure, retry, wait_until
 
 STOCK = 10**9
+# The most calls in one request.
+BATCH = 1_000
 STANDBYS = 2
 # The data fits into memory, the log forces no checkpoint, and plans for empty tables use indexes.
 TUNING = ["shared_buffers=1GB", "max_wal_size=8GB", "enable_seqscan=off"]
@@ -112,3 +125,47 @@ class HoldfastShop(Shop):
 
     def units_sold(self) -> int:
         return sum(item["sold"] for item in self.cluster.call("audit")["items"])
+
+    def require_sold(self, units: int) -> None:
+        if (sold := retry(self.units_sold)) != units:
+            raise Failure(f"the cluster has sold {sold} units, but acknowledged {units}")
+
+
+def import_catalogue(cluster: Cluster, items: int) -> None:
+    """Adds the items `sku-N`."""
+    cluster.call("cluster", "limits", "--items-per-shard", str(max(65_536, items + 2 * ITEMS)))
+    stock = Path(cluster.folder, "catalogue.csv")
+    stock.write_text("item,total\n" + "".join(f"sku-{n},{STOCK}\n" for n in range(items)))
+    cluster.call("item", "import", stock.name)
+
+
+class TimedWork(NamedTuple):
+    """The length of some work, and the orders that were sold beside it."""
+
+    seconds: float
+    p50_ms: float
+    p99_ms: float
+    max_ms: float
+    orders: int
+    units: int
+
+
+def sell_beside(shop: Shop, load: Load, work: Callable[[], object], run_seconds: int) -> TimedWork:
+    """Sells orders in runs of `run_seconds`, until `work` ends."""
+
+    def timed() -> float:
+        began = time.monotonic()
+        work()
+        return time.monotonic() - began
+
+    orders: list[Order] = []
+    with ThreadPoolExecutor(1) as pool:
+        seconds = pool.submit(timed)
+        while not (orders and seconds.done()):
+            seed = len(orders)
+            with shop.connect(load.connections) as connections:
+                times = arrivals(load.rate, run_seconds, seed)
+                orders += sell(connections, times, baskets("mixed", seed))
+    ms = sorted((order.end - order.start) * 1000 for order in orders)
+    figures = ms[len(ms) // 2], ms[len(ms) * 99 // 100], ms[-1]
+    return TimedWork(seconds.result(), *figures, len(orders), sum(it.units for it in orders))

@@ -4,6 +4,7 @@
 
 #[cfg(test)]
 mod fake;
+mod past;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -49,6 +50,8 @@ pub(crate) struct ClusterPlan {
     pub(crate) secure: bool,
     /// Whether the cluster is founded with `--shop`.
     pub(crate) is_shop: bool,
+    /// How far the clock of a new node is behind, in ms. This needs libfaketime.
+    pub(crate) past_ms: u64,
     /// The run's temporary directory.
     pub(crate) scratch: PathBuf,
     /// Bytes of each node's disk.
@@ -119,7 +122,8 @@ impl Cluster {
         };
         let mut security = None;
         if plan.secure {
-            security = Some(Security::create(&plan.binaries[0], &plan.scratch).await?);
+            let clock = past::variables(faketime().as_deref(), plan.past_ms);
+            security = Some(Security::create(&plan.binaries[0], &plan.scratch, clock).await?);
         }
         let roster = Roster::new(security);
         let (nodes, http, faketime) = (BTreeMap::new(), HttpClient::new(&roster), faketime());
@@ -147,7 +151,7 @@ impl Cluster {
         let file = |name: &str| self.plan.scratch.join(format!("n{id}.{name}"));
         let log = self.plan.out.join(format!("n{id}.log"));
         let (config, clock) = (file("toml"), file("clock"));
-        write(&clock, "+0\n")?;
+        write(&clock, &(past::offset(self.plan.past_ms) + "\n"))?;
         let http = self.plan.http(id);
         if let Some(security) = &self.roster.security {
             security.certify(id, http.ip()).await?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::check::{Property, Report};
-use crate::history::{Action, History};
+use crate::history::{Action, Event, History};
 use crate::nemesis::{Fault, FaultTally};
 use crate::profile::{Floors, Profile};
 use crate::verdict::Floor;
@@ -66,6 +66,7 @@ impl Coverage {
             .into_iter()
             .chain(checks)
             .chain(changes)
+            .chain(self.old_order_floors(history, report, wanted))
             .chain(self.order_floors(history, wanted));
         // One fault probes a tenant and a bucket on every shard.
         let probes = self.parted_shards.map(|shards| {
@@ -80,10 +81,25 @@ impl Coverage {
         let runs = self.workloads.contains(&Workload::Orders);
         let due = OrderFeature::NAMED.into_iter().filter(|it| runs && self.orders.has(it.0));
         let floor = |(feature, name): (OrderFeature, _)| {
-            let uses = history.events.iter().filter(|event| feature.is_shown_by(event));
+            let events = history.events.iter().filter(|it| !Workload::OldOrders.owns(&it.value));
+            let uses = events.filter(|event| feature.is_shown_by(event));
             Floor::at_least(name, wanted.order_uses, uses.count() as u64)
         };
         due.map(floor).collect()
+    }
+
+    fn old_order_floors(&self, history: &History, report: &Report, wanted: &Floors) -> Vec<Floor> {
+        if !self.workloads.contains(&Workload::OldOrders) {
+            return Vec::new();
+        }
+        let checks = Property::OF_OLD_ORDERS.iter().map(|it| report.properties[it].checked);
+        let fewest = checks.min().unwrap_or(0);
+        let (filed, recalled) = rows_moved_during_faults(history);
+        vec![
+            Floor::at_least("checks of each law of old orders", wanted.stock_checks, fewest),
+            Floor::at_least("rows filed during faults", wanted.moved_rows, filed),
+            Floor::at_least("rows recalled during faults", wanted.moved_rows, recalled),
+        ]
     }
 
     /// Describes the features of orders that the cluster lacks. `--no-skips` allows them, because
@@ -91,6 +107,31 @@ impl Coverage {
     pub(crate) fn missing_order_features(&self) -> Vec<String> {
         if self.workloads.contains(&Workload::Orders) { self.orders.skipped() } else { Vec::new() }
     }
+}
+
+/// Counts the rows that were filed, and those that were recalled, between two readings with a
+/// proven fault in effect between them. Along the log, either the volumes rise or the filed rows
+/// fall, so any other reading is from a replica that lags.
+fn rows_moved_during_faults(history: &History) -> (u64, u64) {
+    let (mut active, mut was_faulty) = (BTreeSet::new(), false);
+    let (mut newest, mut filed, mut recalled) = ((0, 0), 0, 0);
+    for Event { f, value, .. } in &history.events {
+        if *f == Action::FaultStart && value.effective == Some(true) {
+            active.insert(value.fault_id);
+            was_faulty = true;
+        } else if *f == Action::FaultStop {
+            active.remove(&value.fault_id);
+        } else if let Some((volumes, rows)) = value.volumes.zip(value.filed)
+            && (volumes > newest.0 || (volumes == newest.0 && rows <= newest.1))
+        {
+            if was_faulty {
+                filed += rows.saturating_sub(newest.1);
+                recalled += u64::saturating_sub(newest.1, rows);
+            }
+            (newest, was_faulty) = ((volumes, rows), !active.is_empty());
+        }
+    }
+    (filed, recalled)
 }
 
 /// Describes the parts that the number of shards rules out. `--no-skips` allows them, because the

@@ -10,6 +10,7 @@ use crate::history::{Action, HoldRow, HoldState, Kind, Process, Value};
 use crate::observer::Observer;
 use crate::recorder::Recorder;
 use crate::worker::{Context, Placed, Worker};
+use crate::workload::old_orders::OldOrders;
 use crate::workload::{Workload, orders, read_request};
 
 /// Attempts per read or void.
@@ -30,11 +31,13 @@ pub(crate) async fn phase(
     context: &Context,
     observer: &mut Observer,
     items: &[Value],
+    old_orders: &OldOrders,
     now: &Arc<Mutex<String>>,
 ) -> Option<String> {
     // A thousand items take half a minute.
-    let within = PHASE_TIMEOUT + PER_ITEM * u32::try_from(items.len()).unwrap_or(u32::MAX);
-    let phase = settle_and_read(worker, context, observer, items, now);
+    let lists = items.len() + old_orders.local_lists().len();
+    let within = PHASE_TIMEOUT + PER_ITEM * u32::try_from(lists).unwrap_or(u32::MAX);
+    let phase = settle_and_read(worker, context, observer, items, old_orders, now);
     match tokio::time::timeout(within, phase).await {
         Ok(done) => done,
         Err(_) => Some(format!("the final reads were not done within {within:?}")),
@@ -46,6 +49,7 @@ async fn settle_and_read(
     context: &Context,
     observer: &mut Observer,
     items: &[Value],
+    old_orders: &OldOrders,
     now: &Arc<Mutex<String>>,
 ) -> Option<String> {
     let set_activity =
@@ -72,11 +76,14 @@ async fn settle_and_read(
             read(worker, Action::Map, &input).await;
         }
     }
+    for (action, input) in &old_orders.final_reads() {
+        read(worker, *action, input).await;
+    }
     set_activity("waiting for the replicas to converge");
     let converged = observer.wait_until_converged(CONVERGENCE_TIMEOUT).await;
     for node in context.roster.members() {
         set_activity(&format!("reading replica {node}"));
-        if !read_replica(worker, node, items).await {
+        if !read_replica(worker, node, items, old_orders).await {
             break;
         }
     }
@@ -150,15 +157,17 @@ async fn is_at_rest(worker: &mut Worker, bundle: &Value) -> bool {
     are_settled(&rows)
 }
 
-/// Reads every item from one replica; `false` when it does not answer.
-async fn read_replica(worker: &mut Worker, node: u64, items: &[Value]) -> bool {
-    for item in items {
-        if item.seats.is_some() {
-            worker.call_at(node, Action::Map, read_request(item, "local")).await;
-        }
+/// Reads every item and old order from one replica; `false` when it does not answer.
+async fn read_replica(worker: &mut Worker, node: u64, items: &[Value], old: &OldOrders) -> bool {
+    for hall in items.iter().filter(|item| item.seats.is_some()) {
+        worker.call_at(node, Action::Map, read_request(hall, "local")).await;
+    }
+    let mut lists = Vec::from_iter(items.iter().map(|item| read_request(item, "local")));
+    lists.extend(old.local_lists());
+    for list in &lists {
         let mut tries = 0;
         loop {
-            let read = worker.call_at(node, Action::Holds, read_request(item, "local")).await;
+            let read = worker.call_at(node, Action::Holds, list.clone()).await;
             if read.kind == Kind::Ok {
                 break;
             }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use crate::history::Value;
 use crate::profile::{Pace, Profile};
 use crate::worker::Worker;
+use crate::workload::old_orders::OldOrders;
 use crate::workload::orders::features::OrderSupport;
 use crate::workload::{Workload, fit_buckets, orders};
 
@@ -45,6 +46,7 @@ pub(crate) struct ClientGroup {
     pub(crate) pace: Pace,
     pub(crate) shards: u64,
     pub(crate) orders: OrderSupport,
+    pub(crate) old_orders: Arc<OldOrders>,
     state: Mutex<State>,
     created: Arc<Mutex<Vec<Value>>>,
 }
@@ -56,10 +58,12 @@ impl ClientGroup {
         number: u64,
         profile: &Profile,
         orders: OrderSupport,
+        old_orders: Arc<OldOrders>,
         created: Arc<Mutex<Vec<Value>>>,
     ) -> ClientGroup {
         let Profile { pace, shards, .. } = *profile;
-        ClientGroup { workload, number, pace, shards, orders, state: Mutex::default(), created }
+        let state = Mutex::default();
+        ClientGroup { workload, number, pace, shards, orders, old_orders, state, created }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

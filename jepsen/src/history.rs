@@ -83,6 +83,12 @@ pub(crate) enum Action {
     Holds,
     /// Lists one page of the tenant's orders to ship.
     OrdersToShip,
+    /// Lists the orders whose reference is `basket`.
+    Find,
+    /// Reads one node's retention, filed rows and volumes.
+    Limits,
+    /// Sets the retention of sales.
+    SetRetention,
     /// The observer saw a replica's digest.
     Digest,
     /// The observer saw another leader.
@@ -138,6 +144,7 @@ impl Action {
             | Action::Pause
             | Action::Resume
             | Action::Close
+            | Action::SetRetention
             | Action::Move => true,
             Action::Layout
             | Action::Map
@@ -147,6 +154,8 @@ impl Action {
             | Action::Audit
             | Action::Holds
             | Action::OrdersToShip
+            | Action::Find
+            | Action::Limits
             | Action::Digest
             | Action::Leader
             | Action::FaultStart
@@ -170,6 +179,7 @@ impl Action {
                 Action::Receipt | Action::Stock | Action::Hold | Action::Audit | Action::Holds
             )
             || matches!(self, Action::Layout | Action::Map | Action::OrdersToShip)
+            || matches!(self, Action::Find | Action::Limits)
     }
 }
 
@@ -329,6 +339,11 @@ value! {
     home_shard: u64;
     /// The shard of a reading, a probe or a fault.
     shard: u64;
+    /// The retention of sales: the new one, or the longest of any shard.
+    retention_ms: u64;
+    /// The rows that are filed and not recalled, and their volumes, summed over the shards.
+    filed: u64;
+    volumes: u64;
     /// The observer's readings.
     applied: u64;
     digest: String;

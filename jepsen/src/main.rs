@@ -64,6 +64,7 @@ use cluster::Isolation;
 use options::{Command, Connect, Mode, Options, Run};
 use profile::Profile;
 use verdict::Verdict;
+use workload::Workload;
 
 /// The shards that `holdfast cluster init --shop` chooses.
 const SHOP_SHARDS: u64 = 4;
@@ -128,6 +129,12 @@ fn profile_of(run: &Run) -> Result<Profile, String> {
     }
     profile.shards = run.shards.unwrap_or(if run.shop { SHOP_SHARDS } else { profile.shards });
     run::named_workloads(run, &mut profile)?;
+    if !run.shop {
+        if !run.workloads.is_empty() && profile.has(Workload::OldOrders) {
+            return Err("the workload old-orders needs a cluster with history; add --shop".into());
+        }
+        profile.groups.retain(|(workload, _)| *workload != Workload::OldOrders);
+    }
     if !profile.groups.iter().any(|(workload, _)| workload.runs_on(profile.shards)) {
         return Err("the named workloads need several shards; raise --shards".to_owned());
     }
@@ -323,7 +330,7 @@ async fn list() -> ExitCode {
         println!("  {:<18} {}", fault.name(), fault.description());
     }
     println!("\nworkloads:");
-    for workload in workload::Workload::ALL {
+    for workload in Workload::ALL {
         println!("  {:<18} {}", workload.name(), workload.description());
     }
     println!("\nprofiles:");

@@ -24,10 +24,12 @@ pub(crate) struct Floors {
     pub(crate) member_changes: u64,
     /// Holds that got their units after waiting, if the workload `waiting` runs.
     pub(crate) offers: u64,
-    /// Checks of each property of stock keeping, or of changes, whose workload runs.
+    /// Checks of each property of stock keeping, changes or old orders whose workload runs.
     pub(crate) stock_checks: u64,
     /// Successful uses of each feature of orders that the cluster has.
     pub(crate) order_uses: u64,
+    /// Rows that are filed, and rows that are recalled, during faults, if `old-orders` runs.
+    pub(crate) moved_rows: u64,
     /// The greatest share of operations whose outcome may stay unknown.
     pub(crate) unresolved_per_million: u64,
     /// The greatest share of items that the search may leave undecided.
@@ -72,6 +74,7 @@ const FLOORS: Floors = Floors {
     offers: 20,
     stock_checks: 20,
     order_uses: 1,
+    moved_rows: 5,
     unresolved_per_million: 1_000,
     undecided_percent: 2,
 };
@@ -112,6 +115,7 @@ pub(crate) fn all() -> Vec<Profile> {
             offers: 1,
             stock_checks: 1,
             order_uses: 0,
+            moved_rows: 0,
             ..FLOORS
         },
         ..usual.clone()
@@ -131,6 +135,7 @@ pub(crate) fn all() -> Vec<Profile> {
             leader_changes: 30,
             member_changes: 20,
             order_uses: 10,
+            moved_rows: 50,
             ..FLOORS
         },
         racers: 10_000,
@@ -156,6 +161,10 @@ pub(crate) fn named(name: &str) -> Option<Profile> {
 }
 
 impl Profile {
+    pub(crate) fn has(&self, workload: Workload) -> bool {
+        self.groups.iter().any(|group| group.0 == workload)
+    }
+
     /// How many clients work.
     pub(crate) fn clients(&self) -> u64 {
         self.groups.iter().map(|(_, clients)| clients).sum()

@@ -32,6 +32,7 @@ use crate::starvation::Monitor;
 use crate::timeline;
 use crate::verdict::{self, FaultCount, RunReport};
 use crate::worker::{Context, Unsettled, Worker};
+use crate::workload::old_orders::{AGE_MS, OldOrders};
 use crate::workload::orders::features::OrderSupport;
 use crate::workload::orders::group_of;
 use crate::workload::{Workload, fit_buckets};
@@ -71,11 +72,11 @@ pub(crate) struct RunPlan {
 
 /// The running clients.
 struct Clients {
-    context: Context,
     clients: Vec<JoinHandle<()>>,
     stop: Arc<AtomicBool>,
     handing_over: Arc<AtomicBool>,
     created: Arc<Mutex<Vec<Value>>>,
+    old_orders: Arc<OldOrders>,
 }
 
 /// Runs and judges.
@@ -98,6 +99,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         isolation: run_plan.isolation,
         secure: run_plan.secure,
         is_shop: run_plan.is_shop,
+        past_ms: if run_plan.profile.has(Workload::OldOrders) { AGE_MS } else { 0 },
         scratch: run_plan.scratch.clone(),
         disk_bytes: run_plan.profile.disk_bytes,
         out: run_plan.out.clone(),
@@ -212,8 +214,13 @@ async fn work(
         let rng = Rng::new(run_plan.seed, &format!("client {number}"));
         Worker::new(&context, number, rng, Timeouts::of_ms(ms))
     };
-    let mut prober = Prober::new(worker(clients - 2, 400), Arc::clone(recorder), cluster).await?;
     let mut reader = worker(clients - 1, 2_000);
+    let mut old_orders = Arc::default();
+    if cluster.plan.past_ms > 0 && cluster.has_clocks() {
+        old_orders = Arc::new(OldOrders::sell(&mut reader, run_plan.profile.faults_for).await?);
+        cluster.return_to_present().await?;
+    }
+    let mut prober = Prober::new(worker(clients - 2, 400), Arc::clone(recorder), cluster).await?;
     let schema = schema_version(&mut reader).await?;
     let mut items = Vec::new();
     if run_plan.profile.racers > 0 && !run_plan.no_faults {
@@ -222,7 +229,8 @@ async fn work(
         items = race::prepare(&mut reader, schema >= hall::SCHEMA_VERSION).await;
         race(run_plan, cluster, nemesis, &mut prober, items.clone(), runners).await;
     }
-    let groups = supported_workloads(run_plan, &mut reader, schema, &mut coverage.skipped).await?;
+    let groups =
+        supported_workloads(run_plan, cluster, &mut reader, schema, &mut coverage.skipped).await?;
     if run_plan.no_skips {
         coverage.require_all()?;
     }
@@ -231,11 +239,11 @@ async fn work(
         OrderSupport { shards: cluster.plan.shards, is_shop: run_plan.is_shop, schema };
     let watching = tokio::spawn(Observer::new(&cluster.roster, Arc::clone(recorder)).watch());
     let mut running = Clients {
-        context: context.clone(),
         clients: Vec::new(),
         stop: Arc::default(),
         handing_over: Arc::clone(&nemesis.handing_over),
         created: Arc::default(),
+        old_orders: Arc::clone(&old_orders),
     };
     spawn_clients(run_plan, &groups, coverage.orders, &mut running, worker);
     let mut consumer = Consumer::new(&cluster.roster);
@@ -258,7 +266,7 @@ async fn work(
     items.extend(running.created.lock().expect("the lock is not poisoned").iter().cloned());
     items.extend(prober.created());
     let level =
-        final_phase::phase(&mut reader, &running.context, &mut observer, &items, &nemesis.now)
+        final_phase::phase(&mut reader, &context, &mut observer, &items, &old_orders, &nemesis.now)
             .await;
     if level.is_none() {
         coverage.skipped.extend(consumer.finish(recorder).await);
@@ -290,6 +298,7 @@ async fn race(
 /// build.
 async fn supported_workloads(
     run_plan: &RunPlan,
+    cluster: &Cluster,
     worker: &mut Worker,
     schema: u64,
     skipped: &mut Vec<String>,
@@ -311,6 +320,10 @@ async fn supported_workloads(
         if schema < workload.schema_version() {
             let (name, version) = (workload.name(), workload.schema_version());
             skipped.push(format!("workload {name}: needs schema version {version} on every node"));
+            continue;
+        }
+        if *workload == Workload::OldOrders && !cluster.has_clocks() {
+            skipped.push(format!("workload {}: needs libfaketime", workload.name()));
             continue;
         }
         if workload.is_spread() {
@@ -384,8 +397,9 @@ fn spawn_clients(
         for client in 0..*clients {
             let Some(own) = group_of(*workload, client, orders) else { continue };
             let group = by_number.entry(own).or_insert_with(|| {
-                let created = Arc::clone(&running.created);
-                Arc::new(ClientGroup::new(*workload, own, &run_plan.profile, orders, created))
+                let (old, created) =
+                    (Arc::clone(&running.old_orders), Arc::clone(&running.created));
+                Arc::new(ClientGroup::new(*workload, own, &run_plan.profile, orders, old, created))
             });
             let handing_over = Arc::clone(&running.handing_over);
             let (group, stop) = (Arc::clone(group), Arc::clone(&running.stop));

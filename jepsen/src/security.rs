@@ -23,6 +23,8 @@ use crate::tool;
 pub(crate) struct Security {
     binary: String,
     dir: String,
+    /// The variables that set the clock from which a certificate is valid.
+    clock: Vec<String>,
     connector: TlsConnector,
     operator_token: String,
     tenant_tokens: OnceLock<BTreeMap<String, String>>,
@@ -36,14 +38,23 @@ impl fmt::Debug for Security {
 
 impl Security {
     /// Creates a CA and an operator token under `scratch`.
-    pub(crate) async fn create(binary: &Path, scratch: &Path) -> Result<Security, String> {
+    pub(crate) async fn create(
+        binary: &Path,
+        scratch: &Path,
+        clock: Vec<String>,
+    ) -> Result<Security, String> {
         let (binary, dir) = (binary.display().to_string(), format!("{}/tls", scratch.display()));
-        tool::run(&binary, &["tls", "ca", &dir]).await?;
-        Security::with_ca(binary, dir).map_err(|error| format!("setting up --secure: {error}"))
+        run_with(&clock, &[&binary, "tls", "ca", &dir]).await?;
+        Security::with_ca(binary, dir, clock)
+            .map_err(|error| format!("setting up --secure: {error}"))
     }
 
     #[allow(deprecated, reason = "the suite needs no post-quantum key exchange")]
-    fn with_ca(binary: String, dir: String) -> Result<Security, Box<dyn std::error::Error>> {
+    fn with_ca(
+        binary: String,
+        dir: String,
+        clock: Vec<String>,
+    ) -> Result<Security, Box<dyn std::error::Error>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(format!("{dir}/ca.pem"))?)?;
         let config = ClientConfig::builder_with_provider(crypto::ring::default_provider().into())
@@ -55,13 +66,21 @@ impl Security {
         fs::write(&file, &operator_token)?;
         fs::set_permissions(file, fs::Permissions::from_mode(0o600))?;
         let connector = Arc::new(config).into();
-        Ok(Security { binary, dir, connector, operator_token, tenant_tokens: OnceLock::new() })
+        Ok(Security {
+            binary,
+            dir,
+            clock,
+            connector,
+            operator_token,
+            tenant_tokens: OnceLock::new(),
+        })
     }
 
     /// Issues a node's certificate.
     pub(crate) async fn certify(&self, node: u64, ip: IpAddr) -> Result<(), String> {
         let (host, to) = (format!("--host={ip}"), format!("--to={}/n{node}", self.dir));
-        tool::run(&self.binary, &["tls", "node", &self.dir, &host, &to, "--renew"]).await.map(drop)
+        run_with(&self.clock, &[&self.binary, "tls", "node", &self.dir, &host, &to, "--renew"])
+            .await
     }
 
     /// Returns the flags of `holdfast serve` that make a node require TLS and tokens.
@@ -114,4 +133,9 @@ impl Security {
     pub(crate) async fn connect(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
         Box::pin(self.connector.connect(stream.peer_addr()?.ip().into(), stream)).await
     }
+}
+
+async fn run_with(variables: &[String], command: &[&str]) -> Result<(), String> {
+    let variables: Vec<_> = variables.iter().map(String::as_str).collect();
+    tool::run("env", &[&variables[..], command].concat()).await.map(drop)
 }

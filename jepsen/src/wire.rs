@@ -58,7 +58,12 @@ fn route(action: Action, input: &Value) -> Request {
         Action::Place if input.is_order() => orders::placement("/v1/orders", input),
         Action::RecordSale => orders::placement("/v1/sales", input),
         Action::Adjust if input.is_order() => orders::joint_adjustment("/v1/adjustments", input),
-        Action::Holds if input.is_order() => orders::list(input),
+        Action::Holds if input.item.is_none() => orders::list(input),
+        Action::Find => orders::find(input),
+        Action::Limits => Request::get("/admin/v1/limits"),
+        Action::SetRetention => {
+            put("/admin/v1/limits".to_owned(), json!({"sold_retention_ms": input.retention_ms}))
+        }
         Action::Change => orders::change(format!("/v1/holds/{}/change", hold()), input),
         Action::OrdersToShip => orders::list_to_ship(input),
         Action::Create => put(format!("/v1/items/{}", item()), definition(input)),
@@ -147,7 +152,9 @@ pub(crate) fn batched(action: Action, input: &Value) -> Json {
         Some(hold) => ("hold", json!(hold)),
         None => ("item", json!(input.item)),
     };
-    let members = present([("op", json!(action)), ("key", json!(key)), target]);
+    let is_order = action == Action::Place && input.is_order();
+    let op = if is_order { json!("order") } else { json!(action) };
+    let members = present([("op", op), ("key", json!(key)), target]);
     body.as_object_mut().expect("an object").extend(members);
     body
 }
@@ -383,7 +390,14 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
                 value.short = body["short"].as_u64();
             }
         }
-        Action::Holds | Action::OrdersToShip => {
+        Action::Limits => {
+            let shards = body["shards"].as_array().ok_or("no shards")?;
+            let each = |name: &'static str| shards.iter().filter_map(move |it| it[name].as_u64());
+            value.retention_ms = each("sold_retention_ms").max();
+            value.filed = Some(each("filed").sum());
+            value.volumes = Some(each("volumes").sum());
+        }
+        Action::Holds | Action::OrdersToShip | Action::Find => {
             let member = if action == Action::Holds { "holds" } else { "orders" };
             let list = body[member].as_array().ok_or("no list")?;
             // The lists of the items have the lines of a buyer's orders.
@@ -403,6 +417,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         | Action::Drained
         | Action::Removed
         | Action::Machine
+        | Action::SetRetention
         | Action::Note => {}
     }
     Ok(())

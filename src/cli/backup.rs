@@ -19,7 +19,7 @@ use self::verify::VerifyArgs;
 pub(super) use self::verify::replay;
 use super::{CliError, GlobalArgs, parse};
 use crate::api::Timestamp;
-use crate::server::backup::{BackupMark, EVERY_MS_MAX, EVERY_MS_MIN};
+use crate::server::backup::{BackupMark, EVERY_MS_MAX, EVERY_MS_MIN, MissingVolumes};
 use crate::server::offline::backup::{BackupFileError, BackupJob, FileFault};
 
 #[derive(Debug, Args)]
@@ -40,7 +40,8 @@ A bucket needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; AWS_
 AWS_ENDPOINT_URL for a service other than AWS. With a bucket or --encrypt-to, each file first waits
 in TMPDIR, by default /var/tmp.
 
-Exits 4 if the file is written, but the node could not reach the leader of every shard."
+Exits 4 if the file is written, but the node could not reach the leader of every shard, or no
+node had a copy of a volume of history."
 )]
 pub(super) struct BackupArgs {
     #[command(subcommand)]
@@ -116,6 +117,19 @@ impl BackupArgs {
         }
         BackupRun::new(global, BackupJob::Base, None)?.write_stdout(&keys).await
     }
+}
+
+/// Ends a command with exit code 4 if the newest base lacks a part of the history.
+fn require_volumes(missing: &MissingVolumes) -> Result<(), CliError> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Attention(format!(
+        "the newest base restores, but its history lacks {missing}: no node gave a good copy. It \
+         therefore replaces no older file. Start any stopped node, or run `holdfast history \
+         restore BACKUP --to DATA_DIR` on one, and back up again. If no copy is left anywhere, \
+         `holdfast history give-up` forgets those sales"
+    )))
 }
 
 /// Describes what the state at a mark is sure to have.

@@ -58,10 +58,11 @@ Safe to repeat: the plan file keeps the cluster's identity between runs.")]
         #[arg(long)]
         dry_run: bool,
     },
-    /// Show or change the items of each shard and the retention of sales, while the cluster sells.
+    /// Show or change the items of each shard, the retention and the history, while selling.
     #[command(after_help = "Examples:
   holdfast cluster limits
   holdfast cluster limits --items-per-shard 1000000
+  holdfast cluster limits --history 3660d
   holdfast cluster limits --sold-retention 14d --dry-run")]
     Limits(limits::LimitsArgs),
 }

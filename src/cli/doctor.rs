@@ -30,7 +30,8 @@ The directory is never changed. Exit codes:
 pub(super) struct Doctor {
     /// The data directory (`node.data_dir`).
     dir: PathBuf,
-    /// Check only the names, sizes and headers of the page databases. The log is always read.
+    /// Check only the names, sizes and headers of the page databases, and no volume of history.
+    /// The log is always read.
     #[arg(long)]
     quick: bool,
     /// Directory for temporary copies of the page databases, one at a time, to recompute digests.

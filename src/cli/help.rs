@@ -16,7 +16,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Getting started", &["demo", "serve"]),
     ("Selling", &["order", "hold", "sales", "events", "webhook"]),
     ("Stock", &["item", "unit", "audit", "link"]),
-    ("Operating", &["status", "ready", "cluster", "node", "shard", "regroup", "bench"]),
+    ("Operating", &["status", "ready", "cluster", "node", "shard", "history", "regroup", "bench"]),
     ("Security", &["token", "access", "tenant", "tls"]),
     ("Backup and recovery", &["backup", "restore", "reopen", "doctor", "recover"]),
     ("Help", &["help", "man", "completions"]),

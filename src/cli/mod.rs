@@ -16,6 +16,7 @@ mod error;
 mod events;
 mod hall;
 mod help;
+mod history;
 mod hold;
 mod item;
 mod json;
@@ -68,8 +69,8 @@ Exit codes:
   1  refused (sold out, not found, ...), or a check fails (audit, backup verify, bench)
   2  the command line or a file is invalid
   3  no node could act, or the outcome is unknown (stderr shows the key to retry with)
-  4  done, but something needs attention (backup, cluster limits, doctor, link, order return,
-     recover, regroup, restore, status), or stdout could not be written";
+  4  done, but something needs attention (backup, cluster limits, doctor, history, link,
+     order return, recover, regroup, restore, status), or stdout could not be written";
 
 /// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
@@ -254,6 +255,8 @@ enum CliVerb {
     Access(access::AccessVerb),
     /// Show the health of the nodes and shards.
     Status(status::Status),
+    /// Show each node's files of old sales, and restore or give up lost ones.
+    History(history::HistoryArgs),
     /// Create a certificate authority and node certificates.
     #[command(subcommand)]
     Tls(tls::TlsVerb),
@@ -340,6 +343,7 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Tenant(tenant) => block_on(with_wait_notice(console, tenant.run(global))),
         CliVerb::Access(access) => block_on(with_wait_notice(console, access.run(global))),
         CliVerb::Status(status) => block_on(status.run(global)),
+        CliVerb::History(history) => block_on(history.run(global)),
         CliVerb::Tls(tls) => tls.run(console),
         CliVerb::Ready(ready) => block_on(ready.run(global)),
         CliVerb::Doctor(doctor) => doctor.run(&global),

@@ -15,7 +15,7 @@ use self::outcome::NewCluster;
 pub(super) use self::sales::SalesArg;
 use self::survey::OldClusterSurvey;
 use super::output::format::listed;
-use super::output::prompt;
+use super::output::{progress, prompt};
 use super::{CliError, GlobalArgs};
 use crate::server::collect::CollectTree;
 use crate::server::offline::recover::{
@@ -90,8 +90,10 @@ impl Recover {
         let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let options = RecoveryOptions { sales: self.sales.read(&global)?, ..Default::default() };
+        let spinner = progress::spinner("reading the directories");
         let recovery =
             ClusterRecovery::read_with(&self.dirs, &scratch, self.damaged_log, &options)?;
+        drop(spinner);
         let left = recovery.left().clone();
         let survey = OldClusterSurvey::take(&recovery, &global).await?;
         let mut report = json!({"survey": survey});
@@ -104,6 +106,7 @@ impl Recover {
             && (consent.despite_majority || !left.voters.is_majority);
         if objection.is_none() {
             console.message(&summary(&left, self.despite_majority));
+            outcome::history_lines(&recovery).iter().for_each(|line| console.message(line));
             if !left.voters.is_majority || self.despite_majority {
                 console.message(&outcome::sales_lines(&recovery, self.sales.is_given()).join("\n"));
             }
@@ -126,11 +129,12 @@ impl Recover {
         if would_write && !self.yes {
             prompt::confirm(console, "Are all other nodes gone for good?")?;
         }
-        let unfit = recovery.sales().unfit.len();
+        let (unfit, missing) = (recovery.sales().unfit.len(), recovery.missing_volumes().clone());
         outcome::write(&global, report, recovery, (&to, consent), NewCluster::Restored).await?;
         if !left.doubts.is_empty() {
             console.message(&reminder(&left));
         }
+        outcome::require_volumes(&missing, &to)?;
         outcome::require_recorded(unfit)
     }
 }

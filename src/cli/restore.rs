@@ -23,6 +23,7 @@ use crate::server::offline::backup::{
 use crate::server::offline::recover::{
     ClusterRecovery, RecoverOverrides, RecoveryOptions, require_empty,
 };
+use crate::server::offline::volumes::OfflineVolumes;
 
 /// Marks are a second apart, so even a whole log may end this long before `--until`.
 const USUAL_MISSING_MS: u64 = 2_000;
@@ -44,7 +45,8 @@ one that was restored from it, but cannot keep their nodes from returning: you m
 If the old cluster uses TLS or tokens, pass --ca and --token-file.
 A copy made with --closed can never sell, so it may run beside the live cluster.
 
-Exits 4 without --to, and if an item needs a decision or a damaged file was passed over.")]
+Exits 4 without --to, and if an item needs a decision, a damaged file was passed over, or a volume
+of history is missing.")]
 pub(super) struct RestoreArgs {
     #[command(flatten)]
     source: BackupSourceArgs,
@@ -129,10 +131,12 @@ impl RestoreArgs {
             prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;
         }
         let (doubts, unfit) = (recovery.left().doubts.len(), recovery.sales().unfit.len());
+        let missing = recovery.missing_volumes().clone();
         outcome::write(&global, report, recovery, (&to, overrides), kind).await?;
         if let Some(warning) = warning {
             console.message(&format!("warning: {warning}"));
         }
+        outcome::require_volumes(&missing, &to)?;
         if self.closed {
             outcome::require_recorded(unfit)?;
         }
@@ -155,7 +159,12 @@ impl RestoreArgs {
         let spinner = progress::spinner("listing the files");
         let files = BackupDirectory::list(store, wanted);
         drop(spinner);
-        files.and_then(|files| replay(&files, options)).map_err(|error: BackupFileError| {
+        let volumes = match self.to.is_some() || self.sales.is_given() {
+            true => OfflineVolumes::bound_for(self.to.as_deref()),
+            false => OfflineVolumes::default(),
+        };
+        let state = files.and_then(|files| replay(&files, options, volumes));
+        state.map_err(|error: BackupFileError| {
             if let FileFault::Unreachable(_) = error.fault {
                 return CliError::Unavailable(format!("{error}. Nothing was written"));
             }

@@ -7,6 +7,7 @@
 mod alert;
 mod backup;
 pub(super) mod discovery;
+mod history;
 mod memory;
 mod poll;
 mod restore;
@@ -24,7 +25,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::json::without_nulls;
-use super::output::format::{alert_text, listed, span};
+use super::output::format::{listed, span};
 use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
 use crate::api::{Node, NodeDisk, Shard};
@@ -87,6 +88,7 @@ impl Status {
             findings.extend(schema::notes(&cluster));
             findings.extend(restore::notes(&cluster, &views));
             findings.extend(backup::notes(&cluster));
+            findings.extend(history::notes(&views));
             alerts.extend(findings.iter().cloned());
             sale_findings = Some(findings);
         }
@@ -214,14 +216,7 @@ fn show(console: Console, cluster: &NodeView, views: &[NodeView], alerts: &[Stat
     if !cluster.shards.is_empty() {
         console.table(tables::shards(cluster, views));
     }
-    for one in alerts {
-        let mark = match one.severity {
-            AlertLevel::Broken => "✗",
-            AlertLevel::Note => "·",
-            AlertLevel::Warning => "!",
-        };
-        console.line(&alert_text(mark, &one.what, &one.why, &one.act));
-    }
+    alerts.iter().for_each(|one| console.line(&one.text()));
     if alerts.is_empty() && cluster.cluster_id.is_some() {
         console.line("all nodes are serving; nothing to act on");
     }
@@ -258,10 +253,11 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
         Some(ms) => format!("last backup {} ago", span(ms)),
         None => "no backup is known: see `holdfast backup --help`".to_owned(),
     };
-    let memory = memory::fullest(views).map(|line| format!("\n{line}")).unwrap_or_default();
+    let lines = [memory::fullest(views), history::summary(cluster)];
+    let sizes = String::from_iter(lines.iter().flatten().flat_map(|line| ["\n", line.as_str()]));
     format!(
         "cluster {id}   schema version {active}{homes}\n{up} of {nodes} nodes answer, {shards} \
-         shards; {more} more may fail\n{backup}{memory}"
+         shards; {more} more may fail\n{backup}{sizes}"
     )
 }
 

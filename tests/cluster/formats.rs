@@ -7,9 +7,10 @@
 //! further records of that version.
 
 mod after_sale;
-mod backup;
+pub(crate) mod backup;
 mod changes;
 mod doors;
+mod history;
 mod orders;
 pub(crate) mod regroup;
 mod sales;

@@ -31,7 +31,8 @@ async fn full_shard_takes_items_again_after_its_limit_is_raised_and_keeps_it_thr
     exits(&fleet, create, 0);
     let shard = json!({
         "shard": 0, "items": 2, "items_per_shard": 2, "items_max": 2, "sales": 0,
-        "sold_retention_ms": 1_209_600_000
+        "sold_retention_ms": 1_209_600_000,
+        "history_ms": 0, "filed": 0, "volumes": 0, "history_bytes": 0
     });
     assert_eq!(report_of(&fleet, "cluster limits", 0)["shards"], json!([shard]));
 
@@ -45,6 +46,8 @@ async fn full_shard_takes_items_again_after_its_limit_is_raised_and_keeps_it_thr
 #[tokio::test]
 async fn shard_without_quorum_is_named_and_a_repetition_reaches_it() {
     let (fleet, sluices) = Sluices::start(Plan::new(3, 2)).await;
+    let history = call("", "PUT /admin/v1/limits").json(json!({"history_ms": 1}));
+    assert_eq!(history.gets(409, &fleet, 1).await.text_of("reason"), "several-shards");
     sluices.shut(1);
     let change = call("", "PUT /admin/v1/limits").json(json!({"items_per_shard": 99}));
     wait_for("only the other shard has the limit", SOON, async || {

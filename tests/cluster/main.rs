@@ -17,6 +17,7 @@ mod drills;
 mod events;
 mod formats;
 mod harness;
+mod history;
 mod homes;
 mod identity;
 mod layout;

@@ -107,7 +107,13 @@ async fn every_call_after_the_sale_has_one_effect_when_it_is_repeated_a_day_late
     for age_ms in [25 * HOUR_MS, 30 * DAY_MS, 90 * DAY_MS] {
         for counter in Counter::at_both_doors().await {
             let (mugs, bag) = (counter.buy("mug", 5, &[]).await, counter.buy("bag", 1, &[]).await);
-            counter.shop.backend.pass(age_ms);
+            let pass = |ms| {
+                counter.shop.backend.pass(ms);
+                for sale in [&mugs, &bag] {
+                    counter.shop.backend.archive(sale["id"].as_str().expect("an id"));
+                }
+            };
+            pass(age_ms);
             for (op, sale, key, body, sold) in [
                 ("return", &bag, "all", json!({}), 0),
                 ("return", &mugs, "one", json!({"quantity": 1}), 4),
@@ -116,7 +122,7 @@ async fn every_call_after_the_sale_has_one_effect_when_it_is_repeated_a_day_late
             ] {
                 has(&counter.send(op, sale, key, body.clone()).await, json!({"sold": sold}));
                 if *sale == mugs {
-                    counter.shop.backend.pass(DAY_MS - 1);
+                    pass(DAY_MS - 1);
                 }
                 has(&counter.send(op, sale, key, body).await, json!({"sold": sold}));
                 if key == "one" {
@@ -124,10 +130,10 @@ async fn every_call_after_the_sale_has_one_effect_when_it_is_repeated_a_day_late
                 }
             }
             has(&counter.exchange(&mugs, "gift", parcel.clone()).await, json!({"state": "sold"}));
-            counter.shop.backend.pass(DAY_MS - 1);
+            pass(DAY_MS - 1);
             is_problem(&counter.exchange(&mugs, "gift", parcel.clone()).await, "hold-confirmed");
             assert_eq!(counter.shop.stock("mug").await, (7, 0, 3));
-            counter.shop.backend.pass(91 * DAY_MS);
+            pass(91 * DAY_MS);
             for item in ["mug", "bag"] {
                 let list = counter.shop.get(&format!("/v1/holds?item={item}")).await;
                 has(&list.json(), json!({"holds": []}));

@@ -419,6 +419,45 @@ tests:
               runbook_url: docs/operations.md#access-open
       - {alertname: HoldfastAccessOpen, eval_time: 16m, exp_alerts: []}
 
+  - name: history is lost only if every node says so, and a node that makes progress is no fault
+    interval: 1m
+    input_series:
+      - series: holdfast_history_volumes_lost{job="holdfast",instance="a",shard="0"}
+        values: 1x20
+      - series: holdfast_history_volumes_lost{job="holdfast",instance="b",shard="0"}
+        values: 0x9 1x10
+      - series: holdfast_history_volumes_missing{job="holdfast",instance="a",shard="0"}
+        values: 1x20
+      - series: holdfast_history_volumes_missing{job="holdfast",instance="b",shard="0"}
+        values: 900-10x20
+      - series: holdfast_history_damages_total{job="holdfast",instance="a",shard="0"}
+        values: 0x4 1x70
+    alert_rule_test:
+      - {alertname: HoldfastHistoryLost, eval_time: 9m, exp_alerts: []}
+      - alertname: HoldfastHistoryLost
+        eval_time: 13m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: "0"}
+            exp_annotations:
+              summary: No running node has a volume of shard 0's history.
+              runbook_url: docs/operations.md#history-lost
+      - {alertname: HoldfastHistoryIncomplete, eval_time: 9m, exp_alerts: []}
+      - alertname: HoldfastHistoryIncomplete
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a cannot complete its history.
+              runbook_url: docs/operations.md#history-incomplete
+      - alertname: HoldfastHistoryDamaged
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a has found damaged files of history.
+              runbook_url: docs/operations.md#history-damaged
+      - {alertname: HoldfastHistoryDamaged, eval_time: 70m, exp_alerts: []}
+
   - name: a stopped or lagging webhook fires once for its cluster
     interval: 1m
     input_series:

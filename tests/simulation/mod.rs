@@ -20,6 +20,7 @@ pub(crate) mod events;
 pub(crate) mod far_regions;
 pub(crate) mod freshness;
 pub(crate) mod full_disk;
+pub(crate) mod history;
 pub(crate) mod judge;
 pub(crate) mod late_vote;
 pub(crate) mod lifecycle;

@@ -299,6 +299,8 @@ def inspect(call: Recorder, cluster_id: str) -> None:
     for operation in ("read_cluster", "list_cluster_views", "read_digest", "read_limits"):
         call(operation)
     call("put_limits", {"items_per_shard": 1_000_000})
+    call("read_history")
+    call("give_up_volume", shard="0", volume="7")
     began = timestamp()
     call("read_backup")
     call("note_backup", {"cluster_id": cluster_id, "from": began})

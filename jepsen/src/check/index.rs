@@ -103,8 +103,9 @@ impl<'a> HistoryIndex<'a> {
         for at in 0..indexed.ops.len() {
             let op = indexed.ops[at];
             let Some(name) = op.input().item.as_deref() else { continue };
-            // A re-created name denotes several items; `verbs` checks those.
-            if Workload::ReCreate.owns(op.input()) {
+            // A re-created name denotes several items; `verbs` checks those. An item's list lacks
+            // its filed holds; `old_orders` checks those items.
+            if Workload::ReCreate.owns(op.input()) || Workload::OldOrders.owns(op.input()) {
                 continue;
             }
             if matches!(op.f(), Action::Create | Action::Section) {

@@ -11,6 +11,7 @@ mod holds;
 pub(crate) mod index;
 mod keys;
 mod members;
+mod old_orders;
 mod order;
 mod orders;
 mod pauses;
@@ -102,11 +103,15 @@ pub(crate) enum Property {
     LateShipSparesLines,
     VoucherNeverShips,
     ListMatchesLines,
+    OldOrderIsFound,
+    OldKeyNeverBuys,
+    OldUnitReturnsOnce,
+    OldStockAddsUp,
     ShardPausesAlone,
 }
 
 impl Property {
-    pub(crate) const ALL: [Property; 60] = [
+    pub(crate) const ALL: [Property; 64] = [
         Property::OneKeyOneHold,
         Property::RefusedLeftNothing,
         Property::VoidIsFinal,
@@ -166,6 +171,10 @@ impl Property {
         Property::LateShipSparesLines,
         Property::VoucherNeverShips,
         Property::ListMatchesLines,
+        Property::OldOrderIsFound,
+        Property::OldKeyNeverBuys,
+        Property::OldUnitReturnsOnce,
+        Property::OldStockAddsUp,
         Property::ShardPausesAlone,
     ];
 
@@ -209,6 +218,14 @@ impl Property {
         Property::LateShipSparesLines,
         Property::VoucherNeverShips,
         Property::ListMatchesLines,
+    ];
+
+    /// Properties that only runs with old orders exercise.
+    pub(crate) const OF_OLD_ORDERS: [Property; 4] = [
+        Property::OldOrderIsFound,
+        Property::OldKeyNeverBuys,
+        Property::OldUnitReturnsOnce,
+        Property::OldStockAddsUp,
     ];
 
     /// The properties of stock keeping, each with the only workload that exercises it.
@@ -311,6 +328,10 @@ impl Property {
                 "no order ships or writes off a line with `ships: false`"
             }
             Property::ListMatchesLines => "the list of orders to ship agrees with their lines",
+            Property::OldOrderIsFound => "an old order is always found, once and with its lines",
+            Property::OldKeyNeverBuys => "an old order's key gets its verdict and buys nothing",
+            Property::OldUnitReturnsOnce => "each return or change of an old order acts once",
+            Property::OldStockAddsUp => "filing and recalling change no item's figures",
             Property::ShardPausesAlone => "a shard pauses only its own tenants and buckets",
             Property::Linearizable => "an order of the operations explains every answer",
         }
@@ -422,6 +443,7 @@ pub(crate) fn judge(history: &History) -> Report {
     chains::check(&indexed, &mut report);
     bundles::check(&indexed, &mut report);
     orders::check(&indexed, &mut report);
+    old_orders::check(&indexed, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);

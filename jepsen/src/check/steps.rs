@@ -126,6 +126,9 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::RecordRefund
         | Action::Change
         | Action::OrdersToShip
+        | Action::Find
+        | Action::Limits
+        | Action::SetRetention
         | Action::Adjust
         | Action::Count
         | Action::Relayout
@@ -228,6 +231,9 @@ impl<'a> FinalState<'a> {
             | Action::RecordRefund
             | Action::Change
             | Action::OrdersToShip
+            | Action::Find
+            | Action::Limits
+            | Action::SetRetention
             | Action::Receipt
             | Action::Adjust
             | Action::Count

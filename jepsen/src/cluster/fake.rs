@@ -24,6 +24,7 @@ impl Cluster {
             seed: 0,
             secure: false,
             is_shop: false,
+            past_ms: 0,
         };
         let roster = Roster::default();
         let (nodes, http) = (BTreeMap::new(), HttpClient::new(&roster));

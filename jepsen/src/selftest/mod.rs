@@ -5,6 +5,7 @@ mod changes;
 mod coverage;
 mod detection;
 mod mutations;
+mod old_orders;
 mod orders;
 mod output;
 mod pauses;
@@ -45,6 +46,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             orders::history(),
             changes::history(),
             pauses::history(),
+            old_orders::history(),
         ]
         .map(|history| (seed, history))
     });
@@ -153,6 +155,10 @@ mutation_tests! {
     late_ship_of_an_appended_line_is_found LateShipSparesLines;
     shipped_or_destroyed_voucher_is_found VoucherNeverShips;
     wrong_list_of_orders_to_ship_is_found ListMatchesLines;
+    missing_old_order_is_found OldOrderIsFound;
+    old_key_without_its_verdict_is_found OldKeyNeverBuys;
+    second_return_of_an_old_unit_is_found OldUnitReturnsOnce;
+    wrong_stock_of_old_orders_is_found OldStockAddsUp;
     pause_of_the_wrong_shard_is_found ShardPausesAlone;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;

@@ -28,6 +28,12 @@ const MS: u64 = 1_000_000;
 /// A name and a change.
 pub(super) type Mutation = (&'static str, fn(&mut History, &mut Rng) -> Option<()>);
 
+const KEY_MUTATIONS: &[Mutation] =
+    &[("a replay shows another hold", other_hold), ("two keys share a hold", shared)];
+
+const REFUSAL_MUTATIONS: &[Mutation] =
+    &[("a refused key has a hold", refused_has), ("a hold comes from nowhere", phantom)];
+
 const REPLICA_MUTATIONS: &[Mutation] = &[
     ("a replica lacks a hold", lacks),
     ("an event is missed", misses_an_event),
@@ -43,12 +49,8 @@ const DRAIN_MUTATIONS: &[Mutation] = &[
 /// Returns the mutations that break a property.
 pub(super) fn about(property: Property) -> Vec<Mutation> {
     match property {
-        Property::OneKeyOneHold => {
-            vec![("a replay shows another hold", other_hold), ("two keys share a hold", shared)]
-        }
-        Property::RefusedLeftNothing => {
-            vec![("a refused key has a hold", refused_has), ("a hold comes from nowhere", phantom)]
-        }
+        Property::OneKeyOneHold => KEY_MUTATIONS.to_vec(),
+        Property::RefusedLeftNothing => REFUSAL_MUTATIONS.to_vec(),
         Property::OneHolderPerSeat => super::seats::HOLDER_MUTATIONS.to_vec(),
         Property::SeatsAsAsked => super::seats::CHOICE_MUTATIONS.to_vec(),
         Property::MapMatchesHolds => super::seats::MAP_MUTATIONS.to_vec(),
@@ -80,6 +82,10 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::LateShipSparesLines => changes::SHIP_MUTATIONS.to_vec(),
         Property::VoucherNeverShips => changes::VOUCHER_MUTATIONS.to_vec(),
         Property::ListMatchesLines => changes::LIST_MUTATIONS.to_vec(),
+        Property::OldOrderIsFound => super::old_orders::FOUND_MUTATIONS.to_vec(),
+        Property::OldKeyNeverBuys => super::old_orders::KEY_MUTATIONS.to_vec(),
+        Property::OldUnitReturnsOnce => super::old_orders::RETURN_MUTATIONS.to_vec(),
+        Property::OldStockAddsUp => super::old_orders::STOCK_MUTATIONS.to_vec(),
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {

@@ -53,6 +53,11 @@ pub(super) fn list(input: &Value) -> Request {
     page(&format!("/v1/holds?buyer={buyer}&limit=1000"), input)
 }
 
+pub(super) fn find(input: &Value) -> Request {
+    let reference = encode(input.basket.as_deref().expect("names an order"));
+    page(&format!("/v1/orders?reference={reference}"), input)
+}
+
 pub(super) fn list_to_ship(input: &Value) -> Request {
     let limit = input.page_size.expect("has a page size");
     page(&format!("/v1/orders?unshipped=true&limit={limit}"), input)

@@ -10,6 +10,7 @@ mod expiry;
 mod freshness;
 mod last_unit;
 mod life_cycle;
+pub(crate) mod old_orders;
 mod operator;
 pub(crate) mod orders;
 mod recreate;
@@ -56,10 +57,11 @@ pub(crate) enum Workload {
     Chains,
     Bundles,
     Orders,
+    OldOrders,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 19] = [
+    pub(crate) const ALL: [Workload; 20] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -79,6 +81,7 @@ impl Workload {
         Workload::Chains,
         Workload::Bundles,
         Workload::Orders,
+        Workload::OldOrders,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -102,6 +105,7 @@ impl Workload {
             Workload::Chains => "chains",
             Workload::Bundles => "bundles",
             Workload::Orders => "orders",
+            Workload::OldOrders => "old-orders",
         }
     }
 
@@ -132,6 +136,7 @@ impl Workload {
             Workload::Orders => {
                 "orders are edited, paid late, recorded, changed, shipped and returned"
             }
+            Workload::OldOrders => "with --shop: old orders are filed, read and recalled",
         }
     }
 
@@ -145,6 +150,7 @@ impl Workload {
             | Workload::Freshness
             | Workload::Waiting => 3,
             Workload::Orders => orders::CHECKOUT_CLIENTS + orders::CHANGE_CLIENTS,
+            Workload::OldOrders => old_orders::CLIENTS,
             Workload::ReCreate => 1,
             Workload::Batches
             | Workload::Buckets
@@ -174,6 +180,8 @@ impl Workload {
     pub(crate) fn schema_version(self) -> u64 {
         if self == Workload::Orders {
             orders::SCHEMA_VERSION
+        } else if self == Workload::OldOrders {
+            old_orders::SCHEMA_VERSION
         } else if matches!(self, Workload::Warehouse | Workload::Chains | Workload::Bundles) {
             STOCK_KEEPING_VERSION
         } else if matches!(self, Workload::Seats | Workload::Carts | Workload::Waiting) {
@@ -201,6 +209,9 @@ impl Workload {
 
     /// Returns a required route that older builds may lack.
     pub(crate) fn needs(self) -> Option<&'static str> {
+        if self == Workload::OldOrders {
+            return Some("/admin/v1/history");
+        }
         (self == Workload::ReLayout).then_some("/v1/items/{item}/layout")
     }
 
@@ -211,7 +222,7 @@ impl Workload {
                 generation
             }
             Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
-            Workload::Orders => generation / 8,
+            Workload::Orders | Workload::OldOrders => generation / 8,
             Workload::LastUnit
             | Workload::Batches
             | Workload::Seats
@@ -251,7 +262,7 @@ impl Workload {
             }
             Workload::Storm => Value { total: Some(2), ..plain },
             Workload::Waiting => waiting::definition(plain, generation),
-            Workload::Warehouse => plain,
+            Workload::Warehouse | Workload::OldOrders => plain,
             Workload::Orders => orders::definition(plain),
             Workload::Chains => chains::definition(plain, generation),
             Workload::Bundles => bundles::definition(plain, generation),
@@ -276,6 +287,9 @@ impl Workload {
         let item = if self == Workload::ReCreate {
             let name = format!("re-create-{}", worker.fresh_key());
             Some(fit_buckets(self.definition(name, worker.rng.next_u64()), group.shards))
+        } else if self == Workload::OldOrders {
+            // Its items are as old as its orders.
+            Some(Value::default())
         } else {
             group.item(worker).await
         };
@@ -295,6 +309,7 @@ impl Workload {
             Workload::Chains => Box::pin(chains::turn(group, worker, item)).await,
             Workload::Bundles => Box::pin(bundles::turn(group, worker, item)).await,
             Workload::Orders => Box::pin(orders::turn(group, worker, item, client)).await,
+            Workload::OldOrders => Box::pin(old_orders::turn(group, worker, client)).await,
             Workload::Storm => storm::turn(group, worker, item).await,
             Workload::Batches => batches::turn(group, worker, item).await,
             Workload::Buckets => spread::turn(group, worker, item, &[]).await,

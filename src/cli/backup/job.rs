@@ -11,8 +11,8 @@ use rustix::fs::fsync;
 use rustix::io::Errno;
 use serde_json::json;
 
-use super::coverage;
 use super::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
+use super::{coverage, require_volumes};
 use crate::api::Timestamp;
 use crate::cli::output::format::{counted, listed, size};
 use crate::cli::output::{Console, progress, stdout};
@@ -321,9 +321,13 @@ impl BackupRun {
             "from": end.from.map(|from| Timestamp(from.0)),
             "to": Timestamp(end.to.0),
             "unconfirmed_shards": end.unconfirmed,
+            "missing_volumes": end.missing.count,
         });
         let text = || format!("{}: {} with {}", path.display(), size(*bytes), coverage(end));
         self.bar.suspend(|| self.console.report(&value, text));
+        if let (BackupJob::Follow(_), Err(lack)) = (self.job, require_volumes(&end.missing)) {
+            self.note(&lack.to_string());
+        }
         if let (BackupJob::Follow(every), Some(id), Some(from)) = (self.job, cluster_id, end.from) {
             drop(runtime::spawn(self.nodes.report(id, from, Some(every))));
         }
@@ -347,9 +351,11 @@ impl BackupRun {
         {
             self.note("no node could be told of this backup, so their metric shows an older one");
         }
+        let whole = require_volumes(&end.missing);
         if end.unconfirmed.is_empty() {
-            return Ok(());
+            return whole;
         }
+        whole.unwrap_or_else(|lack| self.note(&lack.to_string()));
         Err(CliError::Attention(format!(
             "the backup is written, but {}. It may lack later changes: run `holdfast status`, and \
              back up again",

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use serde_json::json;
 
-use super::{BackupSourceArgs, coverage};
+use super::{BackupSourceArgs, coverage, require_volumes};
 use crate::api::Timestamp;
 use crate::cli::output::format::{counted, size, span};
 use crate::cli::output::{Console, progress};
@@ -16,6 +16,7 @@ use crate::server::ledger::UnixMs;
 use crate::server::offline::backup::{
     BackupDirectory, BackupFileError, BackupState, FileFault, ReplayOptions, WantedLogs,
 };
+use crate::server::offline::volumes::{OfflineVolumes, listed_in};
 use crate::server::routing::uuid_hex;
 
 /// The most faults that are printed.
@@ -28,7 +29,8 @@ const FAULTS_SHOWN: usize = 20;
   holdfast backup verify nightly.base
 
 Checks every file, and rebuilds the newest state in memory, which needs about as much as a node has.
-Contacts no node and writes nothing.")]
+Contacts no node and writes nothing.
+Exits 4 if the backup restores, but lacks a volume of history.")]
 pub(in crate::cli) struct VerifyArgs {
     #[command(flatten)]
     source: BackupSourceArgs,
@@ -46,9 +48,10 @@ pub(in crate::cli) struct VerifyArgs {
 pub(in crate::cli) fn replay(
     files: &BackupDirectory,
     options: ReplayOptions,
+    volumes: OfflineVolumes,
 ) -> Result<BackupState, BackupFileError> {
     let bar = progress::bytes(0, "rebuilding the state");
-    BackupState::read(files, options, &|done, total| {
+    BackupState::read_into(files, options, volumes, &|done, total| {
         bar.set_length(total);
         bar.set_position(done);
     })
@@ -73,7 +76,7 @@ impl VerifyArgs {
         let state = match self.no_decrypt {
             true if files.counts().0 == 0 => Err(files.no_base(None)),
             true => Ok(None),
-            false => replay(&files, ReplayOptions::default()).map(Some),
+            false => replay(&files, ReplayOptions::default(), OfflineVolumes::default()).map(Some),
         };
         let error = state.as_ref().err();
         // The other files would only repeat these faults.
@@ -102,7 +105,10 @@ impl VerifyArgs {
             counted(logs, "log"),
             size(files.bytes())
         );
-        if let Ok(Some(BackupState { head, mark, ledgers, .. })) = &state {
+        let mut missing = files.missing_volumes();
+        if let Ok(Some(BackupState { head, mark, ledgers, volumes, .. })) = &state {
+            missing = volumes.missing(ledgers);
+            value["volumes"] = json!(listed_in(ledgers).count());
             let age_ms = mark.from.map(|from| started.0.saturating_sub(from.0));
             faults.extend(self.judge_age(&store.path, mark, started));
             let held: u64 = ledgers.iter().map(|ledger| ledger.figures().units_held).sum();
@@ -120,9 +126,10 @@ impl VerifyArgs {
                 console.message(&format!("note: {base} has no checksum; check it with --identity"));
             }
         }
-        (value["ok"], value["faults"]) = (json!(faults.is_empty()), json!(faults));
+        value["ok"] = json!(faults.is_empty() && missing.is_empty());
+        (value["missing_volumes"], value["faults"]) = (json!(missing.count), json!(faults));
         console.report(&value, || text);
-        let Some(last) = faults.pop() else { return Ok(()) };
+        let Some(last) = faults.pop() else { return require_volumes(&missing) };
         faults.iter().take(FAULTS_SHOWN).for_each(|fault| console.message(fault));
         if faults.len() > FAULTS_SHOWN {
             console.message(&format!("… and {} more", faults.len() - FAULTS_SHOWN));

@@ -1,4 +1,4 @@
-//! `holdfast cluster limits`: shows and changes the items of a shard and the retention of sales.
+//! `holdfast cluster limits`: shows and changes the items of a shard, the retention and history.
 
 use clap::{ArgGroup, Args};
 use comfy_table::Table;
@@ -8,16 +8,21 @@ use serde_json::json;
 
 use crate::cli::json::without_nulls;
 use crate::cli::output::format::{bar, exact_span, grouped, listed};
-use crate::cli::output::{prompt, table};
+use crate::cli::output::{Console, prompt, table};
 use crate::cli::parse::any_span_ms;
 use crate::cli::request::send;
 use crate::cli::response::decode;
 use crate::cli::{CliError, GlobalArgs};
 use crate::server::ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX};
+use crate::server::ledger::history::HISTORY_MS_MAX;
 
 const LIMITS: &str = "/admin/v1/limits";
 const FORGOTTEN: &str =
     "A forgotten sale cannot be returned, and no longer counts against a buyer's limit";
+const SHORTER_HISTORY: &str =
+    "Sales that are older than the new history are forgotten for good, and cannot be returned";
+const OWN_RETENTION: &str = "to prevent that, give such an item its own retention: holdfast item \
+                             set ITEM --tenant TENANT --sold-retention 400d";
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").multiple(true))]
@@ -26,13 +31,18 @@ pub(in crate::cli) struct LimitsArgs {
     #[arg(long, value_name = "N", group = "change",
         value_parser = clap::value_parser!(u64).range(1..=ITEMS_PER_SHARD_MAX))]
     items_per_shard: Option<u64>,
-    /// How long a sale is remembered, like 14d. Older sales are forgotten for good.
+    /// How long a sale stays in memory and counts against its buyer's limit, like 14d. Older sales
+    /// are filed, or without history forgotten for good.
     #[arg(long, value_name = "TIME", group = "change", value_parser = retention_ms)]
     sold_retention: Option<u64>,
-    /// Show the new limits and count the sales that would be forgotten, without changing anything.
+    /// The age up to which filed sales are kept on disk, like 3660d, or off. Older ones are
+    /// forgotten for good.
+    #[arg(long, value_name = "TIME", group = "change", value_parser = history_ms)]
+    history: Option<u64>,
+    /// Show the new limits and their effects on old sales, without changing anything.
     #[arg(long, requires = "change")]
     dry_run: bool,
-    /// Do not ask before sales are forgotten.
+    /// Do not ask first. A script needs this only to forget filed sales.
     #[arg(long)]
     yes: bool,
 }
@@ -42,10 +52,22 @@ pub(in crate::cli) struct LimitsArgs {
 struct LimitsView {
     items_per_shard: u64,
     sold_retention_ms: u64,
+    history_ms: u64,
     sales_to_forget: Option<u64>,
+    sales_to_file: Option<u64>,
+    filed_to_forget: Option<u64>,
+    limited: Option<AffectedItemsView>,
+    unshipped: Option<AffectedItemsView>,
     /// The shards that did not confirm a change.
     missing: Vec<u16>,
     shards: Vec<ShardUsageView>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct AffectedItemsView {
+    items: Vec<String>,
+    has_more: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -57,6 +79,8 @@ struct ShardUsageView {
     items_max: Option<u64>,
     sales: u64,
     sold_retention_ms: u64,
+    history_ms: u64,
+    filed: u64,
 }
 
 impl ShardUsageView {
@@ -70,10 +94,69 @@ fn retention_ms(text: &str) -> Result<u64, String> {
     ms.ok_or_else(|| "must be a time with its unit, like 36h or 365d, up to 3660d".to_owned())
 }
 
+fn history_ms(text: &str) -> Result<u64, String> {
+    let ms = any_span_ms(text).filter(|ms| (1..=HISTORY_MS_MAX).contains(ms));
+    let ms = ms.or((text == "off").then_some(0));
+    ms.ok_or_else(|| "must be off, or a time with its unit, like 3660d, up to 36600d".to_owned())
+}
+
+impl LimitsView {
+    /// Describes the effects of a change on old sales. `verb` is "would be" or "are being".
+    fn effects(&self, verb: &str) -> Vec<String> {
+        let counts = [
+            ("sales", "filed", self.sales_to_file.filter(|_| self.history_ms > 0)),
+            ("sales", "forgotten", self.sales_to_forget),
+            ("filed rows", "forgotten", self.filed_to_forget.filter(|rows| *rows > 0)),
+        ];
+        let mut lines = Vec::from_iter(counts.into_iter().filter_map(|(noun, fate, count)| {
+            Some(format!("{noun} that {verb} {fate}: {}", grouped(count? as f64)))
+        }));
+        let time = exact_span(self.sold_retention_ms);
+        for (items, effect) in [
+            (&self.limited, "sales no longer count against limit_per_buyer"),
+            (&self.unshipped, "unshipped sales count as shipped"),
+        ] {
+            lines.extend(items.iter().map(|AffectedItemsView { items, has_more }| {
+                let more = if *has_more { " and more" } else { "" };
+                format!("after {time}, {effect}: {}{more}", listed(items))
+            }));
+        }
+        if self.affects_items() {
+            lines.push(OWN_RETENTION.to_owned());
+        }
+        if (1..=self.sold_retention_ms).contains(&self.history_ms) {
+            lines.push(format!("nothing is filed unless the history is longer than {time}"));
+        }
+        lines
+    }
+
+    fn affects_items(&self) -> bool {
+        self.limited.is_some() || self.unshipped.is_some()
+    }
+
+    /// Asks before a change that cannot be undone.
+    fn confirm(&self, before: &LimitsView, console: Console) -> Result<(), CliError> {
+        let effects = String::from_iter(self.effects("would be").into_iter().map(|it| it + "\n"));
+        let is_shorter = self.history_ms < before.history_ms;
+        if self.filed_to_forget.unwrap_or(0) > 0 {
+            prompt::require_yes(console, &format!("{effects}{SHORTER_HISTORY}"))
+        } else if let Some(sales @ 1..) = self.sales_to_forget {
+            let sales = grouped(sales as f64);
+            prompt::confirm(console, &format!("{effects}{FORGOTTEN}. Forget {sales}?"))
+        } else if is_shorter {
+            prompt::confirm(console, &format!("{effects}{SHORTER_HISTORY}. Go on?"))
+        } else if self.affects_items() {
+            prompt::confirm(console, &format!("{effects}Shorten the retention?"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
 impl LimitsArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (client, console) = (global.client()?, global.console());
-        if self.items_per_shard.or(self.sold_retention).is_none() {
+        if self.items_per_shard.or(self.sold_retention).or(self.history).is_none() {
             let body = client.get(LIMITS).await?.body;
             let limits: LimitsView = decode(&body)?;
             console.data(&body, || table_of(&limits));
@@ -81,24 +164,20 @@ impl LimitsArgs {
         }
         let change = without_nulls(json!({
             "items_per_shard": self.items_per_shard, "sold_retention_ms": self.sold_retention,
+            "history_ms": self.history,
         }));
         let put = async |query| {
             send(&client, Method::PUT, &format!("{LIMITS}{query}"), Some(&change)).await
         };
-        let sales = |limits: &LimitsView| grouped(limits.sales_to_forget.unwrap_or(0) as f64);
-        if !self.dry_run && !self.yes && prompt::can_prompt(console) {
+        if !self.dry_run && !self.yes && (prompt::can_prompt(console) || self.history.is_some()) {
             let plan: LimitsView = decode(&put("?dry_run=true").await?)?;
-            if plan.sales_to_forget.unwrap_or(0) > 0 {
-                prompt::confirm(console, &format!("{FORGOTTEN}. Forget {}?", sales(&plan)))?;
-            }
+            plan.confirm(&decode(&client.get(LIMITS).await?.body)?, console)?;
         }
         let body = put(if self.dry_run { "?dry_run=true" } else { "" }).await?;
         let limits: LimitsView = decode(&body)?;
         console.data(&body, || table_of(&limits));
-        if self.sold_retention.is_some() {
-            let verb = if self.dry_run { "would be" } else { "are being" };
-            console.message(&format!("sales that {verb} forgotten: {}", sales(&limits)));
-        }
+        let verb = if self.dry_run { "would be" } else { "are being" };
+        limits.effects(verb).iter().for_each(|line| console.message(line));
         let is_full = |it: &&ShardUsageView| it.items >= it.most();
         let full = Vec::from_iter(limits.shards.iter().filter(is_full).map(|it| &it.shard));
         if !full.is_empty() {
@@ -122,16 +201,17 @@ impl LimitsArgs {
 
 /// Fails if an earlier change has not reached every shard.
 fn check_equal(limits: &LimitsView) -> Result<(), CliError> {
-    let lowest = (limits.items_per_shard, limits.sold_retention_ms);
-    if limits.shards.iter().all(|shard| (shard.items_per_shard, shard.sold_retention_ms) == lowest)
-    {
+    let lowest = (limits.items_per_shard, limits.sold_retention_ms, limits.history_ms);
+    let of = |it: &ShardUsageView| (it.items_per_shard, it.sold_retention_ms, it.history_ms);
+    if limits.shards.iter().all(|shard| of(shard) == lowest) {
         return Ok(());
     }
     Err(CliError::Attention("the shards have different limits: repeat the last change".to_owned()))
 }
 
 fn table_of(limits: &LimitsView) -> Table {
-    let mut table = table(&["shard", "items", "of at most", "", "sales", "kept for"]);
+    let mut table =
+        table(&["shard", "items", "of at most", "", "sales", "kept for", "history", "filed"]);
     for shard in &limits.shards {
         table.add_row([
             shard.shard.to_string(),
@@ -140,6 +220,8 @@ fn table_of(limits: &LimitsView) -> Table {
             bar(shard.items, shard.most(), 12),
             grouped(shard.sales as f64),
             exact_span(shard.sold_retention_ms),
+            if shard.history_ms > 0 { exact_span(shard.history_ms) } else { "off".to_owned() },
+            grouped(shard.filed as f64),
         ]);
     }
     table

@@ -47,9 +47,9 @@ pub(in crate::cli) struct RuleArgs {
     /// Needs a future --opens-at, and cannot be undone.
     #[arg(long, value_name = "TEXT", value_parser = super::draw::source)]
     draw_source: Option<String>,
-    /// Remember each sale for at least this long, like 400d, so that it can be returned and counts
-    /// against its buyer. With 0, only the cluster's retention applies. After a shorter time is
-    /// set, older sales are forgotten for good.
+    /// Keep each sale in memory for at least this long, like 400d, so that it counts against its
+    /// buyer. With 0, only the cluster's retention applies. Older sales are filed; without history,
+    /// they are forgotten for good and cannot be returned.
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     sold_retention: Option<u64>,
     /// Keep the item off pick lists, as for a ticket or a gift card. The return of a whole order

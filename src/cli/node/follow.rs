@@ -109,11 +109,12 @@ impl OperationWatcher {
             let running = steps.iter().find(|step| step.state == "running");
             if let Some(step) = running {
                 let message = format!("{}: {}", step.title, step.detail);
-                // Without a spinner, print each step once.
-                if !is_interactive() && at != step.step {
+                // Without a spinner, print each step once, and again with each new note.
+                let stage = format!("{} {}", step.step, response.note);
+                if !is_interactive() && at != stage {
                     console.message(&format!("now: {}", message.trim_end_matches(": ")));
                 }
-                at = step.step.clone();
+                at = stage;
                 bar.set_message(message);
             }
             match response.state.as_str() {

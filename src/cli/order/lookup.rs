@@ -73,8 +73,8 @@ impl OrderArg {
         }
         if found.is_empty() {
             return Err(CliError::Broken(format!(
-                "no order has the number or id {name:?}. Check its case and --tenant. Ended orders \
-                 and old sales are forgotten after their retention"
+                "no order has the number or id {name:?}. Check its case and --tenant. Old orders \
+                 are forgotten unless the history keeps them: see `holdfast cluster limits`"
             )));
         }
         Ok(found)

@@ -29,7 +29,7 @@ pub(in crate::cli) struct OrderRuleArgs {
     max_lifetime_ms: Option<u64>,
     /// Remember each order and its key for at least this long, like 400d. A paid order also stays
     /// while an item remembers its line. With 0, only the cluster's retention applies. After a
-    /// shorter time is set, older orders are forgotten for good.
+    /// shorter time is set, older orders are filed, or without history forgotten for good.
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     sold_retention: Option<u64>,
     /// Let an order keep its units for up to this long while its payment is open, like 14d, despite

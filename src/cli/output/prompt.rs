@@ -13,6 +13,14 @@ pub(in crate::cli) fn can_prompt(console: Console) -> bool {
     !console.is_json() && std::io::stdin().is_terminal() && is_interactive()
 }
 
+/// As [`confirm`], for a loss to which a program must agree too, with `--yes`.
+pub(in crate::cli) fn require_yes(console: Console, loss: &str) -> Result<(), CliError> {
+    if can_prompt(console) {
+        return confirm(console, &format!("{loss}. Go on?"));
+    }
+    Err(CliError::Usage(format!("{loss}. Nothing was changed; add --yes to go on")))
+}
+
 /// Asks for a yes if [`can_prompt`] holds.
 ///
 /// # Errors

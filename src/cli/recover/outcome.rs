@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 use crate::api::Timestamp;
 use crate::cli::item::sheet::guard::UserCell;
 use crate::cli::output::advice::shell_quote;
-use crate::cli::output::format::counted;
+use crate::cli::output::format::{counted, size};
 use crate::cli::output::{escape_controls, progress};
 use crate::cli::sales::opening;
 use crate::cli::{CliError, GlobalArgs};
+use crate::server::backup::MissingVolumes;
 use crate::server::clock::WallClock;
 use crate::server::ledger::{ItemName, Ledger};
 use crate::server::offline::recover::{
@@ -57,11 +58,52 @@ pub(in crate::cli) fn findings(
         "Cluster {} had {items}, {} of them on sale, with {held} units held and {sold} sold.",
         left.cluster_id, left.paused
     )];
+    lines.extend(history_lines(recovery));
     if has_sales || kind == NewCluster::Restored {
         lines.extend(sales_lines(recovery, has_sales));
     }
     lines.extend(doubt_lines(&left.doubts));
     lines.join("\n")
+}
+
+/// Returns the number of the listed volumes, and their size in bytes.
+fn history_size(recovery: &ClusterRecovery) -> (u64, u64) {
+    let shards = recovery.ledgers().iter().map(|ledger| ledger.history().figures());
+    shards.fold((0, 0), |(volumes, bytes), it| (volumes + it.volumes, bytes + it.bytes))
+}
+
+/// Describes the history, if there is one.
+pub(super) fn history_lines(recovery: &ClusterRecovery) -> Vec<String> {
+    let ((volumes @ 1.., bytes), missing) = (history_size(recovery), recovery.missing_volumes())
+    else {
+        return Vec::new();
+    };
+    let whole = format!(
+        "The history has {} with {}. Each node needs that space, and more for their index.",
+        counted(volumes as usize, "volume"),
+        size(bytes)
+    );
+    let lack = (!missing.is_empty()).then(|| {
+        format!(
+            "Warning: there is no good copy of {missing}. `holdfast history restore` can add one \
+             to the new directory, from any backup that has it."
+        )
+    });
+    std::iter::once(whole).chain(lack).collect()
+}
+
+/// Ends the command with exit code 4 if the new directory lacks a part of its history.
+pub(in crate::cli) fn require_volumes(missing: &MissingVolumes, to: &Path) -> Result<(), CliError> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Attention(format!(
+        "the new cluster is written, but its history lacks {missing}, so old and new orders there \
+         answer 503. Run `holdfast history restore BACKUP --to {}`, which also searches the older \
+         bases. If no copy is left anywhere, start the node, and forget those sales with \
+         `holdfast history give-up`. Then settle any other findings above",
+        shell_quote(&to.to_string_lossy())
+    )))
 }
 
 /// Describes the result of `--sales` or the file that it would need, and the tracked items.
@@ -163,6 +205,8 @@ pub(in crate::cli) fn add_findings(
     report["sales_since"] = json!(Timestamp(since.0));
     report["sales_forgotten_before"] = json!(forgotten_before.map(|time| Timestamp(time.0)));
     report["tracked_items"] = json!(recovery.tracked_items());
+    let ((volumes, bytes), missing) = (history_size(recovery), recovery.missing_volumes().count);
+    report["history"] = json!({"volumes": volumes, "bytes": bytes, "missing": missing});
     if has_sales {
         report["sales"] = json!(recovery.sales());
     }

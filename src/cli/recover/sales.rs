@@ -182,9 +182,9 @@ pub(in crate::cli) fn unknown_predecessors(rows: &[usize]) -> Option<String> {
 /// Warns that these rows were recorded as new although they may be forgotten sales.
 pub(in crate::cli) fn undated(rows: &[usize]) -> Option<String> {
     Some(format!(
-        "warning: {} without `checkout_paid_at` took units of items that have forgotten their \
-         oldest sales, the first being row {}. A sale that is older than the retention then counts \
-         twice: restore with that column, or return the sale",
+        "warning: {} without `checkout_paid_at` took units of items that have forgotten or filed \
+         their oldest sales, the first being row {}. A sale that is forgotten, or filed in another \
+         spelling, then counts twice: restore with that column, or return the sale",
         counted(rows.len(), "row"),
         rows.iter().min()?
     ))

@@ -154,8 +154,8 @@ async fn record_one(
         }
         if found.warnings.contains(&CheckWarning::Undated) {
             console.message(
-                "warning: the item has forgotten its oldest sales. If this is one of them, it now \
-                 counts twice: return it",
+                "warning: the item has forgotten or filed its oldest sales. If this one is \
+                 forgotten, or filed in another spelling, it now counts twice: return it",
             );
         }
     }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::api::Node;
+use crate::cli::output::format::alert_text;
 use crate::server::http::AlertKind;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -43,6 +44,19 @@ pub(super) fn as_note(alert: StatusAlert) -> StatusAlert {
 impl StatusAlert {
     pub(super) fn is_note(&self) -> bool {
         self.severity == AlertLevel::Note
+    }
+
+    pub(in crate::cli) fn text(&self) -> String {
+        let mark = match self.severity {
+            AlertLevel::Broken => "✗",
+            AlertLevel::Note => "·",
+            AlertLevel::Warning => "!",
+        };
+        alert_text(mark, &self.what, &self.why, &self.act)
+    }
+
+    pub(in crate::cli) fn is_about_history(&self) -> bool {
+        self.kind == Some(AlertKind::History)
     }
 
     pub(super) fn is_about_quorum(&self) -> bool {

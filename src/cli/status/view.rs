@@ -11,6 +11,7 @@ use super::alert::StatusAlert;
 use crate::api::{Node, NodeClock, NodeDisk, Schema, Shard};
 use crate::cli::response::decode;
 use crate::client::{CallError, Client};
+use crate::server::http::HistoryReport;
 use crate::server::ledger::HomeRule;
 
 /// The cluster as one node sees it.
@@ -41,6 +42,7 @@ pub(in crate::cli) struct NodeView {
     pub(in crate::cli) memory_resident_bytes: Option<u64>,
     pub(in crate::cli) memory_limit_bytes: Option<u64>,
     pub(in crate::cli) retained_records: Option<u64>,
+    pub(in crate::cli) history: Vec<HistoryReport>,
     pub(in crate::cli) tenants: Vec<TenantView>,
     pub(in crate::cli) restore: Option<RestoreView>,
     pub(in crate::cli) open_on_public_address: bool,

@@ -14,6 +14,7 @@ use crate::membership::{ClusterView, JoinClaim, Order, OrderError, OrderOutcome}
 use crate::node::NodeHandle;
 use crate::routing::MemberSpec;
 use crate::runtime::Instant;
+use crate::server::routing::HistoryReader;
 use crate::server::service::{self as engine, CANNOT_JOIN, NO_NODES};
 use crate::server::shard as new;
 use crate::shard::{Histogram, Reply, Request};
@@ -63,7 +64,7 @@ pub trait NodeApi: Send + Sync + 'static {
         None
     }
 
-    /// Returns the event feed of a running node.
+    /// Returns the event feed of a running node. Lists of filed sales need it too.
     fn events(&self) -> Option<Arc<EventFeed>> {
         None
     }
@@ -212,6 +213,11 @@ impl engine::NodeApi for ReleasedNode {
             all.extend(replies);
             all
         })
+    }
+
+    /// The released trait has no such method, so no existing wrapper could pass one on.
+    fn history(&self) -> Option<HistoryReader> {
+        self.0.events().map(|feed| feed.history())
     }
 
     same_methods!(node => NodeApi, &*node.0);

@@ -5,7 +5,7 @@
 //!
 //! | file | frames |
 //! |---|---|
-//! | base | `Head`; for each shard `Checkpoint` and its `Pages`; `Entries`; `End` |
+//! | base | `Head`; for each shard `Checkpoint` and its `Pages`; each `Volume`; `Entries`; `End` |
 //! | log | `Head`; `Entries` and a `Mark`, repeatedly; `Entries`; `End` |
 //!
 //! Every later build must read these frames, so the order of variants and fields is fixed. A new
@@ -14,6 +14,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::MissingVolumes;
 use crate::server::codec::{self, CodecError, ENVELOPE_HEADER_BYTES, MAGIC, RECORD_BYTES_MAX};
 use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::{HomeRule, LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs};
@@ -25,6 +26,9 @@ const FRAME_VERSION: u16 = 1;
 /// The version of a head that is followed by its rule for homes. Builds without that rule refuse
 /// it.
 const HEAD_WITH_RULE: u16 = 2;
+/// The version of a volume, and of the end of a base that lacks one. The frame is followed by its
+/// [`MissingVolumes`]. Builds without history refuse it.
+const WITH_HISTORY: u16 = 3;
 /// The size of the length that follows each envelope.
 pub(crate) const FRAME_TRAILER_BYTES: usize = 4;
 
@@ -59,6 +63,17 @@ pub enum BackupFrame {
     Idle,
     /// The reason why the node ends a stream.
     Failure(String),
+    /// A volume of history that a shard's checkpoint lists.
+    Volume {
+        /// The shard.
+        shard: ShardId,
+        /// The volume's number.
+        number: u32,
+        /// The hash in the list.
+        hash: u128,
+        /// The content of its file.
+        bytes: Bytes,
+    },
 }
 
 /// The origin of a backup.
@@ -74,7 +89,7 @@ pub struct BackupHead {
     pub members: Vec<MemberSpec>,
     /// For a log, each shard's last index before it. `None` for a base.
     pub after: Option<Vec<LogIndex>>,
-    /// The size of a base's pages in bytes, as an estimate for progress displays.
+    /// The size of a base's pages and volumes in bytes, as an estimate for progress displays.
     pub page_bytes: u64,
     /// The cluster's rule for the homes of items.
     #[serde(skip)]
@@ -96,6 +111,9 @@ pub struct BackupMark {
     pub(crate) access: AccessMark,
     /// The state of each shard, in order.
     pub shards: Vec<ShardEnd>,
+    /// At the end of a base, the volumes that it lacks.
+    #[serde(skip)]
+    pub(crate) missing: MissingVolumes,
 }
 
 /// The last entry of a shard's state, and the digest of that state.
@@ -127,7 +145,7 @@ pub enum FrameFault {
     #[error("is not a frame of a backup")]
     Foreign,
     /// The frame has an unknown version.
-    #[error("has format {0}, and this build reads up to {HEAD_WITH_RULE}: install a newer build")]
+    #[error("has format {0}, and this build reads up to {WITH_HISTORY}: install a newer build")]
     Version(u16),
     /// The length, the checksum or the content is wrong.
     #[error("does not match its checksum")]
@@ -145,6 +163,13 @@ impl BackupFrame {
             && !head.rule.is_implied()
         {
             codec::seal(FRAME_KIND, HEAD_WITH_RULE, &codec::encode(&(head, head.rule))?)
+        } else if let BackupFrame::End(end) = self
+            && !end.missing.is_empty()
+        {
+            codec::seal(FRAME_KIND, WITH_HISTORY, &codec::encode(&(self, &end.missing))?)
+        } else if let BackupFrame::Volume { .. } = self {
+            let payload = codec::encode(&(self, MissingVolumes::default()))?;
+            codec::seal(FRAME_KIND, WITH_HISTORY, &payload)
         } else {
             codec::seal(FRAME_KIND, FRAME_VERSION, &codec::encode(self)?)
         };
@@ -192,7 +217,7 @@ impl FrameDecoder {
             return Ok(None);
         };
         let (version, payload_bytes) = (header.get_u16_le(), header.get_u32_le());
-        if ![FRAME_VERSION, HEAD_WITH_RULE].contains(&version) {
+        if ![FRAME_VERSION, HEAD_WITH_RULE, WITH_HISTORY].contains(&version) {
             return Err(FrameFault::Version(version));
         }
         if u64::from(payload_bytes) > RECORD_BYTES_MAX {
@@ -204,7 +229,14 @@ impl FrameDecoder {
         };
         let payload = codec::open(FRAME_KIND, version, &self.buffer[..length]);
         let head = |(rest, rule)| BackupFrame::Head(BackupHead { rule, ..rest });
+        let with_missing = |(mut frame, missing): (BackupFrame, MissingVolumes)| {
+            if let BackupFrame::End(end) = &mut frame {
+                end.missing = missing;
+            }
+            frame
+        };
         let frame = match version {
+            WITH_HISTORY => payload.and_then(codec::decode).map(with_missing).ok(),
             HEAD_WITH_RULE => payload.and_then(codec::decode).map(head).ok(),
             _ => payload.and_then(codec::decode).ok(),
         };
@@ -220,9 +252,16 @@ impl FrameDecoder {
 mod tests {
     use super::*;
 
-    fn frames() -> [BackupFrame; 3] {
+    fn frames() -> [BackupFrame; 4] {
+        let volume =
+            BackupFrame::Volume { shard: ShardId(1), number: 2, hash: 3, bytes: "4".into() };
         let pages = vec![(Bytes::from("key"), Bytes::from("page"))];
-        [BackupFrame::Pages(pages), BackupFrame::Idle, BackupFrame::Failure("gone".to_owned())]
+        [
+            BackupFrame::Pages(pages),
+            volume,
+            BackupFrame::Idle,
+            BackupFrame::Failure("gone".to_owned()),
+        ]
     }
 
     fn encoded() -> Vec<u8> {
@@ -253,7 +292,7 @@ mod tests {
         for bit in 0..encoded().len() * 8 {
             let mut bytes = encoded();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let whole = decode(&bytes, 7).is_ok_and(|frames| frames.len() == 3);
+            let whole = decode(&bytes, 7).is_ok_and(|frames| frames.len() == 4);
             assert!(!whole, "bit {bit}");
         }
     }

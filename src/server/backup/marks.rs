@@ -68,6 +68,7 @@ impl MarkMaker {
             schema,
             access: source.parts.access.mark(),
             shards: ends,
+            missing: Default::default(),
         })
     }
 }

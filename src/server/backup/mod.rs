@@ -1,4 +1,4 @@
-//! A node's side of a backup: a stream of its checkpoints, its log and *marks*.
+//! A node's side of a backup: a stream of its checkpoints, its volumes, its log and *marks*.
 //!
 //! A mark names one index for each shard. The state at those indexes has every change that was
 //! acknowledged before the mark's `from`, and none that was proposed after its `to`. The shards of
@@ -7,12 +7,15 @@
 
 mod frame;
 mod marks;
+mod missing;
 mod reported;
 mod source;
 mod stream;
+mod volumes;
 
 pub(crate) use frame::FRAME_TRAILER_BYTES;
 pub use frame::{BackupFrame, BackupHead, BackupMark, FrameDecoder, FrameFault, ShardEnd};
+pub(crate) use missing::MissingVolumes;
 pub(crate) use reported::{DUE_FILE, STORED_FILE};
 pub use source::BackupSource;
 pub(crate) use source::{BackupError, BackupParts, BackupRequest, EVERY_MS_MAX, EVERY_MS_MIN};

@@ -132,6 +132,7 @@ impl BackupSource {
                 self.require_room(shard).await?;
                 let current = shard.group().checkpoints().current();
                 page_bytes += current.map_or(0, |(_, header)| header.page_bytes);
+                page_bytes += shard.replica().read().ledger.history().figures().bytes;
             }
         }
         let mut marks = MarkMaker::new(self);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::marks::MarkMaker;
+use super::volumes::BaseVolumes;
 use super::{BackupError, BackupFrame, BackupHead, BackupMark, BackupSource, ShardEnd};
 use crate::server::ledger::{LogIndex, PageKey};
 use crate::server::raft::LogPin;
@@ -34,6 +35,8 @@ enum StreamStage {
     Checkpoint,
     /// Send the pages of the last pinned checkpoint, after this key.
     Pages(PinnedCheckpoint, Option<PageKey>),
+    /// Send the volumes that the pages have listed.
+    Volumes,
     MakeMark,
     /// Send the entries up to this mark, and then the mark.
     Entries(BackupMark),
@@ -45,6 +48,7 @@ pub(crate) struct BackupStream {
     source: Arc<BackupSource>,
     stage: StreamStage,
     marks: MarkMaker,
+    volumes: BaseVolumes,
     /// The last index that the reader has of each shard, and the pin that retains the log after it.
     /// During a base, only the shards whose pages have begun have these.
     sent: Vec<LogIndex>,
@@ -67,8 +71,19 @@ impl BackupStream {
         follows: bool,
     ) -> BackupStream {
         let (sent, stage) = (head.after.clone().unwrap_or_default(), StreamStage::Head(head));
-        let last_round = None;
-        BackupStream { source, stage, marks, sent, pins, follows, last_round, base_permit, _permit }
+        let (last_round, volumes) = (None, BaseVolumes::default());
+        BackupStream {
+            source,
+            stage,
+            marks,
+            volumes,
+            sent,
+            pins,
+            follows,
+            last_round,
+            base_permit,
+            _permit,
+        }
     }
 
     /// Returns the next frame, or `None` after the last. An error ends the stream.
@@ -78,6 +93,10 @@ impl BackupStream {
                 StreamStage::Head(head) => (StreamStage::Checkpoint, Some(BackupFrame::Head(head))),
                 StreamStage::Checkpoint => self.pin_checkpoint().await?,
                 StreamStage::Pages(pinned, after) => self.read_pages(pinned, after).await?,
+                StreamStage::Volumes => match self.volumes.next_frame(&self.source).await {
+                    None => (StreamStage::MakeMark, None),
+                    volume => (StreamStage::Volumes, volume),
+                },
                 StreamStage::MakeMark => (StreamStage::Entries(self.make_mark().await?), None),
                 StreamStage::Entries(mark) => match self.read_entries(&mark).await? {
                     Some(entries) => (StreamStage::Entries(mark), Some(entries)),
@@ -94,7 +113,7 @@ impl BackupStream {
 
     async fn pin_checkpoint(&mut self) -> Result<(StreamStage, Option<BackupFrame>), BackupError> {
         let Some(handle) = self.source.shards().get(self.sent.len()) else {
-            return Ok((StreamStage::MakeMark, None));
+            return Ok((StreamStage::Volumes, None));
         };
         self.source.require_room(handle).await?;
         let (group, shard) = (handle.group(), handle.shard());
@@ -113,13 +132,14 @@ impl BackupStream {
     }
 
     async fn read_pages(
-        &self,
+        &mut self,
         pinned: PinnedCheckpoint,
         after: Option<PageKey>,
     ) -> Result<(StreamStage, Option<BackupFrame>), BackupError> {
-        let group = self.source.shards()[self.sent.len() - 1].group();
-        let pages = group.throttled(pinned.read_chunk(after, FRAME_BYTES)).await;
+        let handle = &self.source.shards()[self.sent.len() - 1];
+        let pages = handle.group().throttled(pinned.read_chunk(after, FRAME_BYTES)).await;
         let pages = pages.map_err(io::Error::from)?;
+        pages.iter().for_each(|(key, page)| self.volumes.see(handle.shard(), key, page));
         let Some((last, _)) = pages.last() else { return Ok((StreamStage::Checkpoint, None)) };
         let stage = StreamStage::Pages(pinned, Some(last.clone()));
         let pages = pages.into_iter().map(|(key, page)| (key.0.into(), page.into()));
@@ -136,12 +156,13 @@ impl BackupStream {
             }
         }
         self.last_round = Some((runtime::now(), round));
+        let missing = self.volumes.take_missing(&self.source);
         let mut attempts = if self.base_permit.is_some() { BASE_MARK_ATTEMPTS } else { 1 };
         loop {
             let mark = self.marks.make(&self.source, &self.sent).await?;
             attempts -= 1;
             if mark.unconfirmed.is_empty() || attempts == 0 {
-                return Ok(mark);
+                return Ok(BackupMark { missing, ..mark });
             }
         }
     }

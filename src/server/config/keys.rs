@@ -111,8 +111,8 @@ keys! {
         /// How long an idempotency key is remembered after the longest possible lifetime of its
         /// hold. A client that retries later may buy twice.
         receipt_retention_ms: u64 = DAY_MS, integer(MINUTE_MS, 366 * DAY_MS);
-        /// How long a sold hold is kept and can be returned. At least `receipt_retention_ms`.
-        /// `holdfast cluster limits` changes it in a running cluster.
+        /// How long a sale stays in memory, before it is filed or, without history, forgotten. At
+        /// least `receipt_retention_ms`. `holdfast cluster limits` changes it in a running cluster.
         sold_retention_ms: u64 = 90 * DAY_MS, integer(MINUTE_MS, 3660 * DAY_MS);
     }
 

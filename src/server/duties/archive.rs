@@ -3,8 +3,8 @@
 //! A search is repeated by a new leader, in each hour of ledger time, and under a new retention.
 //! It keeps nothing but its position, and the ledger checks each row again.
 //!
-//! With history, each command makes a file. Rows are therefore gathered, and the last few wait until
-//! one of them is overdue.
+//! With history, each command makes a file. Rows are therefore gathered, and the last few wait
+//! until one of them is overdue.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -72,8 +72,10 @@ impl HistoryKeeper {
         }
     }
 
+    /// The time of the last entry would skip the minutes, and the volumes, of every quiet night.
     fn minute(&self) -> u64 {
-        self.shard.replica().read().ledger.now().0 / 60_000
+        let state = self.shard.replica().read();
+        state.time().unwrap_or(state.ledger.now()).0 / 60_000
     }
 
     fn due_for_check(&self, minute: u64) -> Vec<VolumeName> {
@@ -96,6 +98,7 @@ impl HistoryKeeper {
                     runtime::yield_now().await;
                     continue;
                 };
+                self.files.note_obtained(name);
                 if let Err(error) = self.files.receive(volume).await {
                     tracing::debug!(%error, "cannot store a volume");
                     break;

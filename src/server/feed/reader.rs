@@ -19,7 +19,7 @@ use super::scan::{EventEncoder, EventScanner, ScanOutcome, ScanRequest};
 use crate::server::ledger::events::{EventCursor, EventPosition};
 use crate::server::ledger::{NodeId, ROSTER_SHARD, ShardId};
 use crate::server::planted::{Fault, planted};
-use crate::server::routing::Router;
+use crate::server::routing::{HistoryReader, Router};
 use crate::server::runtime::{self, Instant};
 use crate::server::storage::Identity;
 use crate::server::storage::events::{EventFigures, EventStore};
@@ -79,6 +79,11 @@ impl EventFeed {
             served: AtomicU64::new(0),
             expired: AtomicU64::new(0),
         }))
+    }
+
+    /// Returns the history of the same node, for a wrapper that passes only the feed on.
+    pub(crate) fn history(&self) -> HistoryReader {
+        HistoryReader(Arc::clone(&self.peers.router))
     }
 
     pub(crate) fn store(&self) -> &Arc<EventStore> {

@@ -43,6 +43,7 @@ pub(crate) use access::browser::host_name;
 pub(crate) use admin::bodies::AdoptBody;
 pub(crate) use events::bodies::encode_event;
 pub(crate) use health::alerts::AlertKind;
+pub(crate) use health::history::HistoryReport;
 pub(crate) use health::lifecycle::ServiceStage;
 pub(crate) use health::reasons as unready;
 pub(crate) use health::tenants::TENANTS_SHOWN_MAX;

@@ -240,6 +240,10 @@ routes! {
         => orders::book::{put, put_doc};
     AdjustItems POST "/v1/adjustments" adjust_items Tenant(CONFIGURE)
         => items::joint_adjustment::{run, run_doc};
+    ReadHistory GET "/admin/v1/history" read_history Cluster(READ)
+        => admin::history::{read, read_doc};
+    GiveUpVolume DELETE "/admin/v1/history/{shard}/{volume}" give_up_volume Cluster(OPERATE)
+        => admin::history::{give_up, give_up_doc};
     Docs GET "/docs" docs Public => openapi::page::{read, read_doc};
 }
 

@@ -60,6 +60,8 @@ mod version_6;
 #[cfg(test)]
 mod version_7;
 #[cfg(test)]
+pub(crate) mod volumes;
+#[cfg(test)]
 mod waiting;
 #[cfg(test)]
 mod waiting_model;

@@ -8,6 +8,7 @@ use super::cluster_change::{
     StartedOperation,
 };
 use super::coordinator::Coordinator;
+use super::history::last_copy_warning;
 use super::member_rpc::{MemberRequest, MemberResponse};
 use super::operation::{begin, cancel};
 use super::preflight::{may_lead, plan};
@@ -56,7 +57,11 @@ impl Coordinator {
                 Some(id) => Ok((Some(id), ClusterChangePlan::default())),
                 None => Ok((None, plan(&change, view)?)),
             };
-            let ((runs, plan), view, now) = self.check(deadline, check).await?;
+            let ((runs, mut plan), view, now) = self.check(deadline, check).await?;
+            if let ClusterChange::Remove { node, .. } | ClusterChange::Replace { node, .. } = change
+            {
+                plan.warnings.extend(last_copy_warning(&self.router, node, &view));
+            }
             if let Some(id) = runs {
                 let running = StartedOperation { id, plan, token: None, sight: view };
                 return Ok(ClusterChangeOutcome::Begun(Box::new(running)));

@@ -7,6 +7,7 @@ mod admission;
 mod cluster_change;
 mod coordinator;
 mod execution;
+mod history;
 mod member_rpc;
 mod operation;
 mod preemption;

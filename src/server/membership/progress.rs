@@ -132,7 +132,12 @@ pub fn progress(operation: &NodeOperation, view: &ClusterView) -> Vec<StepView> 
         let (done, detail) = if past {
             (true, String::new())
         } else if place == at && !operation.state.has_ended() {
-            step_status(*step, operation, view)
+            let may_wait = *step == OperationStep::CatchUp || removes_next(operation);
+            match step_status(*step, operation, view) {
+                // Only the leader of shard 0 checks the history, and notes what it waits for.
+                (true, _) if may_wait => (operation.note.is_empty(), operation.note.clone()),
+                status => status,
+            }
         } else {
             (false, String::new())
         };

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 
 use super::admission::{drop_stale_replacement, expire_invitations};
 use super::coordinator::Coordinator;
+use super::history::HistoryWait;
 use super::member_rpc::member_spec;
 use super::preflight::check_queued;
 use super::progress::{enter_step, leaver, next_step, removes_next, step_status};
@@ -62,6 +63,7 @@ pub struct Reconciler {
     driven_at: Option<Instant>,
     targets: ReplicationTargets,
     readers_need: Option<ReadersCheck>,
+    history: HistoryWait,
     /// The last log message, kept to suppress repeats.
     last_logged: String,
     /// The last [`Reconciler::inputs`] that called for nothing.
@@ -178,6 +180,7 @@ impl Reconciler {
             driven_at,
             targets,
             readers_need: None,
+            history: HistoryWait::default(),
             last_logged,
             settled,
         }
@@ -409,12 +412,20 @@ impl Reconciler {
             self.log_once(format!("operation {id} ({kind:?}, {:?}): {detail}", operation.step));
             return None;
         }
+        let router = &self.coordinator.router;
+        if let Some(lack) = self.history.obstacle(router, (id, &operation), &view).await {
+            // Any node shows the note as the step's progress.
+            let waiting = roster.operations.get_mut(&id).filter(|it| it.note != lack)?;
+            waiting.note = lack;
+            return Some(roster);
+        }
         if let Some(readers_need) = self.readers_need.as_ref().filter(|_| removes_next(&operation))
             && view.is_alive(leaver(&operation))
             && readers_need(id, leaver(&operation)).await
         {
             self.log_once(format!("operation {id} waits for webhooks and readers of events"));
-            return None;
+            roster.operations.get_mut(&id).filter(|it| !it.note.is_empty())?.note.clear();
+            return Some(roster);
         }
         let step = next_step(operation.kind, operation.step);
         tracing::info!(operation = id, kind = ?operation.kind, ?step, "operation advanced");

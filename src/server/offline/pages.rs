@@ -1,11 +1,42 @@
 //! Reads a page database from a private copy.
 
+use crate::server::ledger::history::VolumeName;
 use crate::server::ledger::{Ledger, ShardId, Turn};
-use crate::server::storage::Identity;
-use crate::server::storage::pages::{PageError, PageStore, SledPages};
+use crate::server::storage::pages::{AtRest, PageError, PageStore, SledPages};
+use crate::server::storage::{CheckpointHeader, Identity};
 
 /// Bytes read in one step.
 const CHUNK_BYTES: usize = 4 << 20;
+
+/// Returns the shard's databases that have a valid header, the newest first.
+pub(super) fn closed_databases(
+    store: &SledPages,
+    shard: ShardId,
+    identity: &Identity,
+) -> Vec<(Turn, CheckpointHeader)> {
+    let mut databases = Vec::new();
+    for turn in [Turn::A, Turn::B] {
+        let Ok(AtRest::Closed { header }) = store.look(turn) else { continue };
+        let Ok(header) = CheckpointHeader::open(&header) else { continue };
+        if identity.origin(shard).differs(&header.origin).is_none() {
+            databases.push((turn, header));
+        }
+    }
+    databases.sort_by_key(|(_, header)| std::cmp::Reverse(header.sequence));
+    databases
+}
+
+/// Reads only the list of volumes, which needs little memory.
+pub(super) fn listed_volumes(store: &SledPages, turn: Turn) -> Result<Vec<VolumeName>, PageError> {
+    let (mut reader, mut after) = (store.read(turn)?, VolumeName::before_pages());
+    let mut names = Vec::new();
+    loop {
+        let mut chunk = reader.read(Some(&after), CHUNK_BYTES)?;
+        names.extend(chunk.iter().flat_map(|(key, page)| VolumeName::on_page(key, page)));
+        let Some((last, _)) = chunk.pop() else { return Ok(names) };
+        after = last;
+    }
+}
 
 /// Loads the ledger in one database, without checking its digest.
 pub(super) fn load_ledger(

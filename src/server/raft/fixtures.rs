@@ -19,12 +19,15 @@ use super::group::start::{LoadedState, StartError, StartOptions, prepare, start_
 use super::network::directory::PeerDirectory;
 use super::replica::Replica;
 use super::replica::state_machine::StateMachine;
+use crate::server::ledger::history::HISTORY_MS_MAX;
+use crate::server::ledger::tests::volumes::set_history;
 use crate::server::ledger::{
-    Command, Define, Definition, ItemName, LeaderId, Ledger, LogIndex, NodeId, SchemaRange,
-    SchemaVersion, Settings, ShardId, UnixMs,
+    Answer, Command, Confirm, Define, Definition, HoldId, ItemName, LeaderId, Ledger, LogIndex,
+    NodeId, Place, SchemaRange, SchemaVersion, Settings, ShardId, Ship, UnixMs,
 };
 use crate::server::peer::{LocalIdentity, Network, PeerId, PeerLimits};
 use crate::server::runtime;
+use crate::server::storage::history::HistoryStore;
 use crate::server::storage::pages::{PageStore, SimPages};
 use crate::server::storage::{
     CheckpointOrigin, Checkpoints, Disk, LogEntry, LogError, LogOptions, LogPosition, NodeLog,
@@ -368,13 +371,36 @@ impl Alone {
 
     /// Proposes commands directly, bypassing the gate.
     pub(crate) async fn apply(&self, commands: &[Command]) -> Applied {
+        self.apply_after(1, commands).await
+    }
+
+    /// Keeps history in `/n` of `disk`, and sells and ships one `item(1)` under the key `old`.
+    /// Returns that sale after its retention, and the command that files it.
+    pub(crate) async fn sell_until_due(&self, disk: &SimDisk) -> (HoldId, Command) {
+        let store = HistoryStore::start(disk.mount(), "/n".into(), 0).expect("its threads");
+        let replica = self.group.replica();
+        replica.history.get_or_init(|| store.shard(SHARD, &settings()));
+        replica.schema.raise(SchemaVersion::NEWEST);
+        let place = Place { name: item(1), key: "old".into(), quantity: 1, ..Place::default() };
+        let applied = self.apply(&[Command::Place(place), set_history(HISTORY_MS_MAX)]).await;
+        let Answer::Placed(placed) = &applied.answers[0] else { panic!("no hold") };
+        let hold = placed.id;
+        let confirm = Confirm { hold, tenant: "t".into(), key: "c".into(), ..Confirm::default() };
+        let ship = Ship { hold, tenant: "t".into(), shipped: None, line_count: None };
+        self.apply(&[Command::Confirm(confirm), Command::Ship(ship)]).await;
+        self.apply_after(2 * settings().sold_retention_ms, &[Command::Advance]).await;
+        let (archive, _) = replica.read().ledger.due_sales(Default::default());
+        (hold, Command::Archive(archive.expect("a due sale")))
+    }
+
+    async fn apply_after(&self, ms: u64, commands: &[Command]) -> Applied {
         let mut builder = EntryBuilder::new(64 << 10, SchemaVersion::NEWEST);
         for command in commands {
             assert!(builder.push(&packed(command.clone())));
         }
         let leader = self.group.leadership().expect("it leads").id;
         let now = self.group.replica().read().ledger.now();
-        let proposal = self.group.submit(builder.finish(UnixMs(now.0 + 1)), leader).await;
+        let proposal = self.group.submit(builder.finish(UnixMs(now.0 + ms)), leader).await;
         proposal.expect("it is proposed").await.expect("it is applied")
     }
 }

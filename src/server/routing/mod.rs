@@ -22,7 +22,7 @@ pub(crate) use directory::{SpreadLayout, item_of};
 pub use forward::FORWARD_FRAME;
 pub(crate) use forward::{COMPACT_FORWARD_FRAME, ShardEnvelope, TRACED_FORWARD_FRAME};
 pub use history::HistoryReader;
-pub(crate) use history::{HistoryConversation, VolumeHoldings};
+pub(crate) use history::{HistoryConversation, LocalHistory, PossibleCopy, VolumeHoldings};
 pub use leader_preference::LeaderPreference;
 pub use member::{MemberSpec, uuid_bytes, uuid_hex};
 pub(crate) use replies::{Positioned, Routed, ShardGroups, is_dry, is_misrouted, no_such_shard};

@@ -18,6 +18,7 @@ mod reports;
 mod status;
 #[cfg(all(test, not(feature = "sim")))]
 mod tests;
+mod volumes;
 
 pub(crate) use access::SURVEY_TIMEOUT;
 pub(crate) use carts::bundles::needs_parts;
@@ -37,7 +38,9 @@ pub(crate) use reads::cluster::ReplicaFigures;
 pub(crate) use reads::draws::DrawView;
 pub(crate) use reads::estimate::{StockEstimate, StockRequest};
 pub(crate) use reads::items::{LocalStock, shards_of};
+pub(crate) use reads::paid::SalesCheckError;
 pub(crate) use reads::sales::SalesHistory;
 pub use reports::ReportWriter;
 pub(crate) use reports::{ReportHook, ask_members};
 pub use status::{Abstention, ClockStatus, LogStatus, NodeStatus, SchemaStatus, Timers};
+pub(crate) use volumes::VolumeFate;

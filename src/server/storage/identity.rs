@@ -195,7 +195,11 @@ fn missing(disk: &dyn Disk, dir: &Path) -> io::Result<IdentityError> {
     }
     let is_data = |name: &String| {
         let holds_something = |dir: &Path| disk.list(dir).is_ok_and(|names| !names.is_empty());
-        (name == "log" && holds_something(&dir.join(name))) || name.starts_with("shard-")
+        let is_shard = |name: &String| name.starts_with("shard-");
+        let holds_shards = |dir: &Path| disk.list(dir).is_ok_and(|it| it.iter().any(is_shard));
+        (name == "log" && holds_something(&dir.join(name)))
+            || (name == super::history::HISTORY_DIR && holds_shards(&dir.join(name)))
+            || is_shard(name)
     };
     Ok(names.into_iter().find(is_data).map_or(IdentityError::NotInitialised, IdentityError::Lost))
 }

@@ -4,7 +4,7 @@
 //! Most cases share one cluster, in which each has a tenant of its own. They run here through a
 //! follower. A drill repeats them on the leader and in batches.
 
-mod clerk;
+pub(crate) mod clerk;
 mod features;
 mod lasting;
 mod refusals;

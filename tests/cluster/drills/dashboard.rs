@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use crate::access::{OPERATOR, call, id_of, secured, shop, token};
 use crate::catalog::{count, import, sell};
 use crate::harness::{Browser, Buying, Fleet, Plan, SOON, seed, verb_path, wait_for};
+use crate::history::{self, OldShop};
 use crate::movements::adjust;
 use crate::{draw, sales};
 
@@ -426,6 +427,22 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
     assert!(text.contains("3 units, 2 shipped.") && !text.contains("To ship:"), "{text}");
     open(&browser, &fleet, "item/ticket").await;
     browser.sees("Shipping\nnot needed").await;
+}
+
+#[tokio::test]
+async fn support_finds_an_order_of_nine_years_ago() {
+    let Some(shop) = OldShop::filed(history::plan(1), 1).await else { return };
+    let Some(browser) = Browser::start().await else { return };
+    let id = shop.orders[0]["id"].as_str().expect("an id");
+    let sold = "Sold: the buyer has 2 units, all shipped.";
+    for (address, expected) in
+        [("order/o0", sold), ("buyer/ann", "1 hold over all items"), (&format!("order/{id}"), sold)]
+    {
+        open(&browser, &shop.fleet, address).await;
+        browser.sees(expected).await;
+        check_view(&browser).await;
+    }
+    assert_eq!(shop.records(1).await, 0, "the dashboard has recalled the order");
 }
 
 #[tokio::test]

@@ -11,7 +11,9 @@ use crate::workload::year::Chore::{
     Recount, RefundLate, RefundUnplaced, Sell, SellAfterWait, SellCart, SellFromEither, SellOrder,
     Ship, ShipCart, ShipOrder, TakeBack, TakeBackOrder,
 };
-use crate::workload::year::Good::{self, Cup, GiftSet, Mug, Night, Print, Seat};
+use crate::workload::year::Good::{
+    self, Cup, FarCup, GiftSet, Lamp, Mug, Night, Print, Seat, Voucher,
+};
 use crate::workload::year::{BACKUP_AGE, DAY, PaidSales, Year};
 
 /// The hours of trade after the opening, and the fires. The opening day's records are compacted
@@ -69,16 +71,21 @@ const ONE_SHARD_CHORES: [(Chore, usize); 7] = [
     (Deliver, 1),
 ];
 
-async fn keeps_its_laws(plan: Plan) {
+async fn keeps_its_laws(plan: Plan, goods: &[Good]) {
     let day = CHORES.iter().chain(ONE_SHARD_CHORES.iter().filter(|_| plan.shards == 1));
-    let chores: Vec<_> = day.flat_map(|&(chore, times)| vec![chore; times]).collect();
-    let Some(mut year) = Box::pin(Year::open(plan, &Good::ALL)).await else { return };
+    let mut chores: Vec<_> = day.flat_map(|&(chore, times)| vec![chore; times]).collect();
+    let Some(mut year) = Box::pin(Year::open(plan, goods)).await else { return };
+    // With history, a bundle leaves memory only together with its parts.
+    chores.retain(|chore| *chore != CancelOrphans || !year.has_history());
     year.work(&[Sell, SellCart, SellCart, SellOrder, Deliver].repeat(5)).await;
     year.trade(&chores).await;
     let mut quiet_days = QUIET_DAYS.into_iter().peekable();
     for (hour, fire) in CALENDAR {
         while let Some(day) = quiet_days.next_if(|day| day * DAY < hour) {
-            Box::pin(year.await_transfer()).await;
+            // An order that has only expired is not filed, so its retention limits the payment.
+            if day == QUIET_DAYS[0] || !year.has_history() {
+                Box::pin(year.await_transfer()).await;
+            }
             year.jump_to(day * DAY).await;
         }
         year.jump_to(hour - fire.map_or(0, |_| BACKUP_AGE)).await;
@@ -93,14 +100,21 @@ async fn keeps_its_laws(plan: Plan) {
 
 #[tokio::test]
 async fn record_stays_true_for_a_year_on_one_shard() {
-    Box::pin(keeps_its_laws(Plan::new(1, 1))).await;
+    Box::pin(keeps_its_laws(Plan::new(1, 1), &Good::ALL)).await;
 }
 
 #[tokio::test]
 async fn record_stays_true_for_a_year_on_four_shards() {
     let mut plan = crate::workload::plan();
     plan.shards = 4;
-    Box::pin(keeps_its_laws(plan)).await;
+    Box::pin(keeps_its_laws(plan, &Good::ALL)).await;
+}
+
+/// The items that are left out would keep most orders in memory.
+#[tokio::test]
+async fn record_stays_true_for_a_year_with_history_and_a_retention_of_two_days() {
+    let goods = [Mug, Cup, FarCup, Lamp, Seat, Voucher, GiftSet];
+    Box::pin(keeps_its_laws(crate::history::plan(3), &goods)).await;
 }
 
 /// Items, the chores at some hours, and the words of the law that they break.

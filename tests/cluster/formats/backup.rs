@@ -27,7 +27,9 @@ const ROUNDS: u32 = 3;
 /// The sample of the bytes that only a restored cluster writes.
 const REOPENED: &str = "backup-v8-reopened";
 /// The private key of `backup-v7-age`, after its prefix.
-const SAMPLE_KEY: &str = "1CCTC4QQTK9GUX79CZXFYWUX2SY495RDRXNU5NAWQSK5AP99TZ3XQ37925Q";
+pub(crate) const SAMPLE_KEY: &str = "1CCTC4QQTK9GUX79CZXFYWUX2SY495RDRXNU5NAWQSK5AP99TZ3XQ37925Q";
+pub(crate) const SAMPLE_PUBLIC_KEY: &str =
+    "age1hal65azc9qguq6x9uq2vd8st6cte02c3kkgw5kjltdd0ljlzdqzq7996vj";
 
 /// Writes a spread item with regions, a transfer, a cart across shards and another tenant's sale.
 pub(super) async fn add_spread_records(fleet: &Fleet, round: u32) {
@@ -89,7 +91,9 @@ async fn read_back(fleet: &Fleet) -> Value {
 }
 
 async fn make(name: &str) {
-    let fleet = start_sample(Plan::new(1, SHARDS), SHARDS, super::NEWEST).await;
+    // A later checkpoint would purge the entries of the log file.
+    let plan = Plan::new(1, SHARDS).set("checkpoint.interval_ms", 600_000);
+    let fleet = start_sample(plan, SHARDS, super::NEWEST).await;
     let mut tokens = Vec::new();
     for round in 0..ROUNDS {
         add_version_4_records(&fleet, round).await;

@@ -70,14 +70,19 @@ pub(crate) fn finish(command: &mut Command) -> Finished {
 
 /// Wraps a [`command`] so that it runs under a soft and a hard limit of open files.
 pub(super) fn with_open_files(inner: &Command, (soft, hard): (u32, u32)) -> Command {
-    let mut shell = Command::new("sh");
-    shell.args(["-c", &format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$@\""), "sh"]);
-    shell.arg(inner.get_program()).args(inner.get_args());
+    let script = format!("ulimit -Sn {soft} && ulimit -Hn {hard} && exec \"$@\"");
+    wrapped(inner, &["sh", "-c", &script, "sh"].map(str::to_owned))
+}
+
+/// Appends a [`command`] to the command line of another program, which runs it.
+pub(super) fn wrapped(inner: &Command, wrapper: &[String]) -> Command {
+    let mut outer = Command::new(&wrapper[0]);
+    outer.args(&wrapper[1..]).arg(inner.get_program()).args(inner.get_args());
     for (name, value) in inner.get_envs() {
         match value {
-            Some(value) => shell.env(name, value),
-            None => shell.env_remove(name),
+            Some(value) => outer.env(name, value),
+            None => outer.env_remove(name),
         };
     }
-    shell
+    outer
 }

@@ -193,6 +193,12 @@ impl Fleet {
         self.places[id - 1].dir.join("data")
     }
 
+    /// Returns the data directory that [`Fleet::set_on`] has chosen, or else the usual one.
+    pub(crate) fn served_dir(&self, id: usize) -> PathBuf {
+        let set = self.places[id - 1].set.iter().rfind(|(key, _)| key == "node.data_dir");
+        set.map_or_else(|| self.data_dir(id), |(_, dir)| dir.into())
+    }
+
     pub(crate) fn http(&self, id: usize) -> SocketAddr {
         self.places[id - 1].http
     }
@@ -287,6 +293,11 @@ impl Fleet {
 
     /// Starts one node's process with extra arguments.
     pub(crate) fn start_node_with(&mut self, id: usize, more: &[String]) {
+        self.start_node_under(id, &[], more);
+    }
+
+    /// As [`Fleet::start_node_with`], behind the command line of a program that becomes the node.
+    pub(crate) fn start_node_under(&mut self, id: usize, wrapper: &[String], more: &[String]) {
         let mut arguments = self.serve_arguments(id);
         arguments.extend_from_slice(more);
         let place = &mut self.places[id - 1];
@@ -296,6 +307,9 @@ impl Fleet {
         let mut serve = command_of(&place.binary, &arguments);
         if let Some(limits) = place.open_files {
             serve = super::command::with_open_files(&serve, limits);
+        }
+        if !wrapper.is_empty() {
+            serve = super::command::wrapped(&serve, wrapper);
         }
         serve.envs(place.environment.iter().cloned());
         place.child = Some(NodeProcess::spawn(&mut serve, &place.dir).expect("the binary starts"));

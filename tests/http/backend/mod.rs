@@ -11,8 +11,8 @@ use axum::{Router, http};
 use futures_util::future::BoxFuture;
 use holdfast::server::http::{HttpState, Limits, router};
 use holdfast::server::ledger::{
-    Answer, Command, CommitPoint, LeaderId, Ledger, LinesEnded, LogIndex, NodeId, SchemaVersion,
-    Settings, ShardId, UnixMs,
+    Answer, Command, CommitPoint, HoldId, LeaderId, Ledger, LinesEnded, LogIndex, NodeId,
+    SchemaVersion, Settings, ShardId, UnixMs,
 };
 use holdfast::server::raft::{EntryBuilder, PackedCommand, packed};
 use holdfast::server::routing::MemberSpec;
@@ -128,6 +128,15 @@ impl LedgerBackend {
         let (cart, tenant) = (id.parse().expect("a hold's id"), "default".to_owned());
         let last = LinesEnded { shard: ShardId(0), cart, tenant };
         self.state().apply(&packed(Command::LinesEnded(last)));
+    }
+
+    /// Does a leader's duty for a sale that has outlived its hour: forgets it if it is due.
+    pub fn archive(&self, id: &str) {
+        let HoldId { home, item, bucket, slot, sequence, .. } = id.parse().expect("a hold's id");
+        let bucket = serde_json::json!({"home": home, "item": item, "bucket": bucket});
+        let archive = serde_json::json!({"shard": 0, "sales": [[bucket, slot, sequence]]});
+        let archive = serde_json::from_value(archive).expect("a command");
+        self.state().apply(&packed(Command::Archive(archive)));
     }
 
     /// Answers the next request with this outcome, without applying it.

@@ -33,7 +33,7 @@ pub struct PutItem {
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub hold: Option<HoldRules>,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as its record is kept: 90 days by default.
+    /// long as it is within the retention: 90 days by default.
     ///
     /// Warning: placements without `buyer` are not counted together, so they bypass the limit. Set
     /// `buyer_required` to refuse them.
@@ -190,7 +190,7 @@ pub struct Item {
     /// The rules for holds placed from now on.
     pub hold: HoldRules,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as its record is kept: 90 days by default.
+    /// long as it is within the retention: 90 days by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub limit_per_buyer: Option<u64>,

@@ -202,7 +202,7 @@ kinds! {
          Nothing was done.";
     NotFound "not-found" 404 "The resource was not found." false false
         "There is no such path, item, region, hold or page, or it belongs to another tenant. An \
-         ended hold remains readable for the retention period.";
+         ended hold remains readable for the retention period, and a filed sale for the history.";
     MethodNotAllowed "method-not-allowed" 405 "The method is not allowed." false false
         "The path does not support this method. The `Allow` header lists the methods it supports.";
     BodyTimeout "body-timeout" 408 "The request body timed out." true true

@@ -158,7 +158,7 @@ impl StreamCutter<'_> {
             let is_idle = self.job.waiting.get() == 0;
             if let BackupFrame::Head(head) = &frame {
                 self.query.cluster_id = Some(head.cluster_id);
-            } else if let BackupFrame::Pages(_) = &frame {
+            } else if let BackupFrame::Pages(_) | BackupFrame::Volume { .. } = &frame {
                 run.bar.set_message(format!("received {}", size(stream.received_bytes())));
             } else if is_idle && let BackupFrame::Mark(mark) = &frame {
                 run.bar.set_message(format!("following the log at {}", Timestamp(mark.to.0)));

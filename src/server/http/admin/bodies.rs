@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use crate::api;
 use crate::server::http::health::alerts::NodeAlert;
+use crate::server::http::health::history::HistoryReport;
 use crate::server::http::health::restore::RestoreHealth;
 use crate::server::http::health::tenants::TenantHealth;
 use crate::server::ledger::HomeRule;
@@ -87,6 +88,9 @@ pub(crate) struct ClusterBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub retained_records: Option<u64>,
+    /// This node's files of each shard that has filed sales; absent if none has.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<HistoryReport>,
     /// The first 32 tenants that have items, by name; absent if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tenants: Vec<TenantHealth>,

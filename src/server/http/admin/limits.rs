@@ -1,4 +1,6 @@
-//! The limits of every shard: its items, and the retention of its sales.
+//! The limits of every shard: its items, and the retention and history of its sales.
+
+use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -14,8 +16,12 @@ use crate::server::http::request::HttpCall;
 use crate::server::http::response::{self, HandlerResult};
 use crate::server::http::state::HttpState;
 use crate::server::ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity};
-use crate::server::ledger::{Command, Homes, LimitChange, SchemaVersion, SetLimits, ShardId};
+use crate::server::ledger::history::HISTORY_MS_MAX;
+use crate::server::ledger::{Command, ItemName, LimitChange, SchemaVersion, SetLimits, ShardId};
 use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
+
+/// The most items that a response names for one effect.
+const NAMED_MAX: usize = 20;
 
 /// The limits of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -24,13 +30,47 @@ pub(crate) struct ClusterLimits {
     items_per_shard: u64,
     /// The shortest retention of any shard.
     sold_retention_ms: u64,
+    /// The shortest history of any shard; 0 if old sales are forgotten instead of filed.
+    #[schema(required = false)]
+    history_ms: u64,
     /// After a change of the retention: the sales that are older, and are forgotten for good.
     #[serde(skip_serializing_if = "Option::is_none")]
     sales_to_forget: Option<u64>,
+    /// After a change of the retention: the sales that are older, and move into the history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sales_to_file: Option<u64>,
+    /// After a change of the history: the filed rows that are older, and are forgotten for good.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    filed_to_forget: Option<u64>,
+    /// The items whose `limit_per_buyer` the new retention applies to a shorter time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    limited: Option<AffectedItems>,
+    /// The items with unshipped sales that are past the new retention, and so count as shipped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    unshipped: Option<AffectedItems>,
     /// The shards that did not confirm a change. Repeat the request.
     missing: Vec<u16>,
     /// Each shard, from this node's replica.
     shards: Vec<ShardUsage>,
+}
+
+/// Items that may need a `sold_retention_ms` of their own.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct AffectedItems {
+    /// Up to 20 of them, each as `tenant/item`. A tenant's name has no `/`.
+    items: Vec<String>,
+    /// Whether there are further ones.
+    has_more: bool,
+}
+
+impl AffectedItems {
+    fn of(names: &BTreeSet<ItemName>) -> Option<AffectedItems> {
+        let items = names.iter().take(NAMED_MAX).map(|it| format!("{}/{}", it.tenant, it.item));
+        let has_more = names.len() > NAMED_MAX;
+        (!names.is_empty()).then(|| AffectedItems { items: items.collect(), has_more })
+    }
 }
 
 /// A shard's limits and its use of them.
@@ -45,10 +85,22 @@ pub(crate) struct ShardUsage {
     /// It creates no item while it has so many. With `--shop`, this is the limit times the shards.
     #[schema(required = false)]
     items_max: u64,
-    /// The sold holds that it remembers.
+    /// The sold holds that it has in memory.
     sales: u64,
-    /// How long it remembers a sale.
+    /// How long it keeps a sale in memory.
     sold_retention_ms: u64,
+    /// The age up to which it keeps a filed sale; 0 without history.
+    #[schema(required = false)]
+    history_ms: u64,
+    /// Its filed rows. A row is an order with its lines, a single hold, or some adjustments.
+    #[schema(required = false)]
+    filed: u64,
+    /// The files that hold them.
+    #[schema(required = false)]
+    volumes: u64,
+    /// The size of those files on each node, without their index.
+    #[schema(required = false)]
+    history_bytes: u64,
 }
 
 /// New limits for every shard. An omitted one stays as it is.
@@ -58,21 +110,21 @@ pub(crate) struct PutLimits {
     /// The most items of a shard. A limit below the present number deletes none.
     #[schema(minimum = 1, maximum = 16_000_000)]
     items_per_shard: Option<u64>,
-    /// How long a sale is remembered; at least `cluster.receipt_retention_ms`. A forgotten sale
-    /// cannot be returned, and no longer counts against `limit_per_buyer`.
+    /// How long a sale stays in memory and counts against `limit_per_buyer`; at least
+    /// `cluster.receipt_retention_ms`. It is then filed, or without history forgotten.
     #[schema(minimum = 1, maximum = 316_224_000_000_u64)]
     sold_retention_ms: Option<u64>,
+    /// The age up to which a filed sale is found and can be returned; 0 ends the history. Older
+    /// ones are forgotten for good. Needs schema version 8, and `--shop` or a single shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(minimum = 0, maximum = 3_162_240_000_000_u64)]
+    history_ms: Option<u64>,
 }
 
 /// `GET /admin/v1/limits`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    response::ok(&ClusterLimits::of(
-        state.homes()?,
-        &capacities(state)?,
-        LimitChange::default(),
-        &[],
-    ))
+    response::ok(&ClusterLimits::of(state, &capacities(state)?, LimitChange::default(), &[]))
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
@@ -88,13 +140,17 @@ pub(crate) fn read_doc() -> RouteDoc {
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let is_dry_run = call.query(&["dry_run"])?.flag("dry_run")?;
     let (mut fields, shards) = (call.fields()?, capacities(state)?);
-    if !fields.has("items_per_shard") && !fields.has("sold_retention_ms") {
-        fields.reject("items_per_shard", "or `sold_retention_ms` is needed");
+    if !fields.has("items_per_shard")
+        && !fields.has("sold_retention_ms")
+        && !fields.has("history_ms")
+    {
+        fields.reject("items_per_shard", "or `sold_retention_ms` or `history_ms` is needed");
     }
     let least_ms = shards.first().map_or(1, |(_, shard)| shard.sold_retention_ms_min);
     let request = PutLimits {
         items_per_shard: fields.integer("items_per_shard", 1, ITEMS_PER_SHARD_MAX),
         sold_retention_ms: fields.integer("sold_retention_ms", 1, SOLD_RETENTION_MS_MAX),
+        history_ms: fields.integer("history_ms", 0, HISTORY_MS_MAX),
     };
     if request.sold_retention_ms.is_some_and(|ms| ms < least_ms) {
         let hours = least_ms as f64 / 3_600_000.0;
@@ -103,14 +159,24 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
     fields.finish()?;
     state.require_schema("a change of the limits", SchemaVersion::SIXTH, call.deadline()?).await?;
-    let PutLimits { items_per_shard: items_max, sold_retention_ms } = request;
-    let change = LimitChange { items_max, sold_retention_ms, history_ms: None };
-    let sales_to_forget =
-        sold_retention_ms.map(|ms| state.gateway.sales_older_than(ms, state.access.now()));
+    let PutLimits { items_per_shard: items_max, sold_retention_ms, history_ms } = request;
+    if history_ms.is_some_and(|ms| ms > 0) {
+        state
+            .require_one_home("History", "A longer retention keeps old sales in memory instead.")?;
+    }
+    if history_ms.is_some() {
+        state.require_schema("history", SchemaVersion::EIGHTH, call.deadline()?).await?;
+    }
+    let change = LimitChange { items_max, sold_retention_ms, history_ms };
+    let effects = state.gateway.effects_of(change, state.access.now(), NAMED_MAX + 1);
     let missing = if is_dry_run { Vec::new() } else { propose(state, call, change).await? };
     let body = ClusterLimits {
-        sales_to_forget,
-        ..ClusterLimits::of(state.node.homes(), &shards, change, &missing)
+        sales_to_forget: sold_retention_ms.and(Some(effects.forgotten)),
+        sales_to_file: sold_retention_ms.and(Some(effects.filed)),
+        filed_to_forget: history_ms.and(Some(effects.rows_forgotten)),
+        limited: AffectedItems::of(&effects.limited),
+        unshipped: AffectedItems::of(&effects.unshipped),
+        ..ClusterLimits::of(state, &shards, change, &missing)
     };
     let status = if missing.is_empty() { StatusCode::OK } else { StatusCode::ACCEPTED };
     let mut response = response::json(status, &body, &Origin::default());
@@ -163,13 +229,15 @@ fn capacities(state: &HttpState) -> Result<Vec<(ShardId, ShardCapacity)>, HttpEr
 impl ClusterLimits {
     /// Describes the shards after a change that the `missing` ones may lack.
     fn of(
-        homes: Homes,
+        state: &HttpState,
         shards: &[(ShardId, ShardCapacity)],
         change: LimitChange,
         missing: &[ShardId],
     ) -> Self {
+        let homes = state.node.homes();
         let describe = |(shard, now): &(ShardId, ShardCapacity)| {
             let new = if missing.contains(shard) { LimitChange::default() } else { change };
+            let history = state.gateway.history_figures(*shard);
             ShardUsage {
                 shard: shard.0,
                 items: now.items,
@@ -177,6 +245,10 @@ impl ClusterLimits {
                 items_max: homes.effective(new.items_max.unwrap_or(now.items_max)),
                 sales: now.sales,
                 sold_retention_ms: new.sold_retention_ms.unwrap_or(now.sold_retention_ms),
+                history_ms: new.history_ms.unwrap_or(now.history_ms),
+                filed: history.rows,
+                volumes: history.volumes,
+                history_bytes: history.bytes,
             }
         };
         let shards: Vec<_> = shards.iter().map(describe).collect();
@@ -184,7 +256,12 @@ impl ClusterLimits {
         ClusterLimits {
             items_per_shard: least(|shard| shard.items_per_shard),
             sold_retention_ms: least(|shard| shard.sold_retention_ms),
+            history_ms: least(|shard| shard.history_ms),
             sales_to_forget: None,
+            sales_to_file: None,
+            filed_to_forget: None,
+            limited: None,
+            unshipped: None,
             missing: missing.iter().map(|shard| shard.0).collect(),
             shards,
         }

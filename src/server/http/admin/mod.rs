@@ -3,6 +3,7 @@
 pub(super) mod backup;
 pub(super) mod bodies;
 pub(super) mod bootstrap;
+pub(super) mod history;
 pub(super) mod limits;
 pub(super) mod nodes;
 
@@ -53,6 +54,10 @@ pub(super) fn own_view(state: &HttpState) -> ClusterBody {
     if status.stopped.is_none() {
         cluster.troubles.extend(health::tokens::alerts(&state.access));
         cluster.troubles.extend(alerts::stopped_webhooks(&state.gateway.webhook_progress()));
+        cluster.history = health::history::survey(state, &state.node.shards());
+        cluster.history.retain(|shard| shard.volumes > 0);
+        cluster.troubles.extend(health::history::alerts(status.node, &cluster.history));
+        cluster.troubles.sort_by_key(|one| std::cmp::Reverse(one.severity));
         cluster.tenants = health::tenants::survey(state);
         cluster.restore =
             status.cluster_id.as_ref().and_then(|id| health::restore::survey(state, id));
@@ -109,6 +114,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
         memory_resident_bytes: memory.map(|memory| memory.resident_bytes),
         memory_limit_bytes: memory.map(|memory| memory.limit_bytes),
         retained_records: Some(state.gateway.retained_records()).filter(|count| *count > 0),
+        history: Vec::new(),
         tenants: Vec::new(),
         restore: None,
         stopped: status.stopped.clone(),

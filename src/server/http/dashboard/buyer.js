@@ -10,7 +10,7 @@ import { SearchView, isHoldId, readHold, typed } from "./search.js";
 
 /** A search ends after this many holds, and says so. */
 const HOLDS_MAX = 1000;
-const FORGOTTEN = "Ended holds and old sales are forgotten after their retention.";
+const FORGOTTEN = "Ended holds are forgotten, and so are old sales unless the history keeps them.";
 
 /** @type {Record<string, string>} */
 const RECEIPTS = {

@@ -6,8 +6,8 @@ import { isHoldId, readHold } from "./search.js";
 /** @typedef {{orders: import("./hold.js").Hold[], next_cursor?: string}} OrderPage */
 
 const ORDERS_SHOWN = 20;
-const NO_ORDER = "No order has this number or id. Upper and lower case differ. Ended orders and "
-  + "old sales are forgotten after their retention. Find carts and single holds by their buyer.";
+const NO_ORDER = "No order has this number or id. Upper and lower case differ. Old orders are "
+  + "forgotten unless the history keeps them. Find carts and single holds by their buyer.";
 
 /** @type {import("./search.js").Finder} */
 export async function findOrders(subject) {

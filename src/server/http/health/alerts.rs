@@ -30,7 +30,7 @@ pub(crate) struct NodeAlert {
     pub why: String,
     /// The remedy, with a command where possible.
     pub act: String,
-    /// `no-quorum`, `silent-node` or `other`. Older nodes omit it, and newer ones may add kinds.
+    /// `no-quorum`, `silent-node`, `history` or `other`. Older nodes omit it; kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -46,6 +46,7 @@ pub(crate) enum AlertKind {
     /// Shards have no quorum or no leader.
     NoQuorum,
     SilentNode,
+    History,
     #[serde(other)]
     Other,
 }

@@ -4,6 +4,7 @@
 
 pub(super) mod alerts;
 pub(super) mod certificates;
+pub(super) mod history;
 pub(super) mod lifecycle;
 pub(super) mod memory;
 pub(super) mod restore;
@@ -100,7 +101,9 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         text.push('\n');
         write_shard_table(&status, &mut text);
         write_disk_and_clock(&status, &mut text);
-        for one in alerts::alerts(&status, state.node.abstention().as_ref()) {
+        let mut found = alerts::alerts(&status, state.node.abstention().as_ref());
+        found.extend(history::alerts(status.node, &history::survey(state, &state.node.shards())));
+        for one in found {
             let mark = match one.severity {
                 Severity::Broken => "x",
                 Severity::Warning => "!",

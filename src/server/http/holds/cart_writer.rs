@@ -4,6 +4,7 @@
 //! same bytes, so every test that sells an order compares them.
 
 use super::bodies::HoldBody;
+use crate::api::Timestamp;
 use crate::server::http::access::positions::Positions;
 use crate::server::http::response::raw_json::{number, quoted, text, time};
 use crate::server::ledger::cart::PlainHoldView;
@@ -16,6 +17,20 @@ const HOLD_BYTES: usize = 448;
 pub(crate) struct CartWriter<'a> {
     cart: &'a HoldView,
     positions: Positions,
+}
+
+/// The cart's placement and a deadline, formatted once for all lines.
+struct HoldTimes {
+    placed: [u8; 24],
+    expires: [u8; 24],
+    expires_at: UnixMs,
+}
+
+impl HoldTimes {
+    fn of(placed_at: UnixMs, expires_at: UnixMs) -> HoldTimes {
+        let [placed, expires] = [placed_at, expires_at].map(|at| Timestamp(at.0).wire_form());
+        HoldTimes { placed, expires, expires_at }
+    }
 }
 
 impl<'a> CartWriter<'a> {
@@ -32,8 +47,9 @@ impl<'a> CartWriter<'a> {
 
     pub(crate) fn write(&self, shows_lines: bool, out: &mut Vec<u8>) {
         let (cart, begin) = (self.cart, out.len());
-        let deadline = (cart.expires_at, cart.extends_left);
-        self.begin_hold(PlainHoldView::of(cart), !cart.has_own_units(), deadline, out);
+        let times = HoldTimes::of(cart.placed_at, cart.expires_at);
+        let head = PlainHoldView::of(cart);
+        self.begin_hold(head, !cart.has_own_units(), (&times, cart.extends_left), out);
         if let Some((pay_by, pay_in_ms)) = cart.open_payment() {
             time(pay_by, after(br#","pay_by":"#, out));
             number(pay_in_ms, after(br#","pay_in_ms":"#, out));
@@ -53,11 +69,11 @@ impl<'a> CartWriter<'a> {
 
     fn write_lines(&self, out: &mut Vec<u8>) {
         let cart = self.cart;
-        let (id, latest) = (cart.id.text(), cart.deadline_of_lines());
+        let (id, times) = (cart.id.text(), HoldTimes::of(cart.placed_at, cart.deadline_of_lines()));
         let is_paid_order = !cart.has_own_units() && cart.state == HoldState::Sold;
         out.push(b'[');
         for line in cart.plain_lines().into_iter().flatten() {
-            self.begin_hold(line, false, (latest, 0), out);
+            self.begin_hold(line, false, (&times, 0), out);
             quoted(id.as_bytes(), after(br#","cart":"#, out));
             if is_paid_order {
                 number(line.sold, after(br#","to_ship":"#, out));
@@ -73,7 +89,7 @@ impl<'a> CartWriter<'a> {
         &self,
         hold: PlainHoldView<'_>,
         is_order: bool,
-        (expires_at, extends_left): (UnixMs, u32),
+        (times, extends_left): (&HoldTimes, u32),
         out: &mut Vec<u8>,
     ) {
         quoted(hold.id.text().as_bytes(), after(br#"{"id":"#, out));
@@ -89,8 +105,14 @@ impl<'a> CartWriter<'a> {
             text(buyer, after(br#","buyer":"#, out));
         }
         text(hold.region, after(br#","region":"#, out));
-        time(hold.placed_at, after(br#","placed_at":"#, out));
-        time(expires_at, after(br#","expires_at":"#, out));
+        let HoldTimes { placed, expires, expires_at } = times;
+        out.extend_from_slice(br#","placed_at":"#);
+        if hold.placed_at == self.cart.placed_at {
+            quoted(placed, out);
+        } else {
+            time(hold.placed_at, out);
+        }
+        quoted(expires, after(br#","expires_at":"#, out));
         let is_held = hold.state == HoldState::Held;
         let left_ms = if is_held { expires_at.0.saturating_sub(self.cart.now.0) } else { 0 };
         number(left_ms, after(br#","expires_in_ms":"#, out));

@@ -8,7 +8,7 @@ pub(super) mod replacements;
 pub(super) mod requests;
 pub(super) mod sales;
 pub(super) mod sales_check;
-mod search;
+pub(super) mod search;
 pub(super) mod shortage;
 pub(super) mod transitions;
 
@@ -439,7 +439,7 @@ const LIST_PARAMETERS: [&str; 8] =
 /// `GET /v1/holds`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&LIST_PARAMETERS)?;
-    if parameters.text("item").is_none() || parameters.flag("unshipped")? {
+    if search::is_needed(state, &parameters)? {
         return search::list(state, call, &parameters).await;
     }
     let (page, origin) = match call.literal_query(&LIST_PARAMETERS) {
@@ -466,7 +466,8 @@ pub(crate) fn list_doc() -> RouteDoc {
                  `next_cursor` until it is absent, also after an empty page.";
     let unshipped = "Lists only the sales with units to send, of `item` or of all items. Follow \
                      `next_cursor` until it is absent, also after an empty page.";
-    let item = "The item. Required without `buyer` or `unshipped`, and with `unit`.";
+    let item = "The item. Required without `buyer` or `unshipped`, and with `unit`. Without \
+                `buyer`, the list has no filed sales.";
     RouteDoc::read("holds", "Lists an item's holds, a buyer's, or the unshipped sales")
         .with(query("item", unicode_name(), item))
         .with(query("buyer", unicode_name(), buyer))

@@ -54,6 +54,19 @@ impl SearchCursor {
     }
 }
 
+/// Returns whether a list takes a search. Only a search finds a buyer's filed sales of an item.
+pub(super) fn is_needed(state: &HttpState, parameters: &Parameters) -> Result<bool, HttpError> {
+    let has = |name: &str| parameters.text(name).is_some();
+    // A list goes on as it has begun.
+    let needs_history = || match parameters.text("cursor") {
+        Some(cursor) => SearchCursor::parse(cursor).is_some(),
+        None => state.gateway.has_volumes(),
+    };
+    Ok(!has("item")
+        || parameters.flag("unshipped")?
+        || (has("buyer") && !has("unit") && needs_history()))
+}
+
 /// Returns one page.
 pub(super) async fn list(
     state: &HttpState,
@@ -136,7 +149,7 @@ pub(super) async fn catch_up_on_tenant(
 }
 
 /// Waits until this node's replicas are as fresh as `consistency` asks.
-async fn catch_up(
+pub(crate) async fn catch_up(
     state: &HttpState,
     call: &HttpCall,
     shards: &[ShardId],

@@ -37,7 +37,7 @@ pub(crate) struct ItemRequest {
     #[schema(nullable = false)]
     hold: Option<HoldRules>,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as its record is kept: 90 days by default.
+    /// long as it is within the retention: 90 days by default.
     ///
     /// Warning: placements without `buyer` are not counted together, so they bypass the limit. Set
     /// `buyer_required` to refuse them.
@@ -60,7 +60,7 @@ pub(crate) struct ItemRequest {
              added while no unit is held or sold. Needs schema version 6."]
     #[schema(nullable = false, max_items = 32)]
     includes: Option<Vec<IncludedItem>>,
-    #[doc = "How long the item's sales are remembered and can be returned, in ms, if that is \
+    #[doc = "How long the item's sales stay in memory, in ms, if that is \
              longer than the cluster's retention. Without it the item keeps its value; 0 removes \
              that. Needs schema version 7."]
     #[schema(minimum = 0, maximum = 316_224_000_000_i64)]
@@ -97,7 +97,7 @@ pub(crate) struct ItemBody {
     /// The rules for holds placed from now on.
     hold: HoldRules,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
-    /// long as its record is kept: 90 days by default.
+    /// long as it is within the retention: 90 days by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     limit_per_buyer: Option<u64>,

@@ -6,6 +6,7 @@
 pub(super) mod counters;
 mod events;
 mod families;
+mod history;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -47,6 +48,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     });
     log_metrics(&mut scrape, &status.log, state.node.log_sync_seconds());
     events::event_metrics(&mut scrape, state.node.events().as_deref());
+    history::history_metrics(&mut scrape, &health::history::survey(state, &state.node.shards()));
     let backup_age = state.node.backups().and_then(|backups| backups.age());
     scrape.each(backup_age.as_slice(), |m, age| {
         let help = "Time since the moment that the last stored backup covers";

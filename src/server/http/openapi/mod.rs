@@ -206,6 +206,7 @@ fn path_parameter(name: &str, is_v1: bool) -> Parameter {
         "peer" => (id(), "The `stock_id` of the item in the other cluster."),
         "tenant" => (id(), "The tenant's name."),
         "shard" => (id(), "The shard's number."),
+        "volume" => (id(), "The volume's number."),
         "operation" => (id(), "The operation's id, from the `Location` of a 202."),
         _ => (id(), "The resource's name."),
     };

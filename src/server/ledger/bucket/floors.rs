@@ -41,10 +41,15 @@ impl Bucket {
         let number = slot / FLOORS_PER_PAGE;
         let page = PageId::of_bucket(PageKind::Floors, self.key, 0, number.into());
         context.pages.touch(page, || self.encode_floors(number));
+        let floors = &mut self.holds.slots.floors;
         let old = match next {
-            Some(next) => self.holds.slots.floors.insert(slot, next),
-            None => self.holds.slots.floors.remove(&slot),
+            Some(next) => floors.insert(slot, next),
+            None => floors.remove(&slot),
         };
+        if next.is_none() && floors.len() == 1 {
+            // A map frees its room only with its last entry, and the shared floor never goes.
+            *floors = floors.iter().map(|(slot, floor)| (*slot, *floor)).collect();
+        }
         let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
         let [old, new] = [old, next].map(|floor| floor_hash(name, floor.unwrap_or(1), context));
         context.digest.replace(old, new);

@@ -88,7 +88,7 @@ impl Bucket {
         self.leave_generation(compacted, hour);
     }
 
-    /// Undoes [`Bucket::forget`] for a retained record. No event shows that.
+    /// Undoes [`Bucket::forget`] for a retained record. The hold gets no event.
     pub(in crate::server::ledger) fn put_back(
         &mut self,
         hashes: KeyHashes,

@@ -21,7 +21,7 @@ use crate::server::ledger::order::payment::PayBy;
 use crate::server::ledger::page::{PageId, PageKind};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
-use crate::server::ledger::{BucketRef, Ledger, NameRef, UnixMs};
+use crate::server::ledger::{BucketRef, ItemName, Ledger, NameRef, UnixMs};
 use crate::server::planted::{Fault, planted};
 
 /// How long an item's records are kept after the hour of their placement, in ms.
@@ -113,6 +113,29 @@ impl Ledger {
             Some(hours.map(|(_, sales)| *sales).fold(0, u64::saturating_add))
         };
         self.context.forget.iter().filter_map(of_bucket).fold(0, u64::saturating_add)
+    }
+
+    /// Iterates over the items whose limit would count a buyer's sales for less time than now.
+    pub(crate) fn limits_shortened_by(&self, sold_ms: u64) -> impl Iterator<Item = &ItemName> {
+        self.items.iter().filter_map(move |(key, item)| {
+            let new = item.rules.limit.map(|_| self.retention_of(key, sold_ms))?;
+            (!new.retired && new.sales_ms < self.retention(key).sales_ms)
+                .then_some(&item.record.name)
+        })
+    }
+
+    /// Iterates over the items with unshipped sales that a retention of `sold_ms` ends at `now`.
+    pub(crate) fn unshipped_older_than(
+        &self,
+        sold_ms: u64,
+        now: UnixMs,
+    ) -> impl Iterator<Item = &ItemName> {
+        self.context.forget.iter().filter_map(move |(_, key)| {
+            let bucket = self.buckets.get(key).filter(|it| it.has_stock() && !it.is_tracked())?;
+            let (hour, key) = (*bucket.holds.unshipped.first_key()?, (key.home, key.item));
+            let item = self.live_item(key).filter(|item| item.ships())?;
+            (self.retention_of(key, sold_ms).over(hour, true) <= now.0).then_some(&item.record.name)
+        })
     }
 
     /// Returns the part that a sale needs to outlive a change by one retention of receipts.

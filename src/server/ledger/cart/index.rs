@@ -121,6 +121,21 @@ impl CartIndex {
 }
 
 impl Ledger {
+    /// Updates a bucket's timer after a live record of `hour` has become unfinished, or finished.
+    /// That matters only for the first or the last such record, and only in the oldest hour.
+    #[inline]
+    pub(in crate::server::ledger) fn schedule_after_cart(
+        &mut self,
+        (key, hour): (BucketRef, u64),
+        is_finished: bool,
+    ) {
+        let unfinished = self.context.carts.unfinished.get(&(key, hour)).copied().unwrap_or(0);
+        let oldest = || self.buckets.get(&key)?.holds.generations.first_key().copied();
+        if unfinished == u64::from(!is_finished) && oldest().is_none_or(|oldest| oldest >= hour) {
+            self.schedule_forgetting(key);
+        }
+    }
+
     /// Returns the view of a record, unless it is a voided key.
     pub(in crate::server::ledger) fn view_at(&self, at: RecordAddress) -> Option<Box<HoldView>> {
         let (key, slot, sequence) = at;

@@ -1,6 +1,7 @@
 //! Ends a line as its cart has ended.
 
 use super::prelude::*;
+use crate::server::ledger::bucket::HOUR_MS;
 use crate::server::ledger::cart::{LineRef, RecordAddress, is_line_key};
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::record::RecordStatus;
@@ -55,12 +56,16 @@ impl Ledger {
         };
         let at = (location.bucket, location.slot, sequence);
         let expires = !is_sold && self.is_line_of_late_order(at);
-        self.revise_at(at, None, |record| match (is_sold, expires) {
-            (true, _) => record.sell_all(),
-            (false, true) => record.status = RecordStatus::Expired,
-            (false, false) => record.status = RecordStatus::Released,
+        let mut hour = 0;
+        self.revise_at(at, None, |record| {
+            hour = record.placed_at / HOUR_MS;
+            match (is_sold, expires) {
+                (true, _) => record.sell_all(),
+                (false, true) => record.status = RecordStatus::Expired,
+                (false, false) => record.status = RecordStatus::Released,
+            }
         });
-        self.schedule_forgetting(location.bucket);
+        self.schedule_after_cart((location.bucket, hour), true);
         Some(at)
     }
 }

@@ -412,9 +412,7 @@ impl Ledger {
         if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
             self.schedule_forgetting(location.bucket);
         }
-        if self.context.carts.keeps(location.bucket, self.context.now.0 / HOUR_MS) {
-            self.schedule_forgetting(location.bucket);
-        }
+        self.schedule_after_cart((location.bucket, self.context.now.0 / HOUR_MS), false);
         if let Some(OrderRepeat::Renews(old)) = plan.repeat {
             self.finish_renewal(old, (location.bucket, location.slot, sequence));
         }

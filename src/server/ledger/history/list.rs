@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{HistoryView, RowId, Volume, VolumeName};
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::page::singleton::Singleton;
-use crate::server::ledger::page::{PageId, PageKind};
-use crate::server::ledger::{Ledger, LogIndex, ShardId, UnixMs};
+use crate::server::ledger::page::{PAGE_VERSION, PageId, PageKind, value};
+use crate::server::ledger::{Ledger, LogIndex, PageKey, ShardId, UnixMs};
 
 /// So many entries fit a page, even if all their rows are recalled.
 const VOLUMES_PER_PAGE: u32 = 32;
@@ -60,6 +60,21 @@ pub(in crate::server::ledger) struct VolumeList {
 
 fn page_of(volume: u32) -> PageId {
     PageId { kind: PageKind::Volumes, number: (volume / VOLUMES_PER_PAGE).into(), ..PageId::META }
+}
+
+impl VolumeName {
+    /// Returns the last key before the pages of the list.
+    pub(crate) fn before_pages() -> PageKey {
+        PageId { kind: PageKind::History, ..PageId::META }.key()
+    }
+
+    /// Iterates over the volumes that any page of a checkpoint lists, without loading a ledger.
+    pub(crate) fn on_page(key: &PageKey, page: &[u8]) -> impl Iterator<Item = VolumeName> {
+        let is_list = PageId::parse(&key.0).is_some_and(|id| id.kind == PageKind::Volumes);
+        let body = page.strip_prefix(&[PAGE_VERSION]).filter(|_| is_list);
+        let listed: Option<Vec<ListedVolume>> = body.and_then(value::decode);
+        listed.into_iter().flatten().map(|listed| listed.name)
+    }
 }
 
 impl VolumeList {

@@ -12,9 +12,10 @@
 //! | No command takes a filed id or key for an unknown one. | `uses.rs`, and the gate |
 //!
 //! `terms.rs` has the keys under which `storage/history/` indexes the rows, and `reads.rs` their
-//! views.
+//! views. `known.rs` shows them to the comparison of paid sales.
 
 mod filing;
+mod known;
 mod list;
 mod reads;
 mod recall;
@@ -23,6 +24,8 @@ mod uses;
 mod volume;
 
 pub(super) use self::filing::VolumeDraft;
+pub(super) use self::known::KnownRecords;
+pub(crate) use self::known::{FetchedRows, MissListener};
 pub(super) use self::list::VolumeList;
 pub(crate) use self::list::{HistoryFigures, HistoryPoint, RowStatus};
 pub(super) use self::recall::Recalled;

@@ -9,13 +9,13 @@ use crate::server::ledger::order::references::{PAGE_LINES_MAX, references};
 use crate::server::ledger::order::{FoundOrders, OrderPosition};
 use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::{
-    AdjustmentView, Found, FoundHolds, HoldSearch, HoldState, HoldView, ItemName, Query, Receipt,
-    SearchPoint,
+    AdjustmentView, BucketId, Found, FoundHolds, HoldSearch, HoldState, HoldView, ItemName, Query,
+    Receipt, SearchPoint,
 };
 
 impl<'a> HistoryView<'a> {
     /// Returns `None` if the record's item is deleted.
-    fn hold_of(self, filed: &FiledRecord<'a>) -> Option<HoldRef<'a>> {
+    pub(super) fn hold_of(self, filed: &FiledRecord<'a>) -> Option<HoldRef<'a>> {
         let ((key, slot, sequence), record) = filed.hold()?;
         let (item, bucket) = ((key.home, key.item), self.ledger.buckets.get(&key)?);
         let region = bucket.stock.region;
@@ -23,7 +23,7 @@ impl<'a> HistoryView<'a> {
         Some(HoldRef { location, sequence, item: self.ledger.live_item(item)?, bucket, record })
     }
 
-    fn record_of(self, hit: &'a FiledHit) -> Option<HoldRef<'a>> {
+    pub(super) fn record_of(self, hit: &'a FiledHit) -> Option<HoldRef<'a>> {
         self.hold_of(&hit.decode()?.0)
     }
 
@@ -92,7 +92,7 @@ impl<'a> HistoryView<'a> {
         FoundOrders { orders, next }
     }
 
-    /// Returns the candidates for a step of a search, unless no filed hold can be among its results.
+    /// Returns the candidates for a step of a search, unless it can find no filed hold.
     pub(crate) fn range_of_step(
         self,
         search: HoldSearch<'_>,
@@ -101,7 +101,10 @@ impl<'a> HistoryView<'a> {
     ) -> Option<IndexRange> {
         let is_open = matches!(search.state, Some(HoldState::Held | HoldState::Waiting));
         let buyer = search.buyer.filter(|_| !is_open && !search.only_unshipped)?;
-        Some(self.terms().holds((search.tenant, buyer), from, step.next.as_ref()))
+        let first = search.item.map(|it| SearchPoint { item: it.into(), ..SearchPoint::default() });
+        let end = first.clone().map(|first| SearchPoint { bucket: BucketId(u16::MAX), ..first });
+        let from = first.as_ref().map_or(from, |first| first.max(from));
+        Some(self.terms().holds((search.tenant, buyer), from, step.next.as_ref().or(end.as_ref())))
     }
 
     /// Completes a step with its candidates. If there are over `limit`, the step ends earlier.

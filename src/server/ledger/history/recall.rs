@@ -1,7 +1,8 @@
 //! Puts the records of a filed row back at their addresses, as retained records.
 //!
 //! They stay for one retention of receipts, and are then filed again as a new row. They do not
-//! count against their buyer's limit. The records of a deleted item stay away.
+//! count against their buyer's limit. The records of a deleted item stay away. Untracked units that
+//! never ship cease to count as shipped, so their item's `Forgotten` movement is reversed.
 
 use std::collections::BTreeMap;
 
@@ -71,7 +72,7 @@ impl Ledger {
                 return None;
             }
         }
-        Some(records)
+        (!row.records.is_empty()).then_some(records)
     }
 
     /// Applies a checked recall.
@@ -112,12 +113,12 @@ impl Ledger {
     ) -> Checked<()> {
         let HoldOperation::Return { options, .. } = operation else { return Ok(()) };
         let lacks_lines = record.parts.has::<Recalled>()
-            && record.sold > 0
+            && (record.sold > 0 || record.has_kept_lines() || record.returns_only_lines(options))
             && (options.lines || record.is_bundled())
             && self.has_lines_elsewhere(record);
         let rule = "names a sale past its retention that has lines on other shards. Return each \
-                    line by its own id, which `/v1/holds?buyer=…` lists, and add the parts of such \
-                    a bundle by a `delta`";
+                    line by its own id, which `/v1/holds?buyer=…` lists, and add the parts of \
+                    such a bundle by a `delta`";
         require(!lacks_lines, "id", rule)
     }
 }

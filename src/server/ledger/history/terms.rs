@@ -3,7 +3,7 @@
 //! | finds a record by | after the hash of those values, in the order of its search |
 //! |---|---|
 //! | its address | |
-//! | its bucket, buyer and placing key | |
+//! | its bucket, buyer and placing key, if it is the first of its row | |
 //! | tenant and reference, if it is an order | its `OrderPosition`, newest first |
 //! | tenant and buyer | its `SearchPoint` |
 //! | its item, if it is an adjustment | its number, newest first |
@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 
 use super::volume::{FiledRecord, FiledRow};
 use super::{HistoryView, RowId, Volume};
-use crate::server::ledger::cart::{LinePart, RecordAddress};
+use crate::server::ledger::cart::RecordAddress;
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::key::hashes::SlotHasher;
 use crate::server::ledger::order::OrderPosition;
@@ -144,6 +144,8 @@ impl IndexTerms {
         let mut keys = Vec::new();
         for (number, row) in (0..).zip(volume.rows().map_while(FiledRow::decode)) {
             let id = RowId { volume: volume.name().number, row: number };
+            let first = RecordPlace { row: id, record: 0 };
+            keys.extend(self.key_of_row(&row).map(|key| first.after(self.sought(key))));
             for (record, filed) in (0..=u8::MAX).zip(&row.records) {
                 let place = RecordPlace { row: id, record };
                 self.visit_terms(row.tenant, filed, |term| keys.push(place.after(term)));
@@ -154,13 +156,16 @@ impl IndexTerms {
 
     /// Returns the fingerprints of a volume's placing keys, sorted.
     pub(crate) fn fingerprints_of(self, volume: &Volume) -> Vec<u32> {
-        let of_row = |row: FiledRow<'_>| {
-            let (at, head) = row.records.first()?.hold()?;
-            self.key_of(at.0, &head)?.fingerprint()
-        };
+        let of_row = |row: FiledRow<'_>| self.key_of_row(&row)?.fingerprint();
         let mut all = Vec::from_iter(volume.rows().map_while(FiledRow::decode).filter_map(of_row));
         all.sort_unstable();
         all
+    }
+
+    /// The lines of a row are found through its head.
+    fn key_of_row(self, row: &FiledRow<'_>) -> Option<Sought> {
+        let (at, head) = row.records.first()?.hold()?;
+        self.key_of(at.0, &head)
     }
 
     fn visit_terms(self, tenant: &str, filed: &FiledRecord<'_>, mut visit: impl FnMut(Vec<u8>)) {
@@ -168,9 +173,6 @@ impl IndexTerms {
             let PageId { home, item, number, .. } = filed.name;
             return visit(self.adjustment((home, item), Some(number)));
         };
-        if let Some(key) = self.key_of(at.0, &record) {
-            visit(self.sought(key));
-        }
         if record.status == RecordStatus::Voided {
             return;
         }
@@ -185,10 +187,9 @@ impl IndexTerms {
         }
     }
 
-    /// Returns the key that a record answers. A line is found through its cart.
+    /// Returns the key that a record answers.
     pub(super) fn key_of(self, bucket: BucketRef, record: &HoldRecord<'_>) -> Option<Sought> {
-        (record.has_key() && !record.parts.has::<LinePart>())
-            .then(|| self.key(bucket, record.buyer, record.key))
+        record.has_key().then(|| self.key(bucket, record.buyer, record.key))
     }
 
     pub(super) fn key(self, bucket: BucketRef, buyer: Option<&str>, key: &str) -> Sought {

@@ -104,7 +104,12 @@ impl<'a> HistoryView<'a> {
         self.reaches(UnixMs(item.created_at.0.saturating_sub(margin_ms)))
     }
 
-    fn seek_id(self, id: &HoldId, tenant: &str, uses: &mut HistoryUse) -> Option<HoldRef<'a>> {
+    pub(super) fn seek_id(
+        self,
+        id: &HoldId,
+        tenant: &str,
+        uses: &mut HistoryUse,
+    ) -> Option<HoldRef<'a>> {
         let ledger = self.ledger;
         ledger.hold(id, tenant).ok().or_else(|| {
             let item = &ledger.live_item((id.home, id.item))?.record;
@@ -117,7 +122,11 @@ impl<'a> HistoryView<'a> {
         })
     }
 
-    fn seek_key(self, scope: ScopeRef<'_>, uses: &mut HistoryUse) -> Option<HoldRef<'a>> {
+    pub(super) fn seek_key(
+        self,
+        scope: ScopeRef<'_>,
+        uses: &mut HistoryUse,
+    ) -> Option<HoldRef<'a>> {
         let hashes = self.ledger.hashes(scope.buyer, scope.key);
         let found @ (location, item, _) = self.ledger.locate(hashes, scope).ok()?;
         if location.sequence.is_none() && self.may_have_holds_of(&item.record) {
@@ -126,11 +135,17 @@ impl<'a> HistoryView<'a> {
         HoldRef::at(found)
     }
 
-    /// Finds a line, or else its cart, with which it would be filed.
+    /// Finds a line, or else its cart. It is filed with that, or alone if that is on another shard.
     fn seek_cart(self, line: &LineRef, uses: &mut HistoryUse) -> Option<HoldRef<'a>> {
         self.ledger.line_hold(line).or_else(|| {
             let item = self.ledger.live_item((line.site.bucket.home, line.site.bucket.item))?;
-            self.seek_id(&line.cart()?, &item.record.name.tenant, uses)
+            let cart = line.cart()?;
+            if self.ledger.buckets.contains_key(&cart.address().0) {
+                return self.seek_id(&cart, &item.record.name.tenant, uses);
+            }
+            let key = || self.terms().key(line.site.bucket, Some(&line.buyer), &line.key);
+            uses.absent.extend(self.may_have_holds_of(&item.record).then(key));
+            None
         })
     }
 }

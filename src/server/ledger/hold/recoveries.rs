@@ -154,11 +154,6 @@ impl Ledger {
         })
     }
 
-    /// Returns the units that a hold of this shard was sold for, including those returned since.
-    pub(crate) fn confirmed_units(&self, hold: &HoldView) -> Option<u64> {
-        Some(self.hold(&hold.id, &hold.name.tenant).ok()?.record.confirmed)
-    }
-
     /// Returns the name of a bucket's item, if this shard knows it.
     pub(crate) fn name_at(&self, bucket: BucketRef) -> Option<ItemName> {
         Some(self.live_item((bucket.home, bucket.item))?.record.name.clone())

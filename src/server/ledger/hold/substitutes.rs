@@ -15,7 +15,7 @@ use super::transitions::HoldRef;
 use crate::server::ledger::cart::{CartPart, LinePart, RECOVERY_NOTE, RecordAddress};
 use crate::server::ledger::record::{HoldOperation, HoldRecord, RecordStatus};
 use crate::server::ledger::validate::{Checked, refuse};
-use crate::server::ledger::{HoldId, HoldView, Ledger, Refusal, ScopeRef, unquoted};
+use crate::server::ledger::{HoldId, Ledger, Refusal, ScopeRef, unquoted};
 
 /// The most substitutes of one key. An interrupted cart lapses, and uses up one of them.
 const SUBSTITUTES_MAX: usize = 8;
@@ -23,6 +23,11 @@ const SUBSTITUTES_MAX: usize = 8;
 /// Derives the key of a substitute. Stored data has such keys.
 pub(crate) fn paid_key(text: &str) -> String {
     format!("paid-{:032x}", xxh3_128(text.as_bytes()))
+}
+
+/// Returns whether a key has the form that [`paid_key`] gives.
+pub(in crate::server::ledger) fn is_paid_key(key: &str) -> bool {
+    key.strip_prefix("paid-").is_some_and(|hash| hash.len() == 32)
 }
 
 /// Returns the key under which a restore sells a cart's line that has no row.
@@ -33,6 +38,15 @@ pub(crate) fn paid_line_key(cart: HoldId, line: Option<usize>) -> String {
 fn substitute_keys(key: &str) -> impl Iterator<Item = String> {
     let key = unquoted(key).unwrap_or(key);
     (0..SUBSTITUTES_MAX).map(move |number| paid_key(&format!("{key} #{number}")))
+}
+
+/// Iterates over the keys that the substitute of a placement of `units` may have.
+pub(in crate::server::ledger) fn possible_substitutes(
+    key: &str,
+    units: u64,
+) -> impl Iterator<Item = String> {
+    // The builds of schema version 6 derived the key from the units as well.
+    substitute_keys(key).chain([paid_key(&format!("{key} {units} []"))])
 }
 
 impl HoldRecord<'_> {
@@ -49,7 +63,7 @@ impl HoldRecord<'_> {
 
 impl HoldRef<'_> {
     /// Returns whether the hold has ended for good, although its shop has not released it.
-    pub(super) fn needs_substitute(&self, now: u64) -> bool {
+    pub(in crate::server::ledger) fn needs_substitute(&self, now: u64) -> bool {
         let (record, status) = (&self.record, self.record.status_at(now));
         let has_lapsed = if status == RecordStatus::Released {
             record.has_recovery_note()
@@ -81,9 +95,7 @@ impl Ledger {
         if own.is_some_and(|own| !own.needs_substitute(now)) {
             return None;
         }
-        // The builds of schema version 6 derived the key from the units as well.
-        let older = paid_key(&format!("{} {units} []", scope.key));
-        let keys = substitute_keys(scope.key).chain([older]);
+        let keys = possible_substitutes(scope.key, units);
         keys.filter_map(|key| self.hold_of_key(ScopeRef { key: &key, ..scope }).ok()?)
             .find(|hold| !hold.needs_substitute(now))
     }
@@ -174,10 +186,5 @@ impl Ledger {
             HoldOperation::Release { .. } if self.has_v7_rules() => self.ended(&sale),
             HoldOperation::Release { .. } => Ok(()),
         }
-    }
-
-    /// Returns the substitute of a placement of `units`.
-    pub(crate) fn substitute_view(&self, scope: ScopeRef<'_>, units: u64) -> Option<Box<HoldView>> {
-        Some(self.view_of(&self.substitute_for(scope, units)?))
     }
 }

@@ -10,7 +10,7 @@
 //! | an exchange | the sale that it has returned |
 //! | any other retained record, such as a line whose order is gone | |
 //!
-//! With history, a sold cart goes with its lines as an order does, and each record must be retained.
+//! With history, a sold cart goes with its lines like an order, and each record must be retained.
 //! A row that is filed waits for no successor or predecessor, because a call recalls those too.
 
 use super::typed::OrderRef;

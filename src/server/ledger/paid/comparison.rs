@@ -78,6 +78,14 @@ impl OrderFacts<'_, '_> {
                         `from` has got, and give an edited order the key of its last edit"
                 .to_owned());
         }
+        let mut known = self.carts.members.iter().filter_map(|(it, ..)| it.hold.as_ref());
+        if let Some(cart) = known.find(|it| is_sold(it) && self.ledgers.is_filed(it)) {
+            return Err(format!(
+                "its key bought other units, in the filed sale {}. Correct the row, or give a \
+                 further sale another key",
+                cart.id
+            ));
+        }
         Ok(())
     }
 }

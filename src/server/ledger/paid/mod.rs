@@ -12,6 +12,9 @@
 //! The law: an absent key proves nothing. A row is missing only if no record may mean it in another
 //! spelling, and if its sale cannot have been forgotten.
 //!
+//! A filed record counts like one in memory (`history/known.rs`), but only its exact key or id
+//! finds it. An unknown row beyond the retention therefore stays doubtful with history too.
+//!
 //! The matcher only reads. Its caller runs [`SalesMatch::screen`] and [`SalesMatch::compare`] for
 //! each purchase, then the steps of [`SalesMatch::search`], and last [`SalesMatch::conclude`].
 
@@ -61,6 +64,11 @@ pub(crate) const UNKNOWN_ITEM: &str = "there is no such item: it is misspelt, wa
 
 const MAY_BE_FORGOTTEN: &str = "it was paid so long ago that its sale may be forgotten, and a \
     forgotten sale still counts as sold. Delete the row. If the sale is really lost, empty its \
+    `checkout_paid_at`";
+
+const NOT_IN_HISTORY: &str = "it was paid so long ago that its sale has left memory, and the \
+    history lacks its key. The sale may be older than the history, or have another spelling: look \
+    for it by its buyer, and correct or delete the row. If the sale is really lost, empty its \
     `checkout_paid_at`";
 
 /// Paid units that are still to be taken.
@@ -179,6 +187,11 @@ impl<'a> SalesMatch<'a> {
     /// Decides the lost rows, and returns the sales to place: each alone, or the lines of an order.
     pub(crate) fn conclude(&mut self, ledgers: Shards<'_>) -> Vec<Vec<LostSale>> {
         let mut lost = std::mem::take(&mut self.lost);
+        lost.retain(|LostSale { sale, .. }| {
+            let Some(why) = ledgers.gap_in_history(&sale.scope) else { return true };
+            self.doubt(sale, why);
+            false
+        });
         // A successor may take units of a predecessor that is sold again only now.
         lost.sort_by_key(|lost| (lost.sale.predecessor.is_some(), lost.sale.row));
         let rows = || lost.iter().filter(|lost| lost.key.is_none());
@@ -252,7 +265,9 @@ impl<'a> SalesMatch<'a> {
             self.doubt(sale, "its item is a bundle, so it needs the placement's buyer".to_owned());
         } else if let Some(paid_at) = sale.paid_at {
             if lost.is_unknown && ledgers.any(|it| it.may_have_forgotten(name, paid_at)) {
-                self.doubt(sale, MAY_BE_FORGOTTEN.to_owned());
+                let has_history = ledgers.any(|it| !it.history().is_empty());
+                let why = if has_history { NOT_IN_HISTORY } else { MAY_BE_FORGOTTEN };
+                self.doubt(sale, why.to_owned());
             }
         } else if lost.is_unknown
             && !sale.is_refunded

@@ -62,7 +62,7 @@ pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember
     };
     let mut members = vec![member(None, Some(cart.name.clone()), Some(cart.clone()))];
     for (at, line) in cart.lines().iter().take(cart.placed_lines()).enumerate() {
-        let hold = ledgers.at(line.site.shard, |it| it.line_view(line));
+        let hold = ledgers.line_of(cart, (at, line));
         let name = ledgers.find(|ledger| ledger.name_at(line.site.bucket));
         let mut member = member(Some(at), name, hold.map(|hold| *hold));
         if let Some(name) = member.name.clone().filter(|_| !member.is_sold()) {
@@ -82,8 +82,8 @@ pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember
 
 /// Returns the lines that changes have added to an order. No row stands for them.
 pub(super) fn appended_to(ledgers: Shards<'_>, order: &HoldView) -> Vec<HoldView> {
-    let lines = order.lines().into_iter().skip(order.placed_lines());
-    lines.filter_map(|line| Some(*ledgers.at(line.site.shard, |it| it.line_view(&line))?)).collect()
+    let lines = order.lines().into_iter().enumerate().skip(order.placed_lines());
+    lines.filter_map(|(at, line)| Some(*ledgers.line_of(order, (at, &line))?)).collect()
 }
 
 /// Returns a hold and, if it is a bundle, its parts: each with its units in one unit of the hold.
@@ -284,8 +284,7 @@ pub(super) fn unsold_part(
     sold: &[&HoldView],
     is_whole: bool,
 ) -> Result<PaidSale, String> {
-    let confirmed =
-        |hold: &&HoldView| ledgers.find(|it| it.confirmed_units(hold)).max(Some(hold.sold));
+    let confirmed = |hold: &&HoldView| ledgers.confirmed_units(hold).max(Some(hold.sold));
     let units: u64 = sold.iter().filter_map(confirmed).sum();
     let seats: Vec<_> = sold.iter().flat_map(|hold| seats_of(hold)).collect();
     let rest = without(sale, units, &seats);

@@ -5,7 +5,7 @@ use super::orders::with_parts;
 use super::shards::{Shards, hold_by_id, hold_of, is_sold};
 use crate::server::ledger::seats::HOLD_UNITS_MAX;
 use crate::server::ledger::{
-    HoldId, HoldState, HoldView, KeyScope, Ledger, ShardId, Ship, UnixMs, paid_key,
+    HoldId, HoldState, HoldView, KeyScope, ShardId, Ship, UnixMs, paid_key,
 };
 
 /// A sale in the shop's own records. No two have the same item, region, buyer and key.
@@ -72,8 +72,8 @@ impl PaidSale {
     /// Returns the sale that an earlier recovery has made of these units under another key.
     pub(super) fn substitute(&self, ledgers: Shards<'_>) -> Option<Box<HoldView>> {
         let scope = KeyScope { key: self.substitute_key(), ..self.scope.clone() };
-        let find = |it: &Ledger| it.substitute_view(self.scope.borrowed(), self.quantity);
-        let found = hold_of(ledgers, &scope).map(|(_, hold)| hold).or_else(|| ledgers.find(find));
+        let find = || ledgers.find_record(|it| it.substitute(self.scope.borrowed(), self.quantity));
+        let found = hold_of(ledgers, &scope).map(|(_, hold)| hold).or_else(find);
         found.filter(|it| is_sold(it) && it.quantity == self.quantity && it.requested_lines() == 0)
     }
 
@@ -87,7 +87,9 @@ impl PaidSale {
             let lack = |(hold, each): (HoldId, u64)| {
                 let (shard, view) = hold_by_id(ledgers, hold, tenant)?;
                 let total = units.saturating_mul(each).min(view.shippable());
-                (view.state == HoldState::Sold && view.shipped() < total).then(|| {
+                let is_behind = view.state == HoldState::Sold && view.shipped() < total;
+                // The units of a filed sale count as gone, even if they never ship.
+                (is_behind && !ledgers.is_filed(&view)).then(|| {
                     (
                         shard,
                         Ship {

@@ -141,6 +141,12 @@ impl<'a> SalesMatch<'a> {
     /// Notes a key that must stay ended.
     pub(super) fn note_refund(&mut self, ledgers: Shards<'_>, row: usize, scope: KeyScope) {
         let is_open = is_undecided(ledgers, &scope);
+        if let Some(why) = ledgers.gap_in_history(&scope).filter(|_| is_open)
+            && hold_of(ledgers, &scope).is_some_and(|(_, it)| it.replaced_by().is_some())
+        {
+            // Its substitute may be sold.
+            self.doubt(self.by_row[&row], why);
+        }
         self.settle(row, if is_open { RowResult::Ended } else { RowResult::Known });
         self.refunded.entry(scope).or_default().insert(row);
     }
@@ -155,7 +161,8 @@ impl<'a> SalesMatch<'a> {
 pub(super) fn is_undecided(ledgers: Shards<'_>, scope: &KeyScope) -> bool {
     let refund = Command::RecordRefund(RecordRefund { scope: scope.clone() });
     receipt(ledgers, scope).is_none()
-        || ledgers.any(|it| matches!(it.precheck(&refund), Precheck::Admit(_)))
+        || (ledgers.any(|it| matches!(it.precheck(&refund), Precheck::Admit(_)))
+            && !ledgers.has_filed_verdict(scope))
 }
 
 /// Returns the confirm that sells a row's share of the hold of its key, unless it has none.

@@ -1,10 +1,10 @@
 //! Reads all shards of a cluster, one short read at a time.
 
-use crate::server::ledger::cart::{BundlePart, RECOVERY_NOTE};
+use crate::server::ledger::cart::{BundlePart, LineRef, RECOVERY_NOTE};
+use crate::server::ledger::history::{FetchedRows, KnownRecords, MissListener};
 use crate::server::ledger::seats::UnitIds;
 use crate::server::ledger::{
-    Found, HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Query, Receipt,
-    ShardId,
+    HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Receipt, ShardId,
 };
 
 /// Passes one shard's ledger to a function.
@@ -15,23 +15,29 @@ type ReplicaReader<'a> = dyn Fn(ShardId, &mut dyn FnMut(&Ledger)) + Sync + 'a;
 pub(crate) enum Shards<'a> {
     /// Ledgers that nothing else changes, indexed by shard.
     Offline(&'a [Ledger]),
-    /// This many replicas of a running node.
-    Replicas(u16, &'a ReplicaReader<'a>),
+    /// The same, with all filed rows that the sales name.
+    WithFiled(&'a [Ledger], &'a FetchedRows),
+    /// This many replicas of a running node, with the filed rows that it has found so far.
+    Replicas(u16, &'a ReplicaReader<'a>, &'a FetchedRows, &'a MissListener<'a>),
 }
 
 impl Shards<'_> {
     pub(super) fn count(self) -> u16 {
         match self {
-            Shards::Offline(ledgers) => u16::try_from(ledgers.len()).unwrap_or(u16::MAX),
-            Shards::Replicas(count, _) => count,
+            Shards::Offline(ledgers) | Shards::WithFiled(ledgers, _) => {
+                u16::try_from(ledgers.len()).unwrap_or(u16::MAX)
+            }
+            Shards::Replicas(count, ..) => count,
         }
     }
 
     /// Reads one shard.
     pub(crate) fn at<T>(self, shard: ShardId, read: impl Fn(&Ledger) -> Option<T>) -> Option<T> {
         match self {
-            Shards::Offline(ledgers) => read(ledgers.get(usize::from(shard.0))?),
-            Shards::Replicas(_, reader) => {
+            Shards::Offline(ledgers) | Shards::WithFiled(ledgers, _) => {
+                read(ledgers.get(usize::from(shard.0))?)
+            }
+            Shards::Replicas(_, reader, ..) => {
                 let mut found = None;
                 reader(shard, &mut |ledger| found = read(ledger));
                 found
@@ -46,6 +52,54 @@ impl Shards<'_> {
 
     pub(crate) fn any(self, test: impl Fn(&Ledger) -> bool) -> bool {
         self.find(|ledger| test(ledger).then_some(())).is_some()
+    }
+
+    /// As [`Shards::at`], with the filed records.
+    fn records_at<T>(
+        self,
+        shard: ShardId,
+        read: impl Fn(KnownRecords<'_>) -> Option<T>,
+    ) -> Option<T> {
+        let filed: Option<(_, &MissListener<'_>)> = match self {
+            Shards::Offline(_) => None,
+            Shards::WithFiled(_, rows) => Some((rows, &|_, _| {})),
+            Shards::Replicas(_, _, rows, note_miss) => Some((rows, note_miss)),
+        };
+        self.at(shard, |ledger| read(KnownRecords::new(ledger, filed)))
+    }
+
+    /// As [`Shards::find`], with the filed records.
+    pub(super) fn find_record<T>(self, read: impl Fn(KnownRecords<'_>) -> Option<T>) -> Option<T> {
+        (0..self.count()).find_map(|shard| self.records_at(ShardId(shard), &read))
+    }
+
+    /// Finds a cart's line, given its number.
+    pub(super) fn line_of(self, cart: &HoldView, line: (usize, &LineRef)) -> Option<Box<HoldView>> {
+        self.records_at(line.1.site.shard, |it| it.line(cart, line))
+    }
+
+    /// Returns the units that a hold was sold for, including those returned since.
+    pub(super) fn confirmed_units(self, hold: &HoldView) -> Option<u64> {
+        self.find_record(|it| Some(it.hold(&hold.id, &hold.name.tenant)?.record.confirmed))
+    }
+
+    pub(super) fn is_filed(self, hold: &HoldView) -> bool {
+        self.find_record(|it| it.is_filed(&hold.id, &hold.name.tenant).then_some(())).is_some()
+    }
+
+    /// Returns whether history has the verdict of a key, so that a refund would change nothing.
+    pub(crate) fn has_filed_verdict(self, scope: &KeyScope) -> bool {
+        self.find_record(|it| it.has_filed_verdict(scope.borrowed()).then_some(())).is_some()
+    }
+
+    /// Returns the reason to list a row whose records may be in a volume that could not be read.
+    pub(super) fn gap_in_history(self, scope: &KeyScope) -> Option<String> {
+        let (shard, volume) = self.find_record(|it| it.unread_volume(&scope.name.tenant))?;
+        Some(format!(
+            "its key may be in volume {volume} of shard {shard}, which is missing. On the new \
+             cluster, run `holdfast history restore` or `holdfast history give-up`, and then \
+             `holdfast sales record`"
+        ))
     }
 
     /// Reads the home shard of an item.
@@ -76,11 +130,9 @@ pub(super) fn region_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<String>
 /// Finds the shard that owns a key, and the key's receipt. A whole cart that a running cluster has
 /// recorded as a substitute counts as the key's own.
 pub(crate) fn receipt(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Receipt)> {
-    let query = Query::Receipt(scope.clone());
-    ledgers.find(|ledger| {
-        let Found::Receipt(receipt) = ledger.run_query(&query) else { return None };
-        let cart =
-            ledger.substitute_view(scope.borrowed(), 0).filter(|it| it.requested_lines() > 0);
+    ledgers.find_record(|records| {
+        let (ledger, receipt) = (records.ledger, records.receipt(scope.borrowed())?);
+        let cart = records.substitute(scope.borrowed(), 0).filter(|it| it.requested_lines() > 0);
         Some((ledger.context.shard, cart.map_or(receipt, Receipt::Committed)))
     })
 }
@@ -102,10 +154,8 @@ pub(crate) fn hold_by_id(
     id: HoldId,
     tenant: &str,
 ) -> Option<(ShardId, Box<HoldView>)> {
-    let query = Query::Hold { id, tenant: tenant.to_owned() };
-    ledgers.find(|ledger| {
-        let Found::Hold(hold) = ledger.run_query(&query) else { return None };
-        Some((ledger.context.shard, hold))
+    ledgers.find_record(|it| {
+        Some((it.ledger.context.shard, it.ledger.view_of(&it.hold(&id, tenant)?)))
     })
 }
 

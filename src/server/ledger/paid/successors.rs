@@ -94,7 +94,7 @@ impl PaidSale {
         let own = hold_of(ledgers, &self.scope).or_else(|| order_of(ledgers, &self.scope));
         let is_successor = own.and_then(|(_, hold)| hold.facts?.replaces).is_some();
         if is_successor
-            || ledgers.any(|it| it.has_given_back(&old.id, &old.name.tenant, named.returned))
+            || ledgers.confirmed_units(&old) >= Some(old.sold.saturating_add(named.returned))
         {
             return Ok(());
         }

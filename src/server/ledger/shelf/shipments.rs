@@ -117,7 +117,11 @@ impl Bucket {
 
     /// Returns whether a count would find sold units of this record.
     pub(in crate::server::ledger) fn has_on_shelf(&self, record: &HoldRecord<'_>) -> bool {
-        self.is_tracked() && record.unshipped() > 0 && !planted(Fault::PreOrderForgotten)
+        self.keeps_unshipped() && record.unshipped() > 0
+    }
+
+    fn keeps_unshipped(&self) -> bool {
+        self.is_tracked() && !planted(Fault::PreOrderForgotten)
     }
 
     /// Returns whether a sale may have to be kept beyond its retention.
@@ -127,9 +131,7 @@ impl Bucket {
 
     /// Returns whether the sales of an hour must be kept beyond their retention.
     pub(in crate::server::ledger) fn keeps_sales_of(&self, hour: u64) -> bool {
-        self.is_tracked()
-            && self.holds.unshipped.contains_key(&hour)
-            && !planted(Fault::PreOrderForgotten)
+        self.keeps_unshipped() && self.holds.unshipped.contains_key(&hour)
     }
 
     /// Follows a change of one record of a slot.

@@ -93,6 +93,7 @@ impl FileCutter {
             BackupFrame::Idle | BackupFrame::Failure(_) => return Ok(None),
             BackupFrame::Checkpoint { .. }
             | BackupFrame::Pages(_)
+            | BackupFrame::Volume { .. }
             | BackupFrame::Entries { .. } => (None, false),
             BackupFrame::Mark(mark) => (Some(mark), false),
             BackupFrame::End(mark) => (Some(mark), true),
@@ -132,7 +133,7 @@ impl FileCutter {
 }
 
 /// Returns the directory in which files wait to be encrypted or uploaded. `/tmp` is often memory.
-fn spool_directory() -> PathBuf {
+pub(crate) fn spool_directory() -> PathBuf {
     std::env::var_os("TMPDIR").filter(|dir| !dir.is_empty()).unwrap_or("/var/tmp".into()).into()
 }
 

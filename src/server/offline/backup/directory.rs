@@ -5,7 +5,7 @@ use std::path::Path;
 use super::file::{FileReader, FileSummary, OpenedFile};
 use super::{BackupFileError, BackupStore, FileFault, WantedLogs, checksum, listing};
 use crate::api::Timestamp;
-use crate::server::backup::BackupMark;
+use crate::server::backup::{BackupMark, MissingVolumes};
 use crate::server::ledger::access::AccessMark;
 use crate::server::ledger::{LogIndex, UnixMs};
 use crate::server::routing::uuid_hex;
@@ -94,6 +94,12 @@ impl BackupDirectory {
     /// Returns the size of all files, in bytes.
     pub fn bytes(&self) -> u64 {
         self.files().map(|file| file.bytes).sum()
+    }
+
+    /// Returns the volumes that the newest base says it lacks.
+    pub(crate) fn missing_volumes(&self) -> MissingVolumes {
+        let end = self.bases.last().and_then(|base| base.end.as_ref().ok());
+        end.map(|end| end.missing.clone()).unwrap_or_default()
     }
 
     /// Returns the newest access mode that any file knows.
@@ -254,6 +260,7 @@ impl BackupDirectory {
     /// Checks every byte of a base or, if it has no checksum, of the newest later one that has.
     fn require_whole_from(&self, base: &FileSummary) -> Result<(), BackupFileError> {
         let later = self.bases.iter().rev().take_while(|it| it.path != base.path);
+        let later = later.filter(|it| it.end.as_ref().is_ok_and(|end| end.missing.is_empty()));
         for candidate in [base].into_iter().chain(later) {
             if self.check_base(candidate)? {
                 return Ok(());
@@ -262,13 +269,15 @@ impl BackupDirectory {
         Err(FileFault::NoChecksum.at(&base.path))
     }
 
-    /// Returns the bases that end by `time` and had every leader, the newest first.
+    /// Returns the bases that end by `time` and had every leader and volume, the newest first.
     pub(super) fn bases_until(
         &self,
         time: UnixMs,
     ) -> impl Iterator<Item = (&FileSummary, &BackupMark)> {
         let ends = self.bases.iter().rev().filter_map(|base| Some((base, base.end.as_ref().ok()?)));
-        ends.filter(move |(_, end)| end.to <= time && end.unconfirmed.is_empty())
+        ends.filter(move |(_, end)| {
+            end.to <= time && end.unconfirmed.is_empty() && end.missing.is_empty()
+        })
     }
 
     /// Deletes the files that `base` replaces, once a base that stays has proved whole.

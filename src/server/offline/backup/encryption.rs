@@ -137,7 +137,7 @@ impl BackupKeys {
         label: Option<&FileLabel>,
         out: W,
     ) -> io::Result<age::stream::StreamWriter<W>> {
-        let mut label = label.map(bincode::serialize).transpose().map_err(io::Error::other)?;
+        let mut label = label.map(FileLabel::encode).transpose().map_err(io::Error::other)?;
         let keys = Vec::from_iter(self.recipients.iter().map(|it| LabelledKey(it, label.take())));
         let encryptor = Encryptor::with_recipients(keys.iter().map(|key| key as _));
         encryptor.map_err(io::Error::other)?.wrap_output(out)
@@ -162,6 +162,22 @@ impl BackupKeys {
 }
 
 impl FileLabel {
+    /// The volumes that a base lacks follow its label.
+    fn encode(&self) -> bincode::Result<Vec<u8>> {
+        match self.end.missing.is_empty() {
+            true => bincode::serialize(self),
+            false => bincode::serialize(&(self, &self.end.missing)),
+        }
+    }
+
+    fn decode(bytes: &[u8]) -> bincode::Result<FileLabel> {
+        let Ok((mut label, missing)) = bincode::deserialize::<(FileLabel, _)>(bytes) else {
+            return bincode::deserialize(bytes);
+        };
+        label.end.missing = missing;
+        Ok(label)
+    }
+
     /// Reads the label in a file's first bytes, with the size that the whole file must have.
     pub(super) fn read(first: &[u8]) -> Result<Option<(FileLabel, u64)>, FileFault> {
         let (mut rest, finder) = (first, LabelFinder::default());
@@ -194,7 +210,7 @@ struct LabelFinder(RefCell<Option<Option<FileLabel>>>);
 impl age::Identity for LabelFinder {
     fn unwrap_stanza(&self, stanza: &Stanza) -> Option<Result<FileKey, DecryptError>> {
         if stanza.tag == LABEL_TAG {
-            let label = bincode::deserialize(&stanza.body).ok();
+            let label = FileLabel::decode(&stanza.body).ok();
             self.0.replace(Some(label.filter(|_| stanza.args == checksum(&stanza.body))));
         }
         None

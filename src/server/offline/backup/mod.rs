@@ -13,11 +13,13 @@ mod encryption;
 mod file;
 mod listing;
 mod replay;
+mod search;
 mod store;
 #[cfg(test)]
 mod tests;
 mod writer;
 
+pub(super) use cutter::spool_directory;
 pub(crate) use cutter::{CutFile, FileCutter, spool_error, spool_file};
 pub use directory::BackupDirectory;
 pub(crate) use encryption::BackupKeys;

@@ -3,6 +3,7 @@
 //! The entries of a log file wait until a mark follows them, and are applied to all shards
 //! together. A replay that stops, at a time or at damage, thus never leaves shards far apart.
 
+use std::io;
 use std::path::PathBuf;
 
 use bytes::Bytes;
@@ -12,11 +13,16 @@ use super::file::{FileReader, FileSummary, OpenedFile};
 use super::{BackupDirectory, BackupFileError, FileFault};
 use crate::server::backup::{BackupFrame, BackupHead, BackupMark, ShardEnd};
 use crate::server::ledger::access::AccessMark;
+use crate::server::ledger::history::{Volume, VolumeName};
 use crate::server::ledger::{
     Ledger, LogIndex, PageKey, PageLoader, SchemaVersion, ShardId, UnixMs,
 };
+use crate::server::offline::volumes::{OfflineVolumes, ShardVolume, take_unsaved};
 use crate::server::raft::replay;
 use crate::server::storage::{LogEntry, LogPosition};
+
+/// Takes each volume of history that a base has or a replay makes.
+pub(crate) type VolumeSink<'a> = dyn FnMut(ShardId, &Volume) -> io::Result<()> + 'a;
 
 /// The choice of a mark.
 #[derive(Debug, Clone, Copy, Default)]
@@ -44,6 +50,7 @@ pub struct BackupState {
     pub accepted: Vec<BackupFileError>,
     /// The newest access mode of all files, including those after the mark.
     pub(crate) access: AccessMark,
+    pub(crate) volumes: OfflineVolumes,
     /// For each shard, the entries after the mark.
     pending: Vec<Vec<LogEntry>>,
 }
@@ -70,6 +77,26 @@ impl BackupState {
         options: ReplayOptions,
         progress: &dyn Fn(u64, u64),
     ) -> Result<BackupState, BackupFileError> {
+        BackupState::read_into(directory, options, OfflineVolumes::bound_for(None), progress)
+    }
+
+    /// As [`BackupState::read`], with a place for the volumes.
+    pub(crate) fn read_into(
+        directory: &BackupDirectory,
+        options: ReplayOptions,
+        mut volumes: OfflineVolumes,
+        progress: &dyn Fn(u64, u64),
+    ) -> Result<BackupState, BackupFileError> {
+        let state = Self::replay(directory, options, &mut |at, it| volumes.add(at, it), progress)?;
+        Ok(BackupState { volumes, ..state })
+    }
+
+    pub(super) fn replay(
+        directory: &BackupDirectory,
+        options: ReplayOptions,
+        sink: &mut VolumeSink<'_>,
+        progress: &dyn Fn(u64, u64),
+    ) -> Result<BackupState, BackupFileError> {
         let mut accepted = Vec::new();
         let mut accept = |error: BackupFileError| {
             if options.accepts_damage && error.fault.is_damage() {
@@ -82,7 +109,7 @@ impl BackupState {
             for base in candidates(directory, options.until) {
                 let logs = logs_after(directory, base);
                 let total = base.bytes + logs.iter().map(|log| log.bytes).sum::<u64>();
-                match load_base(directory, base, &|offset| progress(offset, total)) {
+                match load_base(directory, base, sink, &|offset| progress(offset, total)) {
                     Ok(state) => break 'found (state, logs, base.bytes, total),
                     Err(fault) => accept(fault.at(&base.path))?,
                 }
@@ -99,9 +126,8 @@ impl BackupState {
             }
             let replayed = match has_gap {
                 true => Err(LogStop::Unreadable(FileFault::Gap)),
-                false => {
-                    state.replay_log(log, opened, options.until, &|at| progress(done + at, total))
-                }
+                false => state
+                    .replay_log(log, opened, options.until, sink, &|at| progress(done + at, total)),
             };
             match replayed {
                 Ok(()) => done += log.bytes,
@@ -129,6 +155,7 @@ impl BackupState {
         log: &FileSummary,
         opened: OpenedFile,
         until: Option<UnixMs>,
+        sink: &mut VolumeSink<'_>,
         progress: &dyn Fn(u64),
     ) -> Result<(), LogStop> {
         if let (None, Err(fault)) = (&log.head, &log.end) {
@@ -152,13 +179,14 @@ impl BackupState {
                     if until.is_some_and(|until| mark.to > until) {
                         return Err(LogStop::Until);
                     }
-                    if self.advance_to(mark)? && !std::mem::replace(&mut is_counted, true) {
+                    if self.advance_to(mark, sink)? && !std::mem::replace(&mut is_counted, true) {
                         (self.head, self.logs) = (head.clone(), self.logs + 1);
                     }
                 }
                 BackupFrame::Head(_)
                 | BackupFrame::Checkpoint { .. }
                 | BackupFrame::Pages(_)
+                | BackupFrame::Volume { .. }
                 | BackupFrame::Idle
                 | BackupFrame::Failure(_) => return Err(LogStop::Unreadable(misplaced())),
             }
@@ -170,7 +198,7 @@ impl BackupState {
 
     /// Applies the waiting entries up to a mark. Returns false for a mark that the base has passed
     /// in some shard.
-    fn advance_to(&mut self, mark: BackupMark) -> Result<bool, LogStop> {
+    fn advance_to(&mut self, mark: BackupMark, sink: &mut VolumeSink<'_>) -> Result<bool, LogStop> {
         if mark.shards.len() != self.ledgers.len() || !covers(&self.reached(), &mark.indexes()) {
             return Err(LogStop::Unreadable(misplaced()));
         }
@@ -181,7 +209,7 @@ impl BackupState {
         let shards = self.ledgers.iter_mut().zip(&mut self.pending).zip(&mark.shards);
         for (shard, ((ledger, pending), end)) in (0..).map(ShardId).zip(shards) {
             let count = pending.partition_point(|entry| entry.position.index <= end.position.index);
-            apply(ledger, pending.drain(..count).collect()).map_err(LogStop::Diverged)?;
+            apply(ledger, pending.drain(..count).collect(), sink).map_err(LogStop::Diverged)?;
             require_digest(ledger, shard, end).map_err(LogStop::Diverged)?;
         }
         let (from, to) = (mark.from.max(self.mark.from), mark.to.max(self.mark.to));
@@ -212,6 +240,7 @@ fn logs_after<'a>(directory: &'a BackupDirectory, base: &FileSummary) -> Vec<&'a
 fn load_base(
     directory: &BackupDirectory,
     base: &FileSummary,
+    sink: &mut VolumeSink<'_>,
     progress: &dyn Fn(u64),
 ) -> Result<BackupState, FileFault> {
     require_schema(base.end.as_ref().map_err(Clone::clone)?)?;
@@ -233,7 +262,10 @@ fn load_base(
                 let at = usize::from(shard.0);
                 let entries = entries_after(reached[at], shard, entries)?;
                 reached[at] = entries.last().map_or(reached[at], |entry| entry.position.index);
-                apply(&mut ledgers[at], entries)?;
+                apply(&mut ledgers[at], entries, sink)?;
+            }
+            BackupFrame::Volume { shard, number, hash, bytes } => {
+                pass_volume((shard, VolumeName { number, hash }), bytes, sink)?;
             }
             BackupFrame::End(mark) if mark.indexes() == reached => break mark,
             BackupFrame::Head(_)
@@ -250,8 +282,8 @@ fn load_base(
         require_digest(ledger, shard, end)?;
     }
     let (base, pending) = (base.path.clone(), vec![Vec::new(); ledgers.len()]);
-    let (access, accepted) = (mark.access, Vec::new());
-    Ok(BackupState { head, mark, ledgers, base, logs: 0, accepted, access, pending })
+    let (access, accepted, volumes) = (mark.access, Vec::new(), OfflineVolumes::default());
+    Ok(BackupState { head, mark, ledgers, base, logs: 0, accepted, access, volumes, pending })
 }
 
 fn load_pages(
@@ -287,8 +319,26 @@ fn entries_after(
     (last.0..u64::MAX).zip(new).map(check).collect()
 }
 
-fn apply(ledger: &mut Ledger, entries: Vec<LogEntry>) -> Result<(), FileFault> {
-    replay(ledger, entries).map_err(inconsistent)
+fn apply(
+    ledger: &mut Ledger,
+    entries: Vec<LogEntry>,
+    sink: &mut VolumeSink<'_>,
+) -> Result<(), FileFault> {
+    let shard = ledger.history().point().shard;
+    for entry in entries {
+        replay(ledger, vec![entry]).map_err(inconsistent)?;
+        take_unsaved(ledger).iter().try_for_each(|volume| sink(shard, volume))?;
+    }
+    Ok(())
+}
+
+pub(super) fn pass_volume(
+    (shard, name): ShardVolume,
+    bytes: Bytes,
+    sink: &mut VolumeSink<'_>,
+) -> Result<(), FileFault> {
+    let wrong = || inconsistent(format!("volume {} does not match its hash", name.number));
+    Ok(sink(shard, &Volume::verified(name, bytes).ok_or_else(wrong)?)?)
 }
 
 fn require_digest(ledger: &Ledger, shard: ShardId, end: &ShardEnd) -> Result<(), FileFault> {

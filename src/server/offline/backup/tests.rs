@@ -48,6 +48,7 @@ fn mark(second: u64, at: Indexes) -> BackupMark {
         // Tokens are required from second 9 on.
         access: AccessMark { revision: second, required: Some(second >= 9) },
         shards: vec![end_at(0, at[0]), end_at(1, at[1])],
+        missing: Default::default(),
     }
 }
 

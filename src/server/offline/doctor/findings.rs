@@ -3,6 +3,7 @@
 use serde::Serialize;
 
 use super::{DatabaseState, DirectoryKind, DirectoryScan, LogVerdict, ShardFacts};
+use crate::server::backup::MissingVolumes;
 use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion};
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::storage::IdentityError;
@@ -62,6 +63,7 @@ impl DirectoryScan<'_> {
         findings.extend(self.check_log());
         findings.extend(self.check_members());
         findings.extend(self.shards.iter().flat_map(|shard| self.check_shard(shard)));
+        findings.extend(self.check_history());
         findings.extend(self.check_disk_space());
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         findings
@@ -327,6 +329,18 @@ impl DirectoryScan<'_> {
                 ),
             )
         })
+    }
+
+    fn check_history(&self) -> Option<Finding> {
+        let missing = MissingVolumes::from_iter(self.missing_volumes.iter().copied());
+        let restore = format!("holdfast history restore BACKUP --to {}", self.dir.display());
+        let act = match self.known_members() {
+            [_] => restore,
+            _ => format!("start the node, which fetches a copy. If no member has one: {restore}"),
+        };
+        let what = format!("the history has no good copy of {missing}");
+        let why = "while no node has a copy, its sales answer 503, and so may new orders";
+        (!missing.is_empty()).then(|| Severity::Warning.finding(what, why, act))
     }
 
     fn check_disk_space(&self) -> Option<Finding> {

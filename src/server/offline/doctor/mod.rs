@@ -6,6 +6,7 @@
 
 mod databases;
 mod findings;
+mod history;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,8 +15,10 @@ use serde::Serialize;
 
 use crate::server::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
 use crate::server::node::files;
+use crate::server::offline::volumes::ShardVolume;
 use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_hex};
+use crate::server::storage::history::HISTORY_DIR;
 use crate::server::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
 use crate::server::storage::{
     DataDirError, Disk, Identity, IdentityError, LogError, ReadOnlyDir, ReadOnlyLog, ShardLogState,
@@ -249,7 +252,12 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
         uuid_found: None,
         log: None,
         shards: Vec::new(),
+        missing_volumes: Vec::new(),
     };
+    // The name alone is too common to show that a node was here.
+    if disk.list(&dir.join(HISTORY_DIR)).is_ok_and(|names| kind_of(&names) == DirectoryKind::Node) {
+        scan.kind = DirectoryKind::Node;
+    }
     if scan.kind == DirectoryKind::Node {
         inspect_node(&mut scan, disk.as_ref(), options);
     }
@@ -268,6 +276,7 @@ struct DirectoryScan<'a> {
     uuid_found: Option<[u8; 16]>,
     log: Option<LogFacts>,
     shards: Vec<ShardFacts>,
+    missing_volumes: Vec<ShardVolume>,
     /// Whether a recovery moved the state to a new cluster.
     is_retired: bool,
     /// The reason the node was removed from its cluster, if it was.
@@ -335,7 +344,8 @@ fn inspect_node(scan: &mut DirectoryScan<'_>, disk: &dyn Disk, options: &Inspect
         let shards = read.as_ref().and_then(|read| read.as_ref().ok()).map(ReadOnlyLog::shards);
         for shard in (0..identity.settings.shards).map(ShardId) {
             let log = shards.as_ref().and_then(|shards| shards.get(&shard).cloned());
-            let databases = databases::inspect(dir, shard, identity, options);
+            let (databases, listed) = databases::inspect(dir, shard, identity, options);
+            scan.missing_volumes.extend(history::missing(dir, shard, listed, &options.scratch));
             scan.shards.push(shard_facts(shard, log.unwrap_or_default(), databases));
         }
     }

@@ -11,7 +11,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -19,6 +19,7 @@ use super::ownership::Ownership;
 use super::{RecoverError, refusal, unwritten};
 use crate::server::ledger::Ledger;
 use crate::server::storage::data_dir::{LOCK_FILE, create_private_dir};
+use crate::server::storage::history::HISTORY_DIR;
 use crate::server::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
 use crate::server::storage::{DataDir, Disk, Identity, RealDisk, create_dir_durably};
 
@@ -128,32 +129,12 @@ impl NewDirectory {
         let mut name = self.given.file_name().unwrap_or_default().to_owned();
         name.push(format!(".{}", file.name));
         let mut path = self.given.with_file_name(name);
-        if is_mount_point(&self.dir)? || self.write_private(&path, content).is_err() {
+        if is_mount_point(&self.dir)? || self.ownership.write_private(&path, content).is_err() {
             path = self.given.join(file.name);
-            self.write_private(&path, content)?;
+            self.ownership.write_private(&path, content)?;
         }
         self.files.push(path.clone());
         Ok(path)
-    }
-
-    /// Replaces a file atomically and durably. Nobody else can read it at any moment.
-    fn write_private(
-        &self,
-        file: &Path,
-        content: impl Fn(&mut dyn Write) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let temporary = file.with_added_extension("tmp");
-        let _ = fs::remove_file(&temporary);
-        let write = || {
-            let new = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
-            let mut new = BufWriter::new(new);
-            content(&mut new)?;
-            new.flush()?;
-            self.ownership.hand_over(&temporary)?;
-            fs::rename(&temporary, file)?;
-            RealDisk.sync_dir(file.parent().unwrap_or(file))
-        };
-        write().inspect_err(|_| drop(fs::remove_file(&temporary)))
     }
 
     /// Gives all data to the directory's owner, and makes it durable. The commit then needs no
@@ -225,7 +206,8 @@ fn names_in(dir: &Path) -> io::Result<Vec<OsString>> {
 fn is_written(name: &OsString) -> bool {
     let name = name.to_str().unwrap_or_default();
     let name = name.strip_suffix(".tmp").unwrap_or(name);
-    ["log", "members", "access", RESUME_FILE, BOOKS_FILE, UNFINISHED_FILE].contains(&name)
+    ["log", "members", "access", HISTORY_DIR, RESUME_FILE, BOOKS_FILE, UNFINISHED_FILE]
+        .contains(&name)
         || name.strip_prefix("shard-").is_some_and(|number| number.parse::<u16>().is_ok())
 }
 

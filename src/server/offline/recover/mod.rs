@@ -43,6 +43,7 @@ use self::destination::NewDirectory;
 pub(crate) use self::destination::{BOOKS_FILE, OperatorFile, RESUME_FILE, require_empty};
 use self::directory::write_new;
 pub use self::majority::Voters;
+pub(super) use self::ownership::Ownership;
 pub use self::plan::{
     ItemWarning, RecoverOverrides, RecoveredCluster, RecoveredShard, RecoveryPlan,
 };
@@ -52,8 +53,10 @@ pub(crate) use self::regroup::{ClusterRegroup, RegroupPlan};
 pub use self::retirement::RetiredDirectory;
 pub(crate) use self::retirement::refuse_second_recovery;
 pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
+pub(super) use self::source::last_state;
 use self::source::{SourceDirectory, recover_shard};
 pub(crate) use self::window::SalesWindow;
+use crate::server::backup::MissingVolumes;
 use crate::server::clock::WallClock;
 use crate::server::collect::CollectTree;
 use crate::server::ledger::access::AccessMark;
@@ -61,6 +64,7 @@ use crate::server::ledger::cart::BrokenCart;
 use crate::server::ledger::{ItemName, Ledger, NodeId, ShardId, UnixMs};
 use crate::server::node::files;
 use crate::server::offline::backup::BackupState;
+use crate::server::offline::volumes::OfflineVolumes;
 use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::server::storage::{DataDirError, Identity, RealDisk};
@@ -99,6 +103,7 @@ pub struct ClusterRecovery {
     node: NodeId,
     window: SalesWindow,
     tracked_items: usize,
+    missing: MissingVolumes,
     ledgers: Vec<Ledger>,
 }
 
@@ -116,6 +121,7 @@ struct OldCluster {
     complete_until: Option<UnixMs>,
     /// Empty for a backup.
     sources: Vec<SourceDirectory>,
+    volumes: OfflineVolumes,
 }
 
 impl OldCluster {
@@ -140,7 +146,9 @@ impl OldCluster {
                 return Err(refusal("two of the directories belong to the same node"));
             }
         }
-        let shards = (0..settings.shards).map(|at| recover_shard(&sources, ShardId(at), scratch));
+        let mut volumes = OfflineVolumes::new(dirs, scratch, "Name a larger one with --scratch");
+        let shards = (0..settings.shards)
+            .map(|at| recover_shard(&sources, ShardId(at), scratch, &mut volumes));
         let (shards, ledgers) = shards.collect::<Result<_, _>>()?;
         let votes = sources.iter().flat_map(|source| source.log.shards().into_values());
         let votes = votes.filter_map(|log| StoredVote::read(&log.vote?).ok());
@@ -151,6 +159,7 @@ impl OldCluster {
             term: votes.map(|vote| vote.leader.term).max().unwrap_or(0),
             complete_until: None,
             sources,
+            volumes,
         };
         Ok((old, shards, ledgers))
     }
@@ -198,7 +207,7 @@ impl ClusterRecovery {
         state: BackupState,
         options: &RecoveryOptions,
     ) -> Result<ClusterRecovery, RecoverError> {
-        let BackupState { head, mark, ledgers, base, access, .. } = state;
+        let BackupState { head, mark, ledgers, base, access, volumes, .. } = state;
         let ends = (0..).map(ShardId).zip(ledgers.iter().zip(&mark.shards));
         let shards =
             ends.map(|(at, (ledger, end))| RecoveredShard::of(ledger, at, &base, end.position));
@@ -220,6 +229,7 @@ impl ClusterRecovery {
             term: 0,
             complete_until: mark.from,
             sources: Vec::new(),
+            volumes,
         };
         ClusterRecovery::reconcile(old, shards, ledgers, options)
     }
@@ -232,7 +242,7 @@ impl ClusterRecovery {
     ) -> Result<ClusterRecovery, RecoverError> {
         old.term = shards.iter().map(|shard| shard.leader.term).fold(old.term, u64::max);
         let window = SalesWindow::of(&ledgers, &shards, old.complete_until);
-        let found = reconcile_shards(&mut ledgers, options).map_err(refusal)?;
+        let found = reconcile_shards(&mut ledgers, options, &old.volumes).map_err(refusal)?;
         let roster = ledgers.first().map(|ledger| ledger.roster().clone()).unwrap_or_default();
         let members: BTreeSet<NodeId> = old.members.iter().map(|member| member.node).collect_tree();
         let given: Vec<NodeId> = old.sources.iter().map(|source| source.identity.node).collect();
@@ -251,7 +261,8 @@ impl ClusterRecovery {
             voters: Voters::count(old.sources.iter().filter(|it| it.can_start()), members, &roster),
         };
         let tracked_items = ledgers.iter().map(Ledger::tracked_items).sum();
-        Ok(ClusterRecovery { left, found, old, node, window, tracked_items, ledgers })
+        let missing = old.volumes.missing(&ledgers);
+        Ok(ClusterRecovery { left, found, old, node, window, tracked_items, missing, ledgers })
     }
 
     /// Returns the state that the recovery would preserve.
@@ -287,6 +298,11 @@ impl ClusterRecovery {
     /// Returns the number of items that have had a count or an allowance.
     pub(crate) fn tracked_items(&self) -> usize {
         self.tracked_items
+    }
+
+    /// Returns the volumes of history that the new cluster will list and lack.
+    pub(crate) fn missing_volumes(&self) -> &MissingVolumes {
+        &self.missing
     }
 
     /// Returns the ledger of each shard.
@@ -357,6 +373,7 @@ impl ClusterRecovery {
         let written = async {
             let paths = files.iter().map(|file| destination.write_file(file, &self.ledgers));
             let paths = paths.collect::<io::Result<Vec<_>>>()?;
+            old.volumes.write(destination.path(), &self.ledgers, &self.missing)?;
             write_new(destination.path(), &identity, &spec, self.ledgers, old.term + 1).await?;
             if mark != Default::default() {
                 files::ACCESS.write(&RealDisk, destination.path(), &mark)?;

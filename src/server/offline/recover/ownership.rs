@@ -1,15 +1,17 @@
 //! Gives new files to the user for whom their directory was prepared, and hides them from others.
 
 use std::fs::{self, File, Permissions};
-use std::io;
-use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
+use crate::server::storage::{Disk, RealDisk};
+
 /// The owner and the permissions of the files that are written into a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Ownership {
+pub(crate) struct Ownership {
     /// `None` keeps the writer's, because only root can give a file away.
     user: Option<u32>,
     group: Option<u32>,
@@ -18,7 +20,7 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    pub(super) fn of(dir: &Path) -> io::Result<Ownership> {
+    pub(crate) fn of(dir: &Path) -> io::Result<Ownership> {
         let (dir, writer) = (fs::metadata(dir)?, rustix::process::geteuid().as_raw());
         Ok(Ownership::choose(writer, (dir.uid(), dir.gid()), dir.mode()))
     }
@@ -34,9 +36,29 @@ impl Ownership {
         }
     }
 
+    /// Replaces a file atomically and durably. Nobody else can read it at any moment.
+    pub(crate) fn write_private(
+        self,
+        file: &Path,
+        content: impl Fn(&mut dyn Write) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let temporary = file.with_added_extension("tmp");
+        let _ = fs::remove_file(&temporary);
+        let write = || {
+            let new = File::options().write(true).create_new(true).mode(0o600).open(&temporary)?;
+            let mut new = BufWriter::new(new);
+            content(&mut new)?;
+            new.flush()?;
+            self.hand_over(&temporary)?;
+            fs::rename(&temporary, file)?;
+            RealDisk.sync_dir(file.parent().unwrap_or(file))
+        };
+        write().inspect_err(|_| drop(fs::remove_file(&temporary)))
+    }
+
     /// Applies the ownership to a file or a tree, and syncs all of it. Follows no link, and gives
     /// a directory away only after its contents.
-    pub(super) fn hand_over(self, path: &Path) -> io::Result<()> {
+    pub(crate) fn hand_over(self, path: &Path) -> io::Result<()> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
         let found = file.metadata()?;

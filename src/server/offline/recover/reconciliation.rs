@@ -25,6 +25,7 @@ use crate::server::ledger::cart::{
     BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns,
 };
 use crate::server::ledger::{Batch, ItemName, Ledger, LogIndex, UnixMs};
+use crate::server::offline::volumes::OfflineVolumes;
 
 /// The most that a recovery adds to a ledger time that is ahead of the wall clock, in ms. Holds
 /// expire that much earlier.
@@ -63,11 +64,13 @@ pub(super) struct Reconciliation {
 pub(super) fn reconcile_shards(
     ledgers: &mut [Ledger],
     options: &RecoveryOptions,
+    volumes: &OfflineVolumes,
 ) -> Result<Reconciliation, String> {
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
     roster::restore_schema(ledgers)?;
     let paid = options.sales.as_ref().map_or(&[][..], |(sales, _)| sales);
-    let mut sales = sales::confirm_held(ledgers, paid);
+    let filed = sales::fetch_filed(ledgers, volumes, paid);
+    let mut sales = sales::confirm_held(ledgers, paid, &filed);
     let mut broken_carts = reconcile_carts(ledgers);
     let lost_returns = reconcile_returns(ledgers);
     sales.find_lost(ledgers);

@@ -63,6 +63,7 @@ impl ClusterRegroup {
         let (old, ends, ledgers) = OldCluster::read(dirs, scratch, false)?;
         let absent_nodes = old.require_majority(&ledgers[0])?;
         ends.iter().try_for_each(|end| old.require_best_log(end, scratch))?;
+        require_no_volumes(&ledgers)?;
         let before = old.identity.homes();
         let shards = shards.unwrap_or(before.shards.max(SHARDS_USUAL));
         if shards < before.shards {
@@ -105,6 +106,20 @@ impl ClusterRegroup {
         (identity.settings.shards, identity.rule) = (plan.shards, HomeRule::Tenant);
         Ok(recovery)
     }
+}
+
+/// A volume never changes, and its rows could belong to several new shards.
+fn require_no_volumes(ledgers: &[Ledger]) -> Result<(), RecoverError> {
+    if ledgers.iter().all(|ledger| ledger.history().is_empty()) {
+        return Ok(());
+    }
+    Err(refusal(
+        "the cluster has filed sales, and a regroup cannot move them. Nothing was written: start \
+         the nodes again. Each tenant already has one home, so no feature needs a regroup, and \
+         further tenants can get a cluster of their own. To regroup anyway, keep a backup, forget \
+         the filed sales for good with `holdfast cluster limits --history off`, and wait until \
+         `holdfast history` shows no volume",
+    ))
 }
 
 /// Upgrades and regroups reconciled ledgers.

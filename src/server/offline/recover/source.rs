@@ -4,13 +4,15 @@ use std::fmt::Display;
 use std::path::Path;
 
 use super::{RecoverError, RecoveredShard, refusal};
-use crate::server::ledger::{Ledger, SchemaRange, SchemaVersion, ShardId, Turn};
+use crate::server::ledger::history::Volume;
+use crate::server::ledger::{Ledger, SchemaRange, SchemaVersion, ShardId};
 use crate::server::node::files;
 use crate::server::offline::backup::BackupDirectory;
-use crate::server::offline::pages::load_ledger;
+use crate::server::offline::pages::{closed_databases, load_ledger};
+use crate::server::offline::volumes::{OfflineVolumes, take_unsaved};
 use crate::server::raft::replay;
 use crate::server::routing::MemberSpec;
-use crate::server::storage::pages::{AtRest, PageError, PageStore, SledPages};
+use crate::server::storage::pages::{PageError, SledPages};
 use crate::server::storage::read_only::RETIRED_FILE;
 use crate::server::storage::{
     CheckpointHeader, Identity, IdentityError, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,
@@ -81,27 +83,24 @@ impl SourceDirectory {
         SledPages::to_look_at(self.visit.path().join(format!("shard-{shard}")), scratch)
     }
 
-    /// Returns the shard's databases that have a valid header.
-    fn databases(&self, store: &SledPages, shard: ShardId) -> Vec<(Turn, CheckpointHeader)> {
-        let mut databases = Vec::new();
-        for turn in [Turn::A, Turn::B] {
-            let Ok(AtRest::Closed { header }) = store.look(turn) else { continue };
-            let Ok(header) = CheckpointHeader::open(&header) else { continue };
-            if self.identity.origin(shard).differs(&header.origin).is_none() {
-                databases.push((turn, header));
-            }
-        }
-        databases
-    }
-
     /// Returns the position that a shard reaches if its data is sound: the end of the log or the
     /// newest checkpoint, which a damaged log may not reach.
     pub(super) fn last_position(&self, shard: ShardId, scratch: &Path) -> Option<LogPosition> {
         let log = self.log.shards().get(&shard).and_then(|log| log.last);
-        let databases = self.databases(&self.pages(shard, scratch), shard);
+        let databases = closed_databases(&self.pages(shard, scratch), shard, &self.identity);
         let databases = databases.into_iter().filter_map(|(_, header)| header.state.position);
         databases.chain(log).max()
     }
+}
+
+/// Returns a shard's state at the end of one directory's log.
+pub(crate) fn last_state(
+    dir: &Path,
+    shard: ShardId,
+    scratch: &Path,
+) -> Result<Ledger, RecoverError> {
+    let replayed = replay_shard(&SourceDirectory::open(dir, true)?, shard, scratch, &mut |_| ());
+    Ok(replayed.map_err(refusal)?.1)
 }
 
 /// Reconstructs a shard from the directory with its most advanced state.
@@ -109,6 +108,7 @@ pub(super) fn recover_shard(
     sources: &[SourceDirectory],
     shard: ShardId,
     scratch: &Path,
+    volumes: &mut OfflineVolumes,
 ) -> Result<(RecoveredShard, Ledger), RecoverError> {
     let last_position = sources.iter().map(|source| (source.last_position(shard, scratch), source));
     let mut in_order: Vec<(Option<LogPosition>, &SourceDirectory)> = last_position.collect();
@@ -122,7 +122,15 @@ pub(super) fn recover_shard(
         if reached.is_some() && reached >= expected {
             break;
         }
-        match replay_shard(source, shard, scratch) {
+        let mut kept = Ok(());
+        let replayed = replay_shard(source, shard, scratch, &mut |volume| {
+            if kept.is_ok() {
+                kept = volumes.add(shard, volume);
+            }
+        });
+        // A full scratch directory is no reason to fall back on a shorter log.
+        kept.map_err(|error| refusal(error.to_string()))?;
+        match replayed {
             Ok(found) if Some(found.0.end()) > reached => best = Some(found),
             Ok(_) => {}
             Err(why) => errors.push(format!("{}: {why}", source.visit.path().display())),
@@ -135,6 +143,7 @@ fn replay_shard(
     source: &SourceDirectory,
     shard: ShardId,
     scratch: &Path,
+    keep: &mut dyn FnMut(&Volume),
 ) -> Result<(RecoveredShard, Ledger), String> {
     let state = source.log.shards().get(&shard).cloned().unwrap_or_default();
     let purged = state.purged.map(|at| at.index.0);
@@ -159,7 +168,10 @@ fn replay_shard(
             return Err(format!("its log has no entry {next}"));
         }
         end = entries.last().map(|entry| entry.position);
-        replay(&mut ledger, entries).map_err(|error| error.to_string())?;
+        for entry in entries {
+            replay(&mut ledger, vec![entry]).map_err(|error| error.to_string())?;
+            take_unsaved(&mut ledger).iter().for_each(&mut *keep);
+        }
         next = end.map_or(behind, |at| at.index.0 + 1);
     }
     let last = end.ok_or("its log is empty")?;
@@ -174,9 +186,7 @@ fn load_newest(
     shard: ShardId,
     purged: Option<u64>,
 ) -> Result<Option<(Ledger, LogPosition)>, String> {
-    let mut databases = source.databases(store, shard);
-    databases.sort_by_key(|(_, header)| std::cmp::Reverse(header.sequence));
-    for (turn, CheckpointHeader { state, .. }) in databases {
+    for (turn, CheckpointHeader { state, .. }) in closed_databases(store, shard, &source.identity) {
         let Some(position) = state.position.filter(|at| Some(at.index.0) >= purged) else {
             continue;
         };

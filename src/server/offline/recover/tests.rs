@@ -2,6 +2,7 @@
 
 #[cfg(not(feature = "sim"))]
 mod directories;
+mod filed;
 mod forgotten;
 mod offers;
 mod orders;
@@ -250,7 +251,9 @@ fn units_that_were_settled_reach_a_receiver_that_does_not_know_it() {
             let mut left = scenario.cut_both(scenario.end_of_home(), end_of_other);
             assert_eq!(units(&left), 6);
             assert_eq!(
-                reconcile_shards(&mut left, &Default::default()).expect("paused").doubts,
+                reconcile_shards(&mut left, &Default::default(), &Default::default())
+                    .expect("paused")
+                    .doubts,
                 []
             );
             let free: Vec<u64> = levels(&left).iter().map(|level| level.free).collect();

@@ -48,3 +48,33 @@ impl Replica {
         self.state.write().ledger.drop_saved_volumes(saved);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::server::raft::fixtures::{Alone, SHARD, define, item, run};
+    use crate::server::storage::history::VolumeFiles;
+    use crate::server::storage::{DiskFault, SimDisk};
+
+    #[test]
+    fn checkpoint_becomes_current_only_after_its_volumes_are_durable() {
+        run(async {
+            let (alone, disk) = (Alone::start().await, SimDisk::new());
+            alone.apply(&[define(item(1), 9)]).await;
+            let ((_, archive), group) = (alone.sell_until_due(&disk).await, &alone.group);
+            let current = || group.checkpoints().current().and_then(|it| it.1.state.position);
+            let before = group.checkpoint().await.expect("a checkpoint");
+            let filed = alone.apply(&[archive]).await.position;
+            disk.fail_write(1, DiskFault::Full);
+            disk.fail_sync(1, DiskFault::Io);
+            for _ in 0..2 {
+                group.checkpoint().await.expect_err("the volume is not durable");
+                assert_eq!(current(), Some(before));
+            }
+            group.checkpoint().await.expect("a checkpoint");
+            assert_eq!(current(), Some(filed));
+            let name = group.replica().read().ledger.history().volume(0).expect("a volume");
+            let disk = disk.after_power_cut(&mut |_, _| None).mount();
+            VolumeFiles::new(disk, "/n".as_ref(), SHARD).read(name).expect("a durable file");
+        });
+    }
+}

@@ -8,11 +8,13 @@
 //!
 //! Each door leads through here on the node that answers, so none needs to know about history.
 
+mod copies;
 mod lookup;
 mod peers;
 
 use futures_util::future::join_all;
 
+pub(crate) use self::copies::{LocalHistory, PossibleCopy};
 pub use self::lookup::HistoryReader;
 pub(crate) use self::peers::{HistoryConversation, VolumeHoldings};
 use super::router::Router;
@@ -73,7 +75,7 @@ impl Router {
         reply
     }
 
-    /// Looks up the records of a statement. An error is its final outcome; otherwise it is repeated.
+    /// Looks up a statement's records. An error is its final outcome; else it is repeated.
     async fn consult(&self, addressed: &Addressed, deadline: Instant) -> Result<(), Box<Outcome>> {
         let Addressed { shard, statement, .. } = addressed;
         let replica = &self.shards()[usize::from(shard.0)].replica;

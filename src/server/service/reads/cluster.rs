@@ -1,9 +1,8 @@
-//! Reads the cluster's own records (access, webhooks, limits), and the figures of a replica.
+//! Reads the cluster's own records (access, webhooks), and the figures of a replica.
 
 use std::collections::BTreeMap;
 
 use crate::server::ledger::access::{ActionRecord, TenantLimits, TokenRecord};
-use crate::server::ledger::capacity::ShardCapacity;
 use crate::server::ledger::webhooks::{WebhookProgress, WebhookRecord};
 use crate::server::ledger::{Ledger, ROSTER_SHARD, ShardId, UnixMs, WaitingFigures};
 use crate::server::service::gateway::Gateway;
@@ -76,16 +75,6 @@ impl Gateway {
         self.read_local(ROSTER_SHARD, |it| {
             Some((it.recovered_at()?, it.webhooks().cloned().collect()))
         })?
-    }
-
-    pub(crate) fn capacity(&self, shard: ShardId) -> Option<ShardCapacity> {
-        self.read_local(shard, Ledger::capacity)
-    }
-
-    /// Counts the sales of all shards that are past a retention of `ms`.
-    pub(crate) fn sales_older_than(&self, ms: u64, now: UnixMs) -> u64 {
-        let count = |ledger: &Ledger| ledger.sales_older_than(ms, now.max(ledger.now()));
-        self.node.shards().into_iter().filter_map(|shard| self.read_local(shard, count)).sum()
     }
 
     /// Counts the retained records of all shards.

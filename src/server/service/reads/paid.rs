@@ -1,31 +1,73 @@
 //! Runs the matcher of `ledger/paid/` on this node's replicas, in steps between which they apply.
+//!
+//! A run notes each record that it misses and that may be filed, with the state at which it missed
+//! it. The result counts only if history had none of them. Otherwise the matcher runs again with
+//! their rows. A sale that is filed between two reads is therefore never taken for a lost one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+
+use crate::server::ledger::history::{FetchedRows, FiledHit, HistoryPoint, Sought};
 use crate::server::ledger::paid::{
     LookalikeCursor, PaidSale, SalesCheck, SalesMatch, Shards, purchases,
 };
 use crate::server::ledger::{Ledger, ShardId};
 use crate::server::runtime::{self, Instant};
-use crate::server::service::gateway::Gateway;
+use crate::server::service::gateway::{FailedReply, Gateway};
+use crate::server::shard::{Outcome, Reply};
 
 /// The steps of a first call after each shard's first. They cover about 8,000 records, so that a
 /// caller soon learns which rows need the whole search.
 const FIRST_STEPS_MAX: usize = 4;
 /// The steps of a later call. They cover about two million records.
 const STEPS_MAX: usize = 1_024;
+/// The lookups that run together. Each may read a volume, and a buyer's lookup waits behind them.
+const LOOKUPS_AT_ONCE: usize = 8;
+
+/// The reason why a check has no result.
+pub(crate) enum SalesCheckError {
+    /// The deadline has passed, or the node lacks a replica, whose records would pass for missing.
+    Late,
+    /// The lookups of so many purchases do not fit the deadline.
+    TooManyFiled,
+    /// A lookup in history could not be completed.
+    Lookup(FailedReply),
+}
+
+impl From<Outcome> for SalesCheckError {
+    fn from(outcome: Outcome) -> SalesCheckError {
+        SalesCheckError::Lookup(FailedReply(Box::new(Reply::bare(outcome))))
+    }
+}
+
+/// The lookups of one check.
+struct SalesLookups {
+    /// The records that history lacked when memory did. They can only be placed later.
+    absent: BTreeSet<Sought>,
+    /// The rows that the next run gets.
+    hits: Vec<(ShardId, FiledHit)>,
+    /// The time after which the caller had better divide its rows, if it can.
+    divide_at: Option<Instant>,
+    deadline: Instant,
+}
+
+fn halfway_to(deadline: Instant) -> Instant {
+    let start = runtime::now();
+    start + (deadline.max(start) - start) / 2
+}
 
 impl Gateway {
     /// Checks the rows of one tenant, and returns the position of an unfinished search. `resumed`
-    /// has that position from an earlier call, and the rows that were doubtful then. Returns `None`
-    /// if the node lacks a replica, because its records would pass for missing.
+    /// has that position from an earlier call, and the rows that were doubtful then.
     pub(crate) async fn check_sales(
         &self,
         (tenant, sales): (&str, &[PaidSale]),
         resumed: Option<(LookalikeCursor, BTreeSet<usize>)>,
         deadline: Instant,
-    ) -> Option<(SalesCheck, Option<LookalikeCursor>)> {
+    ) -> Result<(SalesCheck, Option<LookalikeCursor>), SalesCheckError> {
         let is_complete = AtomicBool::new(true);
         let reader = |shard: ShardId, read: &mut dyn FnMut(&Ledger)| {
             let mut exists = false;
@@ -35,30 +77,91 @@ impl Gateway {
             });
             is_complete.fetch_and(exists, Ordering::Relaxed);
         };
-        let count = u16::try_from(self.node.shards().len()).ok().filter(|count| *count > 0)?;
-        let (ledgers, mut found) = (Shards::Replicas(count, &reader), SalesMatch::new(sales));
-        for rows in purchases(sales) {
-            found.screen(ledgers, &rows);
-            found.compare(ledgers, &rows);
-            // The thread also serves the sale.
-            runtime::yield_now().await;
-        }
+        let count = u16::try_from(self.node.shards().len()).ok().filter(|count| *count > 0);
+        let (count, purchases) = (count.ok_or(SalesCheckError::Late)?, purchases(sales));
         let steps = if resumed.is_some() { STEPS_MAX } else { FIRST_STEPS_MAX };
         let (from, doubted) = resumed.unwrap_or_default();
-        let mut next = found.begin_search(ledgers).then_some(from);
-        let start = runtime::now();
-        let until = start + (deadline.max(start) - start) / 2;
-        for _ in 0..usize::from(count) + steps {
-            next = next.and_then(|from| found.search(ledgers, tenant, from));
-            if next.is_none() || runtime::now() >= until {
-                break;
+        let (mut filed, misses) = (FetchedRows::default(), Mutex::new(BTreeMap::new()));
+        let note_miss = |point: HistoryPoint, sought: Sought| {
+            misses.lock().entry(sought).or_insert(point);
+        };
+        let take_misses = || std::mem::take(&mut *misses.lock());
+        let divide_at = (purchases.len() > 1).then(|| halfway_to(deadline));
+        let mut lookups =
+            SalesLookups { absent: BTreeSet::new(), hits: Vec::new(), divide_at, deadline };
+        loop {
+            for (shard, hit) in lookups.hits.drain(..) {
+                reader(shard, &mut |ledger| filed.add(ledger.history(), &hit));
             }
-            runtime::yield_now().await;
+            let ledgers = Shards::Replicas(count, &reader, &filed, &note_miss);
+            let mut found = SalesMatch::new(sales);
+            for rows in &purchases {
+                found.screen(ledgers, rows);
+                found.compare(ledgers, rows);
+                // The thread also serves the sale.
+                runtime::yield_now().await;
+            }
+            if !self.history_lacks(take_misses(), &mut lookups).await? {
+                continue;
+            }
+            let mut next = found.begin_search(ledgers).then(|| from.clone());
+            let until = halfway_to(deadline);
+            for _ in 0..usize::from(count) + steps {
+                next = next.and_then(|from| found.search(ledgers, tenant, from));
+                if next.is_none() || runtime::now() >= until {
+                    break;
+                }
+                runtime::yield_now().await;
+            }
+            for sale in sales.iter().filter(|sale| doubted.contains(&sale.row)) {
+                found.doubt(sale, "an earlier page of this check has the reason".to_owned());
+            }
+            let check = found.into_check(ledgers);
+            if !is_complete.load(Ordering::Relaxed) {
+                return Err(SalesCheckError::Late);
+            } else if self.history_lacks(take_misses(), &mut lookups).await? {
+                return Ok((check, next));
+            }
         }
-        for sale in sales.iter().filter(|sale| doubted.contains(&sale.row)) {
-            found.doubt(sale, "an earlier page of this check has the reason".to_owned());
+    }
+
+    /// Looks up the records that a run has missed. Returns whether none of them was filed.
+    async fn history_lacks(
+        &self,
+        misses: BTreeMap<Sought, HistoryPoint>,
+        lookups: &mut SalesLookups,
+    ) -> Result<bool, SalesCheckError> {
+        if misses.is_empty() {
+            return Ok(true);
         }
-        let check = found.into_check(ledgers);
-        is_complete.load(Ordering::Relaxed).then_some((check, next))
+        let router = self.node.history().ok_or(SalesCheckError::Late)?.0;
+        let (mut misses, deadline) = (Vec::from_iter(misses), lookups.deadline);
+        misses.retain(|(sought, HistoryPoint { shard, .. })| {
+            let is_excluded = |ledger: &Ledger| {
+                router.history_of(*shard).is_some_and(|it| it.excludes(*sought, ledger.history()))
+            };
+            !lookups.absent.contains(sought) && self.read_local(*shard, is_excluded) != Some(true)
+        });
+        let mut lacks_all = true;
+        for (number, some) in misses.chunks(LOOKUPS_AT_ONCE).enumerate() {
+            if number > 0 && lookups.divide_at.is_some_and(|at| runtime::now() >= at) {
+                return Err(SalesCheckError::TooManyFiled);
+            } else if runtime::now() >= deadline {
+                return Err(SalesCheckError::Late);
+            }
+            let find = |(sought, point)| router.filed_record(point, sought, deadline);
+            let results = join_all(Vec::from_iter(some.iter().copied().map(find))).await;
+            for ((sought, point), result) in some.iter().zip(results) {
+                let found = result.map_err(|outcome| *outcome)?;
+                if found == Some(None) {
+                    lookups.absent.insert(*sought);
+                } else {
+                    // Without a hit, a recall has put the record into memory.
+                    lookups.hits.extend(found.flatten().map(|hit| (point.shard, hit)));
+                    lacks_all = false;
+                }
+            }
+        }
+        Ok(lacks_all)
     }
 }

@@ -4,6 +4,7 @@
 // A test expects one answer and panics on any other.
 #![allow(clippy::wildcard_enum_match_arm)]
 
+mod history;
 mod keys;
 mod queue;
 mod quorum;

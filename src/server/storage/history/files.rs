@@ -10,6 +10,9 @@ use crate::server::ledger::history::{Volume, VolumeName};
 use crate::server::storage::disk::if_exists;
 use crate::server::storage::{Disk, create_dir_durably, read_if_exists, write_durably};
 
+/// The folder of all shards' histories within a data directory.
+pub(crate) const HISTORY_DIR: &str = "history";
+
 /// The volumes of one shard in a data directory. Every call blocks.
 #[derive(Debug, Clone)]
 pub(crate) struct VolumeFiles {
@@ -30,7 +33,7 @@ fn name_of(file: &str) -> Option<VolumeName> {
 
 impl VolumeFiles {
     pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, shard: ShardId) -> VolumeFiles {
-        VolumeFiles { disk, dir: data_dir.join("history").join(format!("shard-{shard}")) }
+        VolumeFiles { disk, dir: data_dir.join(HISTORY_DIR).join(format!("shard-{shard}")) }
     }
 
     pub(crate) fn path(&self, name: VolumeName) -> PathBuf {
@@ -60,7 +63,12 @@ impl VolumeFiles {
             self.create_dir()?;
             write()?;
         }
-        if_exists(self.disk.remove(&self.aside(volume.name()))).map(drop)
+        self.remove_damaged(volume.name())
+    }
+
+    /// Removes the copy that was set aside, if there is one.
+    pub(crate) fn remove_damaged(&self, name: VolumeName) -> io::Result<()> {
+        if_exists(self.disk.remove(&self.aside(name))).map(drop)
     }
 
     /// Makes the directory durable, and the files that a killed process has left in it.

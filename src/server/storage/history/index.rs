@@ -34,7 +34,7 @@ pub(crate) struct IndexScan {
 pub(super) type EntryVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
 
 /// An ordered map with one writer and any readers. Every call blocks.
-pub(super) trait RowIndex: Debug + Send + Sync {
+pub(super) trait HistoryIndex: Debug + Send + Sync {
     /// Sets a key's value, or removes the key.
     fn set(&self, key: &[u8], value: Option<&[u8]>);
 
@@ -79,7 +79,7 @@ pub(super) trait RowIndex: Debug + Send + Sync {
 #[derive(Debug, Default)]
 pub(super) struct MemoryIndex(RwLock<BTreeMap<Vec<u8>, Vec<u8>>>);
 
-impl RowIndex for MemoryIndex {
+impl HistoryIndex for MemoryIndex {
     fn set(&self, key: &[u8], value: Option<&[u8]>) {
         match value {
             Some(value) => self.0.write().insert(key.to_vec(), value.to_vec()),

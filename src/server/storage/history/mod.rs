@@ -22,9 +22,9 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-pub(crate) use self::files::VolumeFiles;
+pub(crate) use self::files::{HISTORY_DIR, VolumeFiles};
 use self::filter::KeyFilter;
-use self::index::RowIndex;
+use self::index::HistoryIndex;
 pub(crate) use self::index::{IndexCoverage, IndexScan};
 pub(crate) use self::upkeep::UpkeepRequest;
 use self::upkeep::UpkeepState;
@@ -84,7 +84,7 @@ impl HistoryStore {
 pub(crate) struct HistoryHealth {
     /// The listed volumes that this node lacks.
     pub(crate) missing: Vec<VolumeName>,
-    /// Those that no member has given at the last attempt.
+    /// The missing volumes that no member has given at the last attempt.
     pub(crate) unobtainable: BTreeSet<VolumeName>,
     pub(crate) coverage: IndexCoverage,
     /// The volumes and indexes that were found damaged or deleted since the start.
@@ -108,7 +108,7 @@ pub(crate) struct ShardHistory {
     /// Only the writer's jobs lock it.
     upkeep: Mutex<UpkeepState>,
     /// Only jobs lock it. The writer empties the coverage before it replaces the index.
-    index: RwLock<Option<Box<dyn RowIndex>>>,
+    index: RwLock<Option<Box<dyn HistoryIndex>>>,
     filter: RwLock<KeyFilter>,
     /// The ledger times at which ids and keys were neither in memory nor filed.
     absent: Mutex<BTreeMap<Sought, UnixMs>>,
@@ -206,6 +206,14 @@ impl ShardHistory {
         let mut health = self.health.lock();
         if health.missing.binary_search(&name).is_ok() {
             health.unobtainable.insert(name);
+        }
+    }
+
+    /// Notes that a member has given a volume. If it could not before, it may have the others too.
+    pub(crate) fn note_obtained(&self, name: VolumeName) {
+        let unobtainable = &mut self.health.lock().unobtainable;
+        if unobtainable.contains(&name) {
+            unobtainable.clear();
         }
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use super::filter::KeyFilter;
-use super::index::{IndexCoverage, MemoryIndex, RowIndex};
+use super::index::{HistoryIndex, IndexCoverage, MemoryIndex};
 use super::lsm::LsmIndex;
 use super::{ReadFaults, ShardHistory};
 use crate::server::ledger::history::{HistoryView, IndexTerms, Volume, VolumeName};
@@ -124,18 +124,20 @@ impl ShardHistory {
     fn step(&self, request: &UpkeepRequest, state: &mut UpkeepState) -> UpkeepProgress {
         let faults = std::mem::take(&mut *self.faults.lock());
         let checked = self.check(request, faults, state);
-        let is_new = |volume: &&Volume| !state.stored.contains(&volume.name());
-        let new = Vec::from_iter(request.unsaved.iter().filter(is_new).take(FILES_MAX));
-        let written = new
-            .iter()
-            .try_for_each(|volume| self.require_room().and_then(|()| self.write(volume, state)));
+        let mut saved = Vec::new();
+        let written = request.unsaved.iter().take(FILES_MAX).try_for_each(|volume| {
+            if !state.stored.contains(&volume.name()) {
+                self.require_room()?;
+            }
+            self.write(volume, state).map(|()| saved.push(volume.name()))
+        });
         let opened = self.open_index(request, state);
         let filtered = self.fill_filter(request, state);
         let changed = opened.and_then(|()| match filtered {
             Ok(FILES_MAX) => Ok(true),
             Ok(_) | Err(_) => self.change_index(request, state),
         });
-        let has_more = (written.is_ok() && new.len() == FILES_MAX) || matches!(changed, Ok(true));
+        let has_more = saved.len() == FILES_MAX || matches!(changed, Ok(true));
         let error = checked.and(written).and(filtered).and(changed).err().map(|it| it.to_string());
 
         let lacking = request.beyond(&state.stored);
@@ -149,8 +151,6 @@ impl ShardHistory {
         health.unobtainable.retain(|name| missing.binary_search(name).is_ok());
         health.coverage = IndexCoverage { end: request.end, gaps };
         (health.missing, health.error) = (missing, error);
-        let is_saved = |name: &_| state.stored.contains(name);
-        let saved = request.unsaved.iter().map(Volume::name).filter(is_saved).collect();
         UpkeepProgress { saved, has_more, is_settled: is_settled && state.unflushed == 0 }
     }
 
@@ -249,7 +249,7 @@ impl ShardHistory {
 
     fn try_open_index(&self, request: &UpkeepRequest, state: &mut UpkeepState) -> io::Result<()> {
         if self.index.read().is_none() {
-            let index: Box<dyn RowIndex> = match self.index_dir() {
+            let index: Box<dyn HistoryIndex> = match self.index_dir() {
                 Some(dir) => Box::new(LsmIndex::open(&dir, &self.store.cache)?),
                 None => Box::new(MemoryIndex::default()),
             };
@@ -272,7 +272,7 @@ impl ShardHistory {
 
     fn read_marks(
         &self,
-        index: &dyn RowIndex,
+        index: &dyn HistoryIndex,
         request: &UpkeepRequest,
         state: &mut UpkeepState,
     ) -> io::Result<()> {
@@ -342,7 +342,7 @@ impl ShardHistory {
     fn discard(
         &self,
         name: VolumeName,
-        index: &dyn RowIndex,
+        index: &dyn HistoryIndex,
         state: &mut UpkeepState,
     ) -> io::Result<()> {
         state.filtered.remove(&name);

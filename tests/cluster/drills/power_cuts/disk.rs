@@ -14,6 +14,7 @@
 //! Its files and its resume file therefore count as named together with that file.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::trace::FileCall;
@@ -72,6 +73,19 @@ impl Tree {
     fn keeps(&self, path: &Path, from: &Path) -> bool {
         let mut names = path.ancestors().take_while(|it| *it != from).flat_map(|it| self.0.get(it));
         !self.0[path].has_unsynced_content && names.all(|entry| !entry.has_unsynced_name)
+    }
+}
+
+/// Takes from the real directory `root` every name and content that these calls have not synced.
+pub(super) fn cut_power(calls: &[FileCall], root: &Path) {
+    let mut tree = Tree::default();
+    calls.iter().enumerate().for_each(|(at, call)| tree.apply(at, call, &BTreeSet::new()));
+    for (path, entry) in tree.0.iter().filter(|it| it.0.starts_with(root) && it.0.exists()) {
+        if entry.has_unsynced_name {
+            fs::remove_file(path).or_else(|_| fs::remove_dir_all(path)).expect("removed");
+        } else if entry.has_unsynced_content {
+            fs::write(path, []).expect("emptied");
+        }
     }
 }
 

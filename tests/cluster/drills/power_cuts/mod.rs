@@ -2,9 +2,10 @@
 //! because the kernel keeps what was not synced.
 //!
 //! Each command runs under `strace`, and [`disk`] judges its calls. Add every command that writes a
-//! file. The files of a running node have their own tests, in `tests/storage`.
+//! file. The files of a running node have their own tests, in `tests/storage` and [`history`].
 
 mod disk;
+mod history;
 mod regroup;
 mod trace;
 

@@ -73,7 +73,7 @@ impl Year {
 
     /// Checks that no refunded key can buy, up to the last day of its retention.
     pub(super) async fn repeat_refunded_callbacks(&mut self) {
-        self.refunds.retain(|it| it.hour + USUAL_RETENTION >= self.hour);
+        self.refunds.retain(|it| it.hour + USUAL_RETENTION.max(self.history) >= self.hour);
         for RefundedOrder { placement, hour, .. } in &self.refunds {
             let answer = self.link.insist(&self.callback(placement)).await;
             let has_ended = matches!(answer.slug(), "hold-released" | "key-voided");

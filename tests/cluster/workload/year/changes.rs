@@ -84,7 +84,8 @@ impl Year {
         let (first, line_count) = (self.sales.len(), self.line_count(purchase));
         for bought in goods {
             self.payments[payment] += bought.1;
-            self.sales.push(Sale::new(bought, hold.clone(), payment, self.hour));
+            let kept_until = self.kept_until(bought.0.retention());
+            self.sales.push(Sale::new(bought, hold.clone(), payment, kept_until));
         }
         let added = first..self.sales.len();
         self.purchases[purchase].appended.extend(added.clone());

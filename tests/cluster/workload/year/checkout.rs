@@ -58,18 +58,17 @@ pub(super) struct Sale {
 }
 
 impl Sale {
-    /// Starts the record of a sale at `hour`. [`Sale::identify`] completes it.
+    /// Starts the record of a sale. [`Sale::identify`] completes it.
     pub(super) fn new(
         (good, owed): (Good, u64),
         hold: SeenHold,
         payment: usize,
-        hour: u64,
+        kept_until: u64,
     ) -> Sale {
-        let (parts, kept_until) = (Vec::new(), hour + good.retention());
         Sale {
             good,
             hold,
-            parts,
+            parts: Vec::new(),
             payment,
             kept_until,
             changed_at: 0,
@@ -187,14 +186,18 @@ impl Year {
         let (first, mut holds) = (self.sales.len(), std::mem::take(&mut hold.lines));
         holds.push(hold.clone());
         for bought in goods {
-            let mut sale = Sale::new(bought, hold.clone(), payment, self.hour);
+            let kept_until = self.kept_until(bought.0.retention());
+            let mut sale = Sale::new(bought, hold.clone(), payment, kept_until);
             sale.identify(&holds);
             self.sales.push(sale);
         }
         let sales = first..self.sales.len();
         let number = hold.order.then_some(hold.reference);
-        let kept_until =
-            if hold.order { self.hour + USUAL_RETENTION } else { self.sales[first].kept_until };
+        let kept_until = if hold.order {
+            self.kept_until(USUAL_RETENTION)
+        } else {
+            self.sales[first].kept_until
+        };
         let (buyer, hour, appended) = (hold.buyer, self.hour, Vec::new());
         self.purchases.push(Purchase {
             placement,

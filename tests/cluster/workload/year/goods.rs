@@ -107,6 +107,7 @@ impl Year {
         let units = good.first_stock();
         let part = |(part, each): &(Good, u64)| json!({"item": part.name(), "quantity": each});
         let parts: Vec<_> = good.parts().iter().map(part).collect();
+        let has_own_retention = good.is_booked_ahead() && !self.has_history();
         let definition = json!({
             "total": if good.is_named() { 0 } else { units },
             "limit_per_buyer": good.limit(),
@@ -114,7 +115,7 @@ impl Year {
             "waiting": (good == Good::Lamp).then(|| json!({"longest_ms": WAIT_MS})),
             "ships": (good == Good::Voucher).then_some(false),
             "includes": (!parts.is_empty()).then_some(parts),
-            "sold_retention_ms": good.is_booked_ahead().then_some(LONG_RETENTION * 3_600_000),
+            "sold_retention_ms": has_own_retention.then_some(LONG_RETENTION * 3_600_000),
         });
         self.link.enforce(&self.request("PUT", good.path(""), definition)).await;
         self.stock.insert(good, Stock { shelf: units, ..Stock::default() });

@@ -15,7 +15,7 @@ use super::Year;
 use super::checkout::Sale;
 use super::goods::Good;
 use super::warehouse::Stock;
-use crate::harness::{SOON, verb_path, wait_for};
+use crate::harness::{SOON, hold_path, verb_path, wait_for};
 use crate::workload::laws::{agrees, by_id};
 use crate::workload::link::Ask;
 use crate::workload::record::SeenHold;
@@ -124,7 +124,13 @@ impl Year {
 
     /// Checks that the cluster gives each buyer the paid units of an item, alone and in bundles.
     async fn judge_sales(&mut self, good: Good) {
-        let holds = self.link.holds(&format!("item={}", good.name())).await;
+        let mut holds = self.link.holds(&format!("item={}", good.name())).await;
+        for (id, _) in self.sales.iter().filter_map(|sale| hold_on(sale, good)) {
+            if self.has_history() && holds.iter().all(|hold| hold.id != id) {
+                holds.push(SeenHold::of(&self.link.read(&hold_path(id)).await.body));
+                self.note("filed sale");
+            }
+        }
         let listed = by_id(&holds);
         for sale in &self.sales {
             let Some((id, each)) = hold_on(sale, good) else { continue };
@@ -186,7 +192,8 @@ impl Year {
             let moved = sum(&rows, |cause, row| match cause {
                 "sale" | "allowance" => false,
                 "return" => row["after_shipment"] == true,
-                _ => true,
+                // A voucher counts as shipped for as long as it is filed.
+                _ => good != Good::Voucher || row["detail"] != "forgotten",
             });
             let is_explained = opening_shelf.checked_add_signed(moved) == Some(shelf);
             // The shelf of a gift set is only a number, which forgetting changes.

@@ -14,12 +14,14 @@
 //! | a change of a sale | `parcels.rs` |
 //! | a report about the shelf | `warehouse.rs` |
 //! | a step after the loss of the cluster | `restore.rs` |
+//! | a rule of filed sales | `history.rs` |
 //! | a law | `laws.rs` |
 
 mod callbacks;
 mod changes;
 mod checkout;
 mod goods;
+mod history;
 mod laws;
 mod orders;
 mod parcels;
@@ -94,6 +96,8 @@ pub(crate) struct Year {
     shards: u16,
     has_version_7: bool,
     has_version_8: bool,
+    /// The hours for which the cluster keeps a filed sale.
+    history: u64,
     clock: Clock,
     hour: u64,
     link: Link,
@@ -128,6 +132,7 @@ impl Year {
             Box::pin(workload.round_with(4, async {})).await;
         }
         let schema = fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"].as_u64();
+        let history_ms = fleet.read(1, "/admin/v1/limits").await.body["history_ms"].as_u64();
         let mut year = Box::new(Year {
             link: workload.market.link(),
             accountant: Accountant::new(&fleet, "books"),
@@ -136,6 +141,7 @@ impl Year {
             shards,
             has_version_7: schema >= Some(7),
             has_version_8: schema >= Some(8),
+            history: history_ms.unwrap_or(0) / 3_600_000,
             clock,
             hour: 0,
             dice: Dice(super::seed() ^ u64::from(shards) << 32),
@@ -148,6 +154,9 @@ impl Year {
             unpaid: None,
             old_calls: Vec::new(),
         });
+        if year.has_history() {
+            year.shorten_retention().await;
+        }
         for good in goods {
             year.create(*good).await;
         }
@@ -215,6 +224,7 @@ impl Year {
             checkpoint(&self.fleet, self.shards).await;
         }
         self.restart_at(hour).await;
+        Box::pin(self.await_filing(hour - self.hour)).await;
         // The retention of this sale begins at the hour of its placement.
         if let Some(order) = unpaid {
             Box::pin(self.reacquire(order)).await;
@@ -233,12 +243,18 @@ impl Year {
 
     async fn repeat_calls(&mut self) {
         self.old_calls.retain(|call| call.until >= self.hour);
-        for OldCall { ask, .. } in &self.old_calls {
+        for at in 0..self.old_calls.len() {
+            if self.spares_call() {
+                continue;
+            }
+            let ask = &self.old_calls[at].ask;
             let answer = self.link.insist(ask).await;
             assert_eq!(answer.status, 200, "a repeated call fails: {ask:?}: {}", answer.text);
         }
         for purchase in 0..self.purchases.len() {
-            self.repeat_checkout(purchase).await;
+            if !self.spares_call() {
+                self.repeat_checkout(purchase).await;
+            }
         }
         self.repeat_refunded_callbacks().await;
         self.judge_figures("repeated calls").await;
@@ -248,7 +264,8 @@ impl Year {
     pub(crate) fn assert_reached(&self, chores: &[Chore]) {
         let reached = &self.workload.market.record.borrow().reached;
         let callbacks = [2, 30, 89].map(|day| format!("callback on day {day}"));
-        for feature in chores.iter().map(|chore| format!("{chore:?}")).chain(callbacks) {
+        let filed = self.has_history().then(|| "filed sale".to_owned());
+        for feature in chores.iter().map(|it| format!("{it:?}")).chain(callbacks).chain(filed) {
             assert!(reached.contains_key(&feature), "not reached: {feature}");
         }
     }

@@ -24,6 +24,7 @@ use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::paid::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
 use crate::server::ledger::seats::{UnitChoice, UnitIds};
 use crate::server::ledger::{KeyScope, Place};
+use crate::server::service::SalesCheckError;
 use crate::server::shard::Consistency;
 
 /// The comparison of paid sales with the cluster.
@@ -115,7 +116,7 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     })?;
     catch_up_on_tenant(state, call, Consistency::Linearizable).await?;
     let checked = Box::pin(state.gateway.check_sales((tenant, &sales), resumed, deadline)).await;
-    let (SalesCheck { rows, mut calls }, next) = checked.ok_or_else(HttpError::late_read)?;
+    let (SalesCheck { rows, mut calls }, next) = checked.map_err(failure)?;
     let is_final = next.is_none();
     calls.retain(|(_, call)| is_final || matches!(call, SaleCall::Shipment(..)));
     let rows: Vec<_> = rows.into_iter().map(|row| row_body(row, is_final)).collect();
@@ -127,6 +128,18 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
         calls: calls.into_iter().map(call_body).collect(),
         next_cursor,
     })
+}
+
+fn failure(error: SalesCheckError) -> HttpError {
+    match error {
+        SalesCheckError::Late => HttpError::late_read(),
+        SalesCheckError::Lookup(reply) => reply.into(),
+        SalesCheckError::TooManyFiled => HttpError::new(
+            ProblemKind::TooLarge,
+            "The rows name more filed sales than the node can read within the deadline. Send fewer \
+             rows at a time.",
+        ),
+    }
 }
 
 pub(crate) fn run_doc() -> RouteDoc {

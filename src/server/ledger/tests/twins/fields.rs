@@ -41,6 +41,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         home_rule: _,
         access: _,
         webhooks: _,
+        volumes: _,
         // Derived.
         names,
         meta_digest_share,
@@ -67,6 +68,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         items_with_duties,
         window_events,
         sweeps_left,
+        has_v8_rules,
         // Counted since the load.
         pages: _,
         expired: _,
@@ -87,7 +89,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
     } = context;
     let carts =
         (references, names.order_books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
-    let timers = (due, forget, window_events, sweeps_left);
+    let timers = (due, forget, window_events, sweeps_left, has_v8_rules);
     (Vec::from_iter(names.values()), meta_digest_share, carts, timers, unsettled, items_with_duties)
 }
 
@@ -140,6 +142,8 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         .map(|hours| Vec::from_iter(hours.iter()));
     let timers =
         (Vec::from_iter(holds.due_order.keys()), holds.forget_at, holds.kept_until.to_tree());
+    let slots = 0..several_shards().slots;
+    let counts = (counts, Vec::from_iter(slots.map(|slot| holds.slots.next_sequence(slot))));
     (accepted, sent, earmark, is_book, hall, counts, hours, timers, digest_share, counted_available)
 }
 
@@ -166,7 +170,10 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("a sale that is kept for a retry", bucket(&|it| !it.holds.kept_until.is_empty())),
         ("a retention on a copy", copy(|it| it.settings().sold_retention_ms.is_some())),
         ("a short item", bucket(&|it| it.excess() > 0)),
-        ("a kept pre-order", bucket(&|it| it.holds.sales.keys().any(|at| it.keeps_sales_of(*at)))),
+        (
+            "a kept pre-order",
+            bucket(&|it| it.records().any(|(_, sale)| sale.compacted && it.has_on_shelf(&sale))),
+        ),
         ("quoted keys", bucket(&|it| it.has_quoted_keys)),
         ("a limit on a copy", copy(|it| it.rules.limit.is_some())),
         ("a sale window on a copy", copy(|it| it.window_event_at.is_some())),

@@ -72,6 +72,10 @@ impl Twins {
             (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.has_v7_rules(), it.roster())
         });
         self.agree("limits", |it| (it.capacity(), it.sales_older_than(0, it.now())));
+        self.agree("effects of a shorter retention", |it| {
+            let items = it.limits_shortened_by(0).chain(it.unshipped_older_than(0, it.now()));
+            Vec::from_iter(items.cloned())
+        });
         self.agree("links and leftovers", |it| (it.linked_items(), it.has_records_to_forget()));
         self.agree("deficits", |it| (Vec::from_iter(it.deficits()), it.tracked_items()));
         self.agree("opening balance", |it| {
@@ -223,9 +227,9 @@ impl Twins {
         self.agree(name, |it| {
             let (keys, _) =
                 it.search_keys(name.tenant, &Default::default(), |item, _| item == name.item);
-            Vec::from_iter(
-                keys.into_iter().map(|(key, hold)| (key, it.confirmed_units(&hold), hold)),
-            )
+            Vec::from_iter(keys.into_iter().map(|(key, hold)| {
+                (key, it.hold(&hold.id, name.tenant).ok().map(|it| it.record.confirmed), hold)
+            }))
         });
         self.agree(name, |it| {
             let hall = it.hall_view(name).ok()?;
@@ -273,7 +277,9 @@ impl Twins {
             self.agree(command, |it| it.precheck(command));
             if let Some(place) = command.placing() {
                 self.agree(command, |it| it.given_back(place));
-                self.agree(command, |it| it.substitute_view(place.key_scope(), place.quantity));
+                self.agree(command, |it| {
+                    Some(it.view_of(&it.substitute_for(place.key_scope(), place.quantity)?))
+                });
                 self.compare_query(Query::Receipt(place.key_scope().owned()));
             }
         }

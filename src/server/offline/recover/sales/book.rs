@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::history::recall_for;
 use super::placing::SalePlacer;
 use super::{confirm, decide, describe};
 use crate::server::collect::CollectTree;
@@ -19,7 +20,8 @@ use crate::server::ledger::{
 impl SalePlacer<'_> {
     /// Sells rows as one order, or nothing. Returns the ids of each row's lines.
     pub(super) fn place_order(&mut self, rows: &[&PaidSale]) -> Result<Vec<Vec<HoldId>>, String> {
-        let mut order = order_from(Offline(self.ledgers), rows)?;
+        let mut order = order_from(self.shards(), rows)?;
+        recall_for(self.ledgers, self.filed, &order.cart)?;
         order.expand(|_, place| includes_of(Offline(self.ledgers), &place.name));
         let homes = Homes::among(self.ledgers);
         if let Some(ability) = order.sole_command_for().filter(|_| !homes.keeps_tenants_whole()) {

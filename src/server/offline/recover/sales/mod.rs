@@ -8,6 +8,7 @@
 
 mod book;
 mod bundles;
+mod history;
 mod placing;
 mod report;
 mod shipments;
@@ -15,20 +16,23 @@ mod spellings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(super) use self::history::fetch_filed;
+use self::history::recall_for;
 use self::placing::SalePlacer;
 pub use self::report::{SalesReport, UnfitSale};
 use self::spellings::ItemSpellings;
 use super::pause::{apply_command, open_book};
 use crate::server::ledger::cart::BrokenCart;
-use crate::server::ledger::paid::Shards::Offline;
+use crate::server::ledger::history::FetchedRows;
+use crate::server::ledger::paid::Shards::{Offline, WithFiled};
 use crate::server::ledger::paid::{
     LookalikeCursor, LostSale, RowResult, RowWarning, SalesMatch, includes_of, lacks_line,
     purchases, receipt,
 };
 pub use crate::server::ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
 use crate::server::ledger::{
-    Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, RecordRefund,
-    Refusal, ShardId,
+    Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place,
+    RecordRefund, Refusal, ShardId,
 };
 
 /// The longest chain of lost exchanges that each depend on a later row. The rest is listed.
@@ -37,6 +41,7 @@ const EXCHANGE_ROUNDS_MAX: usize = 16;
 /// The state of the work between the steps of a reconciliation.
 pub(super) struct SalesWork<'a> {
     purchases: Vec<Vec<&'a PaidSale>>,
+    filed: &'a FetchedRows,
     found: SalesMatch<'a>,
     spellings: ItemSpellings,
     placements: Vec<Vec<LostSale>>,
@@ -50,9 +55,14 @@ pub(super) struct SalesWork<'a> {
 }
 
 /// Confirms every paid hold and cart that is held, and releases the refunded ones.
-pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) -> SalesWork<'a> {
+pub(super) fn confirm_held<'a>(
+    ledgers: &mut [Ledger],
+    sales: &'a [PaidSale],
+    filed: &'a FetchedRows,
+) -> SalesWork<'a> {
     let mut work = SalesWork {
         purchases: purchases(sales),
+        filed,
         found: SalesMatch::new(sales),
         spellings: ItemSpellings::of(if sales.is_empty() { &[] } else { ledgers }),
         placements: Vec::new(),
@@ -62,7 +72,7 @@ pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) ->
         report: SalesReport::default(),
     };
     for rows in &work.purchases {
-        work.found.screen(Offline(ledgers), rows);
+        work.found.screen(WithFiled(ledgers, filed), rows);
         for paid in std::mem::take(&mut work.found.held) {
             if paid.hold.cart().is_some() {
                 let (cart, tenant) = (paid.hold.id, paid.hold.name.tenant.clone());
@@ -81,7 +91,7 @@ pub(super) fn confirm_held<'a>(ledgers: &mut [Ledger], sales: &'a [PaidSale]) ->
 impl SalesWork<'_> {
     /// Finds the paid units that are not sold. Carts must be reconciled, and no time has passed.
     pub(super) fn find_lost(&mut self, shards: &[Ledger]) {
-        let (ledgers, found) = (Offline(shards), &mut self.found);
+        let (ledgers, found) = (WithFiled(shards, self.filed), &mut self.found);
         self.purchases.iter().for_each(|rows| found.compare(ledgers, rows));
         let start = found.begin_search(ledgers).then(LookalikeCursor::default);
         for tenant in &self.spellings.tenants {
@@ -102,7 +112,7 @@ impl SalesWork<'_> {
     pub(super) fn place_lost(&mut self, ledgers: &mut [Ledger], carts: &mut Vec<BrokenCart>) {
         // This includes the keys whose records were forgotten when the time advanced.
         self.end_refunded(ledgers);
-        let mut placer = SalePlacer::new(ledgers);
+        let mut placer = SalePlacer::new(ledgers, self.filed);
         let lost = std::mem::take(&mut self.placements);
         let mut failed = self.place_each(&mut placer, lost);
         // An exchange may have freed the seats of a sale that failed before it.
@@ -137,7 +147,7 @@ impl SalesWork<'_> {
     fn end_refunded(&mut self, ledgers: &mut [Ledger]) {
         let mut failed = Vec::new();
         for (scope, rows) in self.found.refunds() {
-            let Err(why) = end_key(ledgers, scope) else { continue };
+            let Err(why) = end_key(ledgers, self.filed, scope) else { continue };
             let sales = rows.iter().map(|row| self.found.by_row[row]);
             let needs_key = |it: &&PaidSale| it.as_order || scope.name.stock_item().is_some();
             failed.extend(sales.filter(needs_key).map(|sale| (sale, why.clone())));
@@ -156,8 +166,7 @@ impl SalesWork<'_> {
             let unshipped = |it: &HoldView| {
                 it.unshipped().min(*self.unshipped.get(&it.id).unwrap_or(&u64::MAX))
             };
-            let warn =
-                |it: &LostSale| self.found.warnings(Offline(placer.ledgers), &it.sale, unshipped);
+            let warn = |it: &LostSale| self.found.warnings(placer.shards(), &it.sale, unshipped);
             let warnings: Vec<_> = sales.iter().map(warn).collect();
             let placed = match &sales[..] {
                 [lost] if !lost.joins_order => placer.place(lost).map(|hold| vec![vec![hold]]),
@@ -195,7 +204,7 @@ impl SalesWork<'_> {
             RowWarning::Undated => self.report.undated.push(sale.row),
             RowWarning::UnknownPredecessor => self.report.unknown_predecessors.push(sale.row),
             RowWarning::RestockAssumed => {
-                let (ledgers, tenant) = (Offline(ledgers), &sale.scope.name.tenant);
+                let (ledgers, tenant) = (WithFiled(ledgers, self.filed), &sale.scope.name.tenant);
                 let Some(old) = sale.exchange().and_then(|it| it.find(ledgers, tenant)) else {
                     return;
                 };
@@ -218,7 +227,12 @@ fn unshipped_of(sale: &PaidSale, holds: &[HoldId]) -> impl Iterator<Item = (Hold
 }
 
 /// Releases or voids a refunded key. A sale whose units came back stays as it is.
-fn end_key(ledgers: &mut [Ledger], scope: &KeyScope) -> Result<(), String> {
+fn end_key(ledgers: &mut [Ledger], filed: &FetchedRows, scope: &KeyScope) -> Result<(), String> {
+    if WithFiled(ledgers, filed).has_filed_verdict(scope) {
+        return Ok(());
+    }
+    let KeyScope { name, region, buyer, key } = scope.clone();
+    recall_for(ledgers, filed, &Place { name, region, buyer, key, ..Place::default() })?;
     if scope.name.stock_item().is_none() && receipt(Offline(ledgers), scope).is_none() {
         open_book(ledgers, &scope.name.tenant).ok_or(
             "the backup is older than the upgrade that allowed orders. Upgrade the new cluster, \

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use super::history::recall_for;
 use super::{decide, describe};
-use crate::server::ledger::paid::Shards::Offline;
+use crate::server::ledger::history::FetchedRows;
+use crate::server::ledger::paid::Shards::{self, Offline};
 use crate::server::ledger::paid::{LostSale, UNKNOWN_ITEM, hold_by_id, includes_of};
 use crate::server::ledger::{
     Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, Homes, ItemName, ItemRef,
@@ -18,6 +20,7 @@ use crate::server::offline::recover::transfers;
 /// Places sales one after another.
 pub(super) struct SalePlacer<'a> {
     pub(super) ledgers: &'a mut [Ledger],
+    pub(super) filed: &'a FetchedRows,
     /// For each item and shard, the last hold that gave way. No earlier one is held.
     searched: BTreeMap<(ItemRef, ShardId), Option<HoldId>>,
     /// The ids of the holds and carts that gave way.
@@ -25,13 +28,18 @@ pub(super) struct SalePlacer<'a> {
 }
 
 impl<'a> SalePlacer<'a> {
-    pub(super) fn new(ledgers: &'a mut [Ledger]) -> SalePlacer<'a> {
-        SalePlacer { ledgers, searched: BTreeMap::new(), released: Vec::new() }
+    pub(super) fn new(ledgers: &'a mut [Ledger], filed: &'a FetchedRows) -> SalePlacer<'a> {
+        SalePlacer { ledgers, filed, searched: BTreeMap::new(), released: Vec::new() }
+    }
+
+    pub(super) fn shards(&self) -> Shards<'_> {
+        Shards::WithFiled(self.ledgers, self.filed)
     }
 
     /// Records a sale, or returns the reason why it does not fit.
     pub(super) fn place(&mut self, lost: &LostSale) -> Result<HoldId, String> {
-        let place = lost.placement(Offline(self.ledgers))?;
+        let place = lost.placement(self.shards())?;
+        recall_for(self.ledgers, self.filed, &place)?;
         let includes = includes_of(Offline(self.ledgers), &place.name);
         if !includes.is_empty() {
             return self.sell_bundle(place, &includes);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::SalesWork;
-use crate::server::ledger::paid::Shards::Offline;
+use crate::server::ledger::paid::Shards::WithFiled;
 use crate::server::ledger::paid::{
     PaidSale, RowResult, hold_of, includes_of, members_of, order_of,
 };
@@ -65,20 +65,19 @@ impl UnfitSale {
 impl SalesWork<'_> {
     /// Keeps every item that a listed row may need off sale.
     pub(super) fn withhold(&mut self, ledgers: &[Ledger]) {
+        let ledgers = WithFiled(ledgers, self.filed);
         for (row, doubt) in &self.found.doubts {
             let (scope, mut names) = (&self.found.by_row[row].scope, doubt.items.clone());
             names.extend(self.spellings.meant_by(&scope.name).into_iter().cloned());
             names.extend(self.found.placed_parts.get(row).into_iter().flatten().cloned());
-            let own = [hold_of(Offline(ledgers), scope), order_of(Offline(ledgers), scope)];
+            let own = [hold_of(ledgers, scope), order_of(ledgers, scope)];
             for hold in
                 own.iter().flatten().map(|(_, it)| &**it).chain(self.found.lookalikes.get(row))
             {
-                names.extend(
-                    members_of(Offline(ledgers), hold).into_iter().filter_map(|it| it.name),
-                );
+                names.extend(members_of(ledgers, hold).into_iter().filter_map(|it| it.name));
             }
             for name in names.into_iter().filter(|name| name.stock_item().is_some()) {
-                let parts = includes_of(Offline(ledgers), &name).into_iter();
+                let parts = includes_of(ledgers, &name).into_iter();
                 let parts = parts.map(|it| ItemName { item: it.item, ..name.clone() });
                 for name in parts.chain([name.clone()]) {
                     self.withheld.entry(name).or_default().insert(*row);

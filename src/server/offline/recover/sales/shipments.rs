@@ -4,8 +4,9 @@
 //! can take only unshipped units.
 
 use super::{SalesWork, decide, describe};
+use crate::server::ledger::history::FetchedRows;
 use crate::server::ledger::paid::PaidSale;
-use crate::server::ledger::paid::Shards::Offline;
+use crate::server::ledger::paid::Shards::WithFiled;
 use crate::server::ledger::{Command, HoldId, Ledger};
 
 impl SalesWork<'_> {
@@ -14,7 +15,7 @@ impl SalesWork<'_> {
         for (row, holds) in std::mem::take(&mut self.found.holds) {
             let sale = self.found.by_row[&row];
             if !self.found.doubts.contains_key(&row) {
-                match ship_row(ledgers, sale, &holds) {
+                match ship_row(ledgers, self.filed, sale, &holds) {
                     Ok(was_lost) => self.report.shipped += usize::from(was_lost),
                     Err(why) => self.found.doubt(sale, why),
                 }
@@ -24,8 +25,13 @@ impl SalesWork<'_> {
 }
 
 /// Returns whether the ledgers lacked any of a row's shipment.
-fn ship_row(ledgers: &mut [Ledger], sale: &PaidSale, holds: &[HoldId]) -> Result<bool, String> {
-    let shares = sale.lost_shipments(Offline(ledgers), holds);
+fn ship_row(
+    ledgers: &mut [Ledger],
+    filed: &FetchedRows,
+    sale: &PaidSale,
+    holds: &[HoldId],
+) -> Result<bool, String> {
+    let shares = sale.lost_shipments(WithFiled(ledgers, filed), holds);
     let was_lost = !shares.is_empty();
     for (shard, ship) in shares.into_iter().flat_map(|share| share.lacking) {
         decide(ledgers, shard, Command::Ship(ship))

@@ -39,7 +39,8 @@ fn forgotten_sale_is_listed_even_after_the_retention_has_grown() {
             sales: Some((vec![sale], WallClock::system())),
             ..Default::default()
         };
-        let report = reconcile_shards(&mut shop.0, &options).expect("paused").sales;
+        let report =
+            reconcile_shards(&mut shop.0, &options, &Default::default()).expect("paused").sales;
         assert_eq!((report.unfit.len(), shop.sold(0)), (1, String::new()), "{report:?}");
     }
 }

@@ -83,7 +83,7 @@ fn gather(ledgers: &mut [Ledger], cart: ShardId, line: ShardId) {
 fn assert_served_by_the_resume(mut ledgers: Vec<Ledger>, wall: UnixMs) {
     let buyers = waiting(&ledgers);
     assert!(buyers > 0);
-    reconcile_shards(&mut ledgers, &Default::default()).expect("paused");
+    reconcile_shards(&mut ledgers, &Default::default(), &Default::default()).expect("paused");
     set_lost_ids_aside(&mut ledgers, wall);
     ledgers[0].begin_cut(Turn::A, true);
     let cuts = std::iter::repeat_with(|| ledgers[0].take_cut(64));

@@ -143,8 +143,12 @@ impl Shop {
             PaidSale { order_reference, ..PaidSale::new(row, scope(place), place.quantity, seats) }
         };
         let sales = Some((paid.iter().enumerate().map(sale).collect(), WallClock::system()));
-        reconcile_shards(&mut self.0, &RecoveryOptions { sales, ..Default::default() })
-            .expect("paused")
+        reconcile_shards(
+            &mut self.0,
+            &RecoveryOptions { sales, ..Default::default() },
+            &Default::default(),
+        )
+        .expect("paused")
     }
 
     pub(super) fn holds(&self, name: &ItemName, state: HoldState) -> Vec<HoldView> {
@@ -401,7 +405,7 @@ fn sales_on_a_spread_item_get_their_units_from_any_bucket() {
 fn closed_copy_has_no_item_that_can_be_resumed() {
     let Scenario { mut ledgers, name, .. } = Scenario::begin();
     let options = RecoveryOptions { closes: true, ..RecoveryOptions::default() };
-    reconcile_shards(&mut ledgers, &options).expect("closed");
+    reconcile_shards(&mut ledgers, &options, &Default::default()).expect("closed");
     apply_command(&mut ledgers, HOME, Command::SetMode(SetMode { name, mode: Mode::Open }));
     let modes: Vec<_> = ledgers.iter().flat_map(Ledger::roll).map(|item| item.mode).collect();
     assert_eq!(modes, [Mode::Closed; 2]);

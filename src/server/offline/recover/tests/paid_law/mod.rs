@@ -154,7 +154,15 @@ impl Case {
             created_at: UnixMs(0),
         };
         let (members, access, sources) = (Vec::new(), Default::default(), Vec::new());
-        let old = OldCluster { identity, members, access, term: 0, complete_until: None, sources };
+        let old = OldCluster {
+            identity,
+            members,
+            access,
+            term: 0,
+            complete_until: None,
+            sources,
+            volumes: Default::default(),
+        };
         let sales = self.rows.iter().map(|(sale, _)| sale.clone()).collect();
         let options =
             RecoveryOptions { sales: Some((sales, WallClock::system())), ..Default::default() };

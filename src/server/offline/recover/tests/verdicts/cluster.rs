@@ -11,8 +11,9 @@ use crate::server::clock::WallClock;
 use crate::server::ledger::order::ArchiveCursor;
 use crate::server::ledger::tests::duties::carry_duty;
 use crate::server::ledger::{
-    Answer, Command, CommitPoint, DutyCursor, Homes, KeyScope, LeaderId, Ledger, LogIndex, NodeId,
-    Precheck, Refusal, RestoredShard, SchemaVersion, SendStock, ShardId, Turn, UnixMs,
+    Answer, Command, CommitPoint, DutyCursor, Homes, KeyScope, LeaderId, Ledger, LimitChange,
+    LogIndex, NodeId, Precheck, Refusal, RestoredShard, SchemaVersion, SendStock, SetLimits,
+    ShardId, Turn, UnixMs,
 };
 use crate::server::offline::recover::reconciliation::reconcile_shards;
 use crate::server::offline::recover::{PaidSale, RecoveryOptions, SalesReport};
@@ -73,6 +74,14 @@ impl ModelCluster {
     pub(super) fn advance_to(&self, ms: u64) {
         for ledger in &mut *self.ledgers() {
             self.apply(ledger, UnixMs(START + ms), &packed(Command::Advance));
+        }
+    }
+
+    pub(super) fn set_history(&self, ms: u64) {
+        let change = LimitChange { history_ms: Some(ms), ..LimitChange::default() };
+        for shard in (0..self.homes.shards).map(ShardId) {
+            let set = packed(Command::SetLimits(SetLimits { shard, change }));
+            assert_eq!(self.apply_on(shard, &set), Answer::Noted);
         }
     }
 
@@ -141,12 +150,18 @@ impl ModelCluster {
     }
 
     /// Replaces the ledgers by a backup and a file of paid sales.
-    pub(super) fn restore(&self, mut backup: Vec<Ledger>, file: Vec<PaidSale>) -> SalesReport {
-        let [now, wall] = [self.ledgers()[0].now(), WallClock::system().now()];
+    pub(super) fn restore(
+        &self,
+        mut backup: Vec<Ledger>,
+        file: Vec<PaidSale>,
+        now: UnixMs,
+    ) -> SalesReport {
+        let wall = WallClock::system().now();
         let offset = AtomicI64::new(now.0.cast_signed() - wall.0.cast_signed());
         let sales = Some((file, WallClock::with_offset(offset.into())));
         let options = RecoveryOptions { sales, ..RecoveryOptions::default() };
-        let found = reconcile_shards(&mut backup, &options).expect("every item is paused");
+        let found = reconcile_shards(&mut backup, &options, &Default::default())
+            .expect("every item is paused");
         *self.ledgers() = backup;
         self.restart();
         found.sales

@@ -53,6 +53,9 @@ enum BrokenLaw {
     WrongStock,
     /// A restore could not record a true file of paid sales.
     ListedRow,
+    /// A restore did not find a verdict in the history.
+    UnknownWhenFiled,
+    /// A key is still in memory at the end.
     NeverForgotten,
 }
 
@@ -94,17 +97,17 @@ async fn keeps_its_laws(homes: Homes, is_spread: bool, further_floors: &[(&str, 
 
 #[tokio::test]
 async fn payment_gets_one_verdict_on_one_shard() {
-    keeps_its_laws(by_item(1), false, &[("edit", 40)]).await;
+    keeps_its_laws(by_item(1), false, &[("edit", 40), ("filed verdict", 20)]).await;
 }
 
 #[tokio::test]
 async fn payment_gets_one_verdict_on_the_home_of_its_tenant() {
-    keeps_its_laws(by_tenant(), false, &[("edit", 40)]).await;
+    keeps_its_laws(by_tenant(), false, &[("edit", 40), ("filed verdict", 20)]).await;
 }
 
 #[tokio::test]
 async fn payment_gets_one_verdict_with_a_spread_line_away_from_home() {
-    keeps_its_laws(by_tenant(), true, &[("overtaken placement", 1)]).await;
+    keeps_its_laws(by_tenant(), true, &[("overtaken placement", 1), ("filed verdict", 20)]).await;
 }
 
 #[tokio::test]

@@ -57,6 +57,8 @@ pub(super) struct ModelRun {
     items: [String; 2],
     /// Whether an order gathers its lines like a cart, and cannot be edited.
     has_steps: bool,
+    /// Whether old keys are filed. The model has no index, so it files only after its last call.
+    has_history: bool,
     protocols: Vec<CheckoutProtocol>,
     tasks: Vec<ModelTask>,
     /// The ms since the start.
@@ -78,6 +80,11 @@ impl ModelRun {
         seed: u64,
     ) -> ModelRun {
         let cluster = ModelCluster::new(homes, schema);
+        let allows_history = homes.keeps_tenants_whole() && schema >= SchemaVersion::EIGHTH;
+        let has_history = allows_history && seed % 2 == 1;
+        if allows_history {
+            cluster.set_history(if has_history { 3_660 * DAY } else { 0 });
+        }
         let wire = ModelWire::new(cluster.clone(), seed);
         let book = home_shard(OrderBook::of(TENANT), shards).0;
         let items = [("shirt", book), ("cap", (book + 1) % shards)].map(|(stem, shard)| {
@@ -99,6 +106,7 @@ impl ModelRun {
             cluster,
             items,
             has_steps: !homes.keeps_tenants_whole(),
+            has_history,
             protocols,
             tasks,
             now,
@@ -261,7 +269,8 @@ impl ModelRun {
         }
         self.now = then;
         self.cluster.advance_to(then);
-        for duty in [self.cluster.end_lines(), self.cluster.archive()] {
+        let archive = if self.has_history { Box::pin(async {}) } else { self.cluster.archive() };
+        for duty in [self.cluster.end_lines(), archive] {
             if self.below(4) == 0 { self.spawn(duty, None) } else { duty.await }
         }
         // Rivals take the units of an order that has expired.
@@ -287,7 +296,8 @@ impl ModelRun {
         if self.below(2) == 0 {
             self.unrecorded.drain(..).for_each(|record| record.export(&mut file));
         }
-        let report = self.cluster.restore(ledgers, file);
+        let now = self.cluster.ledgers()[0].now();
+        let report = self.cluster.restore(ledgers, file, now);
         self.now += MINUTE;
         self.cluster.advance_to(self.now);
         let mut state = self.wire.state();
@@ -374,7 +384,24 @@ impl ModelRun {
                 (true, _) => "sale",
             });
         }
+        if self.has_history {
+            self.cluster.archive().await;
+            self.restore_filed()?;
+        }
         BrokenLaw::NeverForgotten.unless(keys.iter().all(|it| self.receipt(it) == Receipt::Unknown))
+    }
+
+    /// Restores with every verdict of the run, which only the history still has.
+    fn restore_filed(&self) -> Result<(), BrokenLaw> {
+        let (ledgers, mut file) = (std::mem::take(&mut *self.cluster.ledgers()), Vec::new());
+        for record in self.keys().iter().filter(|it| it.is_sold || it.is_refunded) {
+            record.export(&mut file);
+            self.wire.state().note("filed verdict");
+        }
+        let (rows, now) = (file.len(), ledgers[0].now());
+        let report = self.cluster.restore(ledgers, file, now);
+        self.wire.state().trace.push(format!("{report:?}"));
+        BrokenLaw::UnknownWhenFiled.unless(report.known == rows)
     }
 
     fn spawn(&mut self, work: BoxFuture<'static, ()>, call: Option<CheckoutCall>) {

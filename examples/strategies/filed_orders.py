@@ -1,0 +1,159 @@
+"""The steps of `grown_shop.py --filed`: one node's costs without history, and then with it."""
+
+import argparse
+import random
+import time
+from collections.abc import Callable
+from statistics import median
+
+import servers
+from aged_node import FILING_DAYS, HISTORY_DAYS, LINES, AgedNode
+from servers import Failure
+from shops import HoldfastShop, Load, import_catalogue, sell_beside
+
+# The first wave must still be within the history after the last, and after the further restarts.
+WAVES_MAX = HISTORY_DAYS // FILING_DAYS - 5
+# The wait after a start, for its background work and for freed memory to return to the system.
+SETTLE_SECONDS = 2
+CHECKPOINTS = 5
+READS = 500
+MB = 10**6
+
+
+def report(stage: str, text: str) -> None:
+    print(f"{stage:12}{text}", flush=True)
+
+
+def measure_start(node: AgedNode, stage: str) -> dict[str, float]:
+    """Prints the cost of a start from a checkpoint, beside the terms of the memory's formula."""
+    for _ in range(2):  # A shard has two page databases.
+        node.write_entries()
+        node.checkpoint()
+    node.restart()
+    servers.wait_until("the volumes are indexed", node.is_indexed)
+    time.sleep(SETTLE_SECONDS)
+    memory, seconds = node.process.resident_bytes() / MB, node.processor_seconds()
+    usage, keys = node.usage(), node.kept_keys()
+    report(
+        stage,
+        f"start: {memory:.1f} MB, {seconds:.2f} processor s, with {usage['items']:,} items, "
+        f"{node.metric('holds') - keys:,} holds, {keys:,} kept keys, "
+        f"{node.adjustments:,} adjustments, {usage['filed']:,} filed rows",
+    )
+    return {"memory": memory, "start": seconds}
+
+
+def measure_checkpoint(node: AgedNode, stage: str) -> dict[str, float]:
+    """Prints the medians of checkpoints of five orders each."""
+    runs = []
+    for _ in range(CHECKPOINTS):
+        node.place(5)
+        runs.append(node.checkpoint())
+    seconds, read, written = map(median, zip(*runs, strict=True))
+    sizes = f"{read / MB:.1f} MB read, {written / MB:.1f} MB written"
+    report(stage, f"checkpoint: {seconds:.3f} s, {sizes}")
+    return {"checkpoint": seconds, "its bytes": read + written}
+
+
+def measure_reads(node: AgedNode, old: list[tuple[int, str]]) -> None:
+    """Times reads of filed orders. Raises `Failure` unless each shows its order and lines."""
+    paths = {"id": "holds/{1}", "reference": "orders?reference=o{0}"}
+    for name, path in (paths | {"buyer": "holds?buyer=cus_{0:010}"}).items():
+        ms = []
+        for number, hold in random.sample(old, min(READS, len(old))):
+            began = time.monotonic()
+            answer = node.send("GET", "/v1/" + path.format(number, hold)).decode()
+            ms.append((time.monotonic() - began) * 1000)
+            if f'"id":"{hold}"' not in answer or answer.count(f'"cart":"{hold}"') != LINES:
+                raise Failure(f"the read of o{number} by {name} found {answer}")
+        p99 = sorted(ms)[len(ms) * 99 // 100]
+        report("filed", f"old order by {name}: p50 {median(ms):.1f} ms, p99 {p99:.1f} ms")
+
+
+class FilingShop:
+    """A node with a catalogue, on which orders are timed."""
+
+    def __init__(self, node: AgedNode, load: Load, options: argparse.Namespace) -> None:
+        self.node, self.load, self.options = node, load, options
+        self.shop, self.timed_orders = HoldfastShop("", node.cluster), 0
+        import_catalogue(node.cluster, options.items)
+
+    def orders(self) -> int:
+        return self.node.orders + self.timed_orders
+
+    def time_orders(self, stage: str, work: Callable[[], object]) -> float:
+        """Returns the p99 of the orders that are sold during `work`, in ms."""
+        run = sell_beside(self.shop, self.load, work, run_seconds=1)
+        self.timed_orders += run.orders
+        self.node.units_sold += run.units
+        times = f"p50 {run.p50_ms:.1f} ms, p99 {run.p99_ms:.1f} ms, max {run.max_ms:.1f} ms"
+        report(stage, f"new orders for {run.seconds:.0f} s: {times}")
+        return run.p99_ms
+
+    def measure(self, stage: str, old: list[tuple[int, str]]) -> dict[str, float]:
+        """Sells the recent orders, and measures the node with them."""
+        node = self.node
+        node.place(self.options.recent)
+        figures = measure_start(node, stage) | measure_checkpoint(node, stage)
+        figures["p99"] = self.time_orders(stage, lambda: time.sleep(self.options.seconds))
+        if old:
+            measure_reads(node, old)
+        report(stage, f"after these calls: {node.process.resident_bytes() / MB:.1f} MB")
+        return figures
+
+    def measure_restore(self, stage: str) -> None:
+        backup, _ = self.node.run("backup", "--to", f"backup-{stage}")
+        seconds, peak = self.node.run("restore", f"backup-{stage}", "--to", stage, "--closed")
+        report(stage, f"restore: {seconds:.1f} s, peak {peak / MB:.0f} MB; backup: {backup:.1f} s")
+
+    def load_waves(self) -> float:
+        """Sells and files the old orders. Returns the p99 while the last wave was filed."""
+        node, options, began = self.node, self.options, time.monotonic()
+        wave = min(options.filed, max(options.wave, options.filed // WAVES_MAX + 1))
+        while True:
+            node.file_all()
+            report("loading", f"{self.orders():,} orders filed in {time.monotonic() - began:.0f} s")
+            rows = node.usage()["filed"] + wave
+            node.place(wave)
+            if self.orders() >= options.filed or time.monotonic() - began > options.load_seconds:
+                break
+
+        def is_filed() -> bool:
+            time.sleep(0.2)  # Frequent polls would delay the generator.
+            return node.usage()["filed"] >= rows and node.is_indexed()
+
+        node.restart(FILING_DAYS)
+        p99 = self.time_orders("filing", lambda: servers.wait_until("the last wave", is_filed))
+        node.file_all()
+        return p99
+
+    def measure_other_terms(self) -> None:
+        """Adds kept keys, and then adjustments, as many as there are recent holds."""
+        node, count = self.node, self.options.recent * (1 + LINES)
+        # Sales shrink after their first day, which must not be taken for the cost of keys.
+        for stage, abandoned in [("aged", 1), ("kept keys", count)]:
+            node.abandon(abandoned)
+            measure_start(node, stage)
+        node.adjust(count)
+        measure_start(node, "adjusted")
+
+
+def compare(node: AgedNode, load: Load, options: argparse.Namespace) -> None:
+    """Raises `Failure` unless the node has sold exactly the units that it acknowledged."""
+    measure_start(node, "empty")
+    shop = FilingShop(node, load, options)
+    measure_start(node, "items")
+    none = shop.measure("none", [])
+    shop.measure_restore("none")
+    p99_while_filing, orders = shop.load_waves(), shop.orders()
+    disk, volumes = node.history_disk_bytes() // orders, node.usage()["history_bytes"] // orders
+    report("filed", f"disk: {disk:,} bytes an order, of which {volumes:,} in volumes")
+    filed = shop.measure("filed", list(node.samples.items()))
+    more = filed.pop("memory") - none["memory"]
+    ratios = {name: figure / none[name] for name, figure in filed.items()}
+    ratios["p99 while filing"] = p99_while_filing / none["p99"]
+    text = ", ".join(f"{name} {ratio:.2f} x" for name, ratio in ratios.items())
+    report("compared", f"{orders:,} filed orders against none: {more:+.0f} MB, {text}")
+    shop.measure_restore("filed")
+    shop.measure_other_terms()
+    shop.shop.require_sold(node.units_sold)

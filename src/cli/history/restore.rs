@@ -1,0 +1,85 @@
+//! `holdfast history restore`: copies missing and damaged volumes from a backup to a node.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+
+use crate::cli::backup::BackupSourceArgs;
+use crate::cli::output::format::counted;
+use crate::cli::output::progress;
+use crate::cli::{CliError, GlobalArgs};
+use crate::server::backup::MissingVolumes;
+use crate::server::offline::backup::{BackupDirectory, WantedLogs};
+use crate::server::offline::history_repair::HistoryRepair;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  holdfast history restore /backup --to /var/lib/holdfast
+  holdfast history restore s3://bucket/shop --identity backup.key --to /var/lib/holdfast
+
+Run it on one node's machine, as that node's user or as root. The node may be running: it notices
+the files within seconds, and the other nodes fetch them from it.
+The command verifies the volumes that the node's last checkpoint lists, and looks for the bad ones
+in every base. If no base has one, it replays the logs, which needs as much memory as a node.
+
+Exits 4 if a volume is still missing.")]
+pub(in crate::cli) struct HistoryRestoreArgs {
+    #[command(flatten)]
+    source: BackupSourceArgs,
+    /// The node's data directory (`node.data_dir`).
+    #[arg(long, value_name = "DATA_DIR")]
+    to: PathBuf,
+    /// Directory for temporary copies of the page databases, one at a time.
+    #[arg(long, value_name = "DIR")]
+    scratch: Option<PathBuf>,
+}
+
+impl HistoryRestoreArgs {
+    pub(in crate::cli) fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
+        let (console, dir) = (global.console(), self.to.display());
+        let store = self.source.store(console)?;
+        let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
+        let spinner = progress::spinner("listing the files");
+        let node = HistoryRepair::open(&self.to, &scratch);
+        let node = node.map_err(|error| CliError::file(&self.to, error))?;
+        let files = BackupDirectory::list(&store, WantedLogs::All)?;
+        drop(spinner);
+
+        let (mut wanted, listed) = (node.listed.clone(), node.listed.len());
+        let bar = progress::bar(listed as u64, "verifying the node's volumes");
+        wanted.retain(|volume| {
+            bar.inc(1);
+            !node.has(*volume)
+        });
+        drop(bar);
+
+        let (lacking, bar) = (wanted.len(), progress::bytes(0, "searching the backup"));
+        let show = |done, total| {
+            bar.set_length(total);
+            bar.set_position(done);
+        };
+        let faults = files.find_volumes(&mut wanted, &mut |at, it| node.write(at, it), &show)?;
+        drop(bar);
+        faults.iter().for_each(|fault| console.message(&format!("note: passed over {fault}")));
+
+        let (restored, missing) = (lacking - wanted.len(), MissingVolumes::from_iter(wanted));
+        let value = json!({"volumes": listed, "restored": restored, "missing": missing.count});
+        console.report(&value, || match lacking {
+            0 => format!(
+                "{dir} has the {} of its last checkpoint. If `holdfast history` shows a newer one \
+                 as missing, run `holdfast shard checkpoint SHARD`, and repeat this command on \
+                 that shard's leader",
+                counted(listed, "volume")
+            ),
+            _ => format!("restored {} to {dir}", counted(restored, "volume")),
+        });
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(CliError::Attention(format!(
+            "neither {dir} nor this backup has {missing}. Try another backup. If no copy is left \
+             anywhere, `holdfast history give-up` forgets those sales"
+        )))
+    }
+}

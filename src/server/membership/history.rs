@@ -1,0 +1,189 @@
+//! Holds an operation back until the nodes that stay have the volumes of history.
+//!
+//! A checkpoint lists the volumes, and a new node fetches them afterwards. Without this wait, the
+//! last of three replaced nodes could leave with the only files.
+//!
+//! A volume that no running node has holds nothing back. Waiting would not bring it, and it can be
+//! given up only after the dead nodes are removed. The plan and `holdfast status` name it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::member_rpc::member_spec;
+use super::progress::{leaver, removes_next};
+use super::report::{ClusterView, quorum};
+use crate::server::ledger::history::VolumeName;
+use crate::server::ledger::{NodeId, NodeOperation, OperationStep, ShardId};
+use crate::server::routing::{Router, VolumeHoldings};
+use crate::server::runtime::{self, Instant};
+
+/// The pause between two checks. Each lists the files of every node, and may change the roster.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The longest wait for a member's list of files.
+const HOLDINGS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The wait of one operation. A new leader begins it again.
+#[derive(Debug, Default)]
+pub(super) struct HistoryWait {
+    operation: u64,
+    /// Each shard's next volume at the first check. The goal does not move while filing goes on.
+    goals: BTreeMap<ShardId, u32>,
+    last_check: Option<(Instant, Option<String>)>,
+}
+
+impl HistoryWait {
+    /// Returns the reason why an operation must stay at a step that is otherwise complete.
+    pub(super) async fn obstacle(
+        &mut self,
+        router: &Router,
+        (id, operation): (u64, &NodeOperation),
+        view: &ClusterView,
+    ) -> Option<String> {
+        let need = VolumeNeed::of(operation, view)?;
+        if self.operation != id {
+            *self = HistoryWait { operation: id, ..HistoryWait::default() };
+        }
+        if self.last_check.as_ref().is_none_or(|(at, _)| runtime::now() - *at >= CHECK_EVERY) {
+            let found = Box::pin(self.check(router, &need, view)).await;
+            self.last_check = Some((runtime::now(), found));
+        }
+        self.last_check.as_ref()?.1.clone()
+    }
+
+    async fn check(
+        &mut self,
+        router: &Router,
+        need: &VolumeNeed,
+        view: &ClusterView,
+    ) -> Option<String> {
+        let running = view.roster.present().filter(|(node, _)| view.is_alive(*node));
+        let running = Vec::from_iter(running.map(|(node, seat)| member_spec(node, seat)));
+        for handle in router.shards() {
+            let listed = Vec::from_iter(handle.replica().read().ledger.history().volumes_from(0));
+            let (shard, Some(newest)) = (handle.shard(), listed.last()) else { continue };
+            let goal = *self.goals.entry(shard).or_insert(newest.number + 1);
+            let deadline = runtime::now() + HOLDINGS_TIMEOUT;
+            let holdings = router.holdings_of(&running, shard, deadline).await;
+            if let Some(lack) = need.lack(listed, goal, &holdings) {
+                return Some(format!("history of shard {shard}: {lack}; see `holdfast history`"));
+            }
+        }
+        None
+    }
+}
+
+/// The nodes that must have the volumes.
+struct VolumeNeed {
+    /// This node must have stored and indexed each.
+    learner: Option<NodeId>,
+    /// A majority of these must have stored each.
+    staying: Option<BTreeSet<NodeId>>,
+}
+
+impl VolumeNeed {
+    fn of(operation: &NodeOperation, view: &ClusterView) -> Option<VolumeNeed> {
+        let learner = (operation.step == OperationStep::CatchUp).then_some(operation.node);
+        let mut staying = view.voters_without(leaver(operation));
+        staying.extend(learner);
+        let staying = removes_next(operation).then_some(staying);
+        (learner.is_some() || staying.is_some()).then_some(VolumeNeed { learner, staying })
+    }
+
+    fn lack(
+        &self,
+        mut volumes: Vec<VolumeName>,
+        goal: u32,
+        running: &BTreeMap<NodeId, Option<VolumeHoldings>>,
+    ) -> Option<String> {
+        let listed = volumes.len();
+        volumes.retain(|name| running.values().flatten().any(|it| it.stored.contains(name)));
+        let all = volumes.len();
+        // A node that cannot list its files may have those that the others lack.
+        let matters = |node: NodeId| all < listed || self.learner == Some(node);
+        if let Some((node, _)) = running.iter().find(|(node, it)| it.is_none() && matters(**node)) {
+            return Some(format!("node {node} has not listed its volumes"));
+        }
+        let of = |node: &NodeId| running.get(node)?.as_ref();
+        // A node makes the later volumes from its log, unless a checkpoint has passed them.
+        let stores = |it: &VolumeHoldings, name: &VolumeName| {
+            it.stored.contains(name) || name.number >= goal.max(it.coverage.end)
+        };
+        if let Some((node, own)) = self.learner.and_then(|node| Some((node, of(&node)?))) {
+            let covers =
+                |at| at < own.coverage.end && own.coverage.gaps.binary_search(&at).is_err();
+            let stored = volumes.iter().filter(|name| stores(own, name)).count();
+            let indexed =
+                volumes.iter().filter(|it| it.number >= goal || covers(it.number)).count();
+            if stored.min(indexed) < all {
+                return Some(format!(
+                    "node {node} has stored {stored} and indexed {indexed} of {all} volumes"
+                ));
+            }
+        }
+        let staying = self.staying.as_ref()?;
+        let copies =
+            |name: &VolumeName| staying.iter().filter_map(of).filter(|it| stores(it, name)).count();
+        let safe = volumes.iter().filter(|name| copies(name) >= quorum(staying.len())).count();
+        (safe < all).then(|| format!("a majority of the other voters has {safe} of {all} volumes"))
+    }
+}
+
+/// Returns the warning for the removal of a dead node whose disk may have a volume's last copy.
+pub(super) fn last_copy_warning(
+    router: &Router,
+    node: NodeId,
+    view: &ClusterView,
+) -> Option<String> {
+    let mut shards = view.all_shards().filter_map(|shard| router.local_history(shard));
+    (!view.is_alive(node) && shards.any(|it| !it.lost.is_empty())).then(|| {
+        format!(
+            "node {node} may have the last copy of some history: keep its data directory, and run \
+             `holdfast history`"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::storage::history::IndexCoverage;
+
+    fn name(number: u32) -> VolumeName {
+        VolumeName { number, hash: 7 }
+    }
+
+    fn has(stored: &[u32], end: u32, gaps: &[u32]) -> VolumeHoldings {
+        let coverage = IndexCoverage { end, gaps: gaps.to_vec() };
+        VolumeHoldings { stored: stored.iter().copied().map(name).collect(), coverage }
+    }
+
+    /// Node 3 replaces node 1, and node 4 is down. Volume 2 was filed during the wait.
+    fn lack(nodes: [Option<VolumeHoldings>; 3]) -> String {
+        let staying = Some([2, 3, 4].map(NodeId).into());
+        let need = VolumeNeed { learner: Some(NodeId(3)), staying };
+        let running = (1..).map(NodeId).zip(nodes).collect();
+        need.lack((0..3).map(name).collect(), 2, &running).unwrap_or_default()
+    }
+
+    fn whole() -> VolumeHoldings {
+        has(&[0, 1, 2], 3, &[])
+    }
+
+    #[test]
+    fn learner_needs_every_volume_that_its_log_will_not_make() {
+        let of = |learner| lack([whole(), whole(), learner].map(Some));
+        assert_eq!(of(has(&[], 0, &[])), "node 3 has stored 1 and indexed 1 of 3 volumes");
+        assert_eq!(of(has(&[0, 1], 2, &[0])), "node 3 has stored 3 and indexed 2 of 3 volumes");
+        assert_eq!(of(has(&[0, 1], 3, &[2])), "node 3 has stored 2 and indexed 3 of 3 volumes");
+        assert_eq!(of(has(&[0, 1], 2, &[])), "");
+    }
+
+    #[test]
+    fn node_stays_until_a_majority_of_the_others_has_each_volume_that_exists() {
+        let short = || has(&[1, 2], 3, &[0]);
+        assert!(lack([whole(), short(), whole()].map(Some)).ends_with("voters has 2 of 3 volumes"));
+        assert_eq!(lack([None, Some(short()), Some(short())]), "node 1 has not listed its volumes");
+        assert_eq!(lack([None, Some(whole()), Some(whole())]), "");
+        assert_eq!(lack([short(), short(), short()].map(Some)), "");
+    }
+}

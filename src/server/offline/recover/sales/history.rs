@@ -1,0 +1,71 @@
+//! Finds the filed sales that the rows name, and recalls the few that a command needs.
+//!
+//! There is no index, so each volume is read once. Only the named rows stay in memory.
+
+use std::collections::BTreeSet;
+
+use super::{decide, describe};
+use crate::server::collect::CollectTree;
+use crate::server::ledger::history::FetchedRows;
+use crate::server::ledger::paid::{PaidSale, PredecessorName};
+use crate::server::ledger::{KeyScope, Ledger, Place, Query, ShardId};
+use crate::server::offline::volumes::OfflineVolumes;
+
+/// The most rows of a shard that one command names: a key, a predecessor, and their substitutes.
+const RECALLS_MAX: usize = 4;
+
+/// Reads the filed rows of the sales' keys and predecessors.
+pub(in super::super) fn fetch_filed(
+    ledgers: &[Ledger],
+    volumes: &OfflineVolumes,
+    sales: &[PaidSale],
+) -> FetchedRows {
+    let mut filed = FetchedRows::default();
+    for (shard, history) in (0..).map(ShardId).zip(ledgers.iter().map(Ledger::history)) {
+        if history.is_empty() || sales.is_empty() {
+            continue;
+        }
+        let named = sales.iter().flat_map(named_by);
+        let wanted: BTreeSet<_> =
+            named.flat_map(|query| history.use_by_query(&query).absent).collect_tree();
+        for name in history.volumes_from(0) {
+            let unsaved = || history.unsaved().find(|it| it.name() == name).cloned();
+            match volumes.read(shard, name).or_else(unsaved) {
+                Some(volume) => filed.pick(history, &volume, &wanted),
+                None => filed.note_unread(shard, name.number),
+            }
+        }
+    }
+    filed
+}
+
+/// Returns a query for each record that a row may name.
+fn named_by(PaidSale { scope, predecessor, .. }: &PaidSale) -> Vec<Query> {
+    let keys = |scope: &KeyScope| [scope.clone(), scope.in_book()].map(Query::Receipt);
+    let mut queries = Vec::from(keys(scope));
+    match predecessor.as_ref().map(|it| &it.hold) {
+        Some(&PredecessorName::Id(id)) => {
+            queries.push(Query::Hold { id, tenant: scope.name.tenant.clone() });
+        }
+        Some(PredecessorName::Key(old)) => queries.extend(keys(old)),
+        None => {}
+    }
+    queries
+}
+
+/// Recalls the key and the predecessor of a placement, as the gate of a running cluster does.
+pub(super) fn recall_for(
+    ledgers: &mut [Ledger],
+    filed: &FetchedRows,
+    place: &Place,
+) -> Result<(), String> {
+    for (shard, at) in (0..).map(ShardId).zip(0..ledgers.len()) {
+        for _ in 0..RECALLS_MAX {
+            let Some(recall) = filed.recall_for(&ledgers[at], place.borrowed()) else { break };
+            decide(ledgers, shard, recall).map_err(|why| {
+                format!("it names a filed sale that is refused: {}", describe(why))
+            })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,59 @@
+//! Reads the limits of the shards, and the effects that a change would have on their sales.
+
+use std::collections::BTreeSet;
+
+use crate::server::ledger::capacity::ShardCapacity;
+use crate::server::ledger::{ItemName, Ledger, LimitChange, ShardId, UnixMs};
+use crate::server::service::gateway::Gateway;
+
+/// The effects of a new retention or history on all shards.
+#[derive(Debug, Default)]
+pub(crate) struct LimitEffects {
+    /// The sales that leave memory, and are too old for the history.
+    pub(crate) forgotten: u64,
+    /// The other sales that leave memory.
+    pub(crate) filed: u64,
+    /// The filed rows that are too old for the history.
+    pub(crate) rows_forgotten: u64,
+    /// The first items whose limit counts a buyer's sales for a shorter time.
+    pub(crate) limited: BTreeSet<ItemName>,
+    /// The first items with sales that leave memory unshipped.
+    pub(crate) unshipped: BTreeSet<ItemName>,
+}
+
+impl LimitEffects {
+    fn add(&mut self, ledger: &Ledger, change: LimitChange, now: UnixMs, items_max: usize) {
+        let history_ms = change.history_ms.unwrap_or(ledger.capacity().history_ms);
+        let history = ledger.history();
+        self.rows_forgotten += history.figures_of(history.older_than(history_ms, now)).rows;
+        let Some(ms) = change.sold_retention_ms else { return };
+        let leaving = ledger.sales_older_than(ms, now);
+        let gone = if history_ms > ms { ledger.sales_older_than(history_ms, now) } else { leaving };
+        self.forgotten += gone;
+        self.filed += leaving - gone;
+        self.limited.extend(ledger.limits_shortened_by(ms).take(items_max).cloned());
+        self.unshipped.extend(ledger.unshipped_older_than(ms, now).take(items_max).cloned());
+    }
+}
+
+impl Gateway {
+    pub(crate) fn capacity(&self, shard: ShardId) -> Option<ShardCapacity> {
+        self.read_local(shard, Ledger::capacity)
+    }
+
+    /// Names up to `items_max` items of each kind and shard.
+    pub(crate) fn effects_of(
+        &self,
+        change: LimitChange,
+        now: UnixMs,
+        items_max: usize,
+    ) -> LimitEffects {
+        let mut effects = LimitEffects::default();
+        for shard in self.node.shards() {
+            self.node.read_replica(shard, &mut |ledger, _| {
+                effects.add(ledger, change, now.max(ledger.now()), items_max);
+            });
+        }
+        effects
+    }
+}
