@@ -168,12 +168,20 @@ impl Year {
                         checkout_paid_at,checkout_refunded\n"
             .to_owned();
         let now = Timestamp::now();
-        let time_of = |hour: &u64| now + SignedDuration::from_hours(hour.cast_signed());
+        // Under a retention of two days, yesterday's lost rows are in doubt if they have a time.
+        let time_of = |hour: &u64| {
+            let time = now + SignedDuration::from_hours(hour.cast_signed());
+            if self.has_history() && *hour < self.hour {
+                String::new()
+            } else {
+                format!("{time:.0}")
+            }
+        };
         for RefundedOrder { placement: Ask { key, body, .. }, goods, hour } in refunded {
             let member = |name| body.as_ref().and_then(|it| it[name].as_str()).unwrap_or_default();
             let ([buyer, number], time) = (["buyer", "reference"].map(member), time_of(hour));
             for (item, units) in goods.iter().map(|(good, units)| (good.name(), units)) {
-                file += &format!("{item},{buyer},{key},{units},,,,yes,{number},{time:.0},yes\n");
+                file += &format!("{item},{buyer},{key},{units},,,,yes,{number},{time},yes\n");
             }
         }
         for Purchase { placement, buyer, sales, number, hour, .. } in paid {
@@ -189,7 +197,7 @@ impl Year {
                 let (item, seats) = (sale.good.name(), sale.hold.seats().join(" "));
                 let (key, units) = (&placement.key, sale.hold.quantity);
                 file += &format!("{item},{buyer},{key},{units},{seats},{old},{given},{order}");
-                file += &format!(",{:.0},no\n", time_of(hour));
+                file += &format!(",{},no\n", time_of(hour));
             }
         }
         file
