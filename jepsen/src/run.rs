@@ -245,9 +245,10 @@ async fn work(
         created: Arc::default(),
         old_orders: Arc::clone(&old_orders),
     };
-    spawn_clients(run_plan, &groups, coverage.orders, &mut running, worker);
     let mut consumer = Consumer::new(&cluster.roster);
     consumer.catch_up().await;
+    // The steps of the retention count from here, so the faults must follow at once.
+    spawn_clients(run_plan, &groups, coverage.orders, &mut running, worker);
     tokio::select! {
         () = Box::pin(schedule.run(&run_plan.profile, cluster, nemesis, &mut prober)) => {}
         () = Box::pin(consumer.follow()) => {}
