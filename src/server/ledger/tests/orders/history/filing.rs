@@ -52,15 +52,15 @@ impl FilingShop {
     }
 
     pub(super) fn with_history(total: u64, days: u64) -> FilingShop {
-        let mut shop = FilingShop::of(OrderShop::new(total, &unlimited()), 90);
+        let mut shop = FilingShop::of(OrderShop::new(total, &unlimited()));
         assert_eq!(shop.send(set_history(days * DAY)), Answer::Noted);
         shop
     }
 
     /// Takes over a shop that has no holds yet.
-    pub(super) fn of(mut plain: OrderShop, retention_days: u64) -> FilingShop {
+    pub(super) fn of(mut plain: OrderShop) -> FilingShop {
         let settings = &mut plain.ledger.context.settings;
-        (settings.receipt_retention_ms, settings.sold_retention_ms) = (DAY, retention_days * DAY);
+        (settings.receipt_retention_ms, settings.sold_retention_ms) = (DAY, 90 * DAY);
         let (follower, volumes, index) = (reloaded(&mut plain.ledger), Vec::new(), BTreeSet::new());
         FilingShop { plain, follower, restarts: true, last_index: 1, volumes, index, recalls: 0 }
     }

@@ -5,7 +5,7 @@ use crate::server::ledger::bucket::floors::EMPTY_SLOTS;
 use crate::server::ledger::item::lookup::first_bucket;
 
 fn of_version_7() -> FilingShop {
-    FilingShop::of(OrderShop::of_version(SchemaVersion::SEVENTH, 99, &unlimited()), 90)
+    FilingShop::of(OrderShop::of_version(SchemaVersion::SEVENTH, 99, &unlimited()))
 }
 
 fn floors(shop: &FilingShop) -> BTreeMap<u16, u64> {

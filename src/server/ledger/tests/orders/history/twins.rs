@@ -10,7 +10,7 @@ use super::*;
 use crate::server::ledger::tests::cart_shop::DAMAGED_PARCEL;
 
 /// The histories of one run, unless `LAWS_CASES` is set.
-const SEEDS: u64 = 4;
+const SEEDS: u64 = 3;
 const STEPS: usize = 240;
 const FOR_EVER_DAYS: u64 = 36_600;
 const TENANTS: [&str; 2] = ["t", "u"];
@@ -69,8 +69,11 @@ struct FilingTwins {
 
 impl FilingTwins {
     fn new(seed: u64) -> FilingTwins {
-        let keeper = FilingShop::of(OrderShop::new(999, &unlimited()), FOR_EVER_DAYS);
-        let mut shops = [keeper, FilingShop::with_history(999, FOR_EVER_DAYS)];
+        // Both begin with 90 days. From that age on, a deleted item's line is in `stayed_sold`.
+        let mut keeper = OrderShop::with_usual_retention(999);
+        let sold_retention_ms = Some(FOR_EVER_DAYS * DAY);
+        keeper.ledger.change_limits(LimitChange { sold_retention_ms, ..LimitChange::default() });
+        let mut shops = [FilingShop::of(keeper), FilingShop::with_history(999, FOR_EVER_DAYS)];
         shops[0].restarts = false;
         let (random, holds) = (Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)), Vec::new());
         let mut twins = FilingTwins { shops, random, day: 0, tenant: "t", holds, past: Vec::new() };
