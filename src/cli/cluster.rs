@@ -376,17 +376,12 @@ async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<(), CliError> {
 /// because the cluster has no data from an older build.
 async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     let Some((_, first)) = clients.first() else { return Ok(()) };
-    let view = NodeView::fetch(first).await?;
-    let (active, newest) = (view.active_schema(), view.newest_schema());
-    if active >= newest {
-        return Ok(());
+    let mut newest = u16::MAX;
+    for (_, client) in clients {
+        newest = newest.min(NodeView::fetch(client).await?.newest_schema());
     }
-    for _ in active..newest {
-        match upgrade_when_led(first).await {
-            Ok(()) => {}
-            Err(CliError::Refused(problem)) if is_held_back(&problem) => return Ok(()),
-            Err(failure) => return Err(failure),
-        }
+    for _ in NodeView::fetch(first).await?.active_schema()..newest {
+        upgrade_towards(first, newest).await?;
     }
     // A node uses the new version only after it has applied the upgrade.
     let until = now() + LEADERS_TIMEOUT;
@@ -402,15 +397,17 @@ async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Orders one upgrade, and repeats the order while a leader's report is missing. The first
+/// Orders one upgrade, and repeats the order while a node's report is missing. The first
 /// connection to a distant node can take longer than the wait for its report.
-async fn upgrade_when_led(client: &Client) -> Result<(), CliError> {
+async fn upgrade_towards(client: &Client, newest: u16) -> Result<(), CliError> {
     let until = now() + LEADERS_TIMEOUT;
     loop {
         match send(client, Method::POST, UPGRADE, None).await {
-            Err(CliError::Refused(problem))
-                if problem.reason_code() == Some("every-shard-has-a-leader") && now() < until =>
-            {
+            Err(CliError::Refused(problem)) if may_lack_a_report(&problem) && now() < until => {
+                // An order that was sent twice has made two steps.
+                if NodeView::fetch(client).await?.active_schema() >= newest {
+                    return Ok(());
+                }
                 sleep(POLL_INTERVAL).await;
             }
             result => return result.map(drop),
@@ -418,9 +415,8 @@ async fn upgrade_when_led(client: &Client) -> Result<(), CliError> {
     }
 }
 
-/// Returns whether an upgrade was refused because a node does not support the version.
-fn is_held_back(problem: &Problem) -> bool {
-    problem.reason_code() == Some("every-node-reads-it")
+fn may_lack_a_report(problem: &Problem) -> bool {
+    matches!(problem.reason_code(), Some("every-shard-has-a-leader" | "every-node-reads-it"))
 }
 
 fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, CliError> {

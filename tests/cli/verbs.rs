@@ -475,8 +475,11 @@ fn cluster_init_adopts_all_before_any_begins() {
     let unled = r#"{"type":"/problems/cluster-refused","status":409,"detail":"as scripted",
         "reason":"every-shard-has-a-leader"}"#;
     let upgraded = json(200, r#"{"done":"it is 2"}"#);
-    let one = node(1, vec![writes(1), json(409, unled), upgraded, writes(2)]);
-    let two = node(2, vec![writes(2)]);
+    // A late follower is not an old build.
+    let silent = json(409, &unled.replace("every-shard-has-a-leader", "every-node-reads-it"));
+    let mut script = vec![writes(1), writes(1), json(409, unled), writes(1), silent, writes(1)];
+    script.extend([upgraded, writes(2)]);
+    let (one, two) = (node(1, script), node(2, vec![writes(1), writes(2)]));
     let urls = format!("{},{}", one.url(), two.url());
     let plan_text = plan.display().to_string();
     let line = ["cluster", "init", "--nodes", &urls, "--plan", &plan_text, "--shards=1", "--json"];
@@ -492,7 +495,7 @@ fn cluster_init_adopts_all_before_any_begins() {
     assert_eq!(begin["members"][1]["peer_addr"], "p:2");
     assert!(!plan.exists(), "the secret does not lie about");
     // A new cluster has no old data, so it starts at the newest schema version.
-    assert!(one.got()[5].line.starts_with("POST /admin/v1/cluster/upgrade"), "{:?}", one.got());
+    assert!(one.got()[10].line.starts_with("POST /admin/v1/cluster/upgrade"), "{:?}", one.got());
 }
 
 #[test]
