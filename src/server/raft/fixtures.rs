@@ -359,7 +359,7 @@ impl Alone {
         let options = options(node, PeerDirectory::new(voters.clone()));
         let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
         let started = start_group(log, opened.checkpoints, page_worker, network(node), options);
-        let group = started.await.expect("it starts");
+        let group = Box::pin(started).await.expect("it starts");
         group.found(voters).await.expect("it is founded");
         let is_led = || {
             let applied = group.replica().read().applied.map(|at| at.leader);
@@ -575,7 +575,7 @@ impl Seat {
         let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
         let started =
             start_group(log, opened.checkpoints, page_worker.clone(), network.clone(), options);
-        let group = started.await.expect("it starts");
+        let group = Box::pin(started).await.expect("it starts");
         let service = Peers { group: group.clone(), page_worker, forward: Arc::clone(forward) };
         let listener = network.listen(addr, Arc::new(service)).await.expect("the port is free");
         Seat { node, group, network, listener, log: opened.log, site }
