@@ -119,7 +119,7 @@ impl Schedule {
                 nemesis.round(cluster, prober, &[fault], profile.fault_lasts.0).await;
             }
         }
-        while began.elapsed() < profile.faults_for && !nemesis.halted {
+        while began.elapsed() < self.length(profile, nemesis) && !nemesis.halted {
             let proven: u64 = self.long.iter().map(|fault| effective(nemesis, *fault)).sum();
             if millis(began.elapsed()) > millis(interval) * (proven + 1)
                 && let Some(fault) = self.long.pop_front()
@@ -143,6 +143,16 @@ impl Schedule {
             }
             tokio::time::sleep(span(&mut self.rng, profile.calm)).await;
         }
+    }
+
+    /// Returns the time for faults. A slow machine gets half as much again to reach their floors.
+    fn length(&self, profile: &Profile, nemesis: &Nemesis) -> Duration {
+        let count = |fault: &Fault| effective(nemesis, *fault);
+        let of_members = self.pool.iter().filter(|fault| fault.family() == Family::Members);
+        let lacks = |got: u64, wanted| (1..wanted).contains(&got);
+        let is_short = lacks(Fault::ALL.iter().map(count).sum(), profile.floors.faults)
+            || lacks(of_members.map(count).sum(), profile.floors.member_changes);
+        if is_short { profile.faults_for * 3 / 2 } else { profile.faults_for }
     }
 
     /// Draws the one or two faults of the next round.
