@@ -94,7 +94,12 @@ async fn verdicts_last_as_long_as_sales(fleet: &mut Fleet, clock: &Clock) {
     clock.restart_at(fleet, 89 * DAY_S).await;
     assert_eq!(fleet.place(1, "mug", "no", &json!({"quantity": 1})).await.slug(), "key-voided");
     assert_eq!([read(fleet, &hold).await, read(fleet, &plain).await], [200; 2]);
-    assert_eq!(fleet.read(1, "/admin/v1/cluster").await.body["retained_records"], 3);
+    // Each shard retains its records with its own first entries after the start.
+    wait_for("three records are retained", SOON, async || {
+        let count = fleet.read(1, "/admin/v1/cluster").await.body["retained_records"].clone();
+        if count == 3 { Ok(()) } else { Err(count.to_string()) }
+    })
+    .await;
 
     clock.restart_at(fleet, 100 * DAY_S).await;
     wait_for("the others are forgotten", SOON, async || {
