@@ -1,4 +1,4 @@
-# One Holdfast node. docs/deploy/install.md shows how to build and run the image.
+# One Holdfast node. docs/operating/install.md shows how to build and run the image.
 ARG BUILDER=rust:1.95-bookworm
 ARG BASE=debian:bookworm-slim
 

@@ -1,5 +1,5 @@
 # Encrypted backups of the nodes in kubernetes.yaml into an S3 bucket. Replace both images.
-# docs/deploy/kubernetes.md creates the Secrets.
+# docs/operating/kubernetes.md creates the Secrets.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,5 +1,5 @@
 # Restores a backup into the first pod's volume. Apply this before kubernetes.yaml, with the image,
-# memory and storage of a node. docs/deploy/kubernetes.md has the steps.
+# memory and storage of a node. docs/operating/kubernetes.md has the steps.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,4 +1,4 @@
-# Three Holdfast nodes with TLS, tokens and a nightly backup. docs/deploy/kubernetes.md creates the
+# Three Holdfast nodes with TLS, tokens and a nightly backup. docs/operating/kubernetes.md creates the
 # three Secrets.
 apiVersion: v1
 kind: Service

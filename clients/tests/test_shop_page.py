@@ -1,4 +1,4 @@
-"""Runs the two examples of docs/testing-a-shop.md, from the page's text."""
+"""Runs the two examples of docs/guides/testing-a-shop.md, from the page's text."""
 
 import os
 import re
@@ -8,7 +8,7 @@ import sys
 import pytest
 from test_clients import ROOT
 
-PAGE = (ROOT / "docs/testing-a-shop.md").read_text()
+PAGE = (ROOT / "docs/guides/testing-a-shop.md").read_text()
 # The file, the command, and its report of one passed test.
 EXAMPLES = {
     "python": ("test_shop.py", [sys.executable, "-m", "pytest"], "1 passed"),

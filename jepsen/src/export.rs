@@ -1,4 +1,4 @@
-//! Exports a history for Porcupine. `docs/outside-checkers.md` describes the format.
+//! Exports a history for Porcupine. `docs/internals/outside-checkers.md` describes the format.
 //!
 //! The export pairs and groups events. It uses neither the suite's model nor log positions, and
 //! draws no conclusion about unknown outcomes.

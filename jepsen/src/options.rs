@@ -46,7 +46,7 @@ pub(crate) enum Command {
     Run(Box<Run>),
     /// Check the history of an earlier run
     Check(Check),
-    /// Write a history to stdout for another checker (see docs/outside-checkers.md)
+    /// Write a history to stdout for another checker (see docs/internals/outside-checkers.md)
     Export(Export),
     /// List faults, workloads, profiles, properties and missing tools
     List,

@@ -1,4 +1,4 @@
-"""The events of docs/deploy/kubernetes.md, on real nodes that the manifest configures."""
+"""The events of docs/operating/kubernetes.md, on real nodes that the manifest configures."""
 
 import secrets
 import shutil
@@ -194,7 +194,7 @@ def test_job_restores_the_first_pod_from_the_bucket(pods: Pods, tmp_path: Path) 
         run(*pods.bucket_command("holdfast-restore", secret), input="", timeout=120)
         for pod in range(3):
             pods.start(pod)
-        page = (PACKAGING.parent / "docs/deploy/kubernetes.md").read_text().replace("\\\n", "")
+        page = (PACKAGING.parent / "docs/operating/kubernetes.md").read_text().replace("\\\n", "")
         flags = page.split("-- holdfast reopen")[1].splitlines()[0].replace("$NODES", DOMAIN)
         run(*pods.sandbox(0), "/holdfast", "reopen", *flags.replace('"', "").split(), timeout=120)
         wait_until(lambda: len(listed_voters(pods)) == 3)

@@ -162,7 +162,7 @@ fn show_status(console: Console, body: &Value) -> Result<(), CliError> {
     ] {
         if !lacking.is_empty() {
             let what = format!("node {lacking}: {lack}");
-            console.line(&alert_text("!", &what, why, "see docs/deploy/security.md"));
+            console.line(&alert_text("!", &what, why, "see docs/operating/security.md"));
         }
     }
     if is_open && status.revision == 0 {
@@ -199,7 +199,7 @@ pub(super) fn exposure_warning(views: &[NodeView]) -> Option<String> {
     let exposed = views.iter().filter(|view| view.open_on_public_address);
     let nodes = listed(exposed.map(|view| &view.node));
     let what = format!("node {nodes}: the API is on a public address and requires no token");
-    let act = "holdfast token create, then holdfast access require (docs/access.md)";
+    let act = "holdfast token create, then holdfast access require (docs/operating/access.md)";
     (!nodes.is_empty())
         .then(|| alert_text("!", &what, "anyone who reaches it has full rights", act))
 }

@@ -26,7 +26,7 @@ Stop the shop's calls, let webhooks, readers of events and `sales export` finish
 stop all nodes. Then bring their data directories to one machine.
 With --to, the command writes a one-node cluster with every id, key and sale, and with every item
 paused. The old directories never start again. `holdfast reopen` adds nodes and resumes the sale.
-After a failure or an interruption, repeat the command. See docs/deploy/regroup.md.")]
+After a failure or an interruption, repeat the command. See docs/operating/regroup.md.")]
 pub(super) struct RegroupArgs {
     /// The data directories of all nodes, or at least of a majority. The first gives the addresses.
     #[arg(required = true, value_name = "DIR")]

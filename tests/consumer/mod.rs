@@ -1,4 +1,4 @@
-//! A consumer of events as `docs/events.md` describes it, without I/O. The simulator and the tests
+//! A consumer of events as `docs/guides/events.md` describes it, without I/O. The simulator and the tests
 //! of real processes send its requests to any node.
 //!
 //! It checks the feed as it reads: each shard's events are in order and without a missing step, and

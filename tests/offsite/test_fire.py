@@ -1,4 +1,4 @@
-"""The drill of docs/deploy/backup.md, with the page's own commands in one shell."""
+"""The drill of docs/operating/backup.md, with the page's own commands in one shell."""
 
 import csv
 import json

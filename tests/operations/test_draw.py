@@ -84,4 +84,4 @@ def test_worker_passes_exactly_the_admitted(nodes: list[str], client: Client, it
 
 def test_manual_shows_the_tested_worker() -> None:
     worker = (ROOT / "examples/draw/worker.js").read_text()
-    assert worker in (ROOT / "docs/crowds.md").read_text() and len(worker.splitlines()) == 20
+    assert worker in (ROOT / "docs/guides/crowds.md").read_text() and len(worker.splitlines()) == 20

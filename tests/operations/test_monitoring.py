@@ -140,7 +140,7 @@ def test_tiles_are_green_only_when_nodes_report_health(tmp_path: Path, outage: s
 
 
 def test_documented_scrape_configuration_is_valid(tmp_path: Path) -> None:
-    page = (ROOT / "docs/deploy/monitoring.md").read_text()
+    page = (ROOT / "docs/operating/monitoring.md").read_text()
     (tmp_path / "config").write_text(page.split("```yaml")[1].split("```")[0])
     subprocess.run(
         ["promtool", "check", "config", "--syntax-only", tmp_path / "config"], check=True
@@ -169,6 +169,6 @@ def test_alert_links_to_its_section_of_the_manual(name: str) -> None:
     headings = re.findall(r"(?m)^#+ (.*)", (ROOT / page).read_text())
     assert anchor in [heading.lower().replace(" ", "-") for heading in headings]
     if name.startswith("HoldfastBackup"):
-        assert page == "docs/deploy/backup.md"
+        assert page == "docs/operating/backup.md"
     else:
         assert name.lower() == "holdfast" + anchor.replace("-", "")

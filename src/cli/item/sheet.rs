@@ -1,4 +1,4 @@
-//! Reads CSV files as spreadsheets and shops save them, and checks every cell. `docs/import.md`
+//! Reads CSV files as spreadsheets and shops save them, and checks every cell. `docs/guides/import.md`
 //! describes the formats.
 
 pub(in crate::cli) mod cells;

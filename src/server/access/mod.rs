@@ -2,7 +2,7 @@
 //! a revoked token can work.
 //!
 //! The ledger of shard 0 is the source. `http/access` enforces this state, and `node/access` keeps
-//! it up to date. `docs/design/api.md` explains the design.
+//! it up to date. `docs/internals/api.md` explains the design.
 
 mod anonymous;
 mod audit;

@@ -79,7 +79,7 @@ pub(super) async fn regroup_and_race() {
     assert_eq!(items.map(|item| books.units_of(item)), [20, 0, 40]);
 }
 
-/// Runs the commands of `docs/deploy/upgrade.md` and `docs/deploy/regroup.md`.
+/// Runs the commands of `docs/operating/upgrade.md` and `docs/operating/regroup.md`.
 async fn follow_the_manual(fleet: &mut Fleet) {
     for node in fleet.ids() {
         super::rolling::stop(fleet, node).await;

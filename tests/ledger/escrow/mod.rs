@@ -190,10 +190,10 @@ traps! {
     donors_that_keep_for_their_own_would_serve_nobody: DonorsKeepForTheirOwn,
 }
 
-/// `docs/verification.md` has a row for each of these tests.
+/// `docs/internals/verification.md` has a row for each of these tests.
 #[test]
 fn every_trap_is_in_the_table_of_traps_by_the_name_of_its_test() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/verification.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/internals/verification.md");
     let text = std::fs::read_to_string(path).expect("the document is there");
     let (_, table) = text.split_once("## The traps of the escrow protocol").expect("its heading");
     let table = table.split("\n## ").next().expect("the text up to the next heading");

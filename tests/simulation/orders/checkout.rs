@@ -1,4 +1,4 @@
-//! The calls that give a key its verdict, by `docs/retries.md`. The model hears every verdict that
+//! The calls that give a key its verdict, by `docs/reference/retries.md`. The model hears every verdict that
 //! a response tells the shop.
 
 use holdfast::server::ledger::HoldId;

@@ -1,4 +1,4 @@
-//! Judges orders by `docs/orders.md`, from the records after each entry.
+//! Judges orders by `docs/guides/orders.md`, from the records after each entry.
 //!
 //! - An order has all its lines or none.
 //! - At most one version of a basket is held or sold.

@@ -1,4 +1,4 @@
-//! The sequential model of one paid order, by `docs/orders.md`.
+//! The sequential model of one paid order, by `docs/guides/orders.md`.
 //!
 //! The lines of a placement or a change come from the final lists. Their sequence within that
 //! request does not matter, because no `line_count` of the workload divides them.

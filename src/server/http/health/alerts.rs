@@ -103,7 +103,7 @@ pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<NodeAlert> {
     let count = hooks.iter().filter(|hook| WebhookState::of(hook) == WebhookState::Stopped).count();
     let why = "their receivers learn of no sale";
     let act = "after a restore: holdfast reopen --webhooks. Otherwise, for each tenant: holdfast \
-               webhook list; docs/webhooks.md explains each reason";
+               webhook list; docs/guides/webhooks.md explains each reason";
     (count > 0).then(|| warning(format!("webhooks have stopped: {count}"), why, act))
 }
 

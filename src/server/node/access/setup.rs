@@ -60,7 +60,7 @@ impl NodeController {
             tracing::warn!(
                 "the API on {} requires no token, so anyone who reaches it has full rights. Run \
                  `holdfast token create` and `holdfast access require`, or set `access.mode = \
-                 \"required\"` before `cluster init`: see docs/access.md",
+                 \"required\"` before `cluster init`: see docs/operating/access.md",
                 self.config.http.listen
             );
         }

@@ -161,7 +161,7 @@ impl DirectoryScan<'_> {
                 error,
                 "another version of holdfast wrote it",
                 "run the version that wrote it, or a later one that reads it; \
-                 docs/deploy/upgrade.md",
+                 docs/operating/upgrade.md",
             ),
             IdentityError::Io(_) if self.dir.join(UNFINISHED_FILE).exists() => Severity::Broken
                 .finding(

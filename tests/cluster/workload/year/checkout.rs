@@ -1,4 +1,4 @@
-//! The checkout of `docs/retries.md`, and the shop's records of its sales.
+//! The checkout of `docs/reference/retries.md`, and the shop's records of its sales.
 
 use serde_json::{Value, json};
 

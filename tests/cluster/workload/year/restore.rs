@@ -1,4 +1,4 @@
-//! The loss of the cluster a day after its backup, and the steps of `docs/deploy/backup.md`.
+//! The loss of the cluster a day after its backup, and the steps of `docs/operating/backup.md`.
 
 use std::collections::BTreeSet;
 use std::fs;
