@@ -1,5 +1,5 @@
-# Three Holdfast nodes with TLS, tokens and a nightly backup. docs/operating/kubernetes.md creates the
-# three Secrets.
+# Three Holdfast nodes with TLS, tokens and a nightly backup. docs/operating/kubernetes.md creates
+# the three Secrets.
 apiVersion: v1
 kind: Service
 metadata:

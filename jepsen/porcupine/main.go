@@ -1,6 +1,7 @@
 // Command porcupine checks the output of `holdfast-jepsen export --porcupine`, read from stdin.
 //
-// Exit codes: 0 linearizable, 1 illegal, 2 bad input, 3 undecided. See docs/internals/outside-checkers.md.
+// Exit codes: 0 linearizable, 1 illegal, 2 bad input, 3 undecided. See
+// docs/internals/outside-checkers.md.
 package main
 
 import (

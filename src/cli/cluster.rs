@@ -289,8 +289,8 @@ fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<St
         (1, _) => Err(CliError::Usage(
             "some of these nodes belong to a cluster already and others are empty. Use `holdfast \
              node add` for a new node, or `holdfast node replace ID` for one that lost its disk \
-             (docs/operating/alerts.md). To resume an interrupted `cluster init`, run it again with its \
-             plan file"
+             (docs/operating/alerts.md). To resume an interrupted `cluster init`, run it again \
+             with its plan file"
                 .into(),
         )),
         (_, _) => Err(CliError::Usage(format!(

@@ -1,5 +1,5 @@
-//! A consumer of events as `docs/guides/events.md` describes it, without I/O. The simulator and the tests
-//! of real processes send its requests to any node.
+//! A consumer of events as `docs/guides/events.md` describes it, without I/O. The simulator and the
+//! tests of real processes send its requests to any node.
 //!
 //! It checks the feed as it reads: each shard's events are in order and without a missing step, and
 //! after each entry the holds add up to the buckets' figures.

@@ -1,7 +1,7 @@
 //! A crowd meets two draws under faults: one of a spread item, and one of an item with a list.
 //!
-//! The scene computes each buyer's number by the formula of `docs/guides/crowds.md`. At the entry that
-//! makes a hold, on any shard, that number must be below a mark that some replica has applied.
+//! The scene computes each buyer's number by the formula of `docs/guides/crowds.md`. At the entry
+//! that makes a hold, on any shard, that number must be below a mark that some replica has applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

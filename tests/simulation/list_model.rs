@@ -1,4 +1,5 @@
-//! Judges one item's waiting list by `docs/guides/waiting.md`, from its holds before and after each entry.
+//! Judges one item's waiting list by `docs/guides/waiting.md`, from its holds before and after each
+//! entry.
 //!
 //! The model keeps its own order: that of the entries in which the holds joined. It does not see
 //! the order of commands within an entry, so it reports only what no such order can explain.

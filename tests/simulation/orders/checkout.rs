@@ -1,5 +1,5 @@
-//! The calls that give a key its verdict, by `docs/reference/retries.md`. The model hears every verdict that
-//! a response tells the shop.
+//! The calls that give a key its verdict, by `docs/reference/retries.md`. The model hears every
+//! verdict that a response tells the shop.
 
 use holdfast::server::ledger::HoldId;
 use serde::Deserialize;

@@ -5,8 +5,8 @@
 //! whatever the HTTP layer has validated.
 //!
 //! To add a command, write its file after the model of `example.rs`, and add a line to the table
-//! below. Routing, the gate, forwarding and the log need no change. `docs/internals/extending.md` has
-//! the rules for its schema version.
+//! below. Routing, the gate, forwarding and the log need no change. `docs/internals/extending.md`
+//! has the rules for its schema version.
 
 mod accept_stock;
 mod adjust;

@@ -1,4 +1,5 @@
-//! The orders of `docs/guides/orders.md`. Each line is a sale, so `parcels.rs` also changes single lines.
+//! The orders of `docs/guides/orders.md`. Each line is a sale, so `parcels.rs` also changes single
+//! lines.
 
 use std::cmp::Reverse;
 
