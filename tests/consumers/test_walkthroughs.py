@@ -1,8 +1,8 @@
-"""Runs the examples of the selling pages in order on one node, as a reader would.
+"""Runs the examples of the guides as a reader would: each page alone, and all on one node.
 
 Each page gets a shell of its own, and its Python blocks form one program. A comment on a line of
 its own is the end of the previous command's output, and `# refused: SLUG` means that the command
-must fail with that problem.
+must fail with that problem. To run one page, pass `-k guides/tour`.
 """
 
 import os
@@ -17,21 +17,27 @@ import pytest
 from servers import free_ports
 
 ROOT = Path(__file__).parent.parent.parent
-TOPICS = (
-    "tour checkout modelling orders retries holds changes items stock returns import deliveries "
-    "seats carts bundles waiting crowds spread events movements books requests"
-)
-PAGES = ["README.md", *(f"docs/{topic}.md" for topic in TOPICS.split())]
-# The topics that need `--shop`. The tour's node has it, and the demo is founded without it.
+SHOP_PATH = [f"docs/guides/{topic}.md" for topic in ("tour", "checkout", "modelling")]
+GUIDES = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/guides/*.md"))
+# These also run on a cluster that was founded without `--shop`.
+REFERENCE = [f"docs/reference/{topic}.md" for topic in ("retries", "requests", "older")]
 LEFT_OUT = {
-    "dev": set(),
-    "demo": {"tour", "checkout", "modelling", "orders", "returns", "deliveries"},
+    "docs/guides/testing-a-shop.md": "starts its own node; see clients/tests/test_shop_page.py",
+    "docs/guides/webhooks.md": "needs a receiver; test_webhooks.py has one",
 }
+PAGES = [
+    page
+    for page in dict.fromkeys(["README.md", *SHOP_PATH, *GUIDES, *REFERENCE])
+    if page not in LEFT_OUT
+]
 SERVE = "serve --dev --shop --set http.listen=127.0.0.1:7101"
 CLIENTS = [f"clients/{language}/README.md" for language in ("python", "typescript", "rust")]
 # A block with one of these texts is not run.
 NOT_RUN = {
-    "cargo run -- demo": "builds the project",
+    "cargo run": "builds the project",
+    "make test": "builds the project",
+    "make jepsen": "builds the project",
+    "holdfast demo": "starts another cluster",
     "holdfast serve --config": "starts another cluster",
     "holdfast cluster init": "starts another cluster",
     "api.drand.sh": "needs the internet and a later date",
@@ -67,7 +73,7 @@ def dev(binary: Path, tmp_path: Path) -> Iterator[str]:
 
 @pytest.fixture
 def demo(binary: Path, tmp_path: Path) -> Iterator[str]:
-    """A demo after its sale. It has one node, so that no local read lags behind a change."""
+    """A demo without `--shop`, after its sale. It has one node, so that no local read lags."""
     port = port_for_demo()
     flags = f"--nodes 1 --buyers 10 --units 2 --data data --http-port {port}"
     command = [str(binary), "demo", *flags.split()]
@@ -110,29 +116,51 @@ def check_output(page: str, printed: str, outputs: list[str]) -> None:
     assert "/problems/" not in rest, page
 
 
-@pytest.mark.parametrize("node", LEFT_OUT)
-def test_selling_pages_run_in_order_on_one_node(
-    binary: Path, node: str, tmp_path: Path, request: pytest.FixtureRequest
-) -> None:
-    address: str = request.getfixturevalue(node)
-    pages = [page for page in PAGES if Path(page).stem not in LEFT_OUT[node]]
-    for name, target in [("holdfast", binary), *((n, ROOT / n) for n in ("clients", "examples"))]:
-        (tmp_path / name).symlink_to(target)
-    path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
-    env = {"PATH": path, "HOLDFAST_URL": f"http://{address}", "PYTHONDONTWRITEBYTECODE": "1"}
+class Reader:
+    """Types the examples into shells that share one folder and one node."""
 
-    def run(page: str, script: str) -> str:
-        script = re.sub(r"(localhost|127\.0\.0\.1):710[123]", address, script)
-        assert "://" not in script.replace(f"http://{address}", ""), f"{page} calls another host"
+    def __init__(self, binary: Path, folder: Path, address: str) -> None:
+        self.folder, self.address = folder, address
+        (folder / "holdfast").symlink_to(binary)
+        for name in ("clients", "examples"):
+            (folder / name).symlink_to(ROOT / name)
+        path = [str(folder), str(Path(sys.executable).parent), os.environ["PATH"]]
+        self.env = {
+            "PATH": os.pathsep.join(path),
+            "HOLDFAST_URL": f"http://{address}",
+            "PYTHONDONTWRITEBYTECODE": "1",
+        }
+
+    def run(self, page: str, script: str) -> str:
+        script = re.sub(r"(localhost|127\.0\.0\.1):710[123]", self.address, script)
+        others = script.replace(f"http://{self.address}", "")
+        assert "://" not in others, f"{page} calls another host"
         command = ["bash", "-eo", "pipefail", "-c", f"exec 2>&1\n{script}"]
-        done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True)
+        done = subprocess.run(
+            command, cwd=self.folder, env=self.env, capture_output=True, text=True
+        )
         assert done.returncode == 0, f"{page}:\n{done.stdout[-2000:]}"
         return done.stdout
 
-    for page in pages:
-        script, outputs = script_of(page)
-        assert script, page
-        check_output(page, run(page, script), outputs)
+    def follow(self, *pages: str) -> None:
+        for page in pages:
+            script, outputs = script_of(page)
+            assert script, f"{page} has no example that runs: add one, or list it in LEFT_OUT"
+            check_output(page, self.run(page, script), outputs)
+
+
+@pytest.mark.parametrize("page", PAGES)
+def test_page_runs_alone(binary: Path, tmp_path: Path, dev: str, page: str) -> None:
+    Reader(binary, tmp_path, dev).follow(page)
+
+
+def test_pages_run_in_order_on_one_node(binary: Path, tmp_path: Path, dev: str) -> None:
+    reader = Reader(binary, tmp_path, dev)
+    reader.follow(*PAGES)
     for page in CLIENTS:
         [create] = re.findall(r"item create [^`\n]*", (ROOT / page).read_text())
-        run(page, f"holdfast {create}")
+        reader.run(page, f"holdfast {create}")
+
+
+def test_holds_and_reference_run_without_shop(binary: Path, tmp_path: Path, demo: str) -> None:
+    Reader(binary, tmp_path, demo).follow("docs/guides/holds.md", *REFERENCE)
