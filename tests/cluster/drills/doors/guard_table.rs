@@ -68,7 +68,7 @@ fn long(bytes: usize) -> Value {
 
 pub(super) fn values() -> Vec<Guard> {
     let ttl = |name, forbidden: u64| {
-        let why = "carts.md: a line has no `ttl_ms`";
+        let why = "older.md: a line has no `ttl_ms`";
         field(name, "ttl_ms", json!(3_600_000), json!(forbidden)).except(
             &[Way::Line],
             Allowed(invalid("ttl_ms")),
@@ -268,13 +268,13 @@ pub(super) async fn draws(shop: &mut Shop) -> Vec<Guard> {
 pub(super) fn schema_version_3() -> Vec<Guard> {
     let refusal = || because(409, "cluster-refused", "schema-version");
     let row = |name, forbidden| {
-        let why = "schemas.md: carts and waits need version 5";
+        let why = "older.md: carts and waits need version 5";
         Guard::new(name, refusal())
             .on(SPARE)
             .forbids(forbidden)
             .except(CARTS, Allowed(refusal()), why)
             .except(WAITS, Allowed(refusal()), why)
-            .except(&[Way::LateOrder], Absent, "schemas.md: orders need version 7")
+            .except(&[Way::LateOrder], Absent, "older.md: orders need version 7")
             .except(CHANGES, Absent, "a change needs an order")
     };
     let placing = |name, forbidden| row(name, forbidden).except(REACQUIRES, Absent, NO_SUCH_FIELD);
