@@ -303,7 +303,7 @@ def blocks_of(page):
 
 def test_program_without_a_client_releases_before_it_refunds(shop_node):
     shop, refunds, program = Shop(shop_node, 1, "ported", "default"), [], {"__name__": "page"}
-    exec(blocks_of("retries.md")[0], program)
+    exec(blocks_of("reference/retries.md")[0], program)
     program["NODES"], lines = [shop.node], [{"item": shop.item, "quantity": 1}]
 
     def callback():
@@ -339,15 +339,16 @@ def test_program_of_the_manual_sells_through_a_killed_leader(start_cluster, proc
         return Client(url).request("GET", "/admin/v1/cluster")["shards"][0]["role"] == "leader"
 
     leader = eventually(lambda: next(filter(leads, nodes), None), bool)
-    *selling, report = blocks_of("checkout.md")
+    selling = blocks_of("guides/checkout.md")
     with KillsAtConfirm(leader, processes[leader]) as proxy:
         arguments = f"{[proxy.url, *nodes]}, timeout=90, attempt_timeout=30"
         text, changes = re.subn(r'"http://127\.0\.0\.1:7101"', arguments, "".join(selling))
         assert changes == 1
         exec(text, program)
-        # The last block reads one node's replica, which may lag.
-        eventually(lambda: program["client"].stock(["socks"])["socks"].sold, lambda sold: sold == 2)
-        eventually(lambda: list(program["client"].list_movements("socks")), lambda it: len(it) == 4)
-        exec(report, program)
+        # One node's replica may lag.
+        eventually(
+            lambda: program["client"].stock(["boots"])["boots"],
+            lambda boots: (boots.available, boots.held, boots.sold) == (3, 1, 1),
+        )
     assert processes[leader].wait(60) == -9
-    assert capsys.readouterr().out.splitlines() == re.findall(r"(?m)^# (.*)$", text + report)
+    assert capsys.readouterr().out.splitlines() == re.findall(r"(?m)^# (.*)$", text)

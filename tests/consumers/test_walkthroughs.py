@@ -20,8 +20,9 @@ ROOT = Path(__file__).parent.parent.parent
 SHOP_PATH = [f"docs/guides/{topic}.md" for topic in ("tour", "checkout", "modelling")]
 GUIDES = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/guides/*.md"))
 # These also run on a cluster that was founded without `--shop`.
-REFERENCE = [f"docs/reference/{topic}.md" for topic in ("retries", "requests", "older")]
+REFERENCE = [f"docs/reference/{topic}.md" for topic in ("payments", "retries", "requests", "older")]
 LEFT_OUT = {
+    "docs/guides/rush.md": "starts its own cluster; see test_rush.py",
     "docs/guides/testing-a-shop.md": "starts its own node; see clients/tests/test_shop_page.py",
     "docs/guides/webhooks.md": "needs a receiver; test_webhooks.py has one",
 }
@@ -42,7 +43,6 @@ NOT_RUN = {
     "holdfast cluster init": "starts another cluster",
     "api.drand.sh": "needs the internet and a later date",
     "holdfast item export --count": "needs a stock-take between its commands",
-    "examples/draw/verify.py": "needs a finished draw; tests/operations/test_draw.py has one",
     SERVE: "starts the node, as the fixture `dev` does",
 }
 OUTPUT_ENDS = "<<output ends>>"
@@ -160,6 +160,10 @@ def test_pages_run_in_order_on_one_node(binary: Path, tmp_path: Path, dev: str) 
     for page in CLIENTS:
         [create] = re.findall(r"item create [^`\n]*", (ROOT / page).read_text())
         reader.run(page, f"holdfast {create}")
+
+
+def test_reader_of_sales_files_reads_an_export(binary: Path, tmp_path: Path, dev: str) -> None:
+    Reader(binary, tmp_path, dev).follow("docs/guides/books.md", "docs/reference/csv.md")
 
 
 def test_holds_and_reference_run_without_shop(binary: Path, tmp_path: Path, demo: str) -> None:

@@ -1,4 +1,4 @@
-//! Judges replacements by `docs/guides/changes.md`, from an item's holds after each entry.
+//! Judges replacements by `docs/reference/order-rules.md`, from an item's holds after each entry.
 //!
 //! A *chain* is a hold and its successors by `replaces`. A successor by `returns` begins a new
 //! chain, because the giver may keep other units. Every hold has its key as its reference, and

@@ -16,8 +16,8 @@ use crate::draw;
 pub(super) const JOINS_LIST: &str = "waiting.md: a wait that lacks units joins the list";
 pub(super) const NO_LIST: &str = "waiting.md: halls and items of several buckets have no list";
 pub(super) const CART_CANNOT_WAIT: &str = "waiting.md: carts cannot wait";
-pub(super) const DRAW_COMES_FIRST: &str = "crowds.md: an item that has had holds gets no draw";
-pub(super) const SAME_SEATS: &str = "seats.md: a reacquire takes the same units again";
+pub(super) const DRAW_COMES_FIRST: &str = "draws.md: an item that has had holds gets no draw";
+pub(super) const SAME_SEATS: &str = "sections.md: a reacquire takes the same units again";
 pub(super) const NO_SUCH_FIELD: &str = "a confirm has none of the fields of its placement";
 pub(super) const SOLD_AT_ONCE: &str = "a change sells at once, to the buyer of its order";
 pub(super) const NOT_LOCAL: &str = "a change takes no spread item, and none with a draw";
@@ -190,7 +190,7 @@ pub(super) fn regions() -> Vec<Guard> {
             .except(
                 &[Way::LateOrder],
                 Absent,
-                "orders.md: a late confirm needs items of one bucket",
+                "order-rules.md: a late confirm needs items of one bucket",
             )
     };
     let without_us = json!({"regions": {"eu": {"quota": 200}, "us": {"quota": 0}}});
