@@ -1,11 +1,11 @@
-"""A checkout: hold, pay, confirm. Usage: checkout.py URLS ITEM BUYER ORDER"""
+"""A checkout: place an order, pay, confirm. Usage: checkout.py URLS ITEM BUYER KEY"""
 
 import sys
 
 from holdfast import Client, Hold, NotSold, Sold
 
 
-def charge(key: str, hold: Hold) -> bool:
+def charge(key: str, order: Hold) -> bool:
     """Charge the buyer here, with `key` as the payment's idempotency key."""
     return True
 
@@ -14,15 +14,14 @@ def refund(key: str) -> None:
     """Cancel or refund the payment with this key here, if there is one."""
 
 
-def checkout(client: Client, item: str, buyer: str, order: str, again: bool = False) -> str:
-    """Runs one order. If it is pending or was interrupted, repeat it with `again=True`."""
+def checkout(client: Client, item: str, buyer: str, key: str) -> str:
+    """Runs one order. If it is pending or was interrupted, repeat it with the same key."""
     result = client.checkout(
         {"buyer": buyer, "lines": [{"item": item}]},
-        key=order,
+        key=key,
         charge=charge,
         refund=refund,
         pay_within_ms=30 * 60_000,
-        first_try=not again,
     )
     if isinstance(result, NotSold):
         return f"not sold: {result.reason}"

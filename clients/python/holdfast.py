@@ -1,7 +1,10 @@
 """A client for Holdfast in one file. Needs Python 3.10 and only its standard library.
 
+A shop needs five calls of `Client`: `place_order`, `checkout`, `ship`, `change` and
+`return_units`. `checkout` places an order, takes its payment and sells it.
+
 Every retry repeats the same idempotency key. A timeout is never reported as a refusal:
-after an unanswered attempt, `Client.place` voids the key before it says no.
+after an unanswered attempt, a placement voids its key before it says no.
 
 `_BaseClient` has every call and rule, as coroutines that do no I/O themselves. `Client` runs them
 on blocking sockets, without an event loop. `holdfast.aio`, in the package, runs them on asyncio.
@@ -228,7 +231,7 @@ class Stock:
 
 
 class HoldRules(TypedDict, total=False):
-    """The lifetimes of an item's holds."""
+    """The lifetimes of an item's holds. Of these, only `max_lifetime_ms` limits an order."""
 
     ttl_ms: int
     max_ttl_ms: int

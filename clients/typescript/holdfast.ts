@@ -1,8 +1,11 @@
 /**
  * A client for Holdfast in one file. Needs only `fetch`, as in Node.js 20.
  *
+ * A shop needs five calls of `Client`: `placeOrder`, `checkout`, `ship`, `change` and
+ * `returnUnits`. `checkout` places an order, takes its payment and sells it.
+ *
  * Every retry repeats the same idempotency key. A timeout is never reported as a refusal:
- * after an unanswered attempt, `Client.place` voids the key before it says no.
+ * after an unanswered attempt, a placement voids its key before it says no.
  *
  * A value that cannot be sent as it is meant, such as `NaN`, rejects the call with a `TypeError` or
  * a `RangeError` before any request.
@@ -203,6 +206,7 @@ export interface ItemDefinition {
   regions?: Record<string, { quota: number; floor?: number; buckets?: number }>;
   limit_per_buyer?: number;
   buyer_required?: boolean;
+  /** Of an item's rules for holds, only `max_lifetime_ms` limits an order. */
   hold?: { ttl_ms?: number; max_ttl_ms?: number; max_lifetime_ms?: number; max_extends?: number };
   sale?: { opens_at?: string | Date; closes_at?: string | Date };
   metadata?: Record<string, string>;
