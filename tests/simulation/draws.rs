@@ -1,6 +1,6 @@
 //! A crowd meets two draws under faults: one of a spread item, and one of an item with a list.
 //!
-//! The scene computes each buyer's number by the formula of `docs/guides/crowds.md`. At the entry
+//! The scene computes each buyer's number by the formula of `docs/reference/draws.md`. At the entry
 //! that makes a hold, on any shard, that number must be below a mark that some replica has applied.
 
 use std::collections::{BTreeMap, BTreeSet};

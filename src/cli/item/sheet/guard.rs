@@ -1,6 +1,6 @@
 //! Writes users' text so that a spreadsheet neither evaluates nor converts it.
 //!
-//! Quotes do not protect a cell, so an apostrophe does. `docs/guides/books.md` has the way back.
+//! Quotes do not protect a cell, so an apostrophe does. `docs/reference/csv.md` has the way back.
 
 use serde_json::Value;
 

@@ -59,7 +59,7 @@ fn random_hall(random: &mut Random) -> (Theatre, Vec<ModelSeat>) {
     (Theatre::new(&sections), seats)
 }
 
-/// The rule for the best units, as `docs/guides/seats.md` states it.
+/// The rule for the best units, as `docs/reference/sections.md` states it.
 fn best(seats: &[ModelSeat], size: usize, filter: &UnitFilter) -> Option<Vec<usize>> {
     let has = |seat: &ModelSeat, part, name: &Option<String>| {
         name.is_none() || seat.id.split('.').nth(part) == name.as_deref()
