@@ -1,4 +1,4 @@
-# Prometheus alert rules for Holdfast. See monitoring.md.
+# Prometheus alert rules for Holdfast. See docs/operating/monitoring.md.
 #
 # Each cluster is one scrape job whose name begins with "holdfast".
 # critical: sales are failing or the figures are in doubt. warning: the cluster still sells.
@@ -14,7 +14,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Prometheus can scrape no node of a Holdfast cluster.
-          runbook_url: docs/operating/alerts.md#cluster-down
+          runbook_url: docs/reference/alerts.md#cluster-down
 
       # A node without data reports no shard, so no rule about shards can fire.
       - alert: HoldfastClusterEmpty
@@ -23,7 +23,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Nodes of {{ $labels.job }} answer, but none has a shard.
-          runbook_url: docs/operating/alerts.md#cluster-empty
+          runbook_url: docs/reference/alerts.md#cluster-empty
 
       - alert: HoldfastNodeDown
         expr: up{job=~"holdfast.*"} == 0
@@ -31,7 +31,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} cannot be scraped.
-          runbook_url: docs/operating/alerts.md#node-down
+          runbook_url: docs/reference/alerts.md#node-down
 
       - alert: HoldfastNodeNotReady
         expr: holdfast_ready == 0
@@ -39,7 +39,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} runs but is not ready.
-          runbook_url: docs/operating/alerts.md#node-not-ready
+          runbook_url: docs/reference/alerts.md#node-not-ready
 
       # An isolated node reports a lost quorum while the others sell, so that reason counts only
       # when every node reports a pause. Any other reason counts when the leader reports it.
@@ -54,7 +54,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Shard {{ $labels.shard }} has no leader or is paused.
-          runbook_url: docs/operating/alerts.md#shard-paused
+          runbook_url: docs/reference/alerts.md#shard-paused
 
       # `max`, because an isolated node reports 0 even when four of five nodes are healthy.
       - alert: HoldfastNoFailureTolerated
@@ -63,7 +63,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Cluster {{ $labels.job }} cannot lose another node.
-          runbook_url: docs/operating/alerts.md#no-failure-tolerated
+          runbook_url: docs/reference/alerts.md#no-failure-tolerated
 
       # `for` exceeds the window, so that one slow sync on an idle node does not fire.
       - alert: HoldfastLogSyncSlow
@@ -72,7 +72,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The p99 of log syncs on {{ $labels.instance }} is above 100 ms.
-          runbook_url: docs/operating/alerts.md#log-sync-slow
+          runbook_url: docs/reference/alerts.md#log-sync-slow
 
       - alert: HoldfastDiskFilling
         expr: |
@@ -82,7 +82,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has less than 1 GiB or four hours of disk space.
-          runbook_url: docs/operating/alerts.md#disk-filling
+          runbook_url: docs/reference/alerts.md#disk-filling
 
       - alert: HoldfastDiskFull
         expr: holdfast_disk_full == 1 or holdfast_log_waits_for_room_seconds > 0
@@ -90,7 +90,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} refuses new holds because its disk is full.
-          runbook_url: docs/operating/alerts.md#disk-full
+          runbook_url: docs/reference/alerts.md#disk-full
 
       # Every node holds all data in memory. A replica that is rebuilt needs a second copy of it.
       - alert: HoldfastMemoryHigh
@@ -99,7 +99,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory.
-          runbook_url: docs/operating/alerts.md#memory-high
+          runbook_url: docs/reference/alerts.md#memory-high
 
       - alert: HoldfastClockWrong
         expr: holdfast_clock_wild == 1
@@ -107,7 +107,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The clock of {{ $labels.instance }} disagrees with the majority.
-          runbook_url: docs/operating/alerts.md#clock-wrong
+          runbook_url: docs/reference/alerts.md#clock-wrong
 
       # A replica can rebuild itself between two scrapes, which only the counter records.
       - alert: HoldfastReplicasDiffer
@@ -117,14 +117,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Replicas of shard {{ $labels.shard }} differ, or did within the last hour.
-          runbook_url: docs/operating/alerts.md#replicas-differ
+          runbook_url: docs/reference/alerts.md#replicas-differ
 
       - alert: HoldfastBooksBroken
         expr: max by (job, shard) (holdfast_invariant_failures) > 0
         labels: {severity: critical}
         annotations:
           summary: The units of an item on shard {{ $labels.shard }} do not add up.
-          runbook_url: docs/operating/alerts.md#books-broken
+          runbook_url: docs/reference/alerts.md#books-broken
 
       # `unless`, so that the 14 days still apply to a build that reports no lifetime.
       - alert: HoldfastCertificateExpiring
@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Renew the {{ $labels.port }} certificate of {{ $labels.instance }}.
-          runbook_url: docs/operating/alerts.md#certificate-expiring
+          runbook_url: docs/reference/alerts.md#certificate-expiring
 
       # Only ready nodes count: an empty one has no tokens, and a cut-off one has old ones.
       - alert: HoldfastTokenExpiring
@@ -147,7 +147,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Replace the tokens of {{ $labels.job }} that expire soon.
-          runbook_url: docs/operating/alerts.md#token-expiring
+          runbook_url: docs/reference/alerts.md#token-expiring
 
       - alert: HoldfastTokenRefused
         expr: |
@@ -158,7 +158,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Cluster {{ $labels.job }} has {{ $labels.state }} tokens, whose calls fail.
-          runbook_url: docs/operating/alerts.md#token-refused
+          runbook_url: docs/reference/alerts.md#token-refused
 
       - alert: HoldfastAccessOpen
         expr: holdfast_access_open_on_public_address == 1
@@ -166,7 +166,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} accepts calls from the network without a token.
-          runbook_url: docs/operating/alerts.md#access-open
+          runbook_url: docs/reference/alerts.md#access-open
 
       - alert: HoldfastHistoryLost
         expr: min by (job, shard) (holdfast_history_volumes_lost) > 0
@@ -174,7 +174,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No running node has a volume of shard {{ $labels.shard }}'s history.
-          runbook_url: docs/operating/alerts.md#history-lost
+          runbook_url: docs/reference/alerts.md#history-lost
 
       # A new node is silent here while it makes progress. The index may trail by eight volumes.
       - alert: HoldfastHistoryIncomplete
@@ -188,7 +188,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} cannot complete its history.
-          runbook_url: docs/operating/alerts.md#history-incomplete
+          runbook_url: docs/reference/alerts.md#history-incomplete
 
       # The second term covers damage that a start finds before the first scrape.
       - alert: HoldfastHistoryDamaged
@@ -200,7 +200,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has found damaged files of history.
-          runbook_url: docs/operating/alerts.md#history-damaged
+          runbook_url: docs/reference/alerts.md#history-damaged
 
       - alert: HoldfastWebhookStuck
         expr: max by (job) (holdfast_webhooks{state="stopped"} > 0 or holdfast_webhook_lag_seconds > 600)
@@ -208,7 +208,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A webhook has stopped, or is more than ten minutes behind.
-          runbook_url: docs/operating/alerts.md#webhook-stuck
+          runbook_url: docs/reference/alerts.md#webhook-stuck
 
       # The newest backup that any node has reported, even a node that is down or replaced by now.
       # The window ends when HoldfastBackupMissing takes over. 26 hours suit a nightly job.
@@ -221,7 +221,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The last backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
-          runbook_url: docs/operating/backup.md#when-the-backup-alert-fires
+          runbook_url: docs/reference/alerts.md#backups
 
       # A node exports this gauge for a week after the last file of `backup --follow`.
       - alert: HoldfastBackupOverdue
@@ -230,7 +230,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The following backup job of {{ $labels.job }} stores no files.
-          runbook_url: docs/operating/backup.md#when-the-backup-alert-fires
+          runbook_url: docs/reference/alerts.md#backups
 
       # A node exports the age only after a backup has reported to it.
       - alert: HoldfastBackupMissing
@@ -241,4 +241,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No node of {{ $labels.job }} knows of a backup.
-          runbook_url: docs/operating/backup.md#when-the-backup-alert-fires
+          runbook_url: docs/reference/alerts.md#backups

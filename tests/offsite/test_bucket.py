@@ -445,7 +445,7 @@ def test_credentials_file_is_read_only_when_named(site: Site, proxy: FaultProxy)
 
 def test_packaged_unit_runs_with_the_settings_of_the_manual(site: Site, proxy: FaultProxy) -> None:
     move_credentials(site, site.folder / "backup-credentials", "default")
-    settings = (ROOT / "docs/operating/install.md").read_text().split("```ini\n")[1].split("```")[0]
+    settings = (ROOT / "docs/operating/backup.md").read_text().split("```ini\n")[1].split("```")[0]
     settings = settings.replace("age1...", site.public_key).replace("/etc/holdfast", ".")
     site.env |= dict(line.split("=", 1) for line in settings.splitlines())
     site.env |= {"AWS_ENDPOINT_URL": proxy.url, "BACKUP_DIR": site.url, "BACKUP_KEEP": "7d"}
@@ -463,7 +463,7 @@ def test_pipe_is_encrypted_to_each_key(site: Site) -> None:
 
 
 def test_local_directory_is_encrypted_as_the_reference_shows(site: Site) -> None:
-    section = (ROOT / "docs/operating/backup-reference.md").read_text().split("## Encryption")[1]
+    section = (ROOT / "docs/reference/backups.md").read_text().split("## Encryption")[1]
     encrypt, decrypt = re.findall(r"(?s)```sh\n(.*?)```", section)
     site.sell()
     site.shell("rm backup.key\n" + encrypt)

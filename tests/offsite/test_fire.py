@@ -23,7 +23,7 @@ from seaweed import Seaweed, reserved_ports, seaweed
 from servers import wait_until
 from standardwebhooks import Webhook
 
-MANUAL = Path(__file__).parent.parent.parent / "docs/deploy"
+MANUAL = Path(__file__).parent.parent.parent / "docs/operating"
 OUTAGE_SECONDS = 30
 BUYER = "Wilhelmina-Quartermaine"
 Deliveries = list[tuple[bytes, dict[str, str]]]
@@ -145,12 +145,12 @@ class Shop:
             self.pay(*self.place())
 
     def export_paid(self, since: int, refunded: str) -> None:
-        """Writes the manual's header, its order 1003, and the shop's own payments."""
+        """Writes the manual's header, its orders, and the shop's own payments."""
         page, now = (MANUAL / "backup.md").read_text(), time.strftime("%FT%TZ", time.gmtime())
         rows = re.findall(r"(?m)^ *(tenant,item,.*|shop,ticket,.*)$", page)
         rows = [re.sub(r"[\d-]+T[\d:]+Z", now, row) for row in rows]
         for buyer in [*self.paid[since:], refunded]:
-            rows.append(f"shop,ticket,{buyer},key-{buyer},1,,,,{now},{buyer == refunded},0,,,,")
+            rows.append(f"shop,ticket,{buyer},key-{buyer},1,,,{now},{buyer == refunded}")
         (self.folder / "paid.csv").write_text("\n".join(rows))
 
 
@@ -187,7 +187,9 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
         shutil.rmtree(terminal.folder / f"n{n}/data")
 
     (terminal.folder / "outage").unlink()
-    restore, start, repeat, reopen, books, follow, status = blocks("backup.md", "After a fire")
+    report, *steps = blocks("backup.md", "After a fire")
+    assert "paid, sold or refunded since" in terminal.run(f"({report}) 2>&1")
+    restore, start, repeat, reopen, books, follow, status = steps
     assert (restore + reopen + books + follow + status).count("holdfast ") == 5
     terminal.run(restore + start + repeat)
     assert "--machines https://" in " ".join(terminal.run("holdfast status || true").split())

@@ -17,7 +17,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: Prometheus can scrape no node of a Holdfast cluster.
-              runbook_url: docs/operating/alerts.md#cluster-down
+              runbook_url: docs/reference/alerts.md#cluster-down
 
   - name: a missing job fires
     interval: 1m
@@ -31,7 +31,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: Prometheus can scrape no node of a Holdfast cluster.
-              runbook_url: docs/operating/alerts.md#cluster-down
+              runbook_url: docs/reference/alerts.md#cluster-down
 
   - name: a cluster whose targets vanish fires beside a healthy one
     interval: 1m
@@ -48,7 +48,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: Prometheus can scrape no node of a Holdfast cluster.
-              runbook_url: docs/operating/alerts.md#cluster-down
+              runbook_url: docs/reference/alerts.md#cluster-down
       - {alertname: HoldfastClusterDown, eval_time: 70m, exp_alerts: []}
 
   - name: the cluster is empty only when its last node with data is gone
@@ -66,7 +66,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast}
             exp_annotations:
               summary: Nodes of holdfast answer, but none has a shard.
-              runbook_url: docs/operating/alerts.md#cluster-empty
+              runbook_url: docs/reference/alerts.md#cluster-empty
 
   - name: a restart and other jobs do not count as a node down
     interval: 1m
@@ -83,7 +83,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a cannot be scraped.
-              runbook_url: docs/operating/alerts.md#node-down
+              runbook_url: docs/reference/alerts.md#node-down
 
   - name: a node has ten minutes to become ready
     interval: 1m
@@ -100,7 +100,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a runs but is not ready.
-              runbook_url: docs/operating/alerts.md#node-not-ready
+              runbook_url: docs/reference/alerts.md#node-not-ready
 
   - name: an isolated old leader is not a paused shard
     interval: 1m
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, shard: 0}
             exp_annotations:
               summary: Shard 0 has no leader or is paused.
-              runbook_url: docs/operating/alerts.md#shard-paused
+              runbook_url: docs/reference/alerts.md#shard-paused
 
   - name: a pause that only the leader knows fires
     interval: 1m
@@ -141,7 +141,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, shard: 0}
             exp_annotations:
               summary: Shard 0 has no leader or is paused.
-              runbook_url: docs/operating/alerts.md#shard-paused
+              runbook_url: docs/reference/alerts.md#shard-paused
 
   - name: the best-connected node decides the tolerance
     interval: 1m
@@ -158,7 +158,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: Cluster holdfast cannot lose another node.
-              runbook_url: docs/operating/alerts.md#no-failure-tolerated
+              runbook_url: docs/reference/alerts.md#no-failure-tolerated
 
   - name: lasting slow syncs fire and a single one does not
     interval: 1m
@@ -183,7 +183,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: The p99 of log syncs on a is above 100 ms.
-              runbook_url: docs/operating/alerts.md#log-sync-slow
+              runbook_url: docs/reference/alerts.md#log-sync-slow
 
   - name: a low disk and a fast decline fire and a slow decline does not
     interval: 1m
@@ -202,11 +202,11 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a has less than 1 GiB or four hours of disk space.
-              runbook_url: docs/operating/alerts.md#disk-filling
+              runbook_url: docs/reference/alerts.md#disk-filling
           - exp_labels: {severity: warning, job: holdfast, instance: b}
             exp_annotations:
               summary: Node b has less than 1 GiB or four hours of disk space.
-              runbook_url: docs/operating/alerts.md#disk-filling
+              runbook_url: docs/reference/alerts.md#disk-filling
 
   - name: lasting use of memory fires, and a peak or a larger machine does not
     interval: 1m
@@ -231,7 +231,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a uses 80% of its memory.
-              runbook_url: docs/operating/alerts.md#memory-high
+              runbook_url: docs/reference/alerts.md#memory-high
 
   - name: shedding and waiting for space both fire
     interval: 1m
@@ -248,11 +248,11 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a refuses new holds because its disk is full.
-              runbook_url: docs/operating/alerts.md#disk-full
+              runbook_url: docs/reference/alerts.md#disk-full
           - exp_labels: {severity: critical, job: holdfast, instance: b}
             exp_annotations:
               summary: Node b refuses new holds because its disk is full.
-              runbook_url: docs/operating/alerts.md#disk-full
+              runbook_url: docs/reference/alerts.md#disk-full
 
   - name: a wrong clock fires until it is corrected
     interval: 1m
@@ -267,7 +267,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: The clock of a disagrees with the majority.
-              runbook_url: docs/operating/alerts.md#clock-wrong
+              runbook_url: docs/reference/alerts.md#clock-wrong
       - {alertname: HoldfastClockWrong, eval_time: 3m, exp_alerts: []}
 
   - name: a repaired replica fires for an hour
@@ -285,18 +285,18 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, shard: 0}
             exp_annotations:
               summary: Replicas of shard 0 differ, or did within the last hour.
-              runbook_url: docs/operating/alerts.md#replicas-differ
+              runbook_url: docs/reference/alerts.md#replicas-differ
           - exp_labels: {severity: critical, job: holdfast, shard: 1}
             exp_annotations:
               summary: Replicas of shard 1 differ, or did within the last hour.
-              runbook_url: docs/operating/alerts.md#replicas-differ
+              runbook_url: docs/reference/alerts.md#replicas-differ
       - alertname: HoldfastReplicasDiffer
         eval_time: 55m
         exp_alerts:
           - exp_labels: {severity: critical, job: holdfast, shard: 0}
             exp_annotations:
               summary: Replicas of shard 0 differ, or did within the last hour.
-              runbook_url: docs/operating/alerts.md#replicas-differ
+              runbook_url: docs/reference/alerts.md#replicas-differ
       - {alertname: HoldfastReplicasDiffer, eval_time: 65m, exp_alerts: []}
 
   - name: broken books fire at once and once per shard
@@ -314,7 +314,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, shard: 0}
             exp_annotations:
               summary: The units of an item on shard 0 do not add up.
-              runbook_url: docs/operating/alerts.md#books-broken
+              runbook_url: docs/reference/alerts.md#books-broken
 
   - name: a certificate of unknown lifetime fires for its last 14 days
     interval: 1m
@@ -331,7 +331,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a, port: peer}
             exp_annotations:
               summary: Renew the peer certificate of a.
-              runbook_url: docs/operating/alerts.md#certificate-expiring
+              runbook_url: docs/reference/alerts.md#certificate-expiring
 
   - name: a certificate of 6 days fires on its last day and until its renewal
     interval: 1m
@@ -373,7 +373,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: Replace the tokens of holdfast that expire soon.
-              runbook_url: docs/operating/alerts.md#token-expiring
+              runbook_url: docs/reference/alerts.md#token-expiring
       - {alertname: HoldfastTokenExpiring, eval_time: 11m, exp_alerts: []}
       - {alertname: HoldfastTokenRefused, eval_time: 10m, exp_alerts: []}
 
@@ -393,7 +393,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, state: suspended}
             exp_annotations:
               summary: Cluster holdfast has suspended tokens, whose calls fail.
-              runbook_url: docs/operating/alerts.md#token-refused
+              runbook_url: docs/reference/alerts.md#token-refused
       - {alertname: HoldfastTokenRefused, eval_time: 7m, exp_alerts: []}
       - alertname: HoldfastTokenRefused
         eval_time: 15m
@@ -401,7 +401,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, state: expired}
             exp_annotations:
               summary: Cluster holdfast has expired tokens, whose calls fail.
-              runbook_url: docs/operating/alerts.md#token-refused
+              runbook_url: docs/reference/alerts.md#token-refused
 
   - name: open access fires until tokens are required
     interval: 1m
@@ -416,7 +416,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a accepts calls from the network without a token.
-              runbook_url: docs/operating/alerts.md#access-open
+              runbook_url: docs/reference/alerts.md#access-open
       - {alertname: HoldfastAccessOpen, eval_time: 16m, exp_alerts: []}
 
   - name: history is lost only if every node says so, and a node that makes progress is no fault
@@ -440,7 +440,7 @@ tests:
           - exp_labels: {severity: critical, job: holdfast, shard: "0"}
             exp_annotations:
               summary: No running node has a volume of shard 0's history.
-              runbook_url: docs/operating/alerts.md#history-lost
+              runbook_url: docs/reference/alerts.md#history-lost
       - {alertname: HoldfastHistoryIncomplete, eval_time: 9m, exp_alerts: []}
       - alertname: HoldfastHistoryIncomplete
         eval_time: 15m
@@ -448,14 +448,14 @@ tests:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a cannot complete its history.
-              runbook_url: docs/operating/alerts.md#history-incomplete
+              runbook_url: docs/reference/alerts.md#history-incomplete
       - alertname: HoldfastHistoryDamaged
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: warning, job: holdfast, instance: a}
             exp_annotations:
               summary: Node a has found damaged files of history.
-              runbook_url: docs/operating/alerts.md#history-damaged
+              runbook_url: docs/reference/alerts.md#history-damaged
       - {alertname: HoldfastHistoryDamaged, eval_time: 70m, exp_alerts: []}
 
   - name: a stopped or lagging webhook fires once for its cluster
@@ -472,7 +472,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: A webhook has stopped, or is more than ten minutes behind.
-              runbook_url: docs/operating/alerts.md#webhook-stuck
+              runbook_url: docs/reference/alerts.md#webhook-stuck
       - {alertname: HoldfastWebhookStuck, eval_time: 15m, exp_alerts: []}
       - {alertname: HoldfastWebhookStuck, eval_time: 16m, exp_alerts: *stuck}
 
@@ -494,7 +494,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: The following backup job of holdfast stores no files.
-              runbook_url: docs/operating/backup.md#when-the-backup-alert-fires
+              runbook_url: docs/reference/alerts.md#backups
       - {alertname: HoldfastBackupOverdue, eval_time: 11m, exp_alerts: []}
 
   # From here on, samples are five minutes apart: 12 an hour.
@@ -521,7 +521,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: The last backup of holdfast is 1d 3h 0m 0s old.
-              runbook_url: docs/operating/backup.md#when-the-backup-alert-fires
+              runbook_url: docs/reference/alerts.md#backups
       - {alertname: HoldfastBackupMissing, eval_time: 2h, exp_alerts: []}
       - {alertname: HoldfastBackupStale, eval_time: 3h, exp_alerts: []}
 
@@ -544,7 +544,7 @@ tests:
           - exp_labels: {severity: warning, job: holdfast}
             exp_annotations:
               summary: No node of holdfast knows of a backup.
-              runbook_url: docs/operating/backup.md#when-the-backup-alert-fires
+              runbook_url: docs/reference/alerts.md#backups
       - {alertname: HoldfastBackupStale, eval_time: 1h, exp_alerts: []}
       - {alertname: HoldfastBackupMissing, eval_time: 2h, exp_alerts: []}
 

@@ -169,6 +169,6 @@ def test_alert_links_to_its_section_of_the_manual(name: str) -> None:
     headings = re.findall(r"(?m)^#+ (.*)", (ROOT / page).read_text())
     assert anchor in [heading.lower().replace(" ", "-") for heading in headings]
     if name.startswith("HoldfastBackup"):
-        assert page == "docs/operating/backup.md"
+        assert anchor == "backups"
     else:
         assert name.lower() == "holdfast" + anchor.replace("-", "")

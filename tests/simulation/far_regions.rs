@@ -1,4 +1,4 @@
-//! Three regions with a round trip of 150 ms, under the settings of `docs/operating/regions.md`.
+//! Three regions 150 ms apart by round trip, under the settings of `docs/operating/machines.md`.
 //!
 //! Each bucket has its leader on another node. Every buyer asks once, with the default deadline.
 
