@@ -49,11 +49,11 @@ async fn node_whose_log_is_gone_does_not_start_and_names_the_page_that_helps() {
     fs::remove_dir_all(fleet.data_dir(3).join("log")).expect("the log goes");
     let (status, output) = fleet.start_refused(3).await;
     assert!(!status.success(), "{output}");
-    assert!(output.contains("docs/operating/alerts.md"), "{output}");
+    assert!(output.contains("docs/operating/nodes.md"), "{output}");
     assert!(!output.contains("panicked"), "{output}");
     // The first attempt must leave nothing behind that lets the second succeed.
     let (status, output) = fleet.start_refused(3).await;
-    assert!(!status.success() && output.contains("docs/operating/alerts.md"), "{output}");
+    assert!(!status.success() && output.contains("docs/operating/nodes.md"), "{output}");
     sell(&fleet, 2, 20).await;
     fleet.settle().await;
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 40);
@@ -96,11 +96,11 @@ async fn node_whose_log_is_damaged_does_not_start_and_the_others_go_on() {
     damage(&first);
     let (status, output) = fleet.start_refused(3).await;
     assert!(!status.success(), "{output}");
-    assert!(output.contains("docs/operating/alerts.md"), "{output}");
+    assert!(output.contains("docs/operating/nodes.md"), "{output}");
     assert!(!output.contains("panicked"), "{output}");
     fs::write(&first, &sound[..sound.len() / 64]).expect("cut short");
     let (status, output) = fleet.start_refused(3).await;
-    assert!(!status.success() && output.contains("docs/operating/alerts.md"), "{output}");
+    assert!(!status.success() && output.contains("docs/operating/nodes.md"), "{output}");
     sell(&fleet, 2, 10).await;
     // With its file restored, the node rejoins.
     fs::write(&first, &sound).expect("put back");
@@ -128,7 +128,7 @@ async fn wiped_node_gives_no_vote_whoever_adopts_it() {
     // `cluster init` treats neither the node nor the cluster as new.
     let init = fleet.init("second-plan.json");
     assert_eq!(init.code, Some(2), "{}", init.output());
-    assert!(init.output().contains("docs/operating/alerts.md"), "{}", init.output());
+    assert!(init.output().contains("docs/operating/nodes.md"), "{}", init.output());
     sell(&fleet, 2, 5).await;
 
     let settings = json!({"shards": 2, "tag_key": "00".repeat(16), "slots": 256, "sweep_max": 512,

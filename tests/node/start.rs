@@ -253,7 +253,7 @@ async fn peer_port_is_open_once_a_new_or_restarted_node_has_started() {
     }
 }
 
-const NEVER_VOTES: [&str; 2] = ["it must not vote under this id", "docs/operating/alerts.md"];
+const NEVER_VOTES: [&str; 2] = ["it must not vote under this id", "docs/operating/nodes.md"];
 
 #[tokio::test]
 async fn a_byte_flipped_in_the_synced_log_keeps_the_node_from_starting() {

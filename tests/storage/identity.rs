@@ -113,7 +113,7 @@ fn data_without_an_identity_is_not_an_empty_directory() {
         disk.create(&dir.join(name).join("segment")).expect("makes");
         let read = Identity::read(&disk, dir);
         assert!(matches!(&read, Err(IdentityError::Lost(what)) if what == name), "{read:?}");
-        assert!(read.expect_err("lost").to_string().contains("docs/operating/alerts.md"));
+        assert!(read.expect_err("lost").to_string().contains("docs/operating/nodes.md"));
     }
     let disk = sim();
     disk.create(&dir.join("lock")).expect("creates");

@@ -48,7 +48,7 @@ fn dead_paths(page: &str, text: &str) -> Vec<String> {
 }
 
 /// Returns the anchors that a page's headings get on GitHub.
-fn anchors(text: &str) -> Vec<String> {
+pub(super) fn anchors(text: &str) -> Vec<String> {
     let prose = text.split("```").step_by(2).flat_map(str::lines);
     let anchor = |heading: &str| {
         let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");

@@ -371,7 +371,7 @@ impl Nemesis {
     }
 
     /// Restarts exited nodes. An exit is recorded as a violation unless a fault requires it (see
-    /// `docs/operating/disks.md`).
+    /// `docs/operating/machines.md`).
     pub(crate) fn restart_exited(&mut self, cluster: &mut Cluster) {
         for id in cluster.ids() {
             self.restart_if_exited(cluster, id);

@@ -47,7 +47,7 @@ fn lost(at: &str, node: u64, url: &str) -> CliError {
         "{at} is the address of node {node} in the cluster of {other}, but it is empty: it was \
          wiped, or its disk is not mounted. Nothing was founded: a second cluster there would \
          answer the first one's buyers with `not-found`. To restore the node: holdfast node \
-         replace {node} --url {url} (docs/operating/alerts.md)"
+         replace {node} --url {url} (docs/operating/nodes.md)"
     ))
 }
 

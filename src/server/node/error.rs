@@ -98,7 +98,7 @@ fn log_advice(error: &crate::server::storage::LogError) -> &'static str {
             ". This node has lost votes or entries that it acknowledged, so it must not vote \
              under this id again. The other nodes keep the cluster running. Bring this machine \
              back under a new id: run `holdfast node replace ID` on another node, move this \
-             directory away, and start with the token; see docs/operating/alerts.md"
+             directory away, and start with the token; see docs/operating/nodes.md"
         }
         LogError::Io { source, .. } if is_full(source) => FULL_DISK_ADVICE,
         LogError::Exists { .. } | LogError::Options(_) | LogError::Io { .. } => "",

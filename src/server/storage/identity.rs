@@ -63,14 +63,14 @@ pub enum IdentityError {
     #[error(
         "the identity file is missing, but the data directory holds `{0}`: restore that same file. \
          Without it this node cannot take part: `holdfast node replace ID` on another node brings \
-         this machine back under a new id, with an empty directory; see docs/operating/alerts.md"
+         this machine back under a new id, with an empty directory; see docs/operating/nodes.md"
     )]
     Lost(String),
     /// The file is corrupt.
     #[error(
         "the identity file is damaged ({0}): this node cannot take part without it. `holdfast node \
          replace ID` on another node brings this machine back under a new id, with an empty \
-         directory; see docs/operating/alerts.md"
+         directory; see docs/operating/nodes.md"
     )]
     Damaged(CodecError),
     /// This build does not read the directory's format.
