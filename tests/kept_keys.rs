@@ -1,5 +1,5 @@
 //! Counts the heap bytes that a ledger keeps for an ended or abandoned key after its first day,
-//! and for a forgotten sale.
+//! and for a forgotten or filed sale.
 //!
 //! The allocator counts for the whole process, so the tests here take turns. For a profile, run
 //! `KEPT_KEYS=20000 cargo test --test kept_keys -- --nocapture`.
@@ -168,11 +168,13 @@ fn ended_or_abandoned_key_costs_at_most_200_bytes_after_its_first_day() {
     assert!(costs.iter().all(|bytes| *bytes <= KEY_BYTES_MAX), "{costs:?}");
 }
 
-/// Returns the bytes of the running ledger and of a loaded one, after it has forgotten these orders
-/// of 70 items. Each buyer has also abandoned a later basket, which leaves a floor in its slot.
-fn measure_forgotten(orders: usize) -> [usize; 2] {
+/// Returns the bytes of the running ledger and of a loaded one, after these orders of 70 items
+/// have left it. Each buyer has also abandoned a later basket, which leaves a floor in its slot.
+fn measure_archived(orders: usize, history_ms: u64) -> [usize; 2] {
     let settings = Settings { slots: 64, ..SETTINGS };
     let (mut shop, mut rows) = (Shop::open(settings.clone()), Vec::new());
+    let limits = serde_json::from_value(json!({"shard": 0, "change": {"history_ms": history_ms}}));
+    shop.send(Command::SetLimits(limits.expect("a command")));
     let items = Vec::from_iter((0..70).map(|number| format!("sku{number}")));
     for name in items.iter().map(|item| name(item)) {
         shop.send(Command::Define(Define { name, total: Some(1 << 40), ..Define::default() }));
@@ -209,7 +211,16 @@ fn measure_forgotten(orders: usize) -> [usize; 2] {
 fn forgotten_orders_leave_no_memory_behind() {
     let _turn = TURN.lock();
     // The first orders fill the ledger's buffers, and give the slots of the book their floors.
-    let (first, all) = (measure_forgotten(600), measure_forgotten(2_100));
+    let (first, all) = (measure_archived(600, 0), measure_archived(2_100, 0));
     println!("running and loaded: {first:?} bytes after 600 orders, {all:?} after 2,100");
     assert!([0, 1].iter().all(|at| all[*at] < first[*at] + 1_500), "a byte for each further order");
+}
+
+/// Only the loaded ledger counts, because no node takes the volumes from the running one.
+#[test]
+fn filed_orders_leave_only_the_list_of_their_volumes_in_the_ledger() {
+    let _turn = TURN.lock();
+    let [first, all] = [600, 2_100].map(|orders| measure_archived(orders, 3_660 * DAY_MS)[1]);
+    println!("loaded: {first} bytes after 600 orders, {all} after 2,100");
+    assert!((first + 1..first + 4 * 1_500).contains(&all), "under 4 bytes for each further order");
 }

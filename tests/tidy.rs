@@ -5,6 +5,8 @@
 
 #[path = "tidy/boundary.rs"]
 mod boundary;
+#[path = "tidy/builds.rs"]
+mod builds;
 #[path = "tidy/calls.rs"]
 mod calls;
 #[path = "tidy/cycles.rs"]
@@ -13,6 +15,8 @@ mod cycles;
 mod imports;
 #[path = "tidy/keys.rs"]
 mod keys;
+#[path = "tidy/manual.rs"]
+mod manual;
 #[path = "tidy/markers.rs"]
 mod markers;
 #[path = "tidy/names.rs"]
@@ -27,6 +31,8 @@ mod patch;
 mod planted;
 #[path = "tidy/project.rs"]
 mod project;
+#[path = "tidy/readers.rs"]
+mod readers;
 #[path = "tidy/reads.rs"]
 mod reads;
 #[path = "tidy/released.rs"]

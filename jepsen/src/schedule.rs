@@ -119,7 +119,9 @@ impl Schedule {
                 nemesis.round(cluster, prober, &[fault], profile.fault_lasts.0).await;
             }
         }
-        while began.elapsed() < self.length(profile, nemesis) && !nemesis.halted {
+        while began.elapsed() < self.length(profile, |it| effective(nemesis, *it))
+            && !nemesis.halted
+        {
             let proven: u64 = self.long.iter().map(|fault| effective(nemesis, *fault)).sum();
             if millis(began.elapsed()) > millis(interval) * (proven + 1)
                 && let Some(fault) = self.long.pop_front()
@@ -146,8 +148,8 @@ impl Schedule {
     }
 
     /// Returns the time for faults. A slow machine gets half as much again to reach their floors.
-    fn length(&self, profile: &Profile, nemesis: &Nemesis) -> Duration {
-        let count = |fault: &Fault| effective(nemesis, *fault);
+    /// `count` says how often a fault has had an effect.
+    fn length(&self, profile: &Profile, count: impl Fn(&Fault) -> u64 + Copy) -> Duration {
         let of_members = self.pool.iter().filter(|fault| fault.family() == Family::Members);
         let lacks = |got: u64, wanted| (1..wanted).contains(&got);
         let is_short = lacks(Fault::ALL.iter().map(count).sum(), profile.floors.faults)
@@ -228,6 +230,29 @@ mod tests {
             let schedule = Schedule::new(7, faults, false, length);
             assert_eq!(schedule.long_wanted, wanted, "{name}");
             assert!(!schedule.pool.iter().any(|fault| fault.is_long() || fault.changes_build()));
+        }
+    }
+
+    #[test]
+    fn run_gets_overtime_only_while_it_approaches_a_floor_of_faults() {
+        let profile = crate::profile::named("fast").expect("a profile");
+        let (usual, floors) = (profile.faults_for, &profile.floors);
+        let schedule = Schedule::new(7, Fault::ALL.to_vec(), false, usual);
+        let change = schedule.pool.iter().find(|it| it.family() == Family::Members);
+        let enough_kills = floors.faults - floors.member_changes;
+        for (kills, changes, expected) in [
+            (enough_kills, floors.member_changes, usual),
+            (enough_kills - 1, floors.member_changes, usual * 3 / 2),
+            (floors.faults, floors.member_changes - 1, usual * 3 / 2),
+            // More time does not help faults that never work, or that were not chosen.
+            (floors.faults, 0, usual),
+            (0, 0, usual),
+        ] {
+            let count = |it: &Fault| {
+                u64::from(*it == Fault::KillLeader) * kills
+                    + u64::from(Some(it) == change) * changes
+            };
+            assert_eq!(schedule.length(&profile, count), expected, "{kills}, {changes}");
         }
     }
 }

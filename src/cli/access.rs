@@ -170,7 +170,8 @@ fn show_status(console: Console, body: &Value) -> Result<(), CliError> {
     } else if is_open && callers.is_empty() {
         console.line("no node has seen a call without a token");
     } else if is_open {
-        console.line("`holdfast access require` would refuse these callers:");
+        let heading = "`holdfast access require` would refuse these callers:";
+        console.line(&super::output::commands::complete(heading));
         let mut rows = table(&["node", "address", "tenant", "user_agent", "calls", "last_at"]);
         for AnonymousView { node, address, tenant, user_agent, calls, last_at } in callers {
             let (node, calls) = (node.to_string(), calls.to_string());

@@ -105,23 +105,25 @@ impl ClusterVerb {
         let shards = init.shards.or(init.config.is_some().then_some(proposed.shards));
         let choice = FoundingChoice { shards, is_shop: init.shop };
         wiped::refuse_members(&global, &init.nodes).await?;
-        let InitResult { cluster_id, homes: homes @ Homes { shards, rule }, new_slots } =
+        let InitResult { cluster_id, homes: homes @ Homes { shards, rule }, is_new } =
             initialise(&global, &init.nodes, choice, proposed, &init.plan).await?;
         console.object(&json!({
             "cluster_id": cluster_id, "nodes": init.nodes, "shards": shards, "homes": rule,
         }));
-        let Some(slots) = new_slots else {
+        if !is_new {
             let nodes = init.nodes.join(", ");
             console.message(&format!("already a cluster: nodes {nodes}, shards {shards}"));
             return Ok(());
-        };
-        console.message(&format!("the cluster is ready: shards {shards}, slots {slots}"));
+        }
+        super::output::commands::direct_to(init.nodes[0].clone());
+        console.message("the cluster is ready");
         let remedy = "To change that, empty the nodes now and add the flag, or stop them later for \
                       `holdfast regroup`";
         lacking(homes, remedy).inspect(|note| console.message(note));
         if init.nodes.len() < 3 {
             console.message("it pauses if a node fails: grow it to three with `holdfast node add`");
         }
+        console.message(&format!("to sell a first order:\n{}", super::help::first_order("")));
         Ok(())
     }
 }
@@ -130,8 +132,8 @@ impl ClusterVerb {
 pub(super) struct InitResult {
     cluster_id: String,
     pub(super) homes: Homes,
-    /// `cluster.slots`, if this run created the cluster.
-    new_slots: Option<u16>,
+    /// Whether this run created the cluster.
+    is_new: bool,
 }
 
 /// Returns the settings of a new cluster, with a random key for the tags of hold ids.
@@ -180,7 +182,7 @@ pub(super) async fn initialise(
         let views: Vec<&NodeView> = views.iter().flatten().collect();
         let homes = check_same_cluster(&views, choice.shards, homes.rule)?;
         wait_for_leaders(&clients).await?;
-        return Ok(InitResult { cluster_id, homes, new_slots: None });
+        return Ok(InitResult { cluster_id, homes, is_new: false });
     }
     founding::require_rule(homes.rule, nodes, &views)?;
     let plan = load_or_create(plan_file, nodes, settings(proposed), homes.rule)?;
@@ -212,7 +214,7 @@ pub(super) async fn initialise(
     upgrade_to_newest(&clients).await?;
     // All nodes have the secret now. A leftover file does not affect the cluster.
     let _ = std::fs::remove_file(plan_file);
-    Ok(InitResult { cluster_id: plan.cluster_id, homes, new_slots: Some(plan.settings.slots) })
+    Ok(InitResult { cluster_id: plan.cluster_id, homes, is_new: true })
 }
 
 /// Fetches each node's view of its cluster.
@@ -289,7 +291,7 @@ fn existing_cluster(known: &[Option<String>], offered: bool) -> Result<Option<St
         (1, _) => Err(CliError::Usage(
             "some of these nodes belong to a cluster already and others are empty. Use `holdfast \
              node add` for a new node, or `holdfast node replace ID` for one that lost its disk \
-             (docs/operating/alerts.md). To resume an interrupted `cluster init`, run it again \
+             (docs/operating/nodes.md). To resume an interrupted `cluster init`, run it again \
              with its plan file"
                 .into(),
         )),
@@ -375,12 +377,13 @@ async fn wait_for_leaders(clients: &[(&str, Client)]) -> Result<(), CliError> {
 /// Upgrades a new cluster to the newest schema version that all its nodes support. This is safe
 /// because the cluster has no data from an older build.
 async fn upgrade_to_newest(clients: &[(&str, Client)]) -> Result<(), CliError> {
-    let Some((_, first)) = clients.first() else { return Ok(()) };
-    let mut newest = u16::MAX;
-    for (_, client) in clients {
+    let Some(((_, first), others)) = clients.split_first() else { return Ok(()) };
+    let view = NodeView::fetch(first).await?;
+    let mut newest = view.newest_schema();
+    for (_, client) in others {
         newest = newest.min(NodeView::fetch(client).await?.newest_schema());
     }
-    for _ in NodeView::fetch(first).await?.active_schema()..newest {
+    for _ in view.active_schema()..newest {
         upgrade_towards(first, newest).await?;
     }
     // A node uses the new version only after it has applied the upgrade.

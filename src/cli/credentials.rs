@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 
+use super::output::advice::shell_quote;
 use crate::client::{CallError, Client, ClientConfig, Credentials, is_https};
 
 #[derive(Debug, Clone, Default, Args)]
@@ -81,8 +82,35 @@ impl CredentialArgs {
         if self.ca.is_some() { text.replace("http://", "https://") } else { text.to_owned() }
     }
 
+    /// Adapts the URLs in a remedy, and gives its `curl` these credentials.
+    pub(super) fn secure_advice(&self, text: &str) -> String {
+        let quoted = |file: &Path| shell_quote(&file.to_string_lossy());
+        let mut curl = "curl ".to_owned();
+        if let Some(file) = self.ca.as_deref().filter(|file| *file != Path::new("system")) {
+            curl += &format!("--cacert {} ", quoted(file));
+        }
+        if let Some(file) = &self.token_file {
+            curl += &format!("--oauth2-bearer \"$(cat {})\" ", quoted(file));
+        }
+        self.with_scheme(text).replace("curl ", &curl)
+    }
+
     /// Returns the base URL of a member.
     pub(super) fn url_of(&self, address: impl std::fmt::Display) -> String {
         self.with_scheme(&format!("http://{address}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advised_curl_gets_the_scheme_the_ca_and_the_token() {
+        let plain = "curl http://n1:1/readyz";
+        assert_eq!(CredentialArgs::default().secure_advice(plain), plain);
+        let secured = CredentialArgs::new(Some("token".into()), Some("ca.pem".into()));
+        let expected = r#"curl --cacert ca.pem --oauth2-bearer "$(cat token)" https://n1:1/readyz"#;
+        assert_eq!(secured.secure_advice(plain), expected);
     }
 }

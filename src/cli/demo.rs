@@ -179,11 +179,13 @@ impl Demo {
 fn hints(url: &str, item: &str) -> String {
     let json = "-H 'content-type: application/json'";
     format!(
-        "\nThe cluster runs until Ctrl-C. Try:\n  \
+        "\nThe cluster runs until Ctrl-C. Create an item, and place an order:\n  \
+         curl -X PUT {url}/v1/items/mug {json} -d '{{\"total\": 5}}'\n  \
+         curl {url}/v1/orders {json} -H 'idempotency-key: o1' \\\n    \
+         -d '{{\"buyer\": \"ann\", \"lines\": [{{\"item\": \"mug\", \"quantity\": 2}}]}}'\n\
+         {url}/docs goes on with checkout, ship, change and return.\n\
+         To check the sale and the cluster:\n  \
          curl {url}/v1/items/{item}/audit\n  \
-         curl -X PUT {url}/v1/items/mine {json} -d '{{\"total\": 5}}'\n  \
-         curl {url}/v1/items/mine/holds {json} \\\n    \
-         -H 'idempotency-key: k1' -d '{{\"quantity\": 1, \"buyer\": \"ann\"}}'\n  \
          holdfast --url {url} status"
     )
 }

@@ -7,11 +7,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::output::format::{alert_text, bar, counted, size};
+use super::output::progress;
 use super::{CliError, GlobalArgs};
 use crate::server::ledger::HomeRule;
 use crate::server::offline::doctor::{
     DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
-    LogFacts, LogVerdict, Severity, inspect,
+    LogFacts, LogVerdict, Severity, inspect_with,
 };
 use crate::server::storage::{DataDirError, Identity, ReadOnlyDisk};
 
@@ -52,12 +53,18 @@ impl Doctor {
         let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let how = InspectOptions { scratch, reads_pages: !self.quick };
-        let found = inspect(&self.dir, &how).map_err(|error| match error {
+        let spinner = progress::spinner("reading the directory");
+        let found = inspect_with(&self.dir, &how, &progress::volumes(&spinner));
+        drop(spinner);
+        let mut found = found.map_err(|error| match error {
             DataDirError::InUse { .. } => CliError::Unavailable(format!(
                 "{error}. Query that node with `holdfast status`, or stop it first"
             )),
             DataDirError::Io { .. } => CliError::Usage(error.to_string()),
         })?;
+        for finding in &mut found.findings {
+            finding.act = global.credentials.secure_advice(&finding.act);
+        }
         let homes = Identity::read(&ReadOnlyDisk, &self.dir).ok().map(|identity| identity.rule);
         if console.is_json() {
             console.line(&json!(DoctorReport { found: &found, homes }).to_string());

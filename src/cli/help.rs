@@ -22,11 +22,24 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Help", &["help", "man", "completions"]),
 ];
 
+/// Returns the indented commands that sell a first order. Each ends with `flags`.
+pub(super) fn first_order(flags: &str) -> String {
+    let steps = [
+        "item create mug --total 5",
+        "order place --buyer ann --reference o1 --line mug=2",
+        "order confirm o1",
+        "order ship o1",
+    ];
+    steps.map(|step| format!("  holdfast {step}{flags}")).join("\n")
+}
+
 /// Gives the top command its page, and the global flags their heading on every page.
 pub(super) fn arrange(command: Command) -> Command {
     let header = *command.get_styles().get_header();
     let mut page = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     let columns = width::of_terminal().unwrap_or(WIDTH_MAX).min(WIDTH_MAX);
+    page += &format!("\n{header}A first order, while `holdfast demo --shop` runs:{header:#}\n");
+    page += &(first_order("") + "\n");
     for (heading, names) in GROUPS {
         page += &format!("\n{header}{heading}:{header:#}\n");
         page.extend(names.iter().map(|name| entry(&command, name, columns)));

@@ -18,11 +18,18 @@ use super::{CliError, GlobalArgs};
 use crate::client::Client;
 use crate::server::http::HistoryReport;
 
+const UNVERIFIED: &str = "\
+note: no file was verified now, so this shows only the damage that the nodes have found. Each node \
+verifies a volume at every read and once a week. To verify all volumes of a node now:
+  while it runs:     holdfast history restore BACKUP --to DATA_DIR
+  if it is stopped:  holdfast doctor DATA_DIR";
+
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast history
   holdfast cluster limits --history 3660d
 
+Shows what the nodes have found so far, and verifies no file itself.
 Exits 4 while a node lacks volumes, rebuilds its index or does not answer.")]
 pub(super) struct HistoryArgs {
     #[command(subcommand)]
@@ -33,7 +40,7 @@ pub(super) struct HistoryArgs {
 enum HistoryVerb {
     /// Copy missing or damaged volumes from a backup into a node's data directory.
     Restore(restore::HistoryRestoreArgs),
-    /// Forget the volumes that no node has, and their sales, for good.
+    /// Forget the volumes that no node has, with their sales and adjustments, for good.
     #[command(after_help = "Example:
   holdfast history give-up
 
@@ -87,6 +94,7 @@ async fn show(global: &GlobalArgs) -> Result<(), CliError> {
         return Ok(());
     }
     console.data(&body, || table_of(&views));
+    console.message(UNVERIFIED);
     let alerts = views.iter().flat_map(|view| &view.troubles).filter(|it| it.is_about_history());
     let alerts = BTreeSet::from_iter(alerts.map(|alert| alert.text()));
     alerts.iter().for_each(|alert| console.message(alert));
@@ -121,7 +129,8 @@ async fn give_up(global: &GlobalArgs, is_confirmed: bool) -> Result<(), CliError
     if !lost.is_empty() && !is_confirmed {
         let loss = format!(
             "This forgets {all} for good. Those orders cannot be found or returned any more, and \
-             their keys can buy again"
+             their keys can buy again. Filed adjustments go too: `item receive` no longer \
+             recognises those delivery notes, so it asks for the --date of new ones"
         );
         prompt::require_yes(console, &loss)?;
     }

@@ -84,7 +84,7 @@ pub(super) enum ItemVerb {
     /// Use --dry-run first and read its notes: they name rows that may put the wrong units on sale.
     ///
     /// Optional columns: limit_per_buyer, buyer_required, opens_at, closes_at, ttl_ms, max_ttl_ms,
-    /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms, ships.
+    /// max_extends, max_lifetime_ms, buckets, metadata, sold_retention_ms, holdfast_ships.
     ///
     /// For a shop's own file, name its columns with --column. The refusal of an export of Shopify,
     /// WooCommerce, Square or Magento prints the flags that it needs.
@@ -315,6 +315,7 @@ impl ItemVerb {
             ItemVerb::Set { item, total: None, rules } => {
                 let changed = set(&client, &item, &rules).await?;
                 rules.warn_of_open_limit(&changed, console);
+                Box::pin(rules.warn_of_orders(&client, &changed, console)).await;
                 Box::pin(includes::warn_of_regions(&client, &changed, console)).await;
                 changed
             }

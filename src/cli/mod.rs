@@ -72,6 +72,9 @@ Exit codes:
   4  done, but something needs attention (backup, cluster limits, doctor, history, link,
      order return, recover, regroup, restore, status), or stdout could not be written";
 
+/// The first node of `holdfast demo`.
+const DEFAULT_URL: &str = "http://127.0.0.1:7101";
+
 /// How long a normally quick command waits before it prints a notice.
 const WAIT_NOTICE_AFTER: Duration = Duration::from_millis(1_500);
 
@@ -110,7 +113,7 @@ struct GlobalArgs {
         global = true,
         env = "HOLDFAST_URL",
         value_delimiter = ',',
-        default_value = "http://127.0.0.1:7101",
+        default_value = DEFAULT_URL,
         value_name = "URL"
     )]
     url: Vec<String>,
@@ -196,7 +199,7 @@ enum CliVerb {
   holdfast item adjust ticket-1 --delta 50 --reason 'second batch'"
     )]
     Item(item::ItemVerb),
-    /// Place, change and look up holds.
+    /// Work with a single hold on one item, or with one line of an order.
     #[command(
         subcommand,
         after_help = "Examples:
@@ -205,16 +208,18 @@ enum CliVerb {
   holdfast hold list ticket-1 --state held"
     )]
     Hold(hold::HoldVerb),
-    /// Place, edit, pay, ship and find orders of several items.
+    /// Place, confirm, ship, change, return and find orders.
     #[command(
         subcommand,
         after_help = "Examples:
   holdfast order place --buyer ann --reference o7 --line cap=1 --line mug=2
   holdfast order confirm o7
-  holdfast order show o7"
+  holdfast order ship o7
+  holdfast order change o7 --return cap=1:after-shipment --line mug=1
+  holdfast order return o7 --after-shipment"
     )]
     Order(order::OrderVerb),
-    /// Print the changes of holds, stock and items, in order.
+    /// Print the changes of orders, holds, stock and items, oldest first.
     Events(events::EventsArgs),
     /// Export sales and returns for the accounts, or record lost sales.
     #[command(subcommand)]
@@ -286,7 +291,7 @@ enum CliVerb {
 
 /// Parses the arguments, starting with the program name, runs the verb and returns the exit code.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
-    let matches = command().try_get_matches_from(&arguments);
+    let matches = command().try_get_matches_from(&arguments).inspect(output::commands::remember);
     match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
         Ok(line) => run_verb(line),
         Err(error) => reject_arguments(&error, wants_json(&arguments)),

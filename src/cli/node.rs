@@ -294,7 +294,8 @@ async fn begin(
         response["token"].take();
         response = without_nulls(response);
     } else if let Some(token) = token {
-        let url = global.url.first().map(String::as_str).unwrap_or_default();
+        // The first of several URLs may be that of the lost node.
+        let url = global.url.join(",");
         console.message(&format!(
             "on the new, empty machine run:\n  holdfast serve --config FILE --join {url} --token \
              {token}"
@@ -380,13 +381,14 @@ async fn list(client: &Client, console: Console) -> Result<(), CliError> {
     let newest = nodes.iter().filter_map(|node| Some(node.reads_schema?.newest)).min();
     // A node that reports no version writes the first one.
     let active = schema_version.max(1);
-    console.line(&match newest.filter(|newest| *newest > active) {
+    let schema = match newest.filter(|newest| *newest > active) {
         Some(newest) => format!(
             "schema version {active}; all nodes that answer read {newest}: `holdfast cluster \
              upgrade`"
         ),
         None => format!("schema version {active}"),
-    });
+    };
+    console.line(&super::output::commands::complete(&schema));
     if !operations.is_empty() {
         let mut rows = table(&["id", "kind", "node", "replaces", "state", "step", "note"]);
         rows.add_rows(operations.into_iter().map(operation_row));

@@ -3,6 +3,7 @@
 //! A closed pipe never causes a panic. Any other failure of stdout ends in an exit code.
 
 pub(super) mod advice;
+pub(super) mod commands;
 pub(super) mod format;
 pub(super) mod progress;
 pub(super) mod prompt;
@@ -104,8 +105,9 @@ impl Console {
         note_written(writeln!(std::io::stdout().lock(), "{text}"));
     }
 
-    /// Prints a message on stderr.
+    /// Prints a message on stderr, and completes the commands that it advises.
     pub(super) fn message(self, message: &str) {
+        let message = commands::complete(message);
         let _ = writeln!(std::io::stderr().lock(), "{message}");
     }
 

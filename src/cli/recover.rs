@@ -89,8 +89,10 @@ impl Recover {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
-        let options = RecoveryOptions { sales: self.sales.read(&global)?, ..Default::default() };
+        let sales = self.sales.read(&global)?;
         let spinner = progress::spinner("reading the directories");
+        let progress = progress::volumes(&spinner);
+        let options = RecoveryOptions { sales, progress, ..Default::default() };
         let recovery =
             ClusterRecovery::read_with(&self.dirs, &scratch, self.damaged_log, &options)?;
         drop(spinner);

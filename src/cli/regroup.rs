@@ -122,6 +122,9 @@ fn print_plan(ClusterRegroup { recovery, plan }: &ClusterRegroup, console: Conso
              build."
         ));
     }
+    if let Some(warning) = recovery.ledgers().iter().find_map(|it| it.grace_warning(true)) {
+        console.message(&format!("{warning}."));
+    }
     if !plan.absent_nodes.is_empty() {
         let absent = listed(&plan.absent_nodes);
         console.message(&format!("These nodes are missing, and the others suffice: {absent}."));

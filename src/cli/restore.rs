@@ -81,17 +81,15 @@ impl RestoreArgs {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
         self.to.as_deref().map(require_empty).transpose()?;
-        let options = RecoveryOptions {
-            sales: self.sales.read(&global)?,
-            closes: self.closed,
-            is_lossless: false,
-        };
+        let sales = self.sales.read(&global)?;
         let state = self.read(&self.source.store(console)?)?;
         let (mut report, text) = describe(&state, self.until);
         let far_until = self.until.filter(|it| missing_ms(&state.mark, *it) > USUAL_MISSING_MS);
         let warning = far_until.map(|until| shortfall(&state.mark, until));
         let has_damage = !state.accepted.is_empty();
         let spinner = progress::spinner("reconciling the shards");
+        let progress = progress::volumes(&spinner);
+        let options = RecoveryOptions { sales, closes: self.closed, is_lossless: false, progress };
         let recovery = ClusterRecovery::from_backup(state, &options)?;
         drop(spinner);
         let overrides = RecoverOverrides { again: self.again, despite_majority: false };

@@ -132,12 +132,14 @@ fn init_logging(config: &NodeConfig) -> Result<(), CliError> {
 }
 
 /// Limits openraft to errors unless the level is debug or trace. It logs every state change and
-/// every attempt to reach a dead peer: hundreds of lines per second. The audit log is always on.
+/// every attempt to reach a dead peer: hundreds of lines per second. Likewise limits lsm-tree,
+/// which reports its routine work, to warnings. The audit log is always on.
 fn log_filter(level: LevelFilter) -> Targets {
-    let of_openraft = if level > LevelFilter::INFO { level } else { level.min(LevelFilter::ERROR) };
+    let at_most = |most| if level > LevelFilter::INFO { level } else { level.min(most) };
     Targets::new()
         .with_default(level)
-        .with_target("openraft", of_openraft)
+        .with_target("openraft", at_most(LevelFilter::ERROR))
+        .with_target("lsm_tree", at_most(LevelFilter::WARN))
         .with_target("audit", LevelFilter::INFO)
 }
 
@@ -279,5 +281,13 @@ mod tests {
         assert!(enabled(LevelFilter::DEBUG, tracing::Level::DEBUG));
         let own = log_filter(LevelFilter::INFO).would_enable("holdfast", &tracing::Level::INFO);
         assert!(own);
+    }
+
+    #[test]
+    fn index_of_history_logs_only_warnings_unless_debugging() {
+        let enabled = |level, of| log_filter(level).would_enable("lsm_tree::tree", &of);
+        assert!(!enabled(LevelFilter::INFO, tracing::Level::INFO));
+        assert!(enabled(LevelFilter::INFO, tracing::Level::WARN));
+        assert!(enabled(LevelFilter::DEBUG, tracing::Level::INFO));
     }
 }

@@ -25,6 +25,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::json::without_nulls;
+use super::output::commands;
 use super::output::format::{listed, span};
 use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
@@ -64,8 +65,8 @@ const SECOND_POLL_DELAY: Duration = Duration::from_millis(1_200);
 
 impl Status {
     pub(super) async fn run(self, mut global: GlobalArgs) -> Result<(), CliError> {
-        if let Some(dir) = self.data_dir {
-            let members = members_in(&dir).map_err(|error| CliError::file(&dir, error))?;
+        if let Some(dir) = &self.data_dir {
+            let members = members_in(dir).map_err(|error| CliError::file(dir, error))?;
             global.url =
                 members.iter().map(|one| global.credentials.url_of(&one.http_addr)).collect();
         }
@@ -79,6 +80,11 @@ impl Status {
             seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
         }
         let ClusterPoll { mut cluster, views, mut alerts, from_other_member } = seen;
+        if !cluster.takes_part() {
+            commands::direct_to("MEMBER_URL".to_owned());
+        } else if from_other_member || self.data_dir.is_some() {
+            commands::direct_to(global.credentials.url_of(&cluster.http_addr));
+        }
         // A backup reports only to the nodes that it knows and can reach.
         cluster.backup_age_ms = views.iter().filter_map(|view| view.backup_age_ms).min();
         cluster.backup_overdue_ms = views.iter().filter_map(|view| view.backup_overdue_ms).min();

@@ -252,6 +252,15 @@ async fn a_node_that_refuses_connections_is_passed_over_and_nothing_is_unknown()
 }
 
 #[tokio::test]
+async fn later_failure_without_an_answer_does_not_hide_the_answer_of_a_node() {
+    let server = Scripted::start(vec![problem(503, "item-paused"), Step::Break]);
+    let client = client_of(&[server.url()]);
+    let sent = client.send_once(Method::POST, "/admin/v1/nodes", None::<&()>, now() + SECONDS);
+    let Err(CallError::Unknown { last, .. }) = sent.await else { panic!("a definite outcome") };
+    assert!(last.starts_with(&format!("{}: 503 item-paused", server.url())), "{last}");
+}
+
+#[tokio::test]
 async fn a_redirect_is_followed_and_the_leader_is_remembered() {
     let leader =
         Scripted::start(vec![json(201, &hold("hld_1", "held")), json(201, &hold("hld_2", "held"))]);

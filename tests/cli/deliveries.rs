@@ -190,7 +190,7 @@ fn advice_completes_a_delivery_once() {
 }
 
 #[tokio::test]
-async fn item_that_may_have_forgotten_a_note_does_not_get_it_again() {
+async fn note_is_found_behind_a_thousand_adjustments() {
     let (url, note) = (empty_shelves(), "SKU,Qty\nmug,10\ncup,3\n");
     receive(&url, note, "7", 0);
     let client = Client::new(ClientConfig::new([url.as_str()])).expect("a right URL");
@@ -199,9 +199,9 @@ async fn item_that_may_have_forgotten_a_note_does_not_get_it_again() {
         let key = client.fresh_key();
         client.adjust_together(&found, &key, client.deadline()).await.expect("adjusted");
     }
-    assert!(receive(&url, note, "7", 0).contains("assumed"));
-    assert!(receive(&url, note, "7 --complete", 1).contains("forgotten"));
-    assert_eq!(totals(&url), [1_010, 3]);
+    assert!(receive(&url, "SKU,Qty\nmug,10\n", "7", 0).contains("already"));
+    receive(&url, "SKU,Qty\nmug,12\ncup,3\n", "7 --complete", 0);
+    assert_eq!(totals(&url), [1_012, 3]);
 }
 
 #[test]

@@ -100,6 +100,22 @@ fn dev_node_says_so_if_it_cannot_edit_orders() {
 }
 
 #[test]
+fn commands_of_the_banner_sell_an_order() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let mut node = DevNode::start(dev(tmp.path()).arg("--shop").stderr(Stdio::piped()));
+    let log = BufReader::new(node.child.stderr.take().expect("a pipe"));
+    let url = node.line();
+    let mut lines = log.lines().map_while(Result::ok);
+    for line in lines.by_ref().take_while(|line| !line.ends_with("/docs")) {
+        if let Some(command) = line.strip_prefix("  holdfast ") {
+            assert!(command.ends_with(&url), "{command}");
+            crate::with_ledger::json(&url, command, 0);
+        }
+    }
+    assert_eq!(crate::with_ledger::json(&url, "item availability mug", 0)["sold"], 2);
+}
+
+#[test]
 fn signal_during_the_start_leaves_nothing_behind() {
     let tmp = tempfile::tempdir().expect("a directory");
     let mut command = dev(tmp.path());

@@ -8,6 +8,7 @@ mod endings;
 mod hall;
 mod import;
 mod item_kinds;
+mod lifetimes;
 mod manual;
 mod members;
 mod operator;

@@ -3,7 +3,7 @@
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::harness::{Fleet, Plan, SOON, place_path, wait_for};
+use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, wait_for};
 
 #[tokio::test]
 async fn cluster_is_founded_grown_and_used_by_https() {
@@ -47,6 +47,33 @@ async fn cluster_is_founded_grown_and_used_by_https() {
     let recovery = fleet.run_tls("recover n2/data --ca system --to new --accept-loss");
     assert_eq!(recovery.code, Some(2), "{recovery:?}");
     assert!(recovery.output().contains("node 1 runs"), "{recovery:?}");
+}
+
+#[tokio::test]
+async fn advised_commands_work_when_pasted_under_tls_and_tokens() {
+    let plan = Plan::new(1, 1).set("access.mode", "required").set("http.plain", "nobody");
+    let mut fleet = Fleet::prepare(plan);
+    fleet.enable_tls().await;
+    fleet.start_node(1);
+    let (url, dir) = (fleet.https(1), fleet.dir().display().to_string());
+    fleet.succeed("ready --live").await;
+    let flags = format!("--ca {dir}/ca/ca.pem --token-file {dir}/n1/data/operator-token");
+    let run = |line: &str| holdfast(&Vec::from_iter(line.split(' ')));
+    let paste = |output: &str, verb: &str| {
+        let (_, rest) = output.split_once(&format!("holdfast {verb}")).expect(output);
+        let rest = rest.split([';', '\n']).next().expect("a first part").replace("ITEM", "mug");
+        assert!(rest.contains(&url), "{output}");
+        let done = run(&format!("{verb}{rest}"));
+        assert_eq!(done.code, Some(0), "{output}: {done:?}");
+    };
+    let founded = fleet.run_tls(&format!("cluster init --shards 1 --nodes {url} {flags}")).output();
+    for verb in ["item create", "order place", "order confirm", "order ship"] {
+        paste(&founded, verb);
+    }
+    fleet.succeed(&format!("item pause mug {flags}")).await;
+    let status = run(&format!("--url {url} status {flags}")).output();
+    paste(&status, "token create");
+    paste(&status, "item resume");
 }
 
 #[tokio::test]

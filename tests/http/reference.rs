@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::StatusCode;
+use axum::body::{Body, to_bytes};
+use axum::http::{Request, StatusCode};
 use holdfast::server::http::Route;
 use serde_json::{Value, json};
+use tower::ServiceExt;
 
 use crate::backend::Shop;
 use crate::schemas::{DOCUMENT, operation};
@@ -107,4 +109,67 @@ async fn the_page_has_one_script_may_load_nothing_and_is_sent_once() {
     let etag = page.header("etag").expect("an ETag");
     let again = shop.call("GET", "/docs", &[("If-None-Match", etag)], "").await;
     assert_eq!((again.status, again.text.len()), (StatusCode::NOT_MODIFIED, 0));
+}
+
+#[test]
+fn every_description_begins_with_what_the_call_does() {
+    for &route in Route::ALL {
+        let text = operation(route)["description"].as_str().unwrap_or_default();
+        let verb = text.split(' ').next().unwrap_or_default();
+        let is_verb = verb.starts_with(char::is_uppercase) && verb.ends_with('s') && verb != "This";
+        assert!(is_verb, "{route:?}: begin its section of operations.md like `Places …`: {text}");
+    }
+}
+
+#[tokio::test]
+async fn the_page_begins_with_the_five_verbs_and_the_document_keeps_its_released_tags() {
+    let page = Shop::new().get("/docs").await.text;
+    let (_, call) = page.rsplit_once("showReference(").expect("the start of the renderer");
+    let (arguments, _) = call.rsplit_once(");").expect("the end of the call");
+    let [content, order]: [Value; 2] = serde_json::from_str(&format!("[{arguments}]")).unwrap();
+    assert_eq!(content["tags"][0]["name"], "orders");
+    let verbs = [
+        (Route::PlaceOrder, "orders"),
+        (Route::ConfirmHold, "holds"),
+        (Route::ShipHold, "holds"),
+        (Route::ChangeOrder, "orders"),
+        (Route::ReturnHold, "holds"),
+    ];
+    for (at, (route, released)) in verbs.into_iter().enumerate() {
+        let call = &content["paths"][route.path()]["post"];
+        assert_eq!((&order[at], &call["tags"]), (&json!(route.word()), &json!(["orders"])));
+        let example = &call["responses"]["200"]["content"]["application/json"]["example"];
+        assert_eq!(example["reference"], "order-81", "{route:?} shows the same order");
+        assert_eq!(operation(route)["tags"], json!([released]));
+    }
+}
+
+#[tokio::test]
+async fn the_reference_is_compressed_only_for_callers_that_accept_gzip() {
+    let shop = Shop::new();
+    for path in ["/docs", "/openapi.json"] {
+        let plain = shop.get(path).await;
+        let get = async |codings: &str| {
+            let request = Request::get(path).header("accept-encoding", codings);
+            shop.router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap()
+        };
+        for (codings, is_gzipped) in [
+            ("br, GZIP ; q=0.5", true),
+            ("*", true),
+            ("", false),
+            ("br, identity", false),
+            ("*, gzip;q=0.0", false),
+        ] {
+            let headers = get(codings).await.into_parts().0.headers;
+            assert_eq!(headers.contains_key("content-encoding"), is_gzipped, "{codings}");
+            assert_eq!(headers["etag"] != plain.headers["etag"], is_gzipped, "{codings}");
+            assert_eq!(headers["vary"], "Accept-Encoding");
+        }
+        let gzipped = to_bytes(get("gzip").await.into_body(), plain.text.len() / 3).await.unwrap();
+        let (deflated, trailer) = gzipped[10..].split_at(gzipped.len() - 18);
+        let inflated = miniz_oxide::inflate::decompress_to_vec(deflated).unwrap();
+        assert!(gzipped.starts_with(&[0x1f, 0x8b, 8, 0]) && inflated == plain.text.as_bytes());
+        let sums = [crc32fast::hash(&inflated), inflated.len().try_into().unwrap()];
+        assert_eq!(trailer, sums.map(u32::to_le_bytes).concat());
+    }
 }

@@ -4,7 +4,7 @@
 Usage: PYTHONPATH=examples/strategies tests/tools/record_examples.py HOLDFAST_BINARY
 
 The last call of an operation is its example. Within a tag, the reference lists the operations in
-the order of these calls.
+the order of these calls, after the five verbs of an order.
 """
 
 import json
@@ -166,7 +166,7 @@ def found(call: Recorder, urls: list[str]) -> str:
 
 def sell_order(call: Recorder) -> None:
     call("put_item", {"total": 40}, item="shirt")
-    call("put_item", {"total": 100, "hold": {"ttl_ms": 600_000}}, item="mug")
+    call("put_item", {"total": 100}, item="mug")
     call("read_item", item="mug")
     call("list_items")
     lines = [{"item": "mug", "quantity": 2}, {"item": "shirt", "quantity": 1}]
@@ -199,7 +199,10 @@ def sell_holds(call: Recorder) -> None:
     hold = call("place_hold", body, item="mug", idempotency_key="cart-82")["id"]
     call("list_holds", item="mug", state="held")
     call("read_receipt", key="cart-82", item="mug", buyer=BUYER)
-    call("release_hold", {"reason": "cart emptied"}, id=hold, idempotency_key="release-82")
+    call.unrecorded()("release_hold", {}, id=hold, idempotency_key="release-82")
+    basket = {"buyer": BUYER, "lines": [{"item": "mug", "quantity": 2}]}
+    order = call.unrecorded()("place_order", basket, idempotency_key="order-86")["id"]
+    call("release_hold", {"reason": "basket emptied"}, id=order, idempotency_key="release-86")
     call("void_key", {"item": "mug", "buyer": BUYER}, key="cart-83")
     hold = call.unrecorded()("place_hold", {"quantity": 1}, item="mug", idempotency_key="84")["id"]
     place = {"op": "place", "key": "cart-85", "item": "mug", "quantity": 2, "buyer": BUYER}

@@ -4,12 +4,15 @@ mod uploads;
 
 use std::io::Write;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
+use parking_lot::Mutex;
 use rustix::fs::fsync;
 use rustix::io::Errno;
 use serde_json::json;
+use tokio::sync::oneshot;
 
 use super::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
 use super::{coverage, require_volumes};
@@ -36,6 +39,9 @@ const DELETION_INTERVAL: Duration = Duration::from_secs(600);
 
 const CHAIN_LOST: &str = "a base or a log that a restore needs is gone or cut";
 const LOG_GONE: &str = "the nodes' logs no longer reach the last file; making a new base";
+
+/// The steps that read or write a whole base run on another thread.
+type SharedWriter = Arc<Mutex<BackupWriter>>;
 
 /// Counts the marks in a row for which a stream's node has lacked a leader.
 #[derive(Default)]
@@ -100,19 +106,20 @@ impl BackupRun {
         dir: &Path,
         keys: BackupKeys,
     ) -> Result<(), CliError> {
-        let mut writer = self.open_writer(&BackupStore { keys, ..BackupStore::local(dir) })?;
+        let writer = self.open_writer(&BackupStore { keys, ..BackupStore::local(dir) })?;
+        let writer = Arc::new(Mutex::new(writer));
         let done = tokio::select! {
             biased;
             Ok(_) = stop_signal() => None,
-            done = self.take_streams(&mut writer, dir) => Some(done),
+            done = self.take_streams(&writer, dir) => Some(done),
         };
         self.bar.finish_and_clear();
-        let last = writer.finish();
+        let last = writer.lock().finish();
         if let Some(done) = done {
             return done;
         }
         if let Some(file) = last?
-            && !self.announce_if_restorable(&mut writer, &file)?
+            && !self.announce_if_restorable(&writer, &file)?
         {
             return Err(CliError::file(dir, format!("{CHAIN_LOST}: take a new base")));
         }
@@ -124,17 +131,13 @@ impl BackupRun {
         }
     }
 
-    async fn take_streams(
-        &mut self,
-        writer: &mut BackupWriter,
-        dir: &Path,
-    ) -> Result<(), CliError> {
+    async fn take_streams(&mut self, writer: &SharedWriter, dir: &Path) -> Result<(), CliError> {
         let (follows, mut streams) = (self.job != BackupJob::Base, 0);
         loop {
             self.bar = progress::spinner("asking the nodes");
             let mut stream = match self.open(writer, follows).await {
                 Err(CliError::Refused(problem)) if problem.slug == "backup-gap" => {
-                    return Err(other_cluster(writer.cluster_id(), dir));
+                    return Err(other_cluster(writer.lock().cluster_id(), dir));
                 }
                 Err(CliError::Unavailable(cause)) if follows && streams > 0 => {
                     self.note(&format!("{cause}; still trying"));
@@ -154,7 +157,7 @@ impl BackupRun {
                 | Err(BackupFileError { fault: FileFault::Absent, .. }) => {
                     drop(stream);
                     sleep(RETRY_PAUSE).await;
-                    writer.start_over()?;
+                    writer.lock().start_over()?;
                     self.note(&format!("{}: {CHAIN_LOST}; making a new base", dir.display()));
                     continue;
                 }
@@ -177,20 +180,20 @@ impl BackupRun {
     }
 
     /// Opens a stream that continues the files if the job follows, or else begins with a base.
-    async fn open(
-        &self,
-        writer: &mut BackupWriter,
-        follows: bool,
-    ) -> Result<FrameStream, CliError> {
-        let mut query = StreamQuery { cluster_id: writer.cluster_id(), after: None, follows };
-        while let Some(after) = writer.resume_point().filter(|_| follows).map(<[_]>::to_vec) {
+    async fn open(&self, writer: &SharedWriter, follows: bool) -> Result<FrameStream, CliError> {
+        let mut query =
+            StreamQuery { cluster_id: writer.lock().cluster_id(), after: None, follows };
+        let resume_point = || writer.lock().resume_point().filter(|_| follows).map(<[_]>::to_vec);
+        while let Some(after) = resume_point() {
             if query.after.replace(after.clone()).is_some_and(|tried| tried == after) {
                 self.note(LOG_GONE);
                 break;
             }
             match self.nodes.open(&query).await {
                 // Another job may have stored a newer base.
-                Err(CliError::Refused(problem)) if is_too_old(&problem) => drop(writer.refresh()?),
+                Err(CliError::Refused(problem)) if is_too_old(&problem) => {
+                    drop(writer.lock().refresh()?)
+                }
                 stream => return stream,
             }
         }
@@ -201,10 +204,11 @@ impl BackupRun {
     async fn store(
         &mut self,
         stream: &mut FrameStream,
-        writer: &mut BackupWriter,
+        writer: &SharedWriter,
     ) -> Result<StreamEnd, BackupFileError> {
         let end = self.copy(stream, writer).await?;
-        match writer.finish()? {
+        let last = writer.lock().finish()?;
+        match last {
             Some(file) if !self.announce_if_restorable(writer, &file)? => Ok(StreamEnd::ChainLost),
             Some(_) | None => Ok(end),
         }
@@ -213,7 +217,7 @@ impl BackupRun {
     async fn copy(
         &mut self,
         stream: &mut FrameStream,
-        writer: &mut BackupWriter,
+        writer: &SharedWriter,
     ) -> Result<StreamEnd, BackupFileError> {
         let mut leaders = LeaderWatch::default();
         loop {
@@ -222,14 +226,14 @@ impl BackupRun {
                 Err(cause) => return Ok(StreamEnd::Broken(cause)),
             };
             self.show(&frame, stream);
-            if let Some(file) = writer.push(&frame)? {
+            if let Some(file) = self.push(&frame, stream, writer).await? {
                 if self.job == BackupJob::Base {
                     return Ok(StreamEnd::Stored(Box::new(file)));
                 }
                 if !self.announce_if_restorable(writer, &file)? {
                     return Ok(StreamEnd::ChainLost);
                 }
-                if let Err(failure) = self.delete_old(writer) {
+                if let Err(failure) = stream.receive_during(self.delete_old(writer)).await {
                     self.note(&failure.to_string());
                 }
             }
@@ -237,6 +241,21 @@ impl BackupRun {
                 return Ok(StreamEnd::Broken(cause));
             }
         }
+    }
+
+    async fn push(
+        &mut self,
+        frame: &BackupFrame,
+        stream: &mut FrameStream,
+        writer: &SharedWriter,
+    ) -> Result<Option<StoredFile>, BackupFileError> {
+        let BackupFrame::End(end) = frame else { return writer.lock().push(frame) };
+        self.bar = progress::spinner("storing the base");
+        if self.job == BackupJob::Base {
+            return writer.lock().push(frame);
+        }
+        let (end, writer) = (BackupFrame::End(end.clone()), Arc::clone(writer));
+        stream.receive_during(on_thread(move || writer.lock().push(&end))).await
     }
 
     pub(super) async fn write_stdout(mut self, keys: &BackupKeys) -> Result<(), CliError> {
@@ -300,12 +319,12 @@ impl BackupRun {
     /// Announces a stored file, unless it continues files that are gone. Returns whether it has.
     fn announce_if_restorable(
         &self,
-        writer: &mut BackupWriter,
+        writer: &SharedWriter,
         file: &StoredFile,
     ) -> Result<bool, BackupFileError> {
-        let is_restorable = writer.check_chain()?;
+        let is_restorable = writer.lock().check_chain()?;
         if is_restorable {
-            self.announce(writer.cluster_id(), file);
+            self.announce(writer.lock().cluster_id(), file);
         }
         Ok(is_restorable)
     }
@@ -333,15 +352,13 @@ impl BackupRun {
         }
     }
 
-    async fn conclude(
-        &mut self,
-        writer: &mut BackupWriter,
-        file: &StoredFile,
-    ) -> Result<(), CliError> {
+    async fn conclude(&mut self, writer: &SharedWriter, file: &StoredFile) -> Result<(), CliError> {
         self.bar.finish_and_clear();
-        self.announce(writer.cluster_id(), file);
-        self.report(writer.cluster_id().unwrap_or_default(), &file.end).await?;
-        self.delete_old(writer)
+        let cluster_id = writer.lock().cluster_id();
+        self.announce(cluster_id, file);
+        self.report(cluster_id.unwrap_or_default(), &file.end).await?;
+        self.bar = progress::spinner("checking the base that replaces older files");
+        self.delete_old(writer).await
     }
 
     /// Tells the nodes of a stored base. Fails if the base may lack acknowledged changes.
@@ -363,11 +380,15 @@ impl BackupRun {
         )))
     }
 
-    fn delete_old(&mut self, writer: &mut BackupWriter) -> Result<(), CliError> {
+    async fn delete_old(&mut self, writer: &SharedWriter) -> Result<(), CliError> {
         let is_due = self.deleted_at.is_none_or(|at| now() >= at + DELETION_INTERVAL);
         let Some(since) = self.kept_since().filter(|_| is_due) else { return Ok(()) };
         self.deleted_at = Some(now());
-        self.report_deletion(writer.refresh().and_then(|files| files.delete_older(since)), since)
+        let writer = Arc::clone(writer);
+        let delete = move || writer.lock().refresh()?.delete_older(since);
+        // A signal must not make a job whose only base is stored look interrupted.
+        let deleted = if self.job == BackupJob::Base { delete() } else { on_thread(delete).await };
+        self.report_deletion(deleted, since)
     }
 
     fn report_deletion(
@@ -383,12 +404,12 @@ impl BackupRun {
     }
 
     /// Deletes the expired files of a full disk. Fails if there are none.
-    fn make_room(&self, writer: &mut BackupWriter, full: &BackupFileError) -> Result<(), CliError> {
+    fn make_room(&self, writer: &SharedWriter, full: &BackupFileError) -> Result<(), CliError> {
         let Some(since) = self.kept_since() else {
             return Err(CliError::Usage(format!("{full}: free some space, or pass --keep")));
         };
-        let deleted = writer.refresh()?.make_room(since)?;
-        let damaged = writer.refresh()?.damaged_bases();
+        let deleted = writer.lock().refresh()?.make_room(since)?;
+        let damaged = writer.lock().refresh()?.damaged_bases();
         damaged.iter().for_each(|damage| self.note(&damage.to_string()));
         if deleted == 0 && !damaged.is_empty() {
             return Err(CliError::Usage(format!(
@@ -424,6 +445,13 @@ impl BackupRun {
     fn note(&self, text: &str) {
         self.bar.suspend(|| self.console.message(&format!("note: {text}")));
     }
+}
+
+/// Runs blocking work. The process does not wait for it at its exit.
+async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    let (done, result) = oneshot::channel();
+    std::thread::spawn(move || done.send(work()).is_ok());
+    result.await.expect("the work never panics")
 }
 
 fn lack_of_leaders(mark: &BackupMark) -> String {

@@ -19,6 +19,8 @@ use crate::server::ledger::{LogIndex, UnixMs};
 use crate::server::routing::uuid_hex;
 use crate::server::runtime::{now, timeout};
 
+/// The most bytes of a stream that wait in memory while the job is busy with a file.
+const READ_AHEAD_BYTES_MAX: usize = 256 << 20;
 /// A node sends a frame at least every two seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// A node needs a second to find that a shard has no leader.
@@ -182,8 +184,63 @@ impl FrameStream {
         Err(format!("{}: {cause}", self.download.node))
     }
 
+    /// Receives the stream while `work` runs. A node drops a reader that pauses for a minute, and
+    /// its log with it. After a large base, the job would then need another base, for ever.
+    pub(super) async fn receive_during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        let receive = async {
+            let mut bytes = 0;
+            while bytes < READ_AHEAD_BYTES_MAX
+                && let Ok(Some(piece)) = self.download.next_piece().await
+            {
+                bytes += piece.len();
+                self.decoder.push(&piece);
+            }
+            // `next_frame` reports a stream that has ended.
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = receive => never,
+        }
+    }
+
     /// Returns the size of all frames so far.
     pub(super) fn received_bytes(&self) -> u64 {
         self.decoder.offset()
+    }
+}
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::client::ClientConfig;
+
+    /// The work ends only when the node has written more than any socket holds.
+    #[tokio::test]
+    async fn busy_job_takes_the_stream_and_loses_no_frame() {
+        const FRAMES: usize = 256;
+        let frame = BackupFrame::Pages(vec![("key".into(), vec![7; 256 << 10].into())]);
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let nodes = vec![format!("http://{}", listener.local_addr().unwrap())];
+        let client = Client::new(ClientConfig::new(nodes)).unwrap();
+        let answer = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            assert!(socket.read(&mut [0; 1_024]).await.unwrap() > 0);
+            socket.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            socket
+        };
+        let (mut socket, download) = tokio::join!(answer, Box::pin(client.download("/")));
+        let mut stream = FrameStream { download: download.unwrap(), decoder: Default::default() };
+        let bytes = frame.encode().unwrap().repeat(FRAMES);
+        stream.receive_during(socket.write_all(&bytes)).await.unwrap();
+        drop(socket);
+        for _ in 0..FRAMES {
+            assert!(matches!(stream.next_frame().await, Ok(BackupFrame::Pages(_))));
+        }
+        assert!(stream.next_frame().await.is_err_and(|it| it.ends_with("ended early")));
     }
 }

@@ -107,7 +107,7 @@ impl VerifyArgs {
         );
         let mut missing = files.missing_volumes();
         if let Ok(Some(BackupState { head, mark, ledgers, volumes, .. })) = &state {
-            missing = volumes.missing(ledgers);
+            missing = volumes.missing(ledgers, &Default::default());
             value["volumes"] = json!(listed_in(ledgers).count());
             let age_ms = mark.from.map(|from| started.0.saturating_sub(from.0));
             faults.extend(self.judge_age(&store.path, mark, started));

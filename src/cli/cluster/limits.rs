@@ -19,8 +19,9 @@ use crate::server::ledger::history::HISTORY_MS_MAX;
 const LIMITS: &str = "/admin/v1/limits";
 const FORGOTTEN: &str =
     "A forgotten sale cannot be returned, and no longer counts against a buyer's limit";
-const SHORTER_HISTORY: &str =
-    "Sales that are older than the new history are forgotten for good, and cannot be returned";
+const SHORTER_HISTORY: &str = "Sales and adjustments that are older than the new history are \
+    forgotten for good. Those sales cannot be returned, and `item receive` no longer recognises \
+    those delivery notes, so it asks for the --date of new ones";
 const OWN_RETENTION: &str = "to prevent that, give such an item its own retention: holdfast item \
                              set ITEM --tenant TENANT --sold-retention 400d";
 
@@ -42,7 +43,7 @@ pub(in crate::cli) struct LimitsArgs {
     /// Show the new limits and their effects on old sales, without changing anything.
     #[arg(long, requires = "change")]
     dry_run: bool,
-    /// Do not ask first. A script needs this only to forget filed sales.
+    /// Do not ask first. A script needs this only to forget sales in a cluster with history.
     #[arg(long)]
     yes: bool,
 }
@@ -140,6 +141,8 @@ impl LimitsView {
         let is_shorter = self.history_ms < before.history_ms;
         if self.filed_to_forget.unwrap_or(0) > 0 {
             prompt::require_yes(console, &format!("{effects}{SHORTER_HISTORY}"))
+        } else if self.sales_to_forget > Some(0) && self.history_ms.max(before.history_ms) > 0 {
+            prompt::require_yes(console, &format!("{effects}{FORGOTTEN}"))
         } else if let Some(sales @ 1..) = self.sales_to_forget {
             let sales = grouped(sales as f64);
             prompt::confirm(console, &format!("{effects}{FORGOTTEN}. Forget {sales}?"))
@@ -169,7 +172,7 @@ impl LimitsArgs {
         let put = async |query| {
             send(&client, Method::PUT, &format!("{LIMITS}{query}"), Some(&change)).await
         };
-        if !self.dry_run && !self.yes && (prompt::can_prompt(console) || self.history.is_some()) {
+        if !self.dry_run && !self.yes && self.sold_retention.or(self.history).is_some() {
             let plan: LimitsView = decode(&put("?dry_run=true").await?)?;
             plan.confirm(&decode(&client.get(LIMITS).await?.body)?, console)?;
         }

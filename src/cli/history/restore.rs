@@ -20,8 +20,9 @@ use crate::server::offline::history_repair::HistoryRepair;
 
 Run it on one node's machine, as that node's user or as root. The node may be running: it notices
 the files within seconds, and the other nodes fetch them from it.
-The command verifies the volumes that the node's last checkpoint lists, and looks for the bad ones
-in every base. If no base has one, it replays the logs, which needs as much memory as a node.
+The command verifies the node's volumes, and looks for the bad ones in every base. It replays logs
+if no base has one, or if the node has filed sales since its last checkpoint. A replay needs as much
+memory as a node.
 
 Exits 4 if a volume is still missing.")]
 pub(in crate::cli) struct HistoryRestoreArgs {
@@ -44,17 +45,12 @@ impl HistoryRestoreArgs {
         let node = HistoryRepair::open(&self.to, &scratch);
         let node = node.map_err(|error| CliError::file(&self.to, error))?;
         let files = BackupDirectory::list(&store, WantedLogs::All)?;
+        spinner.set_message("reading the node's history");
+        let (mut wanted, listed) = (node.missing(&progress::volumes(&spinner)), node.listed.len());
+        let replayed = node.write_replayed().map_err(|error| CliError::file(&self.to, error))?;
         drop(spinner);
 
-        let (mut wanted, listed) = (node.listed.clone(), node.listed.len());
-        let bar = progress::bar(listed as u64, "verifying the node's volumes");
-        wanted.retain(|volume| {
-            bar.inc(1);
-            !node.has(*volume)
-        });
-        drop(bar);
-
-        let (lacking, bar) = (wanted.len(), progress::bytes(0, "searching the backup"));
+        let (lacking, bar) = (replayed + wanted.len(), progress::bytes(0, "searching the backup"));
         let show = |done, total| {
             bar.set_length(total);
             bar.set_position(done);
@@ -66,12 +62,7 @@ impl HistoryRestoreArgs {
         let (restored, missing) = (lacking - wanted.len(), MissingVolumes::from_iter(wanted));
         let value = json!({"volumes": listed, "restored": restored, "missing": missing.count});
         console.report(&value, || match lacking {
-            0 => format!(
-                "{dir} has the {} of its last checkpoint. If `holdfast history` shows a newer one \
-                 as missing, run `holdfast shard checkpoint SHARD`, and repeat this command on \
-                 that shard's leader",
-                counted(listed, "volume")
-            ),
+            0 => format!("{dir} has {}, and lacks none", counted(listed, "volume")),
             _ => format!("restored {} to {dir}", counted(restored, "volume")),
         });
         if missing.is_empty() {

@@ -2,12 +2,14 @@
 
 use clap::Args;
 use comfy_table::Table;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::query;
 use crate::api::LIST_LIMIT_MAX;
 use crate::cli::CliError;
 use crate::cli::order::view::{as_order, as_row};
+use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::request::{PageArgs, next_cursor};
 use crate::cli::response::decode;
@@ -35,6 +37,13 @@ pub(in crate::cli) struct HoldListArgs {
     unshipped: bool,
     #[command(flatten)]
     page: PageArgs,
+}
+
+/// The member of a page that says what it lacks.
+#[derive(Deserialize)]
+struct HoldPageOutline {
+    #[serde(default)]
+    omits_old_sales: bool,
 }
 
 impl HoldListArgs {
@@ -70,6 +79,15 @@ impl HoldListArgs {
             console.data(&body, || table);
         } else {
             console.data(&body, || rows(&Vec::from_iter(holds.iter().map(as_row)), &columns));
+        }
+        let HoldPageOutline { omits_old_sales } = decode(&body)?;
+        if let Some(item) = item.as_deref().filter(|_| omits_old_sales).map(shell_quote) {
+            console.message(&format!(
+                "note: this list leaves out the item's sales that are past their retention. Add \
+                 --buyer for one buyer's filed sales. `holdfast item movements {item} --csv` names \
+                 all buyers as far back as events are kept, and your files of `holdfast sales \
+                 export` have the earlier ones"
+            ));
         }
         if let Some(next) = next_cursor(&body) {
             console.message(&format!("more: --cursor {next}"));

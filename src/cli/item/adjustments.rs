@@ -9,6 +9,7 @@ use super::barcodes::note_barcode;
 use super::includes::unchanged_parts;
 use super::outline::{decode_item, find_item, parts_of};
 use super::sheet::print_note;
+use crate::api::AdjustmentList;
 use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
 use crate::cli::CliError;
 use crate::cli::json::without_nulls;
@@ -16,6 +17,7 @@ use crate::cli::output::advice::shell_quote;
 use crate::cli::output::{Console, list_in, present, rows};
 use crate::cli::parse::{signed_units, total_units};
 use crate::cli::request::{KeyArg, invalid_field, item_path, next_cursor, with_key};
+use crate::cli::response::decode;
 use crate::client::{CallError, Client, Problem};
 
 #[derive(Debug, Args)]
@@ -231,6 +233,9 @@ impl ListAdjustments {
         let counted = present(list_in(&page), &["on_hand", "shipped", "allowance"]);
         let columns = [&["at", "delta", "set_total"], &counted[..], &["region", "reason"]].concat();
         console.data(&page, || rows(list_in(&page), &columns));
+        if let AdjustmentList { forgotten_until: Some(until), .. } = decode(&page)? {
+            console.message(&format!("note: adjustments up to {until} may be forgotten"));
+        }
         if let Some(cursor) = next_cursor(&page) {
             console.message(&format!("older adjustments follow: add --cursor {cursor}"));
         }

@@ -71,6 +71,7 @@ impl CreateArgs {
         self.rules.write_into(&mut body);
         let created = create(client, console, &self.item, body.into()).await?;
         self.rules.warn_of_open_limit(&created, console);
+        Box::pin(self.rules.warn_of_orders(client, &created, console)).await;
         Box::pin(super::includes::warn_of_regions(client, &created, console)).await;
         Ok(created)
     }
@@ -199,7 +200,7 @@ fn difference(
         let is = has.metadata.get(name);
         if is != Some(requested) {
             all.add("--metadata", &format!("{name}={requested}"), Some(&json!(is)));
-            set.push_str(&format!(" --metadata '{name}={requested}'"));
+            set.push_str(&format!(" --metadata {}", shell_quote(&format!("{name}={requested}"))));
         }
     }
     if !set.is_empty() {

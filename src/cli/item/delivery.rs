@@ -41,6 +41,10 @@ pub(in crate::cli) struct ReceiveArgs {
     /// item still lacks.
     #[arg(long)]
     complete: bool,
+    /// The note's date, like 2026-12-23. Once old adjustments are forgotten, it shows that the
+    /// note cannot be among them.
+    #[arg(long, value_parser = note_date)]
+    date: Option<Timestamp>,
     /// Check the file, its names and the number. Change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -62,6 +66,12 @@ fn note_number(text: &str) -> Result<String, String> {
     fits.then_some(number).ok_or_else(|| format!("must be a text of 1 to {NUMBER_BYTES_MAX} bytes"))
 }
 
+/// Reads a day as its start in UTC, or an exact time.
+fn note_date(text: &str) -> Result<Timestamp, &'static str> {
+    let date = format!("{text}T00:00:00Z").parse().or_else(|_| text.parse());
+    date.map_err(|_| "must be a date like 2026-12-23, or a time like 2026-12-23T10:00:00+01:00")
+}
+
 impl ReceiveArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut note = self.columns.read(&self.file, console)?;
@@ -78,10 +88,10 @@ impl ReceiveArgs {
             return Err(CliError::file(&self.file, cause));
         }
         let reason = format!("delivery {}", self.number);
-        let mut history = DeliveryHistory::read(client, &note.rows, &reason).await?;
+        let mut history = DeliveryHistory::read(client, &note.rows, &reason, self.date).await?;
         if history.missing(false).is_err() {
             // Another run may have received the note between two of the reads.
-            history = DeliveryHistory::read(client, &note.rows, &reason).await?;
+            history = DeliveryHistory::read(client, &note.rows, &reason, self.date).await?;
         }
         let (earlier, mut steps) = (history.received_at(), BTreeMap::<_, Vec<_>>::new());
         for (bookings, row) in history.missing(self.complete)? {

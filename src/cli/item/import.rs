@@ -130,6 +130,7 @@ impl ImportArgs {
         };
         let sent = repeatable(run.import_rows(&mut report)).await;
         let mut notes = run.notes.take();
+        notes.extend(sheet.rows.iter().find_map(lifetime_note));
         notes.sort_by_key(|(row, _)| *row);
         let print = |note: &String| print_note(note, console);
         report.notes.extend(notes.into_iter().map(|(_, note)| note).inspect(print));
@@ -141,6 +142,15 @@ impl ImportArgs {
         report.print(console);
         result
     }
+}
+
+/// Returns a note if a row limits the lifetime of single holds, but not that of orders.
+fn lifetime_note(row: &SheetRow) -> Option<(usize, String)> {
+    let has = |name| row.cells.iter().any(|(column, cell)| column.name == name && !cell.is_null());
+    let note = "ttl_ms and max_ttl_ms apply only to single holds. To limit how long an order holds \
+                an item, give it a max_lifetime_ms";
+    ((has("ttl_ms") || has("max_ttl_ms")) && !has("max_lifetime_ms"))
+        .then(|| (row.number, format!("row {}: {note}", row.number)))
 }
 
 impl<'a> ImportRun<'a> {

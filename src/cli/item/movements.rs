@@ -127,8 +127,13 @@ fn table_of(raw: &[Value], movements: &[Movement]) -> comfy_table::Table {
             _ if movement.after_shipment => " after shipment",
             _ => "",
         };
-        let notes = [&movement.hold, &movement.change.reason, &movement.change.detail];
-        let mut notes = notes.into_iter().filter_map(Option::as_deref);
+        let detail = match movement.change.detail.as_deref() {
+            Some("forgotten") if movement.change.units > Some(0) => Some("old sale in use again"),
+            Some("forgotten") => Some("old sales counted as shipped"),
+            detail => detail,
+        };
+        let notes = [movement.hold.as_deref(), movement.change.reason.as_deref(), detail];
+        let mut notes = notes.into_iter().flatten();
         let mut row = raw.clone();
         row["cause"] = json!(format!("{}{kind}", movement.change.cause));
         row["units"] = json!(movement.change.units.map(|units| format!("{units:+}")));

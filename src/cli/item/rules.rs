@@ -7,22 +7,26 @@ use super::includes::IncludesArgs;
 use super::waiting::WaitingArgs;
 use crate::api::Timestamp;
 use crate::cli::output::Console;
+use crate::cli::output::advice::shell_quote;
+use crate::cli::output::format::span;
 use crate::cli::parse::{any_span_ms, pair, quantity, whole_ms};
+use crate::client::Client;
 use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
 
 /// The rules of an item.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RuleArgs {
-    /// Default lifetime of a hold, in ms.
+    /// Default lifetime of a single hold, in ms. Orders take theirs from `order rules`.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     ttl_ms: Option<u64>,
-    /// Maximum lifetime that a request may ask for, in ms.
+    /// Maximum lifetime that a single hold may ask for, in ms. For orders, see --max-lifetime-ms.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_ttl_ms: Option<u64>,
-    /// Maximum number of extensions per hold.
+    /// Maximum number of extensions of a single hold.
     #[arg(long, value_name = "N")]
     max_extends: Option<u32>,
-    /// Maximum time from placement to expiry, including extensions, in ms.
+    /// Maximum time from placement to expiry, including extensions, in ms. This also limits every
+    /// order with the item, unless `order rules --hold-for-payment` allows more during a payment.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     max_lifetime_ms: Option<u64>,
     /// Maximum units held or sold per buyer and region. Holds without a buyer are not counted: add
@@ -75,12 +79,20 @@ pub(in crate::cli) fn retention_ms(text: &str) -> Result<u64, String> {
     ms.filter(|ms| *ms <= SOLD_RETENTION_MS_MAX).ok_or_else(|| rule.to_owned())
 }
 
+/// Shortens a lifetime that the command does not name, so that it fits under a new limit.
+pub(in crate::cli) fn capped(kept_ms: Option<u64>, limit_ms: Option<u64>) -> Option<u64> {
+    kept_ms.map(|ms| ms.min(limit_ms.unwrap_or(ms)))
+}
+
 impl RuleArgs {
     /// Writes the given rules into a definition and keeps its other fields.
     pub(super) fn write_into(&self, definition: &mut Map<String, Value>) {
+        let old = |name: &str| definition.get("hold").and_then(|hold| hold[name].as_u64());
+        let max_ttl_ms = self.max_ttl_ms.or(capped(old("max_ttl_ms"), self.max_lifetime_ms));
+        let ttl_ms = self.ttl_ms.or(capped(old("ttl_ms"), max_ttl_ms));
         let nested = [
-            ("hold", "ttl_ms", json!(self.ttl_ms)),
-            ("hold", "max_ttl_ms", json!(self.max_ttl_ms)),
+            ("hold", "ttl_ms", json!(ttl_ms)),
+            ("hold", "max_ttl_ms", json!(max_ttl_ms)),
             ("hold", "max_extends", json!(self.max_extends)),
             ("hold", "max_lifetime_ms", json!(self.max_lifetime_ms)),
             ("sale", "opens_at", json!(self.opens_at)),
@@ -109,6 +121,29 @@ impl RuleArgs {
         }
         if let Some(required) = self.buyer_required {
             definition.insert("buyer_required".to_owned(), json!(required));
+        }
+    }
+
+    /// Warns if an order can hold the item for longer than these flags suggest.
+    pub(super) async fn warn_of_orders(&self, client: &Client, item: &Value, console: Console) {
+        let Some(lifetime_ms) = item["hold"]["max_lifetime_ms"].as_u64() else { return };
+        if self.max_lifetime_ms.is_some() {
+            // The item is stored, so a failure of this read must not fail the command.
+            let payment_ms = client.order_book().await.ok().and_then(|it| it.hold_for_payment_ms);
+            if let Some(ms) = payment_ms.filter(|ms| *ms > lifetime_ms) {
+                console.message(&format!(
+                    "warning: `order rules --hold-for-payment` lets an order hold this item for up \
+                     to {} during its payment. Give such orders a short `pay_within_ms`",
+                    span(ms)
+                ));
+            }
+        } else if let Some(ms) = self.max_ttl_ms.or(self.ttl_ms).filter(|ms| *ms < lifetime_ms) {
+            console.message(&format!(
+                "warning: --ttl-ms and --max-ttl-ms apply only to single holds, and this item \
+                 allows an order {}. To limit both: holdfast item set {} --max-lifetime-ms {ms}",
+                span(lifetime_ms),
+                shell_quote(item["item"].as_str().unwrap_or("ITEM"))
+            ));
         }
     }
 

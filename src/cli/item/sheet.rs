@@ -1,5 +1,5 @@
 //! Reads CSV files as spreadsheets and shops save them, and checks every cell.
-//! `docs/guides/import.md` describes the formats.
+//! `docs/reference/csv.md` describes the formats.
 
 pub(in crate::cli) mod cells;
 pub(super) mod columns;

@@ -14,7 +14,7 @@ use crate::cli::output::Console;
 use crate::cli::parse::whole_ms;
 use crate::cli::request::{KeyArg, with_key};
 use crate::client::{
-    Client, OrderLine, PlaceCall, Purchase, PurchaseLine, Reservation, ReservationState,
+    Client, OrderLine, PlaceCall, Problem, Purchase, PurchaseLine, Reservation, ReservationState,
 };
 
 /// The flags of every new order.
@@ -115,8 +115,24 @@ impl EditOrderArgs {
         let old = earlier.await?.map_or_else(|| self.old.choose(&found, OrderStage::Any), Ok)?;
         let mut order = self.new.order_of(buyer.or(old.buyer.as_deref()).unwrap_or_default());
         order.replaces = Some(old.id.clone());
-        self.new.send(client, console, &order).await
+        match self.new.send(client, console, &order).await {
+            Err(CliError::Refused(problem)) if problem.slug == "not-replaceable" => {
+                Err(CliError::Refused(with_edit_advice(problem, &old.id)))
+            }
+            result => result,
+        }
     }
+}
+
+fn with_edit_advice(problem: Problem, id: &str) -> Problem {
+    let (state, verb) = match problem.reason_code() {
+        Some("sold") => ("is paid, so it cannot be edited. To add or return units", "change"),
+        Some("ended") => ("was released, returned or edited before. To see which", "show"),
+        _ => return problem,
+    };
+    let detail =
+        format!("the order {state}, use `holdfast order {verb} {id}`. Nothing was changed.");
+    Problem { detail, ..problem }
 }
 
 impl ExchangeArgs {

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::api::HoldRules;
 use crate::cli::CliError;
-use crate::cli::item::rules::retention_ms;
+use crate::cli::item::rules::{capped, retention_ms};
 use crate::cli::output::Console;
 use crate::cli::parse::whole_ms;
 use crate::cli::request::repeatable;
@@ -33,7 +33,7 @@ pub(in crate::cli) struct OrderRuleArgs {
     #[arg(long, value_name = "TIME", value_parser = retention_ms)]
     sold_retention: Option<u64>,
     /// Let an order keep its units for up to this long while its payment is open, like 14d, despite
-    /// any max_lifetime_ms. The limit is 60d, and 0 removes the rule.
+    /// any max_lifetime_ms, even an item's. The limit is 60d, and 0 removes the rule.
     #[arg(long, value_name = "TIME", value_parser = payment_ms)]
     hold_for_payment: Option<u64>,
 }
@@ -42,9 +42,10 @@ impl OrderRuleArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut book = client.order_book().await?;
         let old = book.hold.clone().unwrap_or_default();
+        let max_ttl_ms = self.max_ttl_ms.or(capped(old.max_ttl_ms, self.max_lifetime_ms));
         let hold = HoldRules {
-            ttl_ms: self.ttl_ms.or(old.ttl_ms),
-            max_ttl_ms: self.max_ttl_ms.or(old.max_ttl_ms),
+            ttl_ms: self.ttl_ms.or(capped(old.ttl_ms, max_ttl_ms)),
+            max_ttl_ms,
             max_extends: self.max_extends.or(old.max_extends),
             max_lifetime_ms: self.max_lifetime_ms.or(old.max_lifetime_ms),
         };

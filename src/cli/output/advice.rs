@@ -28,6 +28,8 @@ fn cli_detail(problem: &Problem) -> Option<String> {
     let text = |name: &str| problem.members.get(name).and_then(Value::as_str);
     let successor = problem.members.get("hold").filter(|hold| is_exchanged(hold));
     let successor = successor.and_then(|hold| hold["replaced_by"].as_str());
+    // A verb with better advice has reworded the detail.
+    let is_reworded = text("detail").is_some_and(|it| it != problem.detail);
     let message = match problem.slug.as_str() {
         "use-adjustments" => format!(
             "the item exists, and its total is {}. Change the total with `holdfast item adjust`, \
@@ -62,11 +64,10 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              --after-shipment. `holdfast hold return` without --quantity takes back only the \
              unshipped ones."
             .to_owned(),
-        "not-replaceable" => {
+        "not-replaceable" if !is_reworded => {
             format!("{} Nothing was changed.", why_not_replaceable(text("reason")?)?)
         }
-        // A verb with better advice has reworded the detail.
-        "revision-mismatch" if text("detail").is_none_or(|it| it == problem.detail) => format!(
+        "revision-mismatch" if !is_reworded => format!(
             "the revision is now {}. Review the item (`holdfast item get`) and try again.",
             number("revision")?
         ),

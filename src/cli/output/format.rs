@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::width;
+use super::{commands, width};
 
 /// Draws a fraction in `width` columns: `████░░░░` is one half.
 pub(in crate::cli) fn bar(part: u64, whole: u64, width: usize) -> String {
@@ -37,7 +37,7 @@ pub(in crate::cli) fn span(ms: u64) -> String {
 
 /// Formats an alert or a finding in three lines: the problem, its consequence and the remedy.
 pub(in crate::cli) fn alert_text(mark: &str, what: &str, why: &str, act: &str) -> String {
-    let terminal = width::of_terminal();
+    let (terminal, act) = (width::of_terminal(), commands::complete(act));
     let head = width::wrap(&format!("{mark} {what}"), 2, terminal);
     let advice = width::wrap(&format!("    why  {why}\n    do   {act}"), 9, terminal);
     format!("{head}\n{advice}")

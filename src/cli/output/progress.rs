@@ -5,6 +5,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::is_interactive;
+use crate::server::offline::volumes::VolumeProgress;
 
 /// The interval between redraws of a spinner.
 const TICK: Duration = Duration::from_millis(120);
@@ -16,6 +17,16 @@ pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
         bar.enable_steady_tick(TICK);
     }
     bar
+}
+
+/// Shows the passes over a history after a spinner's message, for as long as that spinner exists.
+pub(in crate::cli) fn volumes(spinner: &ProgressBar) -> VolumeProgress {
+    let (message, spinner) = (spinner.message(), spinner.downgrade());
+    VolumeProgress::new(move |pass| {
+        if let Some(spinner) = spinner.upgrade() {
+            spinner.set_message(format!("{message}: {pass}"));
+        }
+    })
 }
 
 /// Shows a bar for work of `length` steps.

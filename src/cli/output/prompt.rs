@@ -30,7 +30,7 @@ pub(in crate::cli) fn confirm(console: Console, question: &str) -> Result<(), Cl
     if !can_prompt(console) {
         return Ok(());
     }
-    write!(std::io::stderr(), "{question} [y/N] ")?;
+    write!(std::io::stderr(), "{} [y/N] ", super::commands::complete(question))?;
     let mut answer = String::new();
     std::io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer)?;
     if ["y", "yes"].iter().any(|yes| answer.trim().eq_ignore_ascii_case(yes)) {

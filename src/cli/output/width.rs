@@ -93,7 +93,7 @@ pub(in crate::cli) fn wrap(text: &str, indent: usize, terminal: Option<usize>) -
     let mut lines = Vec::new();
     for paragraph in escape_controls(text).lines() {
         let mut line = String::new();
-        for word in paragraph.split_inclusive(' ') {
+        for word in unbreakable(paragraph) {
             let used = line.chars().count();
             if used > indent && used + word.trim_end().chars().count() > width {
                 lines.push(line.trim_end().to_owned());
@@ -104,6 +104,20 @@ pub(in crate::cli) fn wrap(text: &str, indent: usize, terminal: Option<usize>) -
         lines.push(line);
     }
     lines.join("\n")
+}
+
+/// Splits a line after its spaces. A command stays whole, because a shell would run each part.
+fn unbreakable(line: &str) -> Vec<&str> {
+    let commands = super::commands::spans(line);
+    let (mut parts, mut start) = (Vec::new(), 0);
+    for (at, _) in line.match_indices(' ') {
+        if !commands.iter().any(|command| command.contains(&at)) {
+            parts.push(&line[start..=at]);
+            start = at + 1;
+        }
+    }
+    parts.extend(Some(&line[start..]).filter(|rest| !rest.is_empty()));
+    parts
 }
 
 #[cfg(test)]
@@ -124,6 +138,12 @@ mod tests {
             assert!(cells[..4].iter().all(|cell| text.contains(cell)), "{width}:\n{text}");
             assert_eq!(text.matches("word").count(), 40, "{width}:\n{text}");
         }
+    }
+
+    #[test]
+    fn advised_command_is_never_wrapped() {
+        let text = wrap("first run: holdfast node replace 3, and wait", 2, Some(16));
+        assert_eq!(text, "first run:\n  holdfast node replace 3,\n  and wait");
     }
 
     #[test]

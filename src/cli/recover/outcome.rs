@@ -232,7 +232,8 @@ pub(in crate::cli) async fn write(
     let files = if is_closed { &[] } else { &files[..] };
     let spinner = progress::spinner("writing the new directory");
     let old_cluster = recovery.left().cluster_id.clone();
-    let (made, paths) = Box::pin(recovery.write_with(to, &wall, overrides, files)).await?;
+    let shown = progress::volumes(&spinner);
+    let (made, paths) = Box::pin(recovery.write_with(to, &wall, overrides, files, &shown)).await?;
     drop(spinner);
     access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
     print_made(global, report, &old_cluster, (&made, kind), &paths);
@@ -256,6 +257,20 @@ fn access_notes(dir: &str) -> Vec<String> {
         ));
     }
     notes
+}
+
+/// Returns the flags that reach the new node, if it is secured as the old cluster was.
+fn flags_for_new_node(global: &GlobalArgs, dir: &str) -> String {
+    let mut flags = String::new();
+    if let Some(ca) = &global.credentials.ca {
+        flags += &format!(" --url https://NEW_NODE --ca {}", shell_quote(&ca.to_string_lossy()));
+    } else if global.url != [crate::cli::DEFAULT_URL] {
+        flags += " --url http://NEW_NODE";
+    }
+    if global.credentials.token_file.is_some() {
+        flags += &format!(" --token-file {}", shell_quote(&format!("{dir}/operator-token")));
+    }
+    flags
 }
 
 fn print_made(
@@ -290,6 +305,7 @@ fn print_made(
              changes of orders"
         }
     };
+    let flags = flags_for_new_node(global, dir);
     let rest = match &file {
         None => format!(
             "Every item is closed for good. Beside the live cluster, give the node other ports \
@@ -297,9 +313,10 @@ fn print_made(
         ),
         Some(file) => format!(
             "  2. {others}\n  \
-             3. holdfast reopen --machines URL,URL --from {} --webhooks --tokens\n  \
-             4. holdfast sales export --tenant NAME --to DIR --accept-gap, if you keep books\n  \
-             5. holdfast backup --to NEW_PLACE --follow --encrypt-to PUBLIC_KEY\n\
+             3. holdfast reopen --machines URL,URL --from {} --webhooks --tokens{flags}\n  \
+             4. holdfast sales export --tenant NAME --to DIR --accept-gap{flags}, if you keep \
+             books\n  \
+             5. holdfast backup --to NEW_PLACE --follow --encrypt-to PUBLIC_KEY{flags}\n\
              The opening balance for the books is in {}.\n\
              {tokens}\n\
              Never start a node of the old cluster {old_cluster} again.",

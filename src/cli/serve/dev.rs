@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{StopSignals, init_logging};
 use crate::cli::credentials::CredentialArgs;
-use crate::cli::{CliError, GlobalArgs, block_on, cluster};
+use crate::cli::{CliError, GlobalArgs, block_on, cluster, help};
 use crate::server::config::NodeConfig;
 use crate::server::node::{Node, install_panic_hook};
 use crate::server::{http, planted, runtime};
@@ -91,6 +91,8 @@ async fn serve(
             }
         }
         console.message(&format!("the data in {} is deleted when this stops", data.0.display()));
+        let steps = help::first_order(&format!(" --url {url}"));
+        console.message(&format!("to sell a first order:\n{steps}"));
         console.message(&format!("the API reference is at {url}/docs"));
         console.report(&json!({"url": url, "data_dir": data.0.to_string_lossy()}), || url.clone());
         tokio::select! {

@@ -44,7 +44,7 @@ impl ClusterPoll {
         let cluster = NodeView { unknown_nodes: unknown, ..views[0].clone() };
         let mut alerts = all_alerts(&cluster, &views, &replies.failures);
         for alert in &mut alerts {
-            alert.act = global.credentials.with_scheme(&alert.act);
+            alert.act = global.credentials.secure_advice(&alert.act);
         }
         Ok(ClusterPoll { from_other_member: !is_named(&cluster), cluster, views, alerts })
     }

@@ -12,6 +12,7 @@
 
 mod access;
 mod admin;
+mod asset;
 mod backend;
 mod batch;
 mod carts;

@@ -2,12 +2,16 @@
 //!
 //! They are a page of their own. Raising [`ITEMS_MAX`] instead would make a replay accept a
 //! creation that was once refused, and the origin of a checkpoint hashes the cluster's settings.
+//!
+//! Schema version 7 keeps all sales behind an unshipped one. Version 8 would forget those at once,
+//! and history can be turned on only afterwards. A shard that has such sales therefore begins
+//! version 8 with a *grace period*, in which it retains each old sale and `Archive` takes none.
 
 use serde::{Deserialize, Serialize};
 
-use super::Ledger;
 use super::history::SHOP_HISTORY_MS;
 use super::validate::{Checked, invalid};
+use super::{Ledger, UnixMs};
 
 /// The maximum number of items of a shard until an operator changes it. Part of the log format.
 const ITEMS_MAX: u64 = 65_536;
@@ -16,6 +20,9 @@ const ITEMS_MAX: u64 = 65_536;
 pub(crate) const ITEMS_PER_SHARD_MAX: u64 = 16_000_000;
 /// The longest retention of sales, in ms: 3,660 days, as in the configuration.
 pub(crate) const SOLD_RETENTION_MS_MAX: u64 = 3_660 * 86_400_000;
+
+/// The length of the grace period, in days. Part of the rules of schema version 8.
+const GRACE_DAYS: u64 = 7;
 
 /// New limits. An absent one stays as it is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +41,12 @@ pub(super) struct StoredLimits {
     set: LimitChange,
     /// A sale of this age may have been forgotten, although the retention is longer again.
     shortest_retention_ms: Option<u64>,
+    /// The history may lack the sales that were placed until this time, however long it is now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    forgotten_until: Option<UnixMs>,
+    /// The ledger time at which the grace period ends, unless the history is set before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    grace_until: Option<u64>,
 }
 
 /// A shard's limits and its use of them.
@@ -86,15 +99,59 @@ impl Ledger {
         self.limits.get().0.set.history_ms.unwrap_or(first)
     }
 
+    /// Returns whether the history may ever have differed from the cluster's first one.
+    pub(super) fn is_history_set(&self) -> bool {
+        self.limits.get().0.set.history_ms.is_some()
+    }
+
     /// Returns whether old sales are filed instead of forgotten.
     pub(super) fn has_history(&self) -> bool {
         self.history_ms() > 0 && self.has_v8_rules()
+    }
+
+    /// Begins the grace period if the switch to the rules of version 8 calls for one.
+    pub(super) fn begin_grace(&mut self) {
+        if self.has_overdue_shipment() && !self.has_history() {
+            let until = self.now().0.saturating_add(GRACE_DAYS * 86_400_000);
+            self.limits.update(&mut self.context, |stored| stored.0.grace_until = Some(until));
+        }
+    }
+
+    pub(super) fn is_in_grace(&self) -> bool {
+        self.limits.get().0.grace_until.is_some_and(|until| self.now().0 < until)
+    }
+
+    /// Returns the operator's warning if version 8 would begin with a grace period on this shard.
+    /// `allows_history` says whether the cluster can then have a history without a regroup.
+    pub(crate) fn grace_warning(&self, allows_history: bool) -> Option<String> {
+        let regroup = if allows_history { "" } else { "`holdfast regroup` and then " };
+        (!self.has_v8_rules() && self.has_overdue_shipment()).then(|| {
+            format!(
+                "Unshipped sales have kept the later sales of their items beyond the retention. \
+                 Version 8 forgets those later sales after {GRACE_DAYS} days. To keep them, run \
+                 {regroup}`holdfast cluster limits --history 3660d` within that time"
+            )
+        })
     }
 
     /// Returns the shortest retention of sales that this shard has ever had, in ms.
     pub(crate) fn shortest_retention_ms(&self) -> u64 {
         let first = self.context.settings.sold_retention_ms;
         self.limits.get().0.shortest_retention_ms.unwrap_or(first)
+    }
+
+    /// Returns a time after which every sale of a live item is in memory or filed, as of `now`.
+    pub(crate) fn forgotten_until(&self, now: UnixMs) -> UnixMs {
+        let kept_ms = self.shortest_retention_ms().max(self.history_ms());
+        let noted = self.limits.get().0.forgotten_until.unwrap_or_default();
+        noted.max(UnixMs(now.0.saturating_sub(kept_ms)))
+    }
+
+    /// Notes that sales which were placed until this time may be gone for good.
+    pub(super) fn note_forgotten(&mut self, until: UnixMs) {
+        self.limits.update(&mut self.context, |stored| {
+            stored.0.forgotten_until = stored.0.forgotten_until.max(Some(until));
+        });
     }
 
     pub(crate) fn capacity(&self) -> ShardCapacity {
@@ -120,15 +177,21 @@ impl Ledger {
                 history_ms: of(Ledger::history_ms).max(),
             },
             shortest_retention_ms: of(Ledger::shortest_retention_ms).min(),
+            forgotten_until: others.iter().map(|it| it.forgotten_until(it.now())).max(),
+            grace_until: others.iter().filter_map(|it| it.limits.get().0.grace_until).max(),
         };
         self.limits.update(&mut self.context, |stored| stored.0 = limits);
     }
 
     /// Stores checked limits.
     pub(super) fn change_limits(&mut self, change: LimitChange) {
+        if change.history_ms > Some(self.history_ms()) {
+            self.note_forgotten(self.forgotten_until(self.now()));
+        }
         let (before_ms, shortest_ms) = (self.sold_retention_ms(), self.shortest_retention_ms());
         self.limits.update(&mut self.context, |stored| {
-            let StoredLimits { set, shortest_retention_ms } = &mut stored.0;
+            let StoredLimits { set, shortest_retention_ms, grace_until, .. } = &mut stored.0;
+            *grace_until = grace_until.filter(|_| change.history_ms.is_none());
             set.items_max = change.items_max.or(set.items_max);
             set.history_ms = change.history_ms.or(set.history_ms);
             if let Some(ms) = change.sold_retention_ms {

@@ -125,7 +125,7 @@ impl Ledger {
         shards
     }
 
-    pub(super) fn keeps_tenants_whole(&self) -> bool {
+    pub(crate) fn keeps_tenants_whole(&self) -> bool {
         self.homes().keeps_tenants_whole()
     }
 

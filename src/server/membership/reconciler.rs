@@ -9,7 +9,7 @@
 //! The task does track the addresses that a leadership replicates to. A leadership must end when a
 //! member has moved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,16 +19,16 @@ use tokio::sync::watch;
 use super::admission::{drop_stale_replacement, expire_invitations};
 use super::coordinator::Coordinator;
 use super::history::HistoryWait;
+use super::member_change::{due, hands_over_first};
 use super::member_rpc::member_spec;
 use super::preflight::check_queued;
 use super::progress::{enter_step, leaver, next_step, removes_next, step_status};
+use super::replication_targets::ReplicationTargets;
 use super::report::{ClusterView, quorum};
-use crate::server::collect::CollectTree;
 use crate::server::ledger::{
-    LeaderId, LogIndex, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, RosterNode,
-    RosterRole, UnixMs,
+    LeaderId, LogIndex, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, UnixMs,
 };
-use crate::server::raft::{Member, MemberChange, Membership};
+use crate::server::raft::{MemberChange, Membership};
 use crate::server::runtime::{self, Instant};
 use crate::server::shard::{ShardHandle, millis};
 
@@ -68,101 +68,6 @@ pub struct Reconciler {
     last_logged: String,
     /// The last [`Reconciler::inputs`] that called for nothing.
     settled: Option<(LeaderId, LogIndex, u64)>,
-}
-
-/// The addresses that a leadership replicates to. openraft keeps a member's first address until the
-/// leadership ends.
-#[derive(Debug, Default)]
-struct ReplicationTargets {
-    leader: Option<LeaderId>,
-    to: BTreeMap<NodeId, String>,
-    /// The times of the first and the latest handover attempt.
-    offered: Option<(Instant, Instant)>,
-}
-
-impl ReplicationTargets {
-    /// Records a leadership's members, and returns one whose address has changed.
-    fn stale_target(
-        &mut self,
-        leader: LeaderId,
-        members: &BTreeMap<NodeId, Member>,
-    ) -> Option<NodeId> {
-        if self.leader != Some(leader) {
-            *self = ReplicationTargets { leader: Some(leader), ..ReplicationTargets::default() };
-        }
-        self.to.retain(|node, _| members.contains_key(node));
-        for (node, member) in members {
-            self.to.entry(*node).or_insert_with(|| member.peer_addr.clone());
-        }
-        let mut others = members.iter().filter(|(node, _)| **node != leader.node);
-        let missed = others.find(|(node, member)| self.to.get(node) != Some(&member.peer_addr));
-        missed.map(|(node, _)| *node)
-    }
-}
-
-/// Converts a roster entry to a Raft member.
-fn member(seat: &RosterNode) -> Member {
-    Member {
-        log_uuid: seat.log_uuid,
-        peer_addr: seat.peer_addr.clone(),
-        http_addr: seat.http_addr.clone(),
-        region: seat.region.clone(),
-    }
-}
-
-/// Returns the next change that the roster requires. The order is: finish a joint membership, add
-/// missing nodes, update addresses, change voters, remove nodes.
-fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
-    if roster.revision == 0 || !now.committed {
-        return None;
-    }
-    let mut voters: BTreeSet<NodeId> = roster.seated(RosterRole::Voter).collect_tree();
-    if now.is_joint() {
-        // Voters that are not in the group yet are added afterwards.
-        voters.retain(|node| now.members.contains_key(node));
-        return (!voters.is_empty()).then_some(MemberChange::Voters(voters));
-    }
-    let (mut missing, mut moved) = (BTreeMap::new(), BTreeMap::new());
-    let mut gone: BTreeSet<NodeId> = now.members.keys().copied().collect_tree();
-    let stays = |seat: &RosterNode| matches!(seat.role, RosterRole::Learner | RosterRole::Voter);
-    for (node, seat) in roster.nodes.iter().filter(|(_, seat)| stays(seat)) {
-        gone.remove(node);
-        let wanted = member(seat);
-        let Some(known) = now.members.get(node) else {
-            missing.insert(*node, wanted);
-            continue;
-        };
-        // A member has moved only if it still has the same log.
-        if *known != wanted && known.log_uuid == wanted.log_uuid {
-            moved.insert(*node, wanted);
-        }
-    }
-    if !missing.is_empty() {
-        Some(MemberChange::Learners(missing))
-    } else if !moved.is_empty() {
-        Some(MemberChange::Addresses(moved))
-    } else if now.voters.first() != Some(&voters) && !voters.is_empty() {
-        Some(MemberChange::Voters(voters))
-    } else {
-        (!gone.is_empty()).then_some(MemberChange::Forget(gone))
-    }
-}
-
-/// Returns whether the leader must hand over before a change that demotes or removes it. Otherwise
-/// openraft would move the leadership while the gate is open.
-///
-/// In two cases a demoted leader continues as a learner and hands over before its removal. In a
-/// joint membership, the handover and the change would wait for each other. If no voter remains, as
-/// when the only one is replaced, no successor exists before the change.
-fn hands_over_first(own: NodeId, change: &MemberChange, membership: &Membership) -> bool {
-    match change {
-        MemberChange::Voters(target) => {
-            let somebody_stays = !target.is_disjoint(&membership.all_voters());
-            !target.contains(&own) && !membership.is_joint() && somebody_stays
-        }
-        MemberChange::Forget(gone) => gone.contains(&own),
-        MemberChange::Learners(_) | MemberChange::Addresses(_) => false,
-    }
 }
 
 impl Reconciler {
@@ -464,157 +369,5 @@ impl Reconciler {
         enter_step(&mut roster, id, OperationStep::End, &note, now);
         tracing::info!(operation = id, note, "operation completed");
         roster
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::server::storage::LogPosition;
-
-    fn seat(role: RosterRole) -> RosterNode {
-        RosterNode { role, log_uuid: [1; 16], ..RosterNode::default() }
-    }
-
-    fn roster(seats: &[(u64, RosterRole)]) -> Roster {
-        let nodes = seats.iter().map(|(node, role)| (NodeId(*node), seat(*role))).collect();
-        Roster { revision: 1, nodes, ..Roster::default() }
-    }
-
-    fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
-        nodes.iter().copied().map(NodeId).collect()
-    }
-
-    fn group(voters: &[&[u64]], members: &[u64]) -> Membership {
-        let record = member(&seat(RosterRole::Voter));
-        Membership {
-            at: None::<LogPosition>,
-            committed: true,
-            voters: voters.iter().map(|one| set(one)).collect(),
-            members: members.iter().map(|node| (NodeId(*node), record.clone())).collect(),
-        }
-    }
-
-    #[test]
-    fn a_leader_that_goes_hands_over_first_unless_the_change_was_left_half_way() {
-        let (target, six) = (MemberChange::Voters(set(&[1, 2, 3])), NodeId(6));
-        let whole = group(&[&[1, 2, 3, 6]], &[1, 2, 3, 6]);
-        let half_way = group(&[&[1, 2, 3, 6], &[1, 2, 3]], &[1, 2, 3, 6]);
-        assert!(hands_over_first(six, &target, &whole));
-        assert!(!hands_over_first(six, &target, &half_way), "each would wait for the other");
-        assert!(!hands_over_first(NodeId(2), &target, &whole));
-    }
-
-    /// Waiting for a remaining voter would block the replacement of the only voter for ever.
-    #[test]
-    fn the_only_voter_makes_its_replacement_the_voter_and_hands_over_then() {
-        let (one, two) = (NodeId(1), set(&[2]));
-        let replaced = roster(&[(1, RosterRole::Leaving), (2, RosterRole::Voter)]);
-        let before = group(&[&[1]], &[1, 2]);
-        let votes = MemberChange::Voters(two);
-        assert_eq!(due(&replaced, &before), Some(votes.clone()));
-        assert!(!hands_over_first(one, &votes, &before), "there is nobody else to lead");
-        let after = group(&[&[2]], &[1, 2]);
-        let forget = MemberChange::Forget(set(&[1]));
-        assert_eq!(due(&replaced, &after), Some(forget.clone()));
-        assert!(hands_over_first(one, &forget, &after));
-    }
-
-    /// If a leader removed itself, openraft would move the leadership while memory still answers.
-    #[test]
-    fn a_leader_does_not_forget_itself() {
-        let after = group(&[&[1, 2]], &[1, 2, 3]);
-        let forget = MemberChange::Forget(set(&[3]));
-        assert!(hands_over_first(NodeId(3), &forget, &after));
-        assert!(!hands_over_first(NodeId(1), &forget, &after));
-    }
-
-    /// A failed handover must be retried, or the member receives nothing until the next election.
-    #[test]
-    fn a_leadership_misses_a_member_that_moved_until_it_ends() {
-        let leader = |term| LeaderId { term, node: NodeId(1) };
-        let mut members = group(&[&[1, 2]], &[1, 2, 3]).members;
-        let mut targets = ReplicationTargets::default();
-        let move_to = |node, to: &str, members: &mut BTreeMap<NodeId, Member>| {
-            members.get_mut(&NodeId(node)).expect("a member").peer_addr = to.to_owned();
-        };
-        assert_eq!(targets.stale_target(leader(4), &members), None);
-        move_to(1, "own", &mut members);
-        assert_eq!(targets.stale_target(leader(4), &members), None, "it sends nothing to itself");
-        move_to(3, "elsewhere", &mut members);
-        assert_eq!(targets.stale_target(leader(4), &members), Some(NodeId(3)));
-        assert_eq!(
-            targets.stale_target(leader(4), &members),
-            Some(NodeId(3)),
-            "as long as it lasts"
-        );
-        assert_eq!(targets.stale_target(leader(5), &members), None, "the next one begins anew");
-        // A member that is removed and added again is reached at its new address.
-        let three = members.remove(&NodeId(3)).expect("a member");
-        assert_eq!(targets.stale_target(leader(5), &members), None);
-        members.insert(NodeId(3), three);
-        move_to(3, "third", &mut members);
-        assert_eq!(targets.stale_target(leader(5), &members), None);
-    }
-
-    #[test]
-    fn a_membership_is_brought_to_what_the_roster_wants_one_change_at_a_time() {
-        use RosterRole::{Invited, Learner, Leaving, Removed, Voter};
-        let three = [(1, Voter), (2, Voter), (3, Voter)];
-        let with = |more: &[(u64, RosterRole)]| roster(&[&three[..], more].concat());
-        let voters = |nodes: &[u64]| Some(MemberChange::Voters(set(nodes)));
-        let forget = |nodes: &[u64]| Some(MemberChange::Forget(set(nodes)));
-        let learn = Some(MemberChange::Learners(group(&[], &[4]).members));
-        let old = group(&[&[1, 2, 3]], &[1, 2, 3]);
-        for (named, roster, membership, expected) in [
-            ("as it is", with(&[]), old.clone(), None),
-            ("invited only", with(&[(4, Invited)]), old.clone(), None),
-            ("a learner comes", with(&[(4, Learner)]), old.clone(), learn.clone()),
-            ("a voter learns first", with(&[(4, Voter)]), old.clone(), learn),
-            (
-                "then votes",
-                with(&[(4, Voter)]),
-                group(&[&[1, 2, 3]], &[1, 2, 3, 4]),
-                voters(&[1, 2, 3, 4]),
-            ),
-            (
-                "a replaced node goes in the same change",
-                roster(&[(1, Voter), (2, Voter), (3, Leaving), (4, Voter)]),
-                group(&[&[1, 2, 3]], &[1, 2, 3, 4]),
-                voters(&[1, 2, 4]),
-            ),
-            (
-                "a change left half-way is ended first",
-                roster(&[(1, Voter), (2, Voter), (3, Leaving), (4, Voter)]),
-                group(&[&[1, 2, 3], &[1, 2, 4]], &[1, 2, 3, 4]),
-                voters(&[1, 2, 4]),
-            ),
-            (
-                "a learner that leaves is forgotten",
-                roster(&[(1, Voter), (2, Voter), (4, Voter), (3, Leaving)]),
-                group(&[&[1, 2, 4]], &[1, 2, 3, 4]),
-                forget(&[3]),
-            ),
-            (
-                "a removed node is in nothing",
-                roster(&[(1, Voter), (2, Voter), (4, Voter), (3, Removed)]),
-                group(&[&[1, 2, 4]], &[1, 2, 4]),
-                None,
-            ),
-            (
-                "no roster, no change",
-                Roster { revision: 0, ..with(&[(4, Voter)]) },
-                old.clone(),
-                None,
-            ),
-            (
-                "not before the last change is committed",
-                with(&[(4, Learner)]),
-                Membership { committed: false, ..old },
-                None,
-            ),
-        ] {
-            assert_eq!(due(&roster, &membership), expected, "{named}");
-        }
     }
 }

@@ -73,6 +73,7 @@ impl Coordinator {
                 }
                 return Ok(ClusterChangeOutcome::Done(message));
             };
+            let grace = self.grace_warning(to);
             if dry_run {
                 let steps = vec![format!("the schema version goes from {active} to {to}")];
                 let warning = format!(
@@ -81,7 +82,7 @@ impl Coordinator {
                 );
                 return Ok(ClusterChangeOutcome::Planned(ClusterChangePlan {
                     steps,
-                    warnings: vec![warning],
+                    warnings: [warning].into_iter().chain(grace).collect(),
                 }));
             }
             let after = ClusterView { schema: to, ..view };
@@ -93,11 +94,20 @@ impl Coordinator {
             let members = SetRoster { if_revision: roster.revision, before: None, roster };
             let set = Command::SetSchema(Box::new(SetSchema { to, members }));
             if self.set(set, deadline).await? {
-                let message = format!("the schema version is {to} now, and was {active}{further}");
+                let grace = grace.map(|it| format!(". {it}")).unwrap_or_default();
+                let message =
+                    format!("the schema version is {to} now, and was {active}{further}{grace}");
                 return Ok(ClusterChangeOutcome::Done(message));
             }
         }
         Err(ClusterChangeError::contended())
+    }
+
+    fn grace_warning(&self, to: SchemaVersion) -> Option<String> {
+        self.router.shards().iter().filter(|_| to == SchemaVersion::EIGHTH).find_map(|shard| {
+            let ledger = &shard.replica().read().ledger;
+            ledger.grace_warning(ledger.keeps_tenants_whole())
+        })
     }
 }
 

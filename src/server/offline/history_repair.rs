@@ -1,20 +1,20 @@
-//! Puts volumes back into a data directory, for `holdfast history restore`.
+//! Finds the volumes that a data directory lacks, for `holdfast doctor`, and puts them back, for
+//! `holdfast history restore`.
 //!
-//! The node may be running, so nothing is locked. The list comes from a verified copy of a closed
-//! checkpoint. A file gets its name only when it is whole, durable and readable by the node.
+//! The node may be running, so nothing is locked. A file gets its name only when it is whole,
+//! durable and readable by the node.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::pages::{closed_databases, listed_volumes};
-use super::recover::Ownership;
-use super::volumes::ShardVolume;
+use super::recover::{Ownership, last_volumes};
+use super::volumes::{OfflineVolumes, ShardVolume, VolumeProgress};
+use crate::server::collect::CollectTree;
 use crate::server::ledger::ShardId;
 use crate::server::ledger::history::Volume;
 use crate::server::storage::history::VolumeFiles;
-use crate::server::storage::pages::SledPages;
 use crate::server::storage::{Identity, ReadOnlyDisk, RealDisk, create_dir_durably};
 
 /// The history in one node's data directory.
@@ -22,40 +22,48 @@ use crate::server::storage::{Identity, ReadOnlyDisk, RealDisk, create_dir_durabl
 pub(crate) struct HistoryRepair {
     dir: PathBuf,
     ownership: Ownership,
-    /// The volumes of each shard's newest checkpoint.
-    pub(crate) listed: BTreeSet<ShardVolume>,
+    volumes: OfflineVolumes,
+    /// The volumes at the end of the node's log.
+    pub(crate) listed: Vec<ShardVolume>,
 }
 
 impl HistoryRepair {
     /// Reads the lists, and writes only temporary copies in `scratch`.
     pub(crate) fn open(dir: &Path, scratch: &Path) -> io::Result<HistoryRepair> {
-        let (dir, mut listed) = (std::path::absolute(dir)?, BTreeSet::new());
-        let identity = Identity::read(&ReadOnlyDisk, &dir).map_err(|error| {
+        let dir = std::path::absolute(dir)?;
+        Identity::read(&ReadOnlyDisk, &dir).map_err(|error| {
             io::Error::other(format!("{error}. Name the node's `node.data_dir`"))
         })?;
-        for shard in (0..identity.settings.shards).map(ShardId) {
-            let store = SledPages::to_look_at(dir.join(format!("shard-{shard}")), scratch);
-            let databases = closed_databases(&store, shard, &identity);
-            let Some((turn, _)) = databases.first() else { continue };
-            let names = listed_volumes(&store, *turn).map_err(|error| {
-                io::Error::other(format!(
-                    "the checkpoint of shard {shard} cannot be copied: {error}. Check the space in \
-                     --scratch, and repeat the command"
-                ))
-            })?;
-            listed.extend(names.into_iter().map(|name| (shard, name)));
-        }
+        let mut volumes = OfflineVolumes::of_nodes(std::slice::from_ref(&dir), scratch);
+        let listed = last_volumes(&dir, scratch, &mut volumes).map_err(|error| {
+            io::Error::other(format!(
+                "its volumes cannot be listed ({error}). A running node may have been writing a \
+                 checkpoint: check the space in --scratch, and repeat the command"
+            ))
+        })?;
         // The directory itself may be a mount point that belongs to root.
-        Ok(HistoryRepair { ownership: Ownership::of(&dir.join("log"))?, dir, listed })
+        Ok(HistoryRepair { ownership: Ownership::of(&dir.join("log"))?, dir, volumes, listed })
     }
 
-    /// Returns whether the directory has a good copy.
-    pub(crate) fn has(&self, (shard, name): ShardVolume) -> bool {
-        self.files(shard).read(name).is_ok()
+    /// Returns the volumes that have no good file, and that the node's log does not make again.
+    pub(crate) fn missing(&self, progress: &VolumeProgress) -> BTreeSet<ShardVolume> {
+        let listed = progress.pass("verifying", self.listed.clone());
+        listed.filter(|volume| !self.volumes.has(*volume)).collect_tree()
+    }
+
+    /// Writes the other volumes without a good file, and returns their number. A node makes those
+    /// again only at its start.
+    pub(crate) fn write_replayed(&self) -> io::Result<usize> {
+        let replayed = Vec::from_iter(self.listed.iter().filter(|it| self.volumes.is_added(**it)));
+        for &&(shard, name) in &replayed {
+            let unread = || io::Error::other("a copy in --scratch is damaged: repeat the command");
+            self.write(shard, &self.volumes.read(shard, name).ok_or_else(unread)?)?;
+        }
+        Ok(replayed.len())
     }
 
     pub(crate) fn write(&self, shard: ShardId, volume: &Volume) -> io::Result<()> {
-        let files = self.files(shard);
+        let files = VolumeFiles::new(Arc::new(RealDisk), &self.dir, shard);
         let path = files.path(volume.name());
         let write = || {
             let new = path.ancestors().skip(1).take_while(|dir| !dir.exists()).last();
@@ -67,9 +75,5 @@ impl HistoryRepair {
             files.remove_damaged(volume.name())
         };
         write().map_err(|it| io::Error::other(format!("cannot write {}: {it}", path.display())))
-    }
-
-    fn files(&self, shard: ShardId) -> VolumeFiles {
-        VolumeFiles::new(Arc::new(RealDisk), &self.dir, shard)
     }
 }

@@ -1,7 +1,7 @@
 //! Reads a page database from a private copy.
 
 use crate::server::ledger::history::VolumeName;
-use crate::server::ledger::{Ledger, ShardId, Turn};
+use crate::server::ledger::{Ledger, LoadError, PageLoader, ShardId, Turn};
 use crate::server::storage::pages::{AtRest, PageError, PageStore, SledPages};
 use crate::server::storage::{CheckpointHeader, Identity};
 
@@ -45,16 +45,13 @@ pub(super) fn load_ledger(
     shard: ShardId,
     identity: &Identity,
 ) -> Result<Ledger, PageError> {
-    let mut reader = store.read(turn)?;
-    let mut pages = Vec::new();
+    let damaged = |error: LoadError| PageError::Damaged(error.to_string());
+    let (mut reader, mut after) = (store.read(turn)?, None);
+    let mut loader = PageLoader::new(shard, identity.settings.clone());
     loop {
-        let after = pages.last().map(|(key, _): &(crate::server::ledger::PageKey, _)| key.clone());
         let chunk = reader.read(after.as_ref(), CHUNK_BYTES)?;
-        if chunk.is_empty() {
-            break;
-        }
-        pages.extend(chunk);
+        let Some((last, _)) = chunk.last() else { return loader.finish().map_err(damaged) };
+        after = Some(last.clone());
+        chunk.into_iter().try_for_each(|(key, page)| loader.add(key, &page)).map_err(damaged)?;
     }
-    let ledger = Ledger::load(shard, identity.settings.clone(), pages.into_iter());
-    ledger.map_err(|error| PageError::Damaged(error.to_string()))
 }

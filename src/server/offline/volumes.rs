@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io;
+use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::backup::spool_directory;
+use super::recover::Ownership;
 use crate::server::backup::MissingVolumes;
 use crate::server::ledger::history::{Volume, VolumeName};
 use crate::server::ledger::{Ledger, ShardId};
@@ -20,6 +21,31 @@ use crate::server::storage::{Disk, ReadOnlyDisk, RealDisk};
 
 /// Identifies a volume within its cluster.
 pub(crate) type ShardVolume = (ShardId, VolumeName);
+
+/// Takes a line of text about the progress of each pass over the volumes. The default drops it.
+#[derive(Default)]
+pub struct VolumeProgress(Option<Box<dyn Fn(String) + Send + Sync>>);
+
+impl std::fmt::Debug for VolumeProgress {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("VolumeProgress").finish_non_exhaustive()
+    }
+}
+
+impl VolumeProgress {
+    pub(crate) fn new(show: impl Fn(String) + Send + Sync + 'static) -> VolumeProgress {
+        VolumeProgress(Some(Box::new(show)))
+    }
+
+    /// Iterates over the volumes of one pass, and reports each.
+    pub(super) fn pass<T>(&self, task: &str, volumes: Vec<T>) -> impl Iterator<Item = T> {
+        let all = volumes.len();
+        (1_usize..).zip(volumes).map(move |(at, volume)| {
+            self.0.iter().for_each(|show| show(format!("{task} volume {at} of {all}")));
+            volume
+        })
+    }
+}
 
 /// The default has no spool: it notes which volumes exist, and drops their bytes.
 #[derive(Debug, Default)]
@@ -52,9 +78,14 @@ pub(crate) fn take_unsaved(ledger: &mut Ledger) -> Vec<Volume> {
 
 impl OfflineVolumes {
     /// Uses the files of `data_dirs`, and a spool in `scratch`. `advice` ends the spool's errors.
-    pub(crate) fn new(data_dirs: &[PathBuf], scratch: &Path, advice: &'static str) -> Self {
+    fn new(data_dirs: &[PathBuf], scratch: &Path, advice: &'static str) -> Self {
         let (data_dirs, place) = (data_dirs.to_vec(), Some((scratch.to_path_buf(), advice)));
         OfflineVolumes { data_dirs, place, ..OfflineVolumes::default() }
+    }
+
+    /// Uses the files of nodes, and a spool in the directory of `--scratch`.
+    pub(super) fn of_nodes(data_dirs: &[PathBuf], scratch: &Path) -> Self {
+        Self::new(data_dirs, scratch, "Name a larger one with --scratch")
     }
 
     /// Uses a spool on the disk of the new data directory, if there is one, or else in `TMPDIR`.
@@ -89,8 +120,13 @@ impl OfflineVolumes {
         Ok(())
     }
 
-    fn has(&self, (shard, name): ShardVolume) -> bool {
-        self.added.contains_key(&(shard, name)) || self.read(shard, name).is_some()
+    pub(super) fn has(&self, (shard, name): ShardVolume) -> bool {
+        self.is_added((shard, name)) || self.read(shard, name).is_some()
+    }
+
+    /// Returns whether a volume came from a base or a replay, and not from a data directory.
+    pub(super) fn is_added(&self, volume: ShardVolume) -> bool {
+        self.added.contains_key(&volume)
     }
 
     /// Returns a verified copy, or `None` if the volume is missing or damaged everywhere.
@@ -105,17 +141,23 @@ impl OfflineVolumes {
     }
 
     /// Looks for a good copy of every listed volume.
-    pub(crate) fn missing(&self, ledgers: &[Ledger]) -> MissingVolumes {
-        listed_in(ledgers).filter(|volume| !self.has(*volume)).collect()
+    pub(crate) fn missing(&self, ledgers: &[Ledger], progress: &VolumeProgress) -> MissingVolumes {
+        progress
+            .pass("verifying", listed_in(ledgers).collect())
+            .filter(|volume| !self.has(*volume))
+            .collect()
     }
 
-    /// Writes the listed volumes durably into a new data directory, except the `missing` ones. The
-    /// spool shrinks meanwhile, so a disk that has both needs room for the history only once.
+    /// Writes the listed volumes into a new data directory, except the `missing` ones. The spool
+    /// shrinks meanwhile, so a disk that has both needs room for the history only once.
+    ///
+    /// Each file is synced once. No node starts there before the caller has synced the folders.
     pub(super) fn write(
         self,
         dir: &Path,
         ledgers: &[Ledger],
         missing: &MissingVolumes,
+        progress: &VolumeProgress,
     ) -> io::Result<()> {
         let bytes: u64 = ledgers.iter().map(|it| it.history().figures().bytes).sum();
         if missing.is_empty() && bytes.saturating_sub(self.end) > RealDisk.free_bytes(dir)? {
@@ -124,10 +166,17 @@ impl OfflineVolumes {
         }
         let with_offset = |volume| (self.added.get(&volume).map(|range| range.start), volume);
         let (mut listed, mut unread) = (Vec::from_iter(listed_in(ledgers).map(with_offset)), 0);
-        listed.sort_unstable();
-        for (offset, (shard, name)) in listed.into_iter().rev() {
+        listed.sort_unstable_by(|a, b| b.cmp(a));
+        let ownership = Ownership::of(dir)?;
+        for (offset, (shard, name)) in progress.pass("writing", listed) {
             match self.read(shard, name) {
-                Some(volume) => VolumeFiles::new(Arc::new(RealDisk), dir, shard).write(&volume)?,
+                Some(volume) => {
+                    let path = VolumeFiles::new(Arc::new(RealDisk), dir, shard).path(name);
+                    RealDisk.create_dir_all(path.parent().unwrap_or(dir))?;
+                    let file = File::options().write(true).create_new(true).mode(0o600).open(&path);
+                    file?.write_all(volume.bytes())?;
+                    ownership.hand_over(&path)?;
+                }
                 None => unread += 1,
             }
             self.spool.as_ref().zip(offset).map_or(Ok(()), |(spool, at)| spool.set_len(at))?;

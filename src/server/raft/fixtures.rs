@@ -1,6 +1,10 @@
 //! Fixtures for unit tests: storage that survives restarts, sample entries, and groups of one or
 //! three replicas.
 
+mod alone;
+#[cfg(not(feature = "sim"))]
+mod three;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::path::PathBuf;
@@ -10,24 +14,24 @@ use std::time::Duration;
 use openraft::type_config::alias::{EntryOf, StoredMembershipOf};
 use openraft::{EntryPayload, Membership};
 
+pub(crate) use self::alone::Alone;
+#[cfg(not(feature = "sim"))]
+pub(crate) use self::three::{Seat, Three, Timers, apply_on};
 use super::checkpoint::make_checkpoint;
 use super::entry::encode::EntryBuilder;
 use super::entry::packed::packed;
 use super::entry::{Applied, Member, TypeConfig, log_id_of, to_log};
 use super::group::Group;
-use super::group::start::{LoadedState, StartError, StartOptions, prepare, start_group};
+use super::group::start::{LoadedState, StartError, StartOptions, prepare};
 use super::network::directory::PeerDirectory;
 use super::replica::Replica;
 use super::replica::state_machine::StateMachine;
-use crate::server::ledger::history::HISTORY_MS_MAX;
-use crate::server::ledger::tests::volumes::set_history;
 use crate::server::ledger::{
-    Answer, Command, Confirm, Define, Definition, HoldId, ItemName, LeaderId, Ledger, LogIndex,
-    NodeId, Place, SchemaRange, SchemaVersion, Settings, ShardId, Ship, UnixMs,
+    Command, Define, Definition, ItemName, LeaderId, Ledger, LogIndex, NodeId, SchemaRange,
+    SchemaVersion, Settings, ShardId, UnixMs,
 };
 use crate::server::peer::{LocalIdentity, Network, PeerId, PeerLimits};
 use crate::server::runtime;
-use crate::server::storage::history::HistoryStore;
 use crate::server::storage::pages::{PageStore, SimPages};
 use crate::server::storage::{
     CheckpointOrigin, Checkpoints, Disk, LogEntry, LogError, LogOptions, LogPosition, NodeLog,
@@ -343,262 +347,14 @@ pub(crate) async fn checkpoint(opened: &Opened, replica: &Replica) -> LogPositio
     made.expect("something is applied")
 }
 
-/// A single-replica group on simulated storage.
-pub(crate) struct Alone {
-    pub(crate) group: Group,
-    pub(crate) log: NodeLog,
-}
-
-impl Alone {
-    /// Starts and initialises the group, and waits until it has a leader.
-    pub(crate) async fn start() -> Alone {
-        let node = NodeId(1);
-        let site = Site::simulated(node, &SimDisk::new(), &SimPages::new(1));
-        let opened = site.open().await.expect("a new site opens");
-        let voters = BTreeMap::from([(node, member(node, "127.0.0.1:1"))]);
-        let options = options(node, PeerDirectory::new(voters.clone()));
-        let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
-        let started = start_group(log, opened.checkpoints, page_worker, network(node), options);
-        let group = Box::pin(started).await.expect("it starts");
-        group.found(voters).await.expect("it is founded");
-        let is_led = || {
-            let applied = group.replica().read().applied.map(|at| at.leader);
-            group.leadership().is_some_and(|own| own.acked.is_some() && applied == Some(own.id))
-        };
-        until("leadership", is_led).await;
-        Alone { group, log: opened.log }
-    }
-
-    /// Proposes commands directly, bypassing the gate.
-    pub(crate) async fn apply(&self, commands: &[Command]) -> Applied {
-        self.apply_after(1, commands).await
-    }
-
-    /// Keeps history in `/n` of `disk`, and sells and ships one `item(1)` under the key `old`.
-    /// Returns that sale after its retention, and the command that files it.
-    pub(crate) async fn sell_until_due(&self, disk: &SimDisk) -> (HoldId, Command) {
-        let store = HistoryStore::start(disk.mount(), "/n".into(), 0).expect("its threads");
-        let replica = self.group.replica();
-        replica.history.get_or_init(|| store.shard(SHARD, &settings()));
-        replica.schema.raise(SchemaVersion::NEWEST);
-        let place = Place { name: item(1), key: "old".into(), quantity: 1, ..Place::default() };
-        let applied = self.apply(&[Command::Place(place), set_history(HISTORY_MS_MAX)]).await;
-        let Answer::Placed(placed) = &applied.answers[0] else { panic!("no hold") };
-        let hold = placed.id;
-        let confirm = Confirm { hold, tenant: "t".into(), key: "c".into(), ..Confirm::default() };
-        let ship = Ship { hold, tenant: "t".into(), shipped: None, line_count: None };
-        self.apply(&[Command::Confirm(confirm), Command::Ship(ship)]).await;
-        self.apply_after(2 * settings().sold_retention_ms, &[Command::Advance]).await;
-        let (archive, _) = replica.read().ledger.due_sales(Default::default());
-        (hold, Command::Archive(archive.expect("a due sale")))
-    }
-
-    async fn apply_after(&self, ms: u64, commands: &[Command]) -> Applied {
-        let mut builder = EntryBuilder::new(64 << 10, SchemaVersion::NEWEST);
-        for command in commands {
-            assert!(builder.push(&packed(command.clone())));
-        }
-        let leader = self.group.leadership().expect("it leads").id;
-        let now = self.group.replica().read().ledger.now();
-        let proposal = self.group.submit(builder.finish(UnixMs(now.0 + ms)), leader).await;
-        proposal.expect("it is proposed").await.expect("it is applied")
-    }
-}
-
-/// One replica of a three-member group on the loopback interface.
-#[cfg(not(feature = "sim"))]
-pub(crate) struct Seat {
-    pub(crate) node: NodeId,
-    pub(crate) group: Group,
-    pub(crate) network: Network,
-    listener: crate::server::peer::Listener,
-    log: NodeLog,
-    site: Site,
-}
-
-#[cfg(not(feature = "sim"))]
-struct Peers {
-    group: Group,
-    page_worker: PageWorker,
-    forward: Forward,
-}
-
-/// Opens conversations on the forward lane, for tests of higher layers.
-#[cfg(not(feature = "sim"))]
-pub(crate) type ForwardsOf =
-    Box<dyn Fn() -> Box<dyn crate::server::peer::Conversation> + Send + Sync>;
-/// A replica's replaceable handler for forwarded requests.
-#[cfg(not(feature = "sim"))]
-pub(crate) type Forward = Arc<parking_lot::Mutex<Option<ForwardsOf>>>;
-
-#[cfg(not(feature = "sim"))]
-impl crate::server::peer::ConnectionHandler for Peers {
-    fn open(
-        &self,
-        hello: &crate::server::peer::Hello,
-    ) -> Result<crate::server::peer::AcceptedConnection, String> {
-        use super::network::server::{RaftConversation, SnapshotConversation};
-        use crate::server::peer::Lane;
-        let conversation: Box<dyn crate::server::peer::Conversation> = match hello.lane {
-            Lane::Forward => match &*self.forward.lock() {
-                Some(open) => open(),
-                None => return Err("nobody answers here yet".to_owned()),
-            },
-            Lane::Snapshot => {
-                Box::new(SnapshotConversation::new(&self.group, self.page_worker.clone()))
-            }
-            Lane::Vote | Lane::Append => Box::new(RaftConversation::new(&self.group)),
-        };
-        let spawner: crate::server::peer::Spawner = Arc::new(|work| drop(runtime::spawn(work)));
-        Ok(crate::server::peer::AcceptedConnection { conversation, spawner })
-    }
-}
-
-/// The election timers of a group.
-#[cfg(not(feature = "sim"))]
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Timers {
-    /// No lease or vote runs out during a test, so only the test moves the leadership.
-    Stopped,
-    /// The timers of a real node, for a test that waits for the end of a lease.
-    Shipped,
-}
-
-/// A group of three on the loopback, on one thread.
-#[cfg(not(feature = "sim"))]
-pub(crate) struct Three {
-    pub(crate) seats: Vec<Seat>,
-    /// Each replica's handler for forwarded requests.
-    pub(crate) forwards: Vec<Forward>,
-    pub(crate) directory: PeerDirectory,
-}
-
-#[cfg(not(feature = "sim"))]
-impl Three {
-    /// Starts three replicas; the first founds the group, and leads until the test intervenes.
-    pub(crate) async fn start() -> Three {
-        Three::with_timers(Timers::Stopped).await
-    }
-
-    pub(crate) async fn with_timers(timers: Timers) -> Three {
-        let nodes = [1, 2, 3].map(NodeId);
-        let mut three =
-            Three { seats: Vec::new(), forwards: Vec::new(), directory: PeerDirectory::default() };
-        let mut members = BTreeMap::new();
-        for node in nodes {
-            let site = Site::simulated(node, &SimDisk::new(), &SimPages::new(node.0));
-            let forward = Arc::default();
-            let seat =
-                Seat::open(site, "127.0.0.1:0", PeerDirectory::default(), &forward, timers).await;
-            members.insert(node, member(node, seat.listener.local_addr()));
-            three.seats.push(seat);
-            three.forwards.push(forward);
-        }
-        three.directory = PeerDirectory::new(members.clone());
-        three.seats[0].group.found(members).await.expect("it is founded");
-        three.led().await;
-        three
-    }
-
-    /// Restarts the replica at `place`, running `change` on its storage in between.
-    pub(crate) async fn restart(&mut self, place: usize, change: impl AsyncFnOnce(&Three, &Site)) {
-        let seat = self.seats.remove(place);
-        let addr = seat.listener.local_addr().to_owned();
-        let site = seat.stop().await;
-        change(self, &site).await;
-        let forward = Arc::clone(&self.forwards[place]);
-        let seat = Seat::open(site, &addr, self.directory.clone(), &forward, Timers::Stopped).await;
-        self.seats.insert(place, seat);
-    }
-
-    /// Stops all replicas, runs `change` on the storage at `place`, and starts that replica and one
-    /// other concurrently. They elect a leader by themselves.
-    pub(crate) async fn restart_two(&mut self, place: usize, change: impl FnOnce(&Site)) {
-        let mut stopped = Vec::new();
-        for (seat, forward) in self.seats.drain(..).zip(&self.forwards) {
-            let addr = seat.listener.local_addr().to_owned();
-            stopped.push((seat.stop().await, addr, forward));
-        }
-        let (first, second) = (stopped.swap_remove(place), stopped.swap_remove(0));
-        change(&first.0);
-        let open = |(site, addr, forward): (Site, String, _)| {
-            let directory = self.directory.clone();
-            Box::pin(
-                async move { Seat::open(site, &addr, directory, forward, Timers::Shipped).await },
-            )
-        };
-        let (first, second) = futures_util::future::join(open(first), open(second)).await;
-        self.seats = vec![first, second];
-    }
-
-    /// Waits for an acknowledged leader that has applied its own entry, and returns its index.
-    pub(crate) async fn led(&self) -> usize {
-        let place = || {
-            self.seats.iter().position(|seat| {
-                let applied = seat.group.replica().read().applied.map(|at| at.leader);
-                let leads = seat.group.leadership();
-                leads.is_some_and(|own| own.acked.is_some() && applied == Some(own.id))
-            })
-        };
-        eventually("a leader", async || place()).await
-    }
-
-    /// Waits until all replicas have the same applied position.
-    pub(crate) async fn agreed(&self) {
-        let applied = |seat: &Seat| seat.group.replica().read().applied;
-        until("agreement", || {
-            let first = applied(&self.seats[0]);
-            self.seats.iter().all(|seat| applied(seat) == first)
-        })
-        .await;
-    }
-}
-
-#[cfg(not(feature = "sim"))]
-impl Seat {
-    /// Starts a replica at a site.
-    async fn open(
-        site: Site,
-        addr: &str,
-        directory: PeerDirectory,
-        forward: &Forward,
-        timers: Timers,
-    ) -> Seat {
-        let node = site.node;
-        let opened = site.open().await.expect("the site opens");
-        let network = network(node);
-        let mut options = options(node, directory);
-        options.fetch_max = PATIENCE;
-        if timers == Timers::Stopped {
-            (options.election_min, options.election_max) = (10 * PATIENCE, 20 * PATIENCE);
-        }
-        let (log, page_worker) = (opened.shard_log(), opened.page_worker.clone());
-        let started =
-            start_group(log, opened.checkpoints, page_worker.clone(), network.clone(), options);
-        let group = Box::pin(started).await.expect("it starts");
-        let service = Peers { group: group.clone(), page_worker, forward: Arc::clone(forward) };
-        let listener = network.listen(addr, Arc::new(service)).await.expect("the port is free");
-        Seat { node, group, network, listener, log: opened.log, site }
-    }
-
-    /// Stops the replica and returns its storage.
-    pub(crate) async fn stop(self) -> Site {
-        self.listener.close();
-        self.listener.released().await;
-        self.group.shutdown().await;
-        self.group.checkpoints().settle().await.expect("the page worker runs");
-        self.log.close().await.expect("the log closes");
-        self.site
-    }
-}
-
-/// Puts a command into the log through the leader.
-#[cfg(not(feature = "sim"))]
-pub(crate) async fn apply_on(group: &Group, command: &Command) -> Applied {
+/// Applies commands through the leader, `ms` of ledger time after its last entry.
+async fn propose_after(group: &Group, ms: u64, commands: &[Command]) -> Applied {
     let mut builder = EntryBuilder::new(64 << 10, SchemaVersion::NEWEST);
-    assert!(builder.push(&packed(command.clone())));
+    for command in commands {
+        assert!(builder.push(&packed(command.clone())));
+    }
     let leader = group.leadership().expect("it leads").id;
     let now = group.replica().read().ledger.now();
-    let proposal = group.submit(builder.finish(UnixMs(now.0 + 1)), leader).await;
+    let proposal = group.submit(builder.finish(UnixMs(now.0 + ms)), leader).await;
     proposal.expect("it is proposed").await.expect("it is applied")
 }

@@ -26,6 +26,7 @@ pub use group::start::{StartError, StartOptions, start_group};
 pub use group::{Group, GroupState, Leadership, Proposal, ProposeError, Role};
 pub use network::directory::PeerDirectory;
 pub use network::server::{RaftConversation, SnapshotConversation};
+pub(crate) use recovery::changes_volumes;
 pub use recovery::{bootstrap_recovered, replay};
 pub(crate) use replica::applied::AppliedIndex;
 #[cfg(feature = "sim")]

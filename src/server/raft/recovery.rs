@@ -11,7 +11,7 @@ use super::checkpoint::make_checkpoint;
 use super::entry::{Member, TypeConfig, from_log, log_id_of};
 use super::replica::Replica;
 use crate::server::codec;
-use crate::server::ledger::{Ledger, NodeId, Settings, ShardId};
+use crate::server::ledger::{Command, Commands, Ledger, NodeId, Settings, ShardId};
 use crate::server::storage::{Checkpoints, LogEntry, LogPosition, ShardLog};
 
 /// Pages encoded per slice.
@@ -32,6 +32,15 @@ pub fn replay(ledger: &mut Ledger, entries: Vec<LogEntry>) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns whether an entry may add a volume to the history, or remove one.
+pub(crate) fn changes_volumes(entry: LogEntry) -> io::Result<bool> {
+    let entry = from_log(entry).map_err(io::Error::other)?;
+    let EntryPayload::Normal(payload) = &entry.payload else { return Ok(false) };
+    let batch = payload.decode().map_err(io::Error::other)?;
+    Ok((0..batch.count())
+        .any(|at| matches!(batch.other(at), Some(Command::Archive(_) | Command::GiveUpVolume(_)))))
 }
 
 /// Bootstraps a single-member group: both databases hold the ledger at `position`, the log starts

@@ -5,7 +5,8 @@ use futures_util::future::try_join_all;
 use super::gateway::{FailedReply, Gateway, Origin};
 use crate::server::ledger::order::{FoundOrders, OrderPosition};
 use crate::server::ledger::{
-    Answer, Command, HoldView, Ledger, Mode, OrderBook, Refusal, SetMode, SetOrderBook,
+    Answer, BucketRef, Command, HoldId, HoldView, Ledger, Mode, OrderBook, Refusal, SetMode,
+    SetOrderBook,
 };
 use crate::server::runtime::Instant;
 use crate::server::shard::{Consistency, Outcome};
@@ -14,6 +15,12 @@ impl Gateway {
     /// Returns whether this node's replica has a tenant's book. A book is never deleted.
     pub(crate) fn has_book(&self, tenant: &str) -> bool {
         self.read_local(self.home_of(OrderBook::of(tenant)), |it| it.has_book(tenant)) == Some(true)
+    }
+
+    /// Returns whether an id belongs to a tenant's book in this node's replica.
+    pub(crate) fn is_order(&self, tenant: &str, HoldId { home, item, bucket, .. }: HoldId) -> bool {
+        let (book, bucket) = (OrderBook::of(tenant), BucketRef { home, item, bucket });
+        self.read_local(self.home_of(book), |it| it.is_bucket_of(book, bucket)) == Some(true)
     }
 
     /// Creates a tenant's book if it is missing. A failure is definite for the caller's own change.

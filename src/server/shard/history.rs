@@ -12,7 +12,7 @@
 
 use super::in_flight::FlightKey;
 use super::request::{Outcome, Reply, Statement};
-use crate::server::ledger::history::HistoryUse;
+use crate::server::ledger::history::{FiledHit, HistoryUse};
 use crate::server::ledger::{Answer, Command, Found, Ledger, Query, Receipt, Refusal};
 use crate::server::raft::{PackedCommand, Replica};
 
@@ -30,6 +30,19 @@ impl Statement {
         match self {
             Statement::Command(command) => use_by(command, ledger),
             Statement::Query { query, .. } => ledger.history().use_by_query(query),
+        }
+    }
+
+    /// Answers a read from the row of its record. Returns `None` for a change.
+    pub(crate) fn read_from(&self, hit: &FiledHit, ledger: &Ledger) -> Option<Outcome> {
+        let history = ledger.history();
+        match self {
+            Statement::Query { query, .. } => Some(Outcome::Found(history.answer(query, hit))),
+            Statement::Command(PackedCommand::Place(_)) => None,
+            Statement::Command(PackedCommand::Other(command)) => {
+                let Command::ReadLine(read) = &**command else { return None };
+                Some(Outcome::Answered(history.answer_line(&read.0, hit)))
+            }
         }
     }
 }

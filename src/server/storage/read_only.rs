@@ -20,7 +20,7 @@ pub const RETIRED_FILE: &str = "retired";
 // Released: its public shape is fixed.
 pub struct ReadOnlyDir {
     path: PathBuf,
-    /// `None` if no node has ever run in the directory.
+    /// `None` if no node has ever run in the directory, or one may be running.
     _lock: Option<File>,
 }
 
@@ -45,6 +45,11 @@ impl ReadOnlyDir {
             }
             Err(TryLockError::Error(error)) => Err(failed(error)),
         }
+    }
+
+    /// Takes no lock, for a reader that copes with a running node.
+    pub(crate) fn unlocked(path: &Path) -> ReadOnlyDir {
+        ReadOnlyDir { path: path.to_path_buf(), _lock: None }
     }
 
     /// Returns the directory.

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::clerk::{Clerk, has, lines_of, says, swap, units};
-use crate::harness::{Answer, SOON, wait_for};
+use crate::backup::is_refused;
+use crate::harness::{Answer, Fleet, Plan, SOON, wait_for};
 use crate::orders::{basket, with};
 
 fn at_last(body: Value) -> Value {
@@ -176,4 +177,20 @@ pub(super) async fn order_without_room_still_comes_back(shop: Clerk<'_>) {
         shop.does(&order, "return", body).await;
     }
     shop.has_sold("mug=0 pen=0").await;
+}
+
+#[tokio::test]
+async fn refusals_advise_an_edit_before_the_payment_and_a_change_after_it() {
+    let fleet = Fleet::start(Plan::new(1, 1).shop()).await;
+    let shop = Clerk::of(&fleet, "default");
+    shop.build_hall(4).await;
+    let order = says(shop.place("7", "hall=2").await, "201");
+    let partial = shop.fails(&order, "confirm", json!({"units": ["a.1"]}), "422").await;
+    assert!(partial["detail"].to_string().contains("edit it"), "{partial}");
+    shop.does(&order, "confirm", json!({})).await;
+    let edit = with(basket("7", &["hall"]), json!({"replaces": order["id"]}));
+    let paid = says(shop.send("POST /v1/orders", "edit", edit).await, "409 not-replaceable");
+    let detail = paid["detail"].to_string();
+    assert!(detail.contains("The order") && detail.contains("/change"), "{detail}");
+    is_refused(&fleet, "order edit 7 --line hall=1", 1, &["order is paid", "order change hld_"]);
 }

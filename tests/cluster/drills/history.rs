@@ -52,8 +52,7 @@ async fn with_two_volumes(nodes: usize, orders: usize) -> Option<OldShop> {
     let mut shop = OldShop::filed(plan(nodes), orders - 1).await?;
     shop.sell(1).await;
     shop.file_after(PAST_RETENTION).await;
-    hand_over(&shop.fleet, 0, 1).await;
-    checkpoint(&shop.fleet, 1).await;
+    shop.checkpoint_on(1).await;
     assert_eq!(shop.volumes(1).len(), 2);
     Some(shop)
 }
@@ -159,10 +158,28 @@ async fn order_whose_last_copy_is_lost_answers_503_until_the_file_is_back() {
     shop.clerk(1).has_sold("mug=3").await;
 }
 
-async fn wait_out_of_memory(shop: &OldShop) {
-    wait_for("the orders have left memory", SOON, async || {
-        let records = shop.records(1).await;
-        if records == 0 { Ok(()) } else { Err(records.to_string()) }
+/// Volume 0 is verified in the first minute of each week of Unix time.
+#[tokio::test]
+async fn idle_node_finds_a_damaged_volume_in_its_weekly_check_and_not_at_its_start() {
+    const WEEK_S: i64 = 7 * 86_400;
+    let Some(mut shop) = Box::pin(OldShop::filed(plan(1), 1)).await else { return };
+    shop.checkpoint_on(1).await;
+    flushed_index(&shop.fleet, 1).await;
+    flip_a_bit(&shop.volumes(1)[0], &mut Dice(seed()));
+    let now = || jiff::Timestamp::now().as_second();
+    let check_at = ((now() + NINE_YEARS * 86_400) / WEEK_S + 2) * WEEK_S;
+    let report =
+        async |fleet: &Fleet| fleet.read(1, "/admin/v1/history").await.body["shards"][0].take();
+
+    shop.clock.restart_at(&mut shop.fleet, check_at - 3_600 - now()).await;
+    shop.wait_whole(1).await;
+    assert_eq!(report(&shop.fleet).await["damages"], 0);
+
+    shop.clock.restart_at(&mut shop.fleet, check_at - 15 - now()).await;
+    wait_for("the volume is reported as lost", 2 * SOON, async || {
+        let shard = report(&shop.fleet).await;
+        let is_found = shard["damages"] == 1 && shard["lost"] == json!([0]);
+        if is_found { Ok(()) } else { Err(shard.to_string()) }
     })
     .await;
 }
@@ -177,7 +194,7 @@ async fn volume_without_room_is_served_from_memory_and_outlasts_a_kill() {
     disk.fill(0);
     shop.sell(4).await;
     shop.pass_days(NINE_YEARS).await;
-    wait_out_of_memory(&shop).await;
+    shop.wait_records(1, 0).await;
     for old in 0..2 {
         Box::pin(trades(&mut shop, 1, old)).await;
         let refused = call("", CHECKPOINT).json(json!({})).on(&mut shop.fleet.caller(1)).await;
@@ -203,7 +220,7 @@ async fn node_with_a_full_disk_gets_its_volumes_when_it_has_room() {
     hand_over(&shop.fleet, 0, 1).await;
     disk.fill(0);
     shop.clerk(1).grant("PUT /admin/v1/limits", json!({"sold_retention_ms": 86_400_000})).await;
-    wait_out_of_memory(&shop).await;
+    shop.wait_records(1, 0).await;
     Box::pin(trades(&mut shop, 2, 0)).await;
     assert_eq!(shop.volumes(3), Vec::<PathBuf>::new());
     disk.free();

@@ -55,7 +55,12 @@ async fn each_replacement_waits_for_the_volumes_so_that_three_lose_none() {
         if old == 1 {
             prints(&shop, "node list", "history of shard 0: node 4").await;
             prints(&shop, "history", "node 4 cannot update its history").await;
-            assert_eq!(shop.fleet.state_of(4).await, "learner");
+            // A learner is shown as joining whenever the leader's report is late.
+            let state = wait_for("the leader's report", SOON, async || {
+                let state = shop.fleet.state_of(4).await;
+                if state == "joining" { Err(state) } else { Ok(state) }
+            });
+            assert_eq!(Box::pin(state).await, "learner");
             fs::remove_file(&obstacle).expect("the file");
         }
         shop.fleet.done(operation).await;

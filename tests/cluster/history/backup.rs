@@ -4,9 +4,9 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{OldShop, PAST_RETENTION, plan};
+use super::{OldShop, PAST_RETENTION, plan, report};
 use crate::backup::{Job, names_in, serve};
 use crate::changes::clerk::says;
 use crate::formats::backup::{SAMPLE_KEY, SAMPLE_PUBLIC_KEY};
@@ -18,7 +18,7 @@ async fn start(nodes: usize) -> Option<OldShop> {
     let plan = plan(nodes).set("checkpoint.interval_ms", 600_000);
     let shop = Box::pin(OldShop::filed(plan, 2)).await?;
     fs::write(shop.fleet.dir().join("key"), format!("AGE-SECRET-KEY-{SAMPLE_KEY}")).expect("a key");
-    shop.exits("shard checkpoint 0", 0);
+    shop.checkpoint_on(1).await;
     Some(shop)
 }
 
@@ -31,10 +31,6 @@ fn damage(file: &Path) {
     let mut bytes = fs::read(file).expect("a volume");
     bytes[20] ^= 1;
     fs::write(file, bytes).expect("written");
-}
-
-fn report(shop: &OldShop, line: &str, code: i32) -> Value {
-    serde_json::from_str(&shop.exits(&format!("{line} --json"), code).stdout).expect("JSON")
 }
 
 /// Runs a command that must end by naming the first volume and a remedy.
@@ -98,10 +94,7 @@ async fn backup_and_recovery_take_each_volume_from_any_good_copy() {
     let Some(mut shop) = start(3).await else { return };
     add_volume(&mut shop).await;
     for node in [2, 1] {
-        if shop.fleet.leader_of_shard(0).await.0 != node {
-            shop.exits(&format!("shard transfer 0 --to {node}"), 0);
-        }
-        shop.exits("shard checkpoint 0", 0);
+        shop.checkpoint_on(node).await;
     }
     add_volume(&mut shop).await;
     let [own, other] = [1, 2].map(|node| shop.volumes(node));
@@ -163,6 +156,7 @@ async fn volume_that_has_left_the_list_since_the_checkpoint_is_not_missed() {
     assert_eq!(shop.volumes(1).len(), 1);
     shop.exits("backup --to backup", 0);
     assert_eq!(report(&shop, "backup verify backup", 0)["volumes"], 1);
+    assert_eq!(report(&shop, "history restore backup --to n1/data", 0)["restored"], 0);
     shop.fleet.kill(1);
     shop.exits("doctor n1/data", 0);
 
@@ -174,4 +168,16 @@ async fn volume_that_has_left_the_list_since_the_checkpoint_is_not_missed() {
     shop.fleet.set_on(1, "node.data_dir", rest.display());
     let (_, output) = shop.fleet.start_refused(1).await;
     assert!(output.contains("history"), "{output}");
+}
+
+#[tokio::test]
+async fn volume_that_is_newer_than_the_checkpoint_comes_back_from_the_log_of_a_running_node() {
+    let Some(mut shop) = start(1).await else { return };
+    shop.exits("backup --to backup", 0);
+    add_volume(&mut shop).await;
+    fs::remove_file(&shop.volumes(1)[1]).expect("removed");
+    let repaired = report(&shop, "history restore backup --to n1/data", 0);
+    assert_eq!(repaired, json!({"volumes": 2, "restored": 1, "missing": 0}));
+    shop.wait_whole(1).await;
+    shop.finds_all(1).await;
 }

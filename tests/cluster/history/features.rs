@@ -27,9 +27,9 @@ async fn carts_bundles_seats_waits_draws_spread_items_and_adjustments_last_nine_
     shop.wait_filed(3).await;
 
     let clerk = shop.clerk(1);
+    Box::pin(orders_have_their_lines_on_every_shard(&shop, spread)).await;
     Box::pin(bundles_come_back_with_their_parts(clerk, bundles)).await;
     Box::pin(scarce_items_keep_their_rules(clerk, scarce)).await;
-    Box::pin(spread_lines_come_back_by_their_ids(clerk, spread)).await;
     assert_eq!(clerk.lines(&seated).await, "hall 1/1, mug 1/1");
     clerk.does(&seated, "return", json!({})).await;
     clerk.has_sold("hall=0 mug=0").await;
@@ -110,24 +110,39 @@ async fn scarce_items_keep_their_rules(clerk: Clerk<'_>, [lamp, ticket]: [Value;
     clerk.has_sold("lamp=0 ticket=0").await;
 }
 
-/// Returns an order whose pass lies at home, and one whose pass lies on the other shard.
+/// Returns an order whose passes lie at home, and one whose passes lie on the other shard.
 async fn sell_spread_item(clerk: Clerk<'_>) -> Vec<Value> {
     let (till, mut orders) = (Till::of(clerk.fleet, clerk.tenant), Vec::new());
     till.define("pass", json!({"total": 40, "buckets": 2})).await;
+    till.define("trip", json!({"total": 9, "includes": units("pass")})).await;
     for buyer in till.buyers_by_bucket("pass").await {
-        let body = json!({"buyer": buyer, "lines": units("mug pass")});
+        let body = json!({"buyer": buyer, "reference": buyer, "lines": units("mug pass trip")});
         orders.push(till.act(&till.achieve("POST /v1/orders", body).await, "confirm").await);
     }
-    till.has_taken("pass", [0, 2]).await;
+    till.has_taken("pass", [0, 4]).await;
     orders
 }
 
-async fn spread_lines_come_back_by_their_ids(clerk: Clerk<'_>, orders: Vec<Value>) {
-    assert_eq!(lines_of(&clerk.does(&orders[0], "return", parcel()).await), "mug 0/0, pass 0/0");
-    says(clerk.act(&orders[1], "return", "whole", parcel()).await, "422 id");
-    let holds = clerk.holds_of(orders[1]["buyer"].as_str().expect("a buyer"), 1).await;
-    for line in holds.iter().filter(|hold| hold["cart"] == orders[1]["id"]) {
-        clerk.does(line, "return", parcel()).await;
+async fn orders_have_their_lines_on_every_shard(shop: &OldShop, orders: Vec<Value>) {
+    let (clerk, records) = (shop.clerk(1), shop.records(1).await);
+    for (order, level) in orders.iter().flat_map(|it| [(it, "local"), (it, "linearizable")]) {
+        let [id, number] = ["id", "reference"].map(|it| order[it].as_str().expect("a text"));
+        let read = async |path: String| {
+            clerk.grant(&format!("GET {path}consistency={level}"), Value::Null).await
+        };
+        let by_id = read(format!("/v1/holds/{id}?")).await;
+        let found = read(format!("/v1/orders?reference={number}&")).await;
+        for shown in [&by_id, &found["orders"][0]] {
+            assert_eq!(each(&shown["lines"], "id"), each(&order["lines"], "id"), "{level}");
+        }
+    }
+    assert_eq!(shop.records(1).await, records, "a read recalls nothing");
+    for order in &orders {
+        clerk.fails(order, "return", json!({}), "409 hold-shipped").await;
+        for _ in 0..2 {
+            let returned = says(clerk.act(order, "return", "whole", parcel()).await, "200");
+            assert_eq!(lines_of(&returned), "mug 0/0, pass 0/0, trip 0/0, +pass 0/0");
+        }
     }
     Till::of(clerk.fleet, clerk.tenant).has_taken("pass", [0, 0]).await;
 }

@@ -1,10 +1,12 @@
 //! Filed orders on real nodes. Damage, full disks and power cuts are in `drills/history.rs`.
 
 mod backup;
+mod deliveries;
 mod features;
 mod operator;
 mod orders;
 mod paid;
+mod upgrade;
 
 use std::path::PathBuf;
 
@@ -14,6 +16,7 @@ use crate::backup::command_in;
 use crate::changes::clerk::Clerk;
 use crate::harness::{Clock, Finished, Fleet, Plan, SOON, finish, wait_for};
 use crate::orders::each;
+use crate::shipments::hand_over;
 
 pub(crate) const NINE_YEARS: i64 = 9 * 365;
 /// The days after which a sale is filed under the default retention, with a margin.
@@ -90,13 +93,18 @@ impl OldShop {
     /// Waits until each running node has only `kept` records in memory, and a whole history.
     pub(crate) async fn wait_filed(&self, kept: u64) {
         for node in self.fleet.running() {
-            Box::pin(wait_for(&format!("node {node} keeps {kept} records"), SOON, async || {
-                let records = self.records(node).await;
-                if records == kept { Ok(()) } else { Err(records.to_string()) }
-            }))
-            .await;
+            self.wait_records(node, kept).await;
             self.wait_whole(node).await;
         }
+    }
+
+    /// Waits until a node has only `kept` records in memory.
+    pub(crate) async fn wait_records(&self, node: usize, kept: u64) {
+        Box::pin(wait_for(&format!("node {node} keeps {kept} records"), SOON, async || {
+            let records = self.records(node).await;
+            if records == kept { Ok(()) } else { Err(records.to_string()) }
+        }))
+        .await;
     }
 
     /// Waits until a node has the file of each listed volume, and has indexed them all.
@@ -108,6 +116,17 @@ impl OldShop {
             let counts: [u64; 3] = ["volumes", "missing", "unindexed"].map(sum);
             let files = self.volumes(node).len() as u64;
             if counts == [files, 0, 0] { Ok(()) } else { Err(format!("{files}: {}", history.text)) }
+        }))
+        .await;
+    }
+
+    /// Makes a checkpoint of shard 0 on a node. Only a leader does that on request.
+    pub(crate) async fn checkpoint_on(&self, node: usize) {
+        Box::pin(wait_for(&format!("a checkpoint on node {node}"), SOON, async || {
+            hand_over(&self.fleet, 0, node).await;
+            let made = self.fleet.order("POST", "/admin/v1/shards/0/checkpoint", &json!({})).await;
+            let still_leads = self.fleet.leader_of_shard(0).await.0 == node;
+            if made.status == 200 && still_leads { Ok(()) } else { Err(made.text) }
         }))
         .await;
     }
@@ -144,6 +163,11 @@ impl OldShop {
         assert_eq!(finished.code, Some(code), "{line}: {}", finished.output());
         finished
     }
+}
+
+/// As [`OldShop::exits`], with `--json`.
+fn report(shop: &OldShop, line: &str, code: i32) -> Value {
+    serde_json::from_str(&shop.exits(&format!("{line} --json"), code).stdout).expect("JSON")
 }
 
 /// Lists a directory, which may be absent, in order.

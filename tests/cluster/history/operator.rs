@@ -28,6 +28,10 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     has(&plan, json!({"limited": only("default/rare"), "unshipped": only("default/cap")}));
     assert!(shop.exits("history", 0).stdout.contains("nothing is filed"));
 
+    shop.exits("cluster limits --history 20d", 0);
+    is_refused(&shop.fleet, shorten, 2, &["forgotten: 8", "--yes"]);
+    assert!(!shop.exits("hold list mug", 0).stderr.contains("leaves out"));
+
     let printed = shop.exits(&format!("{shorten} --history 3660d"), 0).stderr;
     for words in ["being filed: 8", "being forgotten: 0", "limit_per_buyer: default/rare\n"] {
         assert!(printed.contains(words), "{words}: {printed}");
@@ -37,6 +41,10 @@ async fn history_begins_while_the_cluster_sells_and_ends_only_with_consent() {
     shop.finds_all(1).await;
     let mugs = shop.clerk(1).pages("/v1/holds?item=mug&buyer=ann&", "holds", 2).await;
     assert_eq!(each(&json!(mugs), "item"), json!(["mug", "mug", "mug"]));
+    has(&shop.clerk(1).read("/v1/holds?item=mug").await, json!({"omits_old_sales": true}));
+    assert!(shop.exits("hold list mug", 0).stderr.contains("item movements mug --csv"));
+    assert!(shop.exits("item movements cap", 0).stdout.contains("old sales counted as shipped"));
+    assert!(shop.exits("history", 0).stderr.contains("no file was verified now"));
     assert!(shop.exits("order show o0", 0).stdout.contains("mug"));
     assert!(shop.exits("status", 0).stdout.contains("filed orders and other rows: 3"));
     has(&report_of(&shop.fleet, "history", 0)["shards"][0], json!({"filed": 3, "missing": 0}));

@@ -4,9 +4,10 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{OldShop, plan};
+use super::{OldShop, plan, report};
 use crate::backup::serve;
-use crate::changes::clerk::has;
+use crate::changes::clerk::{has, says};
+use crate::homes::Till;
 use crate::sales::{Accountant, read_rows};
 
 const HEADER: &str = "item,buyer,key,quantity,as_order,shipped,checkout_refunded,replaces,\
@@ -18,10 +19,6 @@ const PAID: &str = "mug,ann,o0,1,yes,1,no,,,,\ncap,ann,o0,1,yes,1,no,,,,\n\
                     mug,ann,o2,1,yes,1,no,,,,\ncap,ann,o2,1,yes,1,no,,,,\n\
                     cap,ann,swap,1,yes,0,no,key:o0,1,mug,yes\n";
 const CONTRADICTIONS: &str = "mug,ann,o1,2,yes,0,no,,,,\nmug,ann,o2,1,yes,0,yes,,,,\n";
-
-fn report(shop: &OldShop, line: &str, code: i32) -> Value {
-    serde_json::from_str(&shop.exits(&format!("{line} --json"), code).stdout).expect("JSON")
-}
 
 #[tokio::test]
 async fn file_of_nine_years_sells_nothing_twice_and_the_books_add_up() {
@@ -64,4 +61,52 @@ async fn file_of_nine_years_sells_nothing_twice_and_the_books_add_up() {
     let request = crate::access::call("", "POST /v1/sales:check").json(rows);
     let answer = request.on(&mut shop.fleet.caller(1)).await;
     assert_eq!((answer.status, answer.slug()), (503, "not-serving"), "{}", answer.text);
+}
+
+#[tokio::test]
+async fn old_row_is_recorded_unless_a_filed_order_looks_like_it() {
+    let Some(shop) = Box::pin(OldShop::filed(plan(1), 2)).await else { return };
+    // The nodes' clock is nine years ahead.
+    let then = jiff::Timestamp::now() + jiff::SignedDuration::from_mins(1);
+    let rows = ["eve,lost,lost", "Ann,O0,x", "ann,other,o1"]
+        .map(|it| format!("mug,{it},1,yes,{then:.0}\n"));
+    let header = "item,buyer,key,order_reference,quantity,as_order,checkout_paid_at\n";
+    fs::write(shop.fleet.dir().join("paid.csv"), [header, &rows.concat()].concat())
+        .expect("written");
+    for line in ["backup --to backup", "item pause mug"] {
+        shop.exits(line, 0);
+    }
+    let online = report(&shop, "sales record --from paid.csv", 1);
+    let offline = &report(&shop, "restore backup --closed --sales paid.csv", 4)["sales"];
+    assert_eq!([&online["recorded"], &offline["placed"]], [1, 1], "{online} {offline}");
+    for listed in [&online["refused"], &offline["unfit"]].map(Value::to_string) {
+        assert!(listed.contains("looks like") && listed.contains("but another key"), "{listed}");
+    }
+}
+
+/// The line on the other shard passed for forgotten, so its row was known with any quantity.
+#[tokio::test]
+async fn filed_line_is_compared_on_any_shard() {
+    let mut plan = plan(1);
+    plan.shards = 2;
+    let Some(mut shop) = Box::pin(OldShop::start(plan)).await else { return };
+    let (clerk, till) = (shop.clerk(1), Till::of(&shop.fleet, "default"));
+    till.define("pass", json!({"total": 40, "buckets": 2})).await;
+    let mut file = HEADER.to_owned();
+    for buyer in till.buyers_by_bucket("pass").await {
+        for paid in [1, 2] {
+            let body = json!({"buyer": buyer, "lines": [{"item": "pass", "quantity": 1}]});
+            let placed = Box::pin(clerk.send("POST /v1/orders", &format!("k{paid}"), body)).await;
+            Box::pin(clerk.does(&says(placed, "201"), "confirm", json!({}))).await;
+            file += &format!("pass,{buyer},k{paid},{paid},yes,0,no,,,,\n");
+        }
+    }
+    fs::write(shop.fleet.dir().join("paid.csv"), file).expect("written");
+    shop.file_after(super::NINE_YEARS).await;
+    for line in ["backup --to backup", "item pause pass"] {
+        shop.exits(line, 0);
+    }
+    has(&report(&shop, "sales record --from paid.csv", 1), json!({"known": 2, "recorded": 0}));
+    let restored = report(&shop, "restore backup --closed --sales paid.csv", 4);
+    has(&restored["sales"], json!({"known": 2, "placed": 0}));
 }

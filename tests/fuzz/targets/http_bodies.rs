@@ -197,8 +197,10 @@ fn requests_to_every_operation_are_answered_as_the_document_says() {
     let first = std::sync::Once::new();
     campaign("requests_to_every", |rng| {
         let shop = runtime.block_on(Shop::selling("shirt", 500));
-        // A process builds this page once, whatever the request. The bound is for each request.
-        first.call_once(|| drop(runtime.block_on(shop.get("/docs"))));
+        // A process builds these once, whatever the request. The bound is for each request.
+        first.call_once(|| {
+            drop(["/docs", "/openapi.json"].map(|it| runtime.block_on(shop.get(it))))
+        });
         let mut holds = Vec::new();
         for n in 0..3 {
             let (key, body) = (format!("k{n}"), format!(r#"{{"quantity":2,"buyer":"b{n}"}}"#));

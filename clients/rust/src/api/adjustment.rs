@@ -43,8 +43,9 @@ pub struct ItemAdjustment {
 
 /// A page of an item's adjustments (`GET /v1/items/{item}/adjustments`).
 ///
-/// An adjustment is listed at least as long as its key is remembered. From schema version 4 on,
-/// the newest 1,000 stay until the item is deleted; manual transfers count towards that number.
+/// An adjustment is listed at least as long as its key is remembered, and then until the end of the
+/// history. Without history, from schema version 4 on, the newest 1,000 stay until the item is
+/// deleted; manual transfers count towards that number.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[non_exhaustive]
@@ -55,4 +56,9 @@ pub struct AdjustmentList {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub next_cursor: Option<String>,
+    /// Present if this page may lack adjustments up to this time, because their history has ended
+    /// or was given up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    pub forgotten_until: Option<Timestamp>,
 }

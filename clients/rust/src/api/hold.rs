@@ -42,7 +42,7 @@ pub struct PlaceHold {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ExtendHold {
-    /// Lifetime from now in ms; the item's default when absent.
+    /// Lifetime from now in ms; by default the `ttl_ms` of the rules for orders, or of the item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(
         feature = "openapi",

@@ -28,7 +28,7 @@ pub struct PutItem {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub regions: Option<BTreeMap<String, RegionSpec>>,
-    /// The rules for holds placed from now on.
+    /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     pub hold: Option<HoldRules>,
@@ -75,7 +75,8 @@ fn one() -> u16 {
     1
 }
 
-/// The rules that a hold gets at its placement and keeps.
+/// The rules that a hold gets at its placement and keeps. An order takes them from the tenant's
+/// rules for orders; of an item's rules, only `max_lifetime_ms` limits it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -88,7 +89,8 @@ pub struct HoldRules {
     )]
     pub ttl_ms: Option<u64>,
     /// The longest lifetime that a placement or an extension may ask for, in ms. Defaults to
-    /// 3,600,000, adjusted to lie between `ttl_ms` and `max_lifetime_ms`.
+    /// 3,600,000, adjusted to lie between `ttl_ms` and `max_lifetime_ms`. An item's value does not
+    /// limit orders: set its `max_lifetime_ms` for that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(
         feature = "openapi",
@@ -100,7 +102,8 @@ pub struct HoldRules {
     #[cfg_attr(feature = "openapi", schema(nullable = false, minimum = 0, maximum = 10_000))]
     pub max_extends: Option<u32>,
     /// The longest time from placement to the last deadline, in ms. Defaults to 7,200,000 or
-    /// `max_ttl_ms`, whichever is more.
+    /// `max_ttl_ms`, whichever is more. An item's value also limits every order with that item,
+    /// unless `hold_for_payment_ms` allows more during a payment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(
         feature = "openapi",
@@ -187,7 +190,7 @@ pub struct Item {
     pub default_region: String,
     /// The regions by name.
     pub regions: BTreeMap<String, RegionSpec>,
-    /// The rules for holds placed from now on.
+    /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     pub hold: HoldRules,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
     /// long as it is within the retention: 90 days by default.

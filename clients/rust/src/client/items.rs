@@ -33,7 +33,7 @@ pub struct ItemDefinition {
     /// The regions at creation, by name. Their quotas sum to the total.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub regions: BTreeMap<String, RegionSpec>,
-    /// The rules for holds placed from now on.
+    /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<HoldRules>,
     /// The most units that a buyer may have held and sold at once within a region.
@@ -143,7 +143,7 @@ pub struct ItemInfo {
     pub default_region: String,
     /// The regions by name.
     pub regions: BTreeMap<String, RegionSpec>,
-    /// The rules for holds placed from now on.
+    /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     pub hold: HoldRules,
     /// The most units that a buyer may have held and sold at once within a region.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -59,6 +59,8 @@ pub(super) struct RetryOutcome {
 struct RetryState {
     /// The failure of the last attempt.
     last: String,
+    /// The last temporary problem that a node has reported. It says more than a dead node does.
+    answer: Option<String>,
     problem: Option<Box<Problem>>,
     unanswered: bool,
     /// Whether any node has accepted a connection.
@@ -83,6 +85,9 @@ impl RetryState {
         let RetryState { mut last, problem, unanswered, .. } = self;
         if last.is_empty() {
             last.push_str("the deadline left no time for an attempt");
+        }
+        if let Some(answer) = self.answer.filter(|answer| *answer != last) {
+            last = format!("{answer} (then {last})");
         }
         if let Some(UnknownToken { node, .. }) = self.unknown_token {
             last.push_str(&format!("; {node} does not know the token"));
@@ -254,6 +259,7 @@ impl Client {
                 // paused item uses the backoff instead.
                 let wait_s = problem.retry_after_s.filter(|_| problem.slug != "item-paused");
                 state.last = format!("{node}: {}", problem.reason());
+                state.answer = Some(state.last.clone());
                 state.unanswered |= problem.outcome_unknown();
                 state.problem = Some(problem);
                 return Some(Duration::from_secs(wait_s.unwrap_or(0)).min(pause_max));
@@ -271,6 +277,7 @@ impl Client {
                 let wait = Duration::from_secs(problem.retry_after_s.unwrap_or(0));
                 let is_everywhere = problem.limits_every_node();
                 state.last = format!("{node}: {}", problem.reason());
+                state.answer = Some(state.last.clone());
                 state.problem = Some(problem);
                 let at = now();
                 if at < until && wait < until - at {

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc};
 
 use super::{
-    BackupRun, CHAIN_LOST, DELETION_INTERVAL, LOG_GONE, LeaderWatch, RETRY_PAUSE, other_cluster,
+    BackupRun, CHAIN_LOST, DELETION_INTERVAL, LOG_GONE, LeaderWatch, RETRY_PAUSE, SharedWriter,
+    on_thread, other_cluster,
 };
 use crate::api::Timestamp;
 use crate::cli::CliError;
@@ -45,7 +46,7 @@ const UPLOAD_PAUSE_MAX: Duration = Duration::from_secs(30);
 struct BucketJob {
     run: BackupRun,
     store: BackupStore,
-    writer: Arc<Mutex<BackupWriter>>,
+    writer: SharedWriter,
     /// The files that are cut and not yet stored.
     waiting: Cell<usize>,
     /// Set when the bucket has lost a file, until the first half has seen that.
@@ -204,6 +205,8 @@ impl BucketJob {
                     run.bar.finish_and_clear();
                     run.announce(cluster_id, &file);
                     run.report(cluster_id.unwrap_or_default(), &file.end).await?;
+                    run.bar.reset();
+                    run.bar.set_message("checking the base that replaces older files");
                     return self.prune().await;
                 }
                 is_whole = self.persist(BackupWriter::check_chain).await?;
@@ -275,11 +278,4 @@ async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> 
         done = work => Some(done),
         () = sleep(limit) => None,
     }
-}
-
-/// Runs blocking work. The process does not wait for it at its exit.
-async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let (done, result) = oneshot::channel();
-    std::thread::spawn(move || done.send(work()).is_ok());
-    result.await.expect("the work never panics")
 }

@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::api::Timestamp;
+use crate::api::{AdjustmentList, LIST_LIMIT_MAX, Timestamp};
 use crate::cli::CliError;
 use crate::cli::item::concurrency;
 use crate::cli::item::includes::unchanged_parts;
@@ -11,10 +11,11 @@ use crate::cli::item::outline::{find_item, parts_of};
 use crate::cli::item::sheet::delivery::DeliveryRow;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::progress;
-use crate::client::{CallError, Client};
+use crate::cli::request::{fetch_as, find_as, item_path};
+use crate::client::{CallError, Client, path_segment};
 
-/// The adjustments of an item that outlive their keys.
-const HISTORY_MAX: usize = 1_000;
+/// The adjustments of an item that outlive their keys even without history.
+const KEPT_MIN: usize = 1_000;
 
 /// The trace of a note in one item's adjustments.
 #[derive(Default)]
@@ -30,6 +31,8 @@ struct DeliveryTrace {
     at: Option<Timestamp>,
     /// Adjustments up to this time may be forgotten.
     horizon: Option<Timestamp>,
+    /// Whether the history has forgotten any, and not only the limit of [`KEPT_MIN`].
+    has_gap: bool,
 }
 
 impl DeliveryTrace {
@@ -42,6 +45,7 @@ impl DeliveryTrace {
 /// The rows of a note, each with its trace.
 pub(super) struct DeliveryHistory<'a> {
     reason: &'a str,
+    date: Option<Timestamp>,
     rows: Vec<(&'a DeliveryRow, DeliveryTrace)>,
 }
 
@@ -50,12 +54,17 @@ impl<'a> DeliveryHistory<'a> {
         client: &Client,
         rows: &'a [DeliveryRow],
         reason: &'a str,
+        date: Option<Timestamp>,
     ) -> Result<DeliveryHistory<'a>, CallError> {
         let bar = progress::bar(rows.len() as u64, "items");
         let reads = stream::iter(rows).map(|row| Box::pin(trace_of(client, &row.item, reason)));
         let reads = reads.buffered(concurrency(client).await).inspect(|_| bar.inc(1));
-        let traces: Vec<_> = reads.try_collect().await?;
-        Ok(DeliveryHistory { reason, rows: rows.iter().zip(traces).collect() })
+        let mut traces: Vec<DeliveryTrace> = reads.try_collect().await?;
+        for trace in &mut traces {
+            // No note is received before its date.
+            trace.horizon = trace.horizon.filter(|horizon| date <= Some(*horizon));
+        }
+        Ok(DeliveryHistory { reason, date, rows: rows.iter().zip(traces).collect() })
     }
 
     /// Returns the time at which the first item got the number, if any has.
@@ -63,22 +72,44 @@ impl<'a> DeliveryHistory<'a> {
         self.rows.iter().filter_map(|(_, trace)| trace.at).min()
     }
 
+    /// Returns the time up to which the note may have been received without leaving any trace.
+    fn untraceable_until(&self) -> Option<Timestamp> {
+        let until = self.rows.iter().map(|(_, trace)| trace.horizon).min()?;
+        until.filter(|_| self.received_at().is_none())
+    }
+
+    /// Refuses a note that may be forgotten. Without a date, the limit of [`KEPT_MIN`] causes only
+    /// a remark, because scripts rely on that.
+    fn check_traceable(&self) -> Result<(), CliError> {
+        let Some(until) = self.untraceable_until() else { return Ok(()) };
+        let next = if self.date.is_some() {
+            "If your own records show that it was never received, give today as its --date"
+        } else if self.rows.iter().any(|(_, trace)| trace.has_gap) {
+            "Add --date with the note's date"
+        } else {
+            return Ok(());
+        };
+        Err(CliError::Broken(format!(
+            "nothing was received: adjustments of these items up to {until} may be forgotten, and \
+             this note may have been among them. {next}"
+        )))
+    }
+
     /// Names the bundles, and the items that may have forgotten the note.
     pub(super) fn notes(&self) -> Vec<String> {
         let at = self.received_at();
         let of_row = |(DeliveryRow { number, item, .. }, trace): &(&DeliveryRow, DeliveryTrace)| {
             let forgotten = trace.may_have_forgotten(at).then(|| {
-                format!(
-                    "{item:?} has had 1,000 adjustments since, and is assumed to have its units"
-                )
+                format!("{item:?} has forgotten that time, and is assumed to have its units")
             });
             Some(format!("row {number}: {}", forgotten.or(unchanged_parts(item, &trace.parts))?))
         };
         let mut notes = Vec::from_iter(self.rows.iter().filter_map(of_row));
-        if at.is_none() && self.rows.iter().all(|(_, trace)| trace.horizon.is_some()) {
+        if self.untraceable_until().is_some() {
             notes.push(
-                "the number is not among the last 1,000 adjustments of any item, and older ones \
-                 are forgotten. If the note is older, check that it is not received twice"
+                "the number is not among the remembered adjustments of any item, and older ones \
+                 are forgotten. If the note is older, check that it is not received twice. With \
+                 --date, the command refuses such a note"
                     .to_owned(),
             );
         }
@@ -98,7 +129,9 @@ impl<'a> DeliveryHistory<'a> {
     /// # Errors
     ///
     /// An item does not exist, or differs from its row in a way that `completes` does not allow.
+    /// Or the whole note may have been received and forgotten.
     pub(super) fn missing(&self, completes: bool) -> Result<Vec<(usize, DeliveryRow)>, CliError> {
+        self.check_traceable()?;
         let (at, mut missing, mut mistakes) = (self.received_at(), Vec::new(), String::new());
         let mut advice = Vec::new();
         for (DeliveryRow { number, item, units }, trace) in &self.rows {
@@ -115,7 +148,7 @@ impl<'a> DeliveryHistory<'a> {
                 missing.push((trace.bookings, row));
                 continue;
             } else if trace.horizon.is_some() {
-                let doubt = "in its last 1,000 adjustments, and older ones are forgotten";
+                let doubt = "in its remembered adjustments, and older ones are forgotten";
                 (format!("{got}, {doubt}"), self.correction(item, rest, trace))
             } else if rest < 0 {
                 (got, self.correction(item, rest, trace))
@@ -160,17 +193,31 @@ async fn trace_of(client: &Client, item: &str, reason: &str) -> Result<DeliveryT
         return Ok(DeliveryTrace::default());
     };
     let mut trace = DeliveryTrace { exists: true, parts: parts_of(found), ..Default::default() };
-    let mut history = client.list_adjustments(item);
-    for _ in 0..HISTORY_MAX {
-        let Some(earlier) = history.next().await? else {
-            return Ok(DeliveryTrace { horizon: None, ..trace });
-        };
-        trace.horizon = Some(earlier.at);
-        if earlier.reason.eq_ignore_ascii_case(reason) {
-            trace.bookings += 1;
-            trace.units = trace.units.saturating_add(earlier.delta.unwrap_or_default());
-            trace.at = Some(earlier.at);
+    let (mut cursor, mut listed, mut oldest) = (Some(String::new()), 0, None);
+    while let Some(query) = cursor {
+        let path = item_path(item, &format!("/adjustments?limit={LIST_LIMIT_MAX}{query}"));
+        let page: AdjustmentList = fetch_as(client, &path).await?;
+        listed += page.adjustments.len();
+        for earlier in page.adjustments {
+            oldest = Some(earlier.at);
+            if earlier.reason.eq_ignore_ascii_case(reason) {
+                trace.bookings += 1;
+                trace.units = trace.units.saturating_add(earlier.delta.unwrap_or_default());
+                trace.at = Some(earlier.at);
+            }
         }
+        trace.horizon = trace.horizon.max(page.forgotten_until);
+        cursor = page.next_cursor.map(|next| format!("&cursor={}", path_segment(&next)));
+    }
+    trace.has_gap = trace.horizon.is_some();
+    if !trace.has_gap && listed >= KEPT_MIN && !has_first_adjustment(client, item).await? {
+        trace.horizon = oldest;
     }
     Ok(trace)
+}
+
+/// An item numbers its adjustments from 0, and forgets the oldest first.
+async fn has_first_adjustment(client: &Client, item: &str) -> Result<bool, CallError> {
+    let page = find_as::<AdjustmentList>(client, &item_path(item, "/adjustments?cursor=1")).await?;
+    Ok(page.is_some_and(|page| !page.adjustments.is_empty()))
 }

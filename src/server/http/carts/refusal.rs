@@ -1,5 +1,6 @@
 //! Turns the refusal of a cart, or of one of its lines, into a problem.
 
+use crate::server::http::holds::replacements::not_editable;
 use crate::server::http::holds::shortage::{self, StockOutlook};
 use crate::server::http::problem::refusals::without_retry_advice;
 use crate::server::http::problem::{HttpError, Origin};
@@ -20,6 +21,11 @@ pub(super) async fn of_cart(
     if refusal == Refusal::Gathering && order.cart.options.predecessor().is_none() {
         // An earlier attempt, with the lines in another sequence, may yet complete the order.
         return HttpError::unknown();
+    } else if let Refusal::NotReplaceable { hold, obstacle } = refusal
+        && order.is_order()
+        && order.cart.options.replaces.is_some()
+    {
+        return not_editable(hold, obstacle).with_origin(origin);
     }
     let (failure, outlook) = of_hold(state, &order.cart, refusal, origin, deadline).await;
     reviewed(state, order, failure, (&order.cart, outlook), deadline).await

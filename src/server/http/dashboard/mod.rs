@@ -1,10 +1,9 @@
 //! The dashboard: one HTML page whose script reads the ordinary API.
 
-use std::sync::LazyLock;
-
 use axum::http::header::{self, HeaderMap, HeaderValue};
 
-use super::html::{HtmlPage, sha256};
+use super::asset::{Asset, OnDemand};
+use super::html::{self, sha256};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::pages;
 use super::request::HttpCall;
@@ -35,7 +34,7 @@ const MODULES: [&str; 18] = [
     include_str!("main.js"),
 ];
 
-static PAGE: LazyLock<HtmlPage> = LazyLock::new(|| {
+static PAGE: OnDemand<Asset> = OnDemand::new(|| {
     let style = join(&[include_str!("style.css")]);
     let directives = format!(
         "connect-src 'self'; style-src 'sha256-{}'; require-trusted-types-for 'script'; \
@@ -44,7 +43,7 @@ static PAGE: LazyLock<HtmlPage> = LazyLock::new(|| {
     );
     let template =
         include_str!("index.html").replace("<!-- style -->", &format!("<style>{style}</style>"));
-    HtmlPage::new(&template, &join(&MODULES), &directives)
+    html::page(&template, &join(&MODULES), &directives)
 });
 
 /// Joins files with LF line ends, which is the form that browsers hash.
@@ -56,11 +55,14 @@ fn join(files: &[&str]) -> String {
 /// `GET /`: the dashboard for browsers, and the index of the API for programs.
 pub(crate) async fn root(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut response = if wants_html(&call.parts.headers) {
-        PAGE.respond(call)
+        PAGE.get().await?.respond(call)
     } else {
         pages::root(state, call).await?
     };
-    response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
+    let headers = response.headers_mut();
+    if let Some(coding) = headers.insert(header::VARY, HeaderValue::from_static("Accept")) {
+        headers.append(header::VARY, coding);
+    }
     Ok(response)
 }
 

@@ -83,7 +83,7 @@ pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Ve
             format!("{} belongs to no cluster yet", health::node_label(status)),
             format!("the node has no data and cannot serve requests: {} is empty", status.data_dir),
             "holdfast cluster init --shop --nodes URL,URL,URL; or, if the node is a wiped member: \
-             holdfast node replace ID on another node",
+             holdfast node replace ID, on another node",
         ));
     }
     found.extend(disk_alerts(status));

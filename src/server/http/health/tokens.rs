@@ -75,7 +75,7 @@ impl TokenHealth {
             Self::Suspended => [
                 "tokens are suspended since a restore or a recovery",
                 "every call with such a token gets 401, so its service cannot work",
-                "holdfast token revoke ID for each that is not wanted, then: holdfast reopen \
+                "holdfast token revoke ID, for each that is not wanted, then: holdfast reopen \
                  --tokens. For a single one: holdfast token resume ID",
             ],
         })

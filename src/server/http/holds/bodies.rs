@@ -327,6 +327,11 @@ pub(crate) struct HoldPage {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub next_cursor: Option<String>,
+    /// Present if an item's list leaves out sales that are past their retention. Filed ones are
+    /// listed for a `buyer`. The item's movements name the buyers, as far back as events are kept.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    pub omits_old_sales: bool,
 }
 
 /// The receipt of a placing key (`GET /v1/receipts/{key}`).

@@ -335,36 +335,36 @@ pub(crate) async fn transition(
 }
 
 pub(crate) fn extend_doc() -> RouteDoc {
-    transition_doc::<api::ExtendHold>("Extends a hold within its budget")
+    transition_doc::<api::ExtendHold>("Extends an unpaid order or hold")
         .or(&ENDED)
         .or(&[ProblemKind::ExtendBudgetSpent])
         .or(&[HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
 }
 
 pub(crate) fn confirm_doc() -> RouteDoc {
-    transition_doc::<ConfirmRequest>("Confirms a hold, and sells its units")
+    transition_doc::<ConfirmRequest>("Checks out: confirms a paid order or hold")
         .or(&[UNITS_TAKEN, NOT_ADMITTED, HOLD_WAITING, HOLD_GATHERING, PART_OF_CART])
         .or(&ENDED)
         .or(&NO_STOCK)
 }
 
 pub(crate) fn release_doc() -> RouteDoc {
-    transition_doc::<ReleaseRequest>("Releases a hold's units")
+    transition_doc::<ReleaseRequest>("Releases an unpaid order or hold")
         .or(&[PART_OF_CART])
         .or(&[ProblemKind::HoldConfirmed, ProblemKind::HoldReleased])
 }
 
 pub(crate) fn return_doc() -> RouteDoc {
-    transition_doc::<ReturnRequest>("Cancels sold units, or takes a parcel back")
+    transition_doc::<ReturnRequest>("Returns an order, a line or a hold")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
         .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART])
 }
 
 pub(crate) fn ship_doc() -> RouteDoc {
-    RouteDoc::change("holds", "Ships a parcel: records that sold units have left")
+    RouteDoc::change("holds", "Ships an order, a line or a hold")
         .body::<ShipRequest>(Required::False)
-        .returns::<HoldBody>(200, "The hold's current state.")
+        .returns::<HoldBody>(200, "The order, line or hold as it is now.")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
         .or(&[HOLD_WAITING])
@@ -374,7 +374,7 @@ fn transition_doc<B: ToSchema>(summary: &'static str) -> RouteDoc {
     RouteDoc::change("holds", summary)
         .keyed()
         .body::<B>(Required::False)
-        .returns::<HoldBody>(200, "The hold's current state.")
+        .returns::<HoldBody>(200, "The order, line or hold as it is now.")
 }
 
 pub(super) fn respond(
@@ -429,7 +429,7 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
-    RouteDoc::lookup::<HoldBody>("holds", "Reads a hold, even after it has ended")
+    RouteDoc::lookup::<HoldBody>("holds", "Reads an order, a line or a hold")
 }
 
 /// The query parameters of `GET /v1/holds`.
@@ -467,7 +467,7 @@ pub(crate) fn list_doc() -> RouteDoc {
     let unshipped = "Lists only the sales with units to send, of `item` or of all items. Follow \
                      `next_cursor` until it is absent, also after an empty page.";
     let item = "The item. Required without `buyer` or `unshipped`, and with `unit`. Without \
-                `buyer`, the list has no filed sales.";
+                `buyer`, the list has no filed sales, and `omits_old_sales` says so.";
     RouteDoc::read("holds", "Lists an item's holds, a buyer's, or the unshipped sales")
         .with(query("item", unicode_name(), item))
         .with(query("buyer", unicode_name(), buyer))
@@ -501,6 +501,9 @@ async fn page(
         return seats::holder(state, call, parameters, &name, is_wanted).await;
     }
     let shards = spread::find_shards(state, call, &name, consistency).await?;
+    let omits_old_sales = buyer.is_none()
+        && matches!(wanted, None | Some(HoldState::Sold | HoldState::Returned))
+        && state.gateway.has_old_sales(&shards, name.borrowed());
     let query = Query::Holds { name, buyer, state: wanted, after, limit };
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
@@ -518,7 +521,7 @@ async fn page(
     any_more |= response::truncate_page(&mut all, limit).is_some();
     let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
     let holds = all.into_iter().map(|hold| HoldBody::new(hold, call.positions())).collect();
-    let page = HoldPage { holds, next_cursor };
+    let page = HoldPage { holds, next_cursor, omits_old_sales };
     if shards.len() > 1 {
         last_origin = Origin::default();
     }

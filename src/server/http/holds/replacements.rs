@@ -106,7 +106,22 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
              `region`"
         }
     };
-    let detail = format!("The hold {hold} {why}. Nothing was changed.");
+    problem(hold, obstacle, format!("The hold {hold} {why}. Nothing was changed."))
+}
+
+/// As [`not_replaceable`], for the edit of an order.
+pub(crate) fn not_editable(order: HoldId, obstacle: ReplaceObstacle) -> HttpError {
+    let why = if obstacle == ReplaceObstacle::Sold {
+        "is paid, so it cannot be edited. To add or return units, POST to its …/change"
+    } else if obstacle == ReplaceObstacle::Ended {
+        "was released, returned or edited before. Edit its successor, or place a new order"
+    } else {
+        return not_replaceable(order, obstacle);
+    };
+    problem(order, obstacle, format!("The order {order} {why}. Nothing was changed."))
+}
+
+fn problem(hold: HoldId, obstacle: ReplaceObstacle, detail: String) -> HttpError {
     let (reason, replaces) = (Some(obstacle.word().to_owned()), Some(hold.to_string()));
     ProblemBody { reason, replaces, ..ProblemBody::new(NOT_REPLACEABLE, detail) }.into()
 }

@@ -113,7 +113,7 @@ pub(super) async fn list(
     };
     let holds = found.holds.into_iter().map(|hold| HoldBody::new(hold, call.positions()));
     let next_cursor = found.next.map(|point| SearchCursor { meaning, point }.text());
-    response::ok(&HoldPage { holds: holds.collect(), next_cursor })
+    response::ok(&HoldPage { holds: holds.collect(), next_cursor, omits_old_sales: false })
 }
 
 /// Returns the reading of the parameter `item` that names an item.

@@ -17,6 +17,7 @@ use crate::server::shard::{Consistency, Outcome, Reply};
 /// The part of an operation that is needed after the ledger's reply.
 #[derive(Debug)]
 pub(crate) enum Subject {
+    ConfirmUnits(Confirm),
     Extend(Extend),
     Reacquire(Confirm),
     Return(Return),
@@ -36,6 +37,8 @@ impl Subject {
                 (true, Some(_)) => ShipReach::Parts,
                 (true, None) => ShipReach::Whole,
             })
+        } else if let Command::Confirm(confirm @ Confirm { units: Some(_), .. }) = command {
+            Subject::ConfirmUnits(confirm.clone())
         } else {
             Subject::Reacquire(command.reacquisition()?.clone())
         }))
@@ -125,6 +128,13 @@ pub(crate) async fn conclude(
             && let Some(exact) = extension_rule(state, extend, origin)
         {
             *rule = exact;
+        } else if let Answer::Refused(Refusal::Invalid { field, rule }) = answer
+            && field == "units"
+            && let Some(Subject::ConfirmUnits(confirm)) = subject
+            && state.gateway.is_order(&confirm.tenant, confirm.hold)
+        {
+            *rule =
+                "must be left out for an order, which is sold whole: edit it to sell less".into();
         }
     }
     if let (HoldAction::Change, Outcome::Answered(Answer::Hold { hold, .. })) =

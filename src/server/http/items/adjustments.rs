@@ -43,6 +43,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let read = read.map_err(|reply| HttpError::from(reply).for_read())?;
     let mut views = read.ok_or_else(|| origin.not_found("item"))?;
     let mut list = AdjustmentList::default();
+    let forgotten = state.gateway.adjustments_forgotten_until(&item, (before, wanted), &views);
+    list.forgotten_until = forgotten.map(response::time);
     list.next_cursor =
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
     list.adjustments = views.into_iter().map(adjustment).collect();

@@ -33,7 +33,7 @@ pub(crate) struct ItemRequest {
     buckets: Option<u16>,
     /// Regions by name at creation; their quotas sum to the total.
     regions: Option<BTreeMap<String, RegionSpec>>,
-    /// The rules for holds placed from now on.
+    /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     #[schema(nullable = false)]
     hold: Option<HoldRules>,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
@@ -94,7 +94,7 @@ pub(crate) struct ItemBody {
     default_region: String,
     /// The regions by name.
     regions: BTreeMap<String, RegionSpec>,
-    /// The rules for holds placed from now on.
+    /// The rules for holds placed from now on. Of these, only `max_lifetime_ms` limits an order.
     hold: HoldRules,
     /// How many units a buyer may have held and sold at once within a region. A sale counts for as
     /// long as it is within the retention: 90 days by default.

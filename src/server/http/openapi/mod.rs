@@ -1,7 +1,7 @@
 //! `/openapi.json`, generated from the route table and the types of the bodies.
 //!
-//! The description of each [`Route`] stands beside its handler. A test keeps
-//! `docs/openapi.json` equal to the generated document.
+//! The parameters and bodies of each [`Route`] are described beside its handler, and its prose is
+//! in `operations.md`. A test keeps `docs/openapi.json` equal to the generated document.
 
 mod access;
 mod examples;
@@ -13,8 +13,6 @@ mod tags;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use axum::http::StatusCode;
-use axum::http::header::{self, HeaderValue};
 use utoipa::openapi::path::{Operation, OperationBuilder, Parameter, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::schema::{AnyOfBuilder, Object, Schema, Type};
@@ -25,11 +23,12 @@ use utoipa::openapi::{
 
 use self::examples::CallExample;
 use self::parameter::{id, integer, key, parameter, text, unicode_name};
-use self::route_doc::RouteDoc;
+use self::route_doc::{NOT_MODIFIED, RouteDoc};
 pub(super) use self::schemas::nullable;
+use super::asset::{Asset, OnDemand};
 use super::problem::advice;
 use super::request::HttpCall;
-use super::response::{self, HandlerResult};
+use super::response::HandlerResult;
 use super::route::Route;
 use super::state::HttpState;
 use crate::api;
@@ -39,19 +38,19 @@ pub(super) fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> 
     Schema::AnyOf(AnyOfBuilder::new().item(one).item(other).build()).into()
 }
 
+static DOCUMENT: OnDemand<Asset> =
+    OnDemand::new(|| Asset::new("application/json", document_json()));
+
 /// `GET /openapi.json`
 pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let mut response = response::text(StatusCode::OK, document_json());
-    let kind = HeaderValue::from_static("application/json");
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
-    Ok(response)
+    Ok(DOCUMENT.get().await?.respond(call))
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
     let mut doc = RouteDoc::new("node", "Reads the API description");
     doc.successes.push((200, "This document.", Some(Object::with_type(Type::Object).into())));
-    doc
+    doc.returns_text(304, NOT_MODIFIED)
 }
 
 /// Returns the document as JSON, as it is served and checked in: indented, with a line end.
@@ -101,6 +100,16 @@ fn servers() -> [Server; 2] {
 
 const INTRODUCTION: &str = include_str!("introduction.md");
 
+/// Returns a route's section of `operations.md`, followed by its advice for a timeout.
+fn description(route: Route) -> Option<String> {
+    let mut sections = include_str!("operations.md").split("\n## ");
+    let text = sections.find_map(|it| it.strip_prefix(route.word())?.strip_prefix('\n'))?.trim();
+    Some(match advice::action_of(route).map(advice::advice) {
+        Some((_, advice)) => format!("{text}\n\nAfter `504 outcome-unknown`: {advice}"),
+        None => text.to_owned(),
+    })
+}
+
 fn method(route: Route) -> HttpMethod {
     match route.method() {
         "PUT" => HttpMethod::Put,
@@ -131,13 +140,12 @@ impl SchemaRegistry {
             assert!(self.schemas.get(&name).is_none_or(|it| *it == schema), "two types are {name}");
             self.schemas.insert(name, schema);
         }
-        let advice = advice::action_of(route).map(|action| advice::advice(action).1);
         let example = CallExample::of(route);
         let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()
             .operation_id(Some(route.word()))
             .summary(Some(doc.summary))
-            .description(advice.map(|advice| format!("After `504 outcome-unknown`: {advice}")))
+            .description(description(route))
             .securities(Some(access::requirements(route)))
             .tag(doc.tag);
         for name in route.path().split('/').filter_map(|s| s.strip_prefix('{')?.strip_suffix('}')) {
@@ -196,7 +204,7 @@ impl SchemaRegistry {
 
 fn path_parameter(name: &str, is_v1: bool) -> Parameter {
     let (schema, description) = match name {
-        "id" if is_v1 => (text(), "The id of a hold or an order, as returned by the server."),
+        "id" if is_v1 => (text(), "The id of an order, of one of its lines or of a single hold."),
         "id" => (text(), "The number of a node or an operation."),
         "item" => (unicode_name(), "The item's name."),
         "section" => (unicode_name(), "The section's name: up to 32 bytes, without a dot."),

@@ -7,7 +7,8 @@ export function showReference(content, order) {
     content,
     operationsSorter: (a, b) => rank(a) - rank(b),
     defaultHttpClient: { targetKey: "shell", clientKey: "curl" },
-    documentDownloadType: "json",
+    // This copy has other tags than /openapi.json, to which the introduction links.
+    documentDownloadType: "none",
     maxVisibleRequestBodyProperties: 100,
     agent: { disabled: true },
     mcp: { disabled: true },

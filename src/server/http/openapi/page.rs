@@ -3,32 +3,35 @@
 //! The page contains the renderer and the document. Its policy forbids every request, even to the
 //! node, so it needs no token and cannot change any stock.
 
-use std::sync::LazyLock;
-
 use serde_json::json;
 
 use super::route_doc::{NOT_MODIFIED, RouteDoc};
-use super::{document, examples};
+use super::{document, examples, tags};
 use crate::api::ProblemKind;
-use crate::server::http::html::HtmlPage;
+use crate::server::http::asset::{Asset, OnDemand};
+use crate::server::http::html;
 use crate::server::http::problem::HttpError;
 use crate::server::http::request::HttpCall;
 use crate::server::http::response::HandlerResult;
+use crate::server::http::route::Route;
 use crate::server::http::state::HttpState;
 
 /// Keeps Scalar's validator from probing for `eval`, which would violate the policy.
 const PRELUDE: &str = "globalThis.__zod_globalConfig = { jitless: true };";
 
 /// `None` in a build with debug assertions, which embeds no renderer, without Cargo's sources.
-static PAGE: LazyLock<Option<HtmlPage>> = LazyLock::new(|| {
+static PAGE: OnDemand<Option<Asset>> = OnDemand::new(|| {
     let renderer = String::from_utf8(scalar_api_reference::get_asset("scalar.js")?).ok()?;
     // The node does not serve the source map.
     let renderer = renderer.trim_end_matches("//# sourceMappingURL=standalone.js.map");
-    let (content, order) = (json!(document()), json!(examples::operations()));
+    let mut content = json!(document());
+    tags::regroup(&mut content);
+    let verbs = tags::FIVE_VERBS.map(Route::word);
+    let order = json!([&verbs[..], &examples::operations()].concat());
     let start = include_str!("page.js");
     let script = format!("{PRELUDE}\n{renderer}\n{start}\nshowReference({content}, {order});");
     // Scalar writes its styles at run time, so they have no fixed hash.
-    Some(HtmlPage::new(include_str!("page.html"), &script, "style-src 'unsafe-inline'"))
+    Some(html::page(include_str!("page.html"), &script, "style-src 'unsafe-inline'"))
 });
 
 /// `GET /docs`
@@ -36,7 +39,8 @@ pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     let detail = "This debug build reads the page's renderer from Cargo's sources, which are \
                   missing. Use a release build, or read /openapi.json.";
-    let page = PAGE.as_ref().ok_or_else(|| HttpError::new(ProblemKind::NotFound, detail))?;
+    let page =
+        PAGE.get().await?.as_ref().ok_or_else(|| HttpError::new(ProblemKind::NotFound, detail))?;
     Ok(page.respond(call))
 }
 

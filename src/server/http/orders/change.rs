@@ -28,7 +28,7 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
-    RouteDoc::change("orders", "Changes a paid order: returns units and adds lines, all or none")
+    RouteDoc::change("orders", "Changes a paid order")
         .keyed()
         .body::<OrderChangeRequest>(Required::True)
         .returns::<HoldBody>(200, "The order as it is now. It keeps its id.")

@@ -41,7 +41,7 @@ pub(crate) fn place_doc() -> RouteDoc {
     RouteDoc::change("orders", "Places, edits or exchanges an order")
         .keyed()
         .body::<OrderRequest>(Required::True)
-        .returns::<HoldBody>(201, "Placed or renewed. The routes of holds act on the order.")
+        .returns::<HoldBody>(201, "Placed or renewed. The other calls take its `id`.")
         .returns::<HoldBody>(200, "A replay: the order that this key placed for this buyer.")
         .or(&[ProblemKind::NotFound, ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])
         .or(&[UNITS_TAKEN, NOT_ADJACENT, NOT_ADMITTED])

@@ -154,7 +154,7 @@ impl HttpCall {
     }
 
     /// Returns the elements of a comma-separated header.
-    fn list(&self, name: &HeaderName) -> impl Iterator<Item = &[u8]> {
+    pub(super) fn list(&self, name: &HeaderName) -> impl Iterator<Item = &[u8]> {
         self.values(name).flat_map(|value| value.split(|b| *b == b',')).map(<[u8]>::trim_ascii)
     }
 

@@ -46,7 +46,7 @@ pub(super) async fn holder(
     let hold = read_at_home(state, call, name, consistency, read).await?;
     let show = |hold| HoldBody::new(hold, call.positions());
     let holds = hold.map(|hold| *hold).filter(is_wanted).map(show).into_iter().collect();
-    Ok((HoldPage { holds, next_cursor: None }, Origin::default()))
+    Ok((HoldPage { holds, next_cursor: None, omits_old_sales: false }, Origin::default()))
 }
 
 /// Refuses a change of stock or layout if this node knows that the item is distinct. The ledger has

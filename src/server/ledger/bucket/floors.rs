@@ -1,23 +1,40 @@
 //! The floors of a bucket's sequences, which keep the ids of forgotten records from coming again.
 //!
 //! A slot whose newest record is forgotten stores its next sequence. From schema version 8 on, all
-//! empty slots share one floor, so that a forgotten sale leaves nothing behind. A book keeps its
-//! floors apart: after a restore, they prove that only the lost log can have given out an id.
+//! empty slots share one floor, so that a forgotten sale leaves nothing behind.
+//!
+//! After a restore, a slot's own floor proves that only the lost log can have given out an id. The
+//! shared floor would rise past that id. So a book never shares, and no bucket does for a while.
 
 use super::Bucket;
 use super::pages::{FLOORS_PER_PAGE, floor_hash};
+use crate::server::ledger::Ledger;
 use crate::server::ledger::context::LedgerContext;
 use crate::server::ledger::page::{PageId, PageKind};
 
 /// The number under which the floor of the empty slots is stored. No slot has it.
 pub(in crate::server::ledger) const EMPTY_SLOTS: u16 = u16::MAX;
 
+/// The time after a restore in which every slot keeps its own floor, in ms. Payment callbacks are
+/// repeated for days, and the floors of 30 days take little memory. Part of the rules of version 8.
+const OWN_FLOORS_MS: u64 = 30 * 86_400_000;
+
+impl Ledger {
+    #[inline]
+    pub(in crate::server::ledger) fn shares_floors(&self) -> bool {
+        self.has_v8_rules()
+            && self
+                .recovered_at()
+                .is_none_or(|at| at.0.saturating_add(OWN_FLOORS_MS) <= self.now().0)
+    }
+}
+
 impl Bucket {
     /// Keeps the sequence of a record that was just removed, and frees its slot if that is empty.
     pub(super) fn retire_sequence(&mut self, slot: u16, gone: u64, context: &mut LedgerContext) {
         let mut next = self.holds.slots.next_sequence(slot);
         self.holds.slots.free_if_empty(slot);
-        if self.slot(slot).is_some() || !context.has_v8_rules || self.keeps_every_key() {
+        if self.slot(slot).is_some() || !context.shares_floors || self.keeps_every_key() {
             if next == gone.saturating_add(1) {
                 self.set_floor(slot, Some(next), context);
             }

@@ -9,6 +9,7 @@
 //! | a paid order, or its line on the only shard | the end of its sale | they go together |
 //! | a sale that is still on a shelf, or has just changed | the same | it keeps no other |
 //! | with history, any sale | the same | it is filed |
+//! | in the grace period (`capacity.rs`), any sale | the same | history may yet begin |
 //!
 //! A retained record belongs to no hour, so it delays no other. It does not count against its
 //! tenant's limit on holds.
@@ -46,7 +47,7 @@ impl HoldRecord<'_> {
 pub(super) struct RetainRule {
     /// The tenant's book, if its orders have all their lines on this shard.
     book: Option<ItemKey>,
-    has_history: bool,
+    keeps_all_sales: bool,
     now: u64,
 }
 
@@ -56,7 +57,7 @@ impl RetainRule {
         let is_ordered = |LinePart { cart, .. }| self.book == Some((cart.home, cart.item));
         let is_kept = |KeptUntil(until)| self.now < until;
         bucket.keeps_every_key()
-            || (self.has_history && record.compacted)
+            || (self.keeps_all_sales && record.compacted)
             || match record.confirmed {
                 0 => record.parts.has::<KeptUntil>(),
                 1.. => {
@@ -74,7 +75,8 @@ impl Ledger {
         let item = self.live_item(item).filter(|_| self.has_v8_rules())?;
         let book = self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key);
         let book = book.filter(|_| self.keeps_tenants_whole());
-        Some(RetainRule { book, has_history: self.has_history(), now: self.now().0 })
+        let keeps_all_sales = self.has_history() || self.is_in_grace();
+        Some(RetainRule { book, keeps_all_sales, now: self.now().0 })
     }
 }
 

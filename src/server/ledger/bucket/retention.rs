@@ -138,6 +138,16 @@ impl Ledger {
         })
     }
 
+    /// Returns whether a tracked item has an unshipped sale that is past its retention.
+    pub(in crate::server::ledger) fn has_overdue_shipment(&self) -> bool {
+        self.buckets.values().filter(|it| it.is_tracked()).any(|bucket| {
+            bucket.holds.unshipped.first_key().is_some_and(|hour| {
+                let retention = self.retention((bucket.key.home, bucket.key.item));
+                !retention.retired && retention.over(*hour, true) <= self.now().0
+            })
+        })
+    }
+
     /// Returns the part that a sale needs to outlive a change by one retention of receipts.
     pub(in crate::server::ledger) fn kept_for_retry(
         &self,
@@ -197,16 +207,16 @@ impl Ledger {
     }
 
     /// Returns whether this shard counts sold units of an item whose records are gone.
-    pub(in crate::server::ledger) fn has_forgotten_sales(&self, name: NameRef<'_>) -> bool {
+    pub(crate) fn has_forgotten_sales(&self, name: NameRef<'_>) -> bool {
         self.named(name)
             .is_some_and(|(key, _)| self.buckets_of(key).any(|it| it.stock.sold_forgotten > 0))
     }
 
-    /// Returns whether this shard may have forgotten a sale of an item that was paid at `paid_at`.
+    /// Returns whether this shard may have filed or forgotten a sale that was paid at `paid_at`.
     ///
     /// Retention counts from the placement, which precedes the payment by up to the hold's
     /// lifetime, and by the retention of receipts if the confirm was late.
-    pub(in crate::server::ledger) fn may_have_forgotten(
+    pub(in crate::server::ledger) fn may_have_left_memory(
         &self,
         name: NameRef<'_>,
         paid_at: UnixMs,
@@ -224,8 +234,8 @@ impl Ledger {
             bucket.stock.sold_forgotten > 0
                 && first.is_none_or(|first| paid_at.0 <= first.saturating_add(receipts_ms))
         };
-        let first_ms = settings.sold_retention_ms.max(settings.receipt_retention_ms);
-        is_past(kept_ms) || (is_past(first_ms) && self.buckets_of(key).any(is_before_records))
+        let shortest_ms = self.shortest_retention_ms().max(settings.receipt_retention_ms);
+        is_past(kept_ms) || (is_past(shortest_ms) && self.buckets_of(key).any(is_before_records))
     }
 
     fn retention(&self, item: ItemKey) -> Retention {

@@ -51,7 +51,7 @@ impl Slots {
     }
 
     fn floor(&self, number: u16) -> u64 {
-        self.floors.get(&number).max(self.floors.get(&EMPTY_SLOTS)).copied().unwrap_or(1)
+        self.floors.get(&number).or(self.floors.get(&EMPTY_SLOTS)).copied().unwrap_or(1)
     }
 
     fn insert(&mut self, at: usize, number: u16, next: u64) -> usize {

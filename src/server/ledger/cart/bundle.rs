@@ -213,7 +213,7 @@ impl HoldRecord<'_> {
     }
 
     /// Returns whether the record is a hold on a bundle, as its item was when it was placed.
-    pub(super) fn has_bundle_parts(&self) -> bool {
+    pub(in crate::server::ledger) fn has_bundle_parts(&self) -> bool {
         let is_own = |line: &AddedLine| line.of.is_none();
         self.parts.get::<Expansion>().is_some_and(|added| added.lines.iter().any(is_own))
             || matches!(self.parts.get(), Some(BundleLine::Bundle(_)))

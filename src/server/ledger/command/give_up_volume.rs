@@ -22,6 +22,7 @@ impl Handler for GiveUpVolume {
     }
 
     fn apply(lost: &Self, (): (), ledger: &mut Ledger) -> Answer {
+        ledger.note_forgotten(ledger.history().newest_in(lost.volume));
         ledger.volumes.remove(lost.volume, &mut ledger.context);
         Answer::Noted
     }

@@ -37,7 +37,8 @@ impl Handler for SetLimits {
             require(ms <= HISTORY_MS_MAX, "history_ms", "must be at most 36,600 days")?;
             require(ledger.keeps_tenants_whole(), "history_ms", "needs a cluster with --shop")?;
         }
-        let is_known = history_ms.is_none_or(|new| new == ledger.history_ms())
+        let is_known = history_ms
+            .is_none_or(|new| new == ledger.history_ms() && !ledger.is_in_grace())
             && items_max.is_none_or(|new| new == items)
             && sold_retention_ms.is_none_or(|new| new == ledger.sold_retention_ms());
         if is_known { answer_now(Answer::Noted) } else { Ok(()) }

@@ -119,11 +119,14 @@ impl Ledger {
         }
         if let Some(newer) = entry.written_in().filter(|it| it > self.rules_version.get()) {
             self.rules_version.update(&mut self.context, |version| *version = newer);
-            self.context.has_v8_rules = self.has_v8_rules();
+            if self.has_v8_rules() && !std::mem::replace(&mut self.context.has_v8_rules, true) {
+                self.begin_grace();
+            }
             // An unshipped sale may have stopped the timer of its bucket.
             let stopped = self.buckets.values().filter(|it| it.has_kept_sales()).map(|it| it.key);
             Vec::from_iter(stopped).into_iter().for_each(|key| self.schedule_forgetting(key));
         }
+        self.context.shares_floors = self.shares_floors();
         self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
         self.context.sweeps_left = self.context.budget.swept_holds;
         self.context.carts.begin_entry();

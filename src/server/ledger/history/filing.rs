@@ -64,7 +64,7 @@ impl Ledger {
         let is_abandoned = head.status == RecordStatus::Expired
             && !head.names_substitute()
             && !head.has_returned_units();
-        let is_orphan = head.parts.has::<LinePart>() && head.is_bundled();
+        let is_orphan = head.parts.has::<LinePart>() && head.has_bundle_parts();
         !is_abandoned && !is_orphan && row.iter().any(is_kept)
     }
 
@@ -108,7 +108,8 @@ impl Ledger {
             let ships = match hold.order() {
                 Some(_) if !record.awaits_shipment() => false,
                 Some(_) => {
-                    self.has_lines_elsewhere(record) || row.iter().any(HoldRef::ships_by_filing)
+                    record.parts.get().is_some_and(|cart| !self.has_all_lines(&cart))
+                        || row.iter().any(HoldRef::ships_by_filing)
                 }
                 None => hold.ships_by_filing(),
             };

@@ -3,7 +3,7 @@
 //! The ledger reads no file, so the caller supplies the rows. A restore picks them in one pass over
 //! the volumes. A running node looks up the records that a run has missed, and runs again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
@@ -12,12 +12,13 @@ use super::volume::{FiledRecord, FiledRow};
 use super::{
     FiledHit, HistoryPoint, HistoryUse, HistoryView, RecordPlace, RowId, RowStatus, Sought, Volume,
 };
-use crate::server::ledger::cart::{LineRef, RecordAddress, line_key};
-use crate::server::ledger::hold::substitutes::{is_paid_key, possible_substitutes};
+use crate::server::ledger::cart::LineRef;
+use crate::server::ledger::hold::substitutes::possible_substitutes;
 use crate::server::ledger::hold::transitions::HoldRef;
-use crate::server::ledger::record::{HoldRecord, RecordStatus};
+use crate::server::ledger::paid::WantedRows;
+use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::{
-    Command, HoldId, HoldView, Ledger, PlaceRef, Receipt, ScopeRef, ShardId,
+    Command, HoldId, HoldView, Ledger, PlaceRef, Receipt, ScopeRef, ShardId, UnixMs,
 };
 
 /// Hears of each record that may be filed, and is neither in memory nor among the fetched rows.
@@ -28,8 +29,12 @@ pub(crate) type MissListener<'a> = dyn Fn(HistoryPoint, Sought) + Sync + 'a;
 pub(crate) struct FetchedRows {
     /// The records of a row share its bytes.
     records: BTreeMap<Sought, FiledHit>,
-    /// For each shard, the first volume that could not be read.
-    unread: BTreeMap<ShardId, u32>,
+    /// The placing key of each row's first record.
+    heads: BTreeMap<Sought, ShardId>,
+    /// For each shard, the time and the number of the newest volume that could not be read.
+    unread: BTreeMap<ShardId, (UnixMs, u32)>,
+    /// The time of the newest record that a running node has not searched for other spellings.
+    pub(crate) unsearched: Option<UnixMs>,
 }
 
 impl FetchedRows {
@@ -40,6 +45,7 @@ impl FetchedRows {
             let Some(hold) = history.hold_of(filed) else { continue };
             let id = (hold.record.status != RecordStatus::Voided).then(|| hold.id(history.ledger));
             let key = history.terms().key_of(hold.bucket.key, &hold.record);
+            self.heads.extend(key.filter(|_| record == 0).zip(Some(history.point().shard)));
             for name in id.map(Sought::Id).into_iter().chain(key) {
                 let place = RecordPlace { record, ..hit.place };
                 self.records.insert(name, FiledHit { place, row: hit.row.clone() });
@@ -47,29 +53,19 @@ impl FetchedRows {
         }
     }
 
-    /// Adds a volume's wanted rows. It also adds the substitutes of earlier recoveries, which are
-    /// few, because their keys follow from records that the caller has not seen yet.
-    pub(crate) fn pick(
-        &mut self,
-        history: HistoryView<'_>,
-        volume: &Volume,
-        wanted: &BTreeSet<Sought>,
-    ) {
-        let (terms, has_ids) = (history.terms(), matches!(wanted.first(), Some(Sought::Id(_))));
-        let has_key = |(at, head): (RecordAddress, HoldRecord<'_>)| {
-            terms
-                .key_of(at.0, &head)
-                .is_some_and(|it| is_paid_key(head.key) || wanted.contains(&it))
+    /// Adds a volume's wanted rows.
+    pub(crate) fn pick(&mut self, history: HistoryView<'_>, volume: &Volume, wanted: &WantedRows) {
+        let terms = history.terms();
+        let has_head = |filed: &FiledRecord<'_>| {
+            filed.hold().is_some_and(|(at, head)| wanted.has_head(terms.key_of(at.0, &head), &head))
         };
-        let has_id = |filed: &FiledRecord<'_>| {
-            let id = history.hold_of(filed).map(|hold| hold.id(history.ledger));
-            id.is_some_and(|id| wanted.contains(&Sought::Id(id)))
+        let has_id = |FiledRecord { name, .. }: &FiledRecord<'_>| {
+            wanted.has_address((name.bucket_ref(), name.slot, name.number))
         };
         for (row, bytes) in (0..).zip(volume.rows()) {
             let row = RowId { volume: volume.name().number, row };
             let Some(FiledRow { records, .. }) = FiledRow::decode(bytes) else { continue };
-            let is_wanted = records.first().and_then(FiledRecord::hold).is_some_and(has_key)
-                || (has_ids && records.iter().any(has_id));
+            let is_wanted = records.first().is_some_and(has_head) || records.iter().any(has_id);
             if is_wanted && matches!(history.status_of(row, history.point()), RowStatus::Filed(_)) {
                 let place = RecordPlace { row, record: 0 };
                 self.add(history, &FiledHit { place, row: Bytes::copy_from_slice(bytes) });
@@ -77,8 +73,14 @@ impl FetchedRows {
         }
     }
 
-    pub(crate) fn note_unread(&mut self, shard: ShardId, volume: u32) {
-        self.unread.entry(shard).or_insert(volume);
+    pub(crate) fn note_unread(&mut self, history: HistoryView<'_>, volume: u32) {
+        let newest = self.unread.entry(history.point().shard).or_default();
+        *newest = (history.newest_in(volume), volume).max(*newest);
+    }
+
+    /// Iterates over the first record of each row, with its shard.
+    pub(in crate::server::ledger) fn heads(&self) -> impl Iterator<Item = (ShardId, &FiledHit)> {
+        self.heads.iter().filter_map(|(key, shard)| Some((*shard, self.records.get(key)?)))
     }
 
     /// Returns the next recall that the gate would make before a placement.
@@ -151,17 +153,15 @@ impl<'a> KnownRecords<'a> {
         Some(self.key(scope)?.map_or(Receipt::Unknown, receipt))
     }
 
-    /// Finds a cart's line, unless it is filed on another shard than its cart.
-    pub(in crate::server::ledger) fn line(
-        self,
-        cart: &HoldView,
-        (number, line): (usize, &LineRef),
-    ) -> Option<Box<HoldView>> {
+    /// Returns the record of a hit, unless it is a void.
+    pub(in crate::server::ledger) fn record(self, hit: &'a FiledHit) -> Option<HoldRef<'a>> {
+        self.ledger.history().record_of(hit).filter(|it| it.record.status != RecordStatus::Voided)
+    }
+
+    pub(in crate::server::ledger) fn line(self, line: &LineRef) -> Option<Box<HoldView>> {
         self.ledger.line_view(line).or_else(|| {
-            let (_, row) = self.hit_of_id(&cart.id, &cart.name.tenant)?.decode()?;
-            let key = line_key(&cart.id, number);
-            let mut lines = row.records.iter().filter_map(|it| self.ledger.history().hold_of(it));
-            self.view(lines.find(|line| line.record.key == key)?)
+            let hit = self.hit(|history, uses| history.seek_cart(line, uses))?;
+            self.ledger.history().line_in(hit, line)
         })
     }
 
@@ -202,10 +202,14 @@ impl<'a> KnownRecords<'a> {
             || self.filed_substitute(scope, 0).is_some_and(is_sale)
     }
 
-    /// Returns a volume that may have a sale of this tenant, and that could not be read.
-    pub(in crate::server::ledger) fn unread_volume(self, tenant: &str) -> Option<(ShardId, u32)> {
+    /// Returns a volume that could not be read, and may have a tenant's sale of `since` or later.
+    pub(in crate::server::ledger) fn unread_volume(
+        self,
+        tenant: &str,
+        since: UnixMs,
+    ) -> Option<(ShardId, u32)> {
         let shard = self.ledger.context.shard;
-        let volume = *self.filed?.0.unread.get(&shard)?;
+        let (_, volume) = *self.filed?.0.unread.get(&shard).filter(|it| it.0 >= since)?;
         self.ledger.names.with_book(tenant, Bound::Unbounded).next().map(|_| (shard, volume))
     }
 }

@@ -258,6 +258,17 @@ impl<'a> HistoryView<'a> {
         self.list().get(number).map(|listed| listed.name)
     }
 
+    /// Returns the time of a volume's newest record, or zero if the volume is not listed.
+    pub(crate) fn newest_in(self, number: u32) -> UnixMs {
+        UnixMs(self.list().get(number).map_or(0, |listed| listed.newest))
+    }
+
+    /// Iterates over the volumes with a record of `since` or later, each with its newest time.
+    pub(crate) fn reaching(self, since: UnixMs) -> impl Iterator<Item = (UnixMs, VolumeName)> {
+        let listed = self.list().starting_at(0).filter(move |it| it.newest >= since.0);
+        listed.map(|it| (UnixMs(it.newest), it.name))
+    }
+
     pub(crate) fn status_of(self, id: RowId, point: HistoryPoint) -> RowStatus {
         match self.list().get(id.volume).filter(|it| id.volume < point.end && id.row < it.rows) {
             Some(listed) if !listed.is_recalled(id.row) => RowStatus::Filed(listed.name),

@@ -15,10 +15,12 @@
 //! views. `known.rs` shows them to the comparison of paid sales.
 
 mod filing;
+mod gaps;
 mod known;
 mod list;
 mod reads;
 mod recall;
+mod search;
 mod terms;
 mod uses;
 mod volume;
@@ -29,6 +31,7 @@ pub(crate) use self::known::{FetchedRows, MissListener};
 pub(super) use self::list::VolumeList;
 pub(crate) use self::list::{HistoryFigures, HistoryPoint, RowStatus};
 pub(super) use self::recall::Recalled;
+pub(crate) use self::search::FiledHolds;
 pub(crate) use self::terms::{IndexRange, IndexTerms, RecordPlace, Sought};
 pub(crate) use self::uses::HistoryUse;
 pub(crate) use self::volume::{FiledHit, RowId, Volume, VolumeName};

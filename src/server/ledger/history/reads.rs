@@ -1,17 +1,15 @@
 //! Builds the views of filed records, and merges them into the results from memory.
 
 use super::volume::FiledRecord;
-use super::{FiledHit, HistoryView, IndexRange, Sought};
+use super::{FiledHit, HistoryUse, HistoryView, IndexRange, Sought};
+use crate::server::ledger::cart::LineRef;
 use crate::server::ledger::hold::grant::KeyLocation;
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::item::AdjustmentRecord;
 use crate::server::ledger::order::references::{PAGE_LINES_MAX, references};
 use crate::server::ledger::order::{FoundOrders, OrderPosition};
 use crate::server::ledger::record::RecordStatus;
-use crate::server::ledger::{
-    AdjustmentView, BucketId, Found, FoundHolds, HoldSearch, HoldState, HoldView, ItemName, Query,
-    Receipt, SearchPoint,
-};
+use crate::server::ledger::{AdjustmentView, Answer, Found, HoldView, ItemName, Query, Receipt};
 
 impl<'a> HistoryView<'a> {
     /// Returns `None` if the record's item is deleted.
@@ -35,17 +33,38 @@ impl<'a> HistoryView<'a> {
         })
     }
 
-    /// Returns the view of a hold, with the lines of its row if it is a cart. A void has none.
+    /// Returns the view of a hold, with its lines if the row has them all. A void has none.
     pub(crate) fn view_of(self, hit: &'a FiledHit) -> Option<Box<HoldView>> {
         let (filed, row) = hit.decode()?;
         let hold = self.hold_of(&filed).filter(|it| it.record.status != RecordStatus::Voided)?;
         let mut view = self.ledger.view_of(&hold);
-        if view.cart().is_some() {
+        if view.cart().is_some_and(|cart| self.ledger.has_all_lines(cart)) {
             let lines = row.records.iter().skip(1);
             let lines = lines.filter_map(|line| self.ledger.attached(&self.hold_of(line)?));
             view.facts.get_or_insert_default().lines = Some(lines.collect());
         }
         Some(view)
+    }
+
+    /// Returns the candidates for the row of a line that is not in memory.
+    pub(crate) fn range_of_line(self, line: &LineRef) -> Option<IndexRange> {
+        let mut uses = HistoryUse::default();
+        self.seek_cart(line, &mut uses);
+        Some(self.terms().range_of(uses.absent.pop()?))
+    }
+
+    /// Returns the view of a line if a candidate's row has it.
+    pub(crate) fn line_in(self, hit: &'a FiledHit, line: &LineRef) -> Option<Box<HoldView>> {
+        let (_, row) = hit.decode()?;
+        let mut holds = row.records.iter().filter_map(|filed| self.hold_of(filed));
+        let hold =
+            holds.find(|it| it.bucket.key == line.site.bucket && it.record.key == line.key)?;
+        (hold.record.status != RecordStatus::Voided).then(|| self.ledger.view_of(&hold))
+    }
+
+    /// Answers `ReadLine` with its match.
+    pub(crate) fn answer_line(self, line: &LineRef, hit: &'a FiledHit) -> Answer {
+        self.line_in(hit, line).map_or(Answer::Noted, |hold| Answer::Hold { hold, replayed: false })
     }
 
     /// Answers the query for a hold or a receipt with its match.
@@ -90,41 +109,6 @@ impl<'a> HistoryView<'a> {
             next = orders.last().map(position);
         }
         FoundOrders { orders, next }
-    }
-
-    /// Returns the candidates for a step of a search, unless it can find no filed hold.
-    pub(crate) fn range_of_step(
-        self,
-        search: HoldSearch<'_>,
-        from: &SearchPoint,
-        step: &FoundHolds,
-    ) -> Option<IndexRange> {
-        let is_open = matches!(search.state, Some(HoldState::Held | HoldState::Waiting));
-        let buyer = search.buyer.filter(|_| !is_open && !search.only_unshipped)?;
-        let first = search.item.map(|it| SearchPoint { item: it.into(), ..SearchPoint::default() });
-        let end = first.clone().map(|first| SearchPoint { bucket: BucketId(u16::MAX), ..first });
-        let from = first.as_ref().map_or(from, |first| first.max(from));
-        Some(self.terms().holds((search.tenant, buyer), from, step.next.as_ref().or(end.as_ref())))
-    }
-
-    /// Completes a step with its candidates. If there are over `limit`, the step ends earlier.
-    pub(crate) fn merge_step(
-        self,
-        search: HoldSearch<'_>,
-        FoundHolds { mut holds, next }: FoundHolds,
-        hits: &'a [FiledHit],
-        limit: usize,
-    ) -> FoundHolds {
-        let views = hits.iter().filter_map(|hit| Some(*self.ledger.view_of(&self.record_of(hit)?)));
-        holds.extend(views.filter(|hold| {
-            (&*hold.name.tenant, hold.buyer.as_deref()) == (search.tenant, search.buyer)
-                && search.item.is_none_or(|item| item == hold.name.item)
-                && search.state.is_none_or(|state| state == hold.state)
-        }));
-        let next = hits.get(limit).and_then(|hit| Some(hit.decode()?.0.search_point())).or(next);
-        holds.retain(|hold| next.as_ref().is_none_or(|next| search.point_of(hold) < *next));
-        holds.sort_by_cached_key(|hold| search.point_of(hold));
-        FoundHolds { holds, next }
     }
 
     /// Returns the candidates for an item's adjustments that are numbered below `before`.

@@ -1,8 +1,7 @@
 //! Puts the records of a filed row back at their addresses, as retained records.
 //!
 //! They stay for one retention of receipts, and are then filed again as a new row. They do not
-//! count against their buyer's limit. The records of a deleted item stay away. Untracked units that
-//! never ship cease to count as shipped, so their item's `Forgotten` movement is reversed.
+//! count against their buyer's limit. The records of a deleted item stay away.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +11,10 @@ use super::filing::ROW_BYTES_MAX;
 use super::volume::FiledRow;
 use super::{FiledHit, RowId};
 use crate::server::ledger::bucket::retention::KeptUntil;
-use crate::server::ledger::cart::{BundleLine, CartPart, LineSite, RecordAddress};
-use crate::server::ledger::hold::transitions::HoldRef;
+use crate::server::ledger::cart::RecordAddress;
+use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
-use crate::server::ledger::record::{HoldOperation, HoldRecord};
 use crate::server::ledger::shelf::shipments::Shipped;
-use crate::server::ledger::validate::{Checked, require};
 use crate::server::ledger::{Command, Ledger, Recall, ShardId};
 
 /// The record part of a record that has been filed before.
@@ -94,31 +91,5 @@ impl Ledger {
                 bucket.put_back(hashes, sequence, record, &mut self.context);
             }
         }
-    }
-
-    /// Returns whether a cart or a bundle has lines on another shard, which its row lacks.
-    pub(super) fn has_lines_elsewhere(&self, record: &HoldRecord<'_>) -> bool {
-        let is_elsewhere = |site: &LineSite| site.shard != self.context.shard;
-        record.parts.get::<CartPart>().is_some_and(|cart| cart.terms.sites.iter().any(is_elsewhere))
-            || matches!(record.parts.get(), Some(BundleLine::Bundle(parts))
-                if parts.iter().any(|part| is_elsewhere(&part.site)))
-    }
-
-    /// Refuses a return that would answer for lines which did not come back with their row.
-    #[inline]
-    pub(in crate::server::ledger) fn check_return_is_whole(
-        &self,
-        HoldRef { record, .. }: &HoldRef<'_>,
-        operation: HoldOperation,
-    ) -> Checked<()> {
-        let HoldOperation::Return { options, .. } = operation else { return Ok(()) };
-        let lacks_lines = record.parts.has::<Recalled>()
-            && (record.sold > 0 || record.has_kept_lines() || record.returns_only_lines(options))
-            && (options.lines || record.is_bundled())
-            && self.has_lines_elsewhere(record);
-        let rule = "names a sale past its retention that has lines on other shards. Return each \
-                    line by its own id, which `/v1/holds?buyer=…` lists, and add the parts of \
-                    such a bundle by a `delta`";
-        require(!lacks_lines, "id", rule)
     }
 }

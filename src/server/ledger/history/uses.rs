@@ -136,7 +136,7 @@ impl<'a> HistoryView<'a> {
     }
 
     /// Finds a line, or else its cart. It is filed with that, or alone if that is on another shard.
-    fn seek_cart(self, line: &LineRef, uses: &mut HistoryUse) -> Option<HoldRef<'a>> {
+    pub(super) fn seek_cart(self, line: &LineRef, uses: &mut HistoryUse) -> Option<HoldRef<'a>> {
         self.ledger.line_hold(line).or_else(|| {
             let item = self.ledger.live_item((line.site.bucket.home, line.site.bucket.item))?;
             let cart = line.cart()?;

@@ -167,7 +167,6 @@ impl Ledger {
             return self.replayed(&hold, &arguments);
         }
         self.check_cart_operation(&hold, arguments)?;
-        self.check_return_is_whole(&hold, arguments)?;
         Ok((hold, OperationReceipt { key, arguments, units: 0 }))
     }
 

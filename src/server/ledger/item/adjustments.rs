@@ -18,7 +18,7 @@ use crate::server::ledger::{
 };
 
 /// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
-const HISTORY_MAX: u64 = 1_000;
+pub(in crate::server::ledger) const HISTORY_MAX: u64 = 1_000;
 
 /// The stored variant number of a count. It follows those of [`Change`], which never grows.
 const COUNT: u32 = 7;

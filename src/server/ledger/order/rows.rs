@@ -62,7 +62,7 @@ impl Ledger {
             (it.record.is_retained() || (!has_history && first.order().is_some()))
                 && self.is_past_retention(it, now)
         };
-        if !is_due(&first) || record.parts.get().is_some_and(has_head) {
+        if self.is_in_grace() || !is_due(&first) || record.parts.get().is_some_and(has_head) {
             return None;
         }
         let mut row = vec![first];

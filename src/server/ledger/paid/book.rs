@@ -12,6 +12,7 @@
 use std::collections::BTreeSet;
 
 use super::PaidSale;
+use super::filed::OrdersByReference;
 use super::orders::{OrderCarts, members_of};
 use super::shards::{Shards, is_cancelled, is_sold, receipt};
 use crate::server::ledger::cart::CartOrder;
@@ -56,6 +57,7 @@ pub(super) fn sold_under_other_key(
     ledgers: Shards<'_>,
     rows: &[&PaidSale],
     paid: &BTreeSet<HoldId>,
+    filed: &OrdersByReference,
 ) -> Option<HoldId> {
     // An exchange inherits its reference.
     let reference = reference_of(rows)
@@ -66,7 +68,9 @@ pub(super) fn sold_under_other_key(
     };
     let search = |it: &Ledger| Some(it.find_orders((&name.tenant, reference), None, 100).orders);
     let found = ledgers.at_home(&rows[0].scope.in_book().name, search)?.into_iter();
+    let filed = filed.get(reference).into_iter().flatten();
     let mut sold = found
+        .chain(filed.filter(|it| it.name.tenant == name.tenant).cloned())
         .filter(|it| it.state == HoldState::Sold && it.buyer == *buyer && !paid.contains(&it.id));
     sold.find(|it| members_of(ledgers, it).into_iter().filter_map(|it| it.hold).any(has_row))
         .map(|it| it.id)

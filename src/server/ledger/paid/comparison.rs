@@ -38,7 +38,7 @@ impl OrderFacts<'_, '_> {
         let is_absent = member.hold.is_none() && !self.is_lost(member);
         is_absent
             && member.name.as_ref().zip(self.carts.cart_of(member)).is_some_and(|(name, cart)| {
-                self.ledgers.any(|it| it.may_have_forgotten(name.borrowed(), cart.placed_at))
+                self.ledgers.any(|it| it.may_have_left_memory(name.borrowed(), cart.placed_at))
             })
     }
 

@@ -126,7 +126,7 @@ impl SalesMatch<'_> {
     }
 
     /// Doubts the rows that have an item of a hold or cart, and nearly its key and buyer.
-    fn doubt_lookalikes(&mut self, ledgers: Shards<'_>, key: &str, hold: &HoldView) {
+    pub(super) fn doubt_lookalikes(&mut self, ledgers: Shards<'_>, key: &str, hold: &HoldView) {
         if self.renewed.contains(&hold.id) {
             return;
         }

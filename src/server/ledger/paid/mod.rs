@@ -12,8 +12,7 @@
 //! The law: an absent key proves nothing. A row is missing only if no record may mean it in another
 //! spelling, and if its sale cannot have been forgotten.
 //!
-//! A filed record counts like one in memory (`history/known.rs`), but only its exact key or id
-//! finds it. An unknown row beyond the retention therefore stays doubtful with history too.
+//! A filed record counts like one in memory. `filed.rs` has the rules for old rows.
 //!
 //! The matcher only reads. Its caller runs [`SalesMatch::screen`] and [`SalesMatch::compare`] for
 //! each purchase, then the steps of [`SalesMatch::search`], and last [`SalesMatch::conclude`].
@@ -21,6 +20,7 @@
 mod book;
 mod calls;
 mod comparison;
+mod filed;
 mod lookalikes;
 mod misspelt;
 mod orders;
@@ -39,6 +39,7 @@ use self::book::sold_under_other_key;
 pub(crate) use self::calls::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
 use self::comparison::LineAddress;
 pub(crate) use self::comparison::lacks_line;
+pub(crate) use self::filed::WantedRows;
 pub(crate) use self::lookalikes::LookalikeCursor;
 use self::lookalikes::{SoughtRows, repetitions};
 use self::misspelt::PaddedWidths;
@@ -61,15 +62,6 @@ pub(crate) const UNKNOWN_ITEM: &str = "there is no such item: it is misspelt, wa
     created later. After the reopening, its payment's callback would be refunded. Before that, \
     create a lost item with a total of 0, pause it, and run `holdfast sales record`. If it is a \
     bundle, keep its parts paused too";
-
-const MAY_BE_FORGOTTEN: &str = "it was paid so long ago that its sale may be forgotten, and a \
-    forgotten sale still counts as sold. Delete the row. If the sale is really lost, empty its \
-    `checkout_paid_at`";
-
-const NOT_IN_HISTORY: &str = "it was paid so long ago that its sale has left memory, and the \
-    history lacks its key. The sale may be older than the history, or have another spelling: look \
-    for it by its buyer, and correct or delete the row. If the sale is really lost, empty its \
-    `checkout_paid_at`";
 
 /// Paid units that are still to be taken.
 pub(crate) struct LostSale {
@@ -188,7 +180,7 @@ impl<'a> SalesMatch<'a> {
     pub(crate) fn conclude(&mut self, ledgers: Shards<'_>) -> Vec<Vec<LostSale>> {
         let mut lost = std::mem::take(&mut self.lost);
         lost.retain(|LostSale { sale, .. }| {
-            let Some(why) = ledgers.gap_in_history(&sale.scope) else { return true };
+            let Some(why) = ledgers.missing_volume(sale) else { return true };
             self.doubt(sale, why);
             false
         });
@@ -229,13 +221,19 @@ impl<'a> SalesMatch<'a> {
 
     /// Doubts the lost rows of each purchase that resembles a known one, and repeated rows.
     fn doubt_duplicates(&mut self, ledgers: Shards<'_>, lost: Vec<&PaidSale>) {
+        if lost.is_empty() {
+            return;
+        }
+        let filed = self.search_fetched(ledgers);
         let numbers = lost.iter().map(|sale| sale.row).collect_tree();
         for rows in purchases(lost) {
             let why = if let Some(like) =
                 rows.iter().find(|it| self.lookalikes.contains_key(&it.row))
             {
                 self.doubts[&like.row].why.clone()
-            } else if let Some(order) = sold_under_other_key(ledgers, &rows, &self.paid_carts) {
+            } else if let Some(order) =
+                sold_under_other_key(ledgers, &rows, &self.paid_carts, &filed)
+            {
                 format!(
                     "order {order} has its buyer, reference and units, but another key. Correct \
                      the key, or for a further sale, give that order its rows too"
@@ -263,10 +261,10 @@ impl<'a> SalesMatch<'a> {
             self.doubt(sale, UNKNOWN_ITEM.to_owned());
         } else if sale.scope.buyer.is_none() && !includes_of(ledgers, &sale.scope.name).is_empty() {
             self.doubt(sale, "its item is a bundle, so it needs the placement's buyer".to_owned());
-        } else if let Some(paid_at) = sale.paid_at {
-            if lost.is_unknown && ledgers.any(|it| it.may_have_forgotten(name, paid_at)) {
-                let has_history = ledgers.any(|it| !it.history().is_empty());
-                let why = if has_history { NOT_IN_HISTORY } else { MAY_BE_FORGOTTEN };
+        } else if sale.paid_at.is_some() {
+            if lost.is_unknown
+                && let Some(why) = ledgers.doubt_of_age(sale)
+            {
                 self.doubt(sale, why.to_owned());
             }
         } else if lost.is_unknown

@@ -62,7 +62,7 @@ pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember
     };
     let mut members = vec![member(None, Some(cart.name.clone()), Some(cart.clone()))];
     for (at, line) in cart.lines().iter().take(cart.placed_lines()).enumerate() {
-        let hold = ledgers.line_of(cart, (at, line));
+        let hold = ledgers.line(line);
         let name = ledgers.find(|ledger| ledger.name_at(line.site.bucket));
         let mut member = member(Some(at), name, hold.map(|hold| *hold));
         if let Some(name) = member.name.clone().filter(|_| !member.is_sold()) {
@@ -82,8 +82,8 @@ pub(crate) fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember
 
 /// Returns the lines that changes have added to an order. No row stands for them.
 pub(super) fn appended_to(ledgers: Shards<'_>, order: &HoldView) -> Vec<HoldView> {
-    let lines = order.lines().into_iter().enumerate().skip(order.placed_lines());
-    lines.filter_map(|(at, line)| Some(*ledgers.line_of(order, (at, &line))?)).collect()
+    let lines = order.lines().into_iter().skip(order.placed_lines());
+    lines.filter_map(|line| Some(*ledgers.line(&line)?)).collect()
 }
 
 /// Returns a hold and, if it is a bundle, its parts: each with its units in one unit of the hold.

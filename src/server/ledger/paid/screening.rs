@@ -141,7 +141,7 @@ impl<'a> SalesMatch<'a> {
     /// Notes a key that must stay ended.
     pub(super) fn note_refund(&mut self, ledgers: Shards<'_>, row: usize, scope: KeyScope) {
         let is_open = is_undecided(ledgers, &scope);
-        if let Some(why) = ledgers.gap_in_history(&scope).filter(|_| is_open)
+        if let Some(why) = ledgers.missing_volume(self.by_row[&row]).filter(|_| is_open)
             && hold_of(ledgers, &scope).is_some_and(|(_, it)| it.replaced_by().is_some())
         {
             // Its substitute may be sold.

@@ -21,7 +21,14 @@ pub(crate) enum Shards<'a> {
     Replicas(u16, &'a ReplicaReader<'a>, &'a FetchedRows, &'a MissListener<'a>),
 }
 
-impl Shards<'_> {
+impl<'a> Shards<'a> {
+    pub(super) fn fetched(self) -> Option<&'a FetchedRows> {
+        match self {
+            Shards::Offline(_) => None,
+            Shards::WithFiled(_, rows) | Shards::Replicas(_, _, rows, _) => Some(rows),
+        }
+    }
+
     pub(super) fn count(self) -> u16 {
         match self {
             Shards::Offline(ledgers) | Shards::WithFiled(ledgers, _) => {
@@ -55,7 +62,7 @@ impl Shards<'_> {
     }
 
     /// As [`Shards::at`], with the filed records.
-    fn records_at<T>(
+    pub(super) fn records_at<T>(
         self,
         shard: ShardId,
         read: impl Fn(KnownRecords<'_>) -> Option<T>,
@@ -73,9 +80,8 @@ impl Shards<'_> {
         (0..self.count()).find_map(|shard| self.records_at(ShardId(shard), &read))
     }
 
-    /// Finds a cart's line, given its number.
-    pub(super) fn line_of(self, cart: &HoldView, line: (usize, &LineRef)) -> Option<Box<HoldView>> {
-        self.records_at(line.1.site.shard, |it| it.line(cart, line))
+    pub(super) fn line(self, line: &LineRef) -> Option<Box<HoldView>> {
+        self.records_at(line.site.shard, |it| it.line(line))
     }
 
     /// Returns the units that a hold was sold for, including those returned since.
@@ -90,16 +96,6 @@ impl Shards<'_> {
     /// Returns whether history has the verdict of a key, so that a refund would change nothing.
     pub(crate) fn has_filed_verdict(self, scope: &KeyScope) -> bool {
         self.find_record(|it| it.has_filed_verdict(scope.borrowed()).then_some(())).is_some()
-    }
-
-    /// Returns the reason to list a row whose records may be in a volume that could not be read.
-    pub(super) fn gap_in_history(self, scope: &KeyScope) -> Option<String> {
-        let (shard, volume) = self.find_record(|it| it.unread_volume(&scope.name.tenant))?;
-        Some(format!(
-            "its key may be in volume {volume} of shard {shard}, which is missing. On the new \
-             cluster, run `holdfast history restore` or `holdfast history give-up`, and then \
-             `holdfast sales record`"
-        ))
     }
 
     /// Reads the home shard of an item.

@@ -203,6 +203,6 @@ impl Ledger {
 
 fn recount_shipped(slot: &HoldSlot) -> u64 {
     let sales = slot.summaries_from(0).filter(|(_, summary)| summary.sold > 0);
-    let shipped = sales.filter_map(|(sequence, _)| Some(slot.record(sequence)?.with_buyer()));
+    let shipped = sales.filter_map(|(sequence, _)| Some(slot.record(sequence)?.off_shelf()));
     shipped.fold(0, u64::saturating_add)
 }

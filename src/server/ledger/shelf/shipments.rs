@@ -13,6 +13,7 @@ use crate::server::ledger::bucket::retention::KeptUntil;
 use crate::server::ledger::bucket::{Bucket, HOUR_MS, shift};
 use crate::server::ledger::cart::ReturnTotals;
 use crate::server::ledger::compact::SmallMap;
+use crate::server::ledger::history::Recalled;
 use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::record::HoldRecord;
 use crate::server::ledger::record::parts::{PartTag, RecordPart};
@@ -72,6 +73,12 @@ impl HoldRecord<'_> {
         self.shipped().saturating_sub(self.came_back())
     }
 
+    /// Returns the hold's share of its bucket's `shipped`. A sale that was filed counts in full,
+    /// even if it never ships, so that its recall changes no figure.
+    pub(in crate::server::ledger) fn off_shelf(&self) -> u64 {
+        if self.compacted && self.parts.has::<Recalled>() { self.sold } else { self.with_buyer() }
+    }
+
     /// Returns the running total of shipments once every sold unit has left.
     pub(in crate::server::ledger) fn shippable(&self) -> u64 {
         self.sold.saturating_add(self.came_back())
@@ -99,7 +106,7 @@ impl ShipShare {
         if record.sold == 0 && record.confirmed == 0 {
             return ShipShare::default();
         }
-        let (shipped, hour) = (record.with_buyer(), record.placed_at / HOUR_MS);
+        let (shipped, hour) = (record.off_shelf(), record.placed_at / HOUR_MS);
         if record.is_retained() {
             return ShipShare { shipped, ..ShipShare::default() };
         }
@@ -117,7 +124,7 @@ impl Bucket {
 
     /// Returns whether a count would find sold units of this record.
     pub(in crate::server::ledger) fn has_on_shelf(&self, record: &HoldRecord<'_>) -> bool {
-        self.keeps_unshipped() && record.unshipped() > 0
+        self.keeps_unshipped() && record.off_shelf() < record.sold
     }
 
     fn keeps_unshipped(&self) -> bool {

@@ -4,7 +4,7 @@
 //! `TIME.base.age` has a file `TIME.sha256` beside it, as `sha256sum` writes one. No restore reads
 //! that file.
 
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -40,10 +40,20 @@ pub(super) fn read(store: &BackupStore, file: &Path) -> Result<Option<Bytes>, Fi
 }
 
 /// Compares a stored file with its checksum. Returns false if it has none.
-pub(super) fn check(store: &BackupStore, file: &Path) -> Result<bool, FileFault> {
+pub(super) fn check(
+    store: &BackupStore,
+    file: &Path,
+    progress: &dyn Fn(u64),
+) -> Result<bool, FileFault> {
     let Some((path, expected)) = path_of(file).zip(read(store, file)?) else { return Ok(false) };
     let mut stored = BufReader::with_capacity(64 << 10, store.open(file, 1 << 20)?);
-    if expected == write_through(&mut io::sink(), |out| io::copy(&mut stored, out).map(drop))? {
+    let copy = |out: &mut dyn Write| {
+        while let bytes @ 1.. = io::copy(&mut (&mut stored).take(1 << 20), out)? {
+            progress(bytes);
+        }
+        Ok(())
+    };
+    if expected == write_through(&mut io::sink(), copy)? {
         return Ok(true);
     }
     Err(FileFault::Inconsistent(format!("its bytes do not match {}", path.display())))

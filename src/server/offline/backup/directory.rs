@@ -247,7 +247,9 @@ impl BackupDirectory {
         file.end.as_ref().map_err(FileFault::clone)?;
         match opened {
             Err(FileFault::NoKey(_)) => {
-                checksum::check(&self.store, &file.path).inspect(|_| progress(file.bytes))
+                let has_sum = checksum::check(&self.store, &file.path, progress)?;
+                progress(if has_sum { 0 } else { file.bytes });
+                Ok(has_sum)
             }
             opened => opened?.0.read_to_end(progress).map(|_| true),
         }

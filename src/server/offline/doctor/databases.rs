@@ -5,7 +5,6 @@ use std::path::Path;
 use serde::Serialize;
 
 use super::InspectOptions;
-use crate::server::ledger::history::VolumeName;
 use crate::server::ledger::{ShardId, Turn};
 use crate::server::offline::pages::load_ledger;
 use crate::server::raft::StoredMembers;
@@ -65,30 +64,26 @@ pub struct DatabaseFacts {
     pub voters: Vec<u64>,
 }
 
-/// Inspects both databases of a shard. Also returns the volumes of the newest that was read.
+/// Inspects both databases of a shard.
 pub(super) fn inspect(
     dir: &Path,
     shard: ShardId,
     identity: &Identity,
     options: &InspectOptions,
-) -> (Vec<DatabaseFacts>, Vec<VolumeName>) {
+) -> Vec<DatabaseFacts> {
     let store = SledPages::to_look_at(dir.join(format!("shard-{shard}")), &options.scratch);
-    let mut newest = (None, Vec::new());
     let inspect_one = |(turn, name)| {
         let file_bytes = store.bytes_on_disk(turn).unwrap_or(0);
         let mut database = DatabaseFacts { name, file_bytes, ..DatabaseFacts::default() };
-        match check(&mut database, &store, turn, shard, identity, options) {
-            Ok(volumes) if database.sequence > newest.0 => newest = (database.sequence, volumes),
-            Ok(_) => {}
-            Err((state, why)) => (database.state, database.why) = (state, Some(why)),
+        if let Err((state, why)) = check(&mut database, &store, turn, shard, identity, options) {
+            (database.state, database.why) = (state, Some(why));
         }
         database
     };
-    ([(Turn::A, "a"), (Turn::B, "b")].map(inspect_one).into(), newest.1)
+    [(Turn::A, "a"), (Turn::B, "b")].map(inspect_one).into()
 }
 
-/// Fills in `facts` up to the first defect, which is returned with its description. Returns the
-/// listed volumes if the pages were read.
+/// Fills in `facts` up to the first defect, which is returned with its description.
 fn check(
     facts: &mut DatabaseFacts,
     store: &SledPages,
@@ -96,10 +91,10 @@ fn check(
     shard: ShardId,
     identity: &Identity,
     options: &InspectOptions,
-) -> Result<Vec<VolumeName>, (DatabaseState, String)> {
+) -> Result<(), (DatabaseState, String)> {
     let damaged = |why: String| (DatabaseState::Damaged, why);
     let header = match store.look(turn).map_err(|error| damaged(error.to_string()))? {
-        AtRest::Empty => return Ok(Vec::new()),
+        AtRest::Empty => return Ok(()),
         AtRest::Closed { header } => CheckpointHeader::open(&header),
         AtRest::Damaged(why) if store.seal(turn).exists() => return Err(damaged(why)),
         AtRest::Damaged(why) => return Err((DatabaseState::Unfinished, why)),
@@ -118,7 +113,7 @@ fn check(
         StoredMembers::read(&header).map_err(|error| damaged(format!("its members: {error}")))?;
     facts.voters = members.voters.iter().map(|node| node.0).collect();
     if !options.reads_pages {
-        return Ok(Vec::new());
+        return Ok(());
     }
 
     store.verify(turn).map_err(|error| damaged(error.to_string()))?;
@@ -126,13 +121,10 @@ fn check(
     if ReadOnlyDisk.free_bytes(&options.scratch).is_ok_and(|free| free < need) {
         let at = options.scratch.display();
         facts.not_read = Some(format!("{need} bytes are needed in {at} to copy it"));
-        return Ok(Vec::new());
+        return Ok(());
     }
     match load_ledger(store, turn, shard, identity) {
-        Ok(ledger) if ledger.digest() == header.state.digest => {
-            facts.digest_holds = Some(true);
-            return Ok(ledger.history().volumes_from(0).collect());
-        }
+        Ok(ledger) if ledger.digest() == header.state.digest => facts.digest_holds = Some(true),
         Ok(_) => {
             facts.digest_holds = Some(false);
             return Err(damaged("its pages do not have the digest of its header".to_owned()));
@@ -143,5 +135,5 @@ fn check(
             facts.not_read = Some(error.to_string());
         }
     }
-    Ok(Vec::new())
+    Ok(())
 }

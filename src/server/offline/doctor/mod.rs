@@ -6,7 +6,6 @@
 
 mod databases;
 mod findings;
-mod history;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +14,8 @@ use serde::Serialize;
 
 use crate::server::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
 use crate::server::node::files;
-use crate::server::offline::volumes::ShardVolume;
+use crate::server::offline::history_repair::HistoryRepair;
+use crate::server::offline::volumes::{ShardVolume, VolumeProgress};
 use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_hex};
 use crate::server::storage::history::HISTORY_DIR;
@@ -227,6 +227,15 @@ const KNOWN_FILES: [&str; 19] = [
 ///
 /// [`DataDirError::InUse`] if a node is running in it; [`DataDirError::Io`] if it cannot be read.
 pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataDirError> {
+    inspect_with(dir, options, &VolumeProgress::default())
+}
+
+/// As [`inspect`], with a display of its progress.
+pub(crate) fn inspect_with(
+    dir: &Path,
+    options: &InspectOptions,
+    progress: &VolumeProgress,
+) -> Result<Inspection, DataDirError> {
     let visit = ReadOnlyDir::begin(dir)?;
     let failed = |error| DataDirError::Io { dir: dir.to_path_buf(), error };
     let disk = visit.disk();
@@ -260,6 +269,12 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
     }
     if scan.kind == DirectoryKind::Node {
         inspect_node(&mut scan, disk.as_ref(), options);
+        // If the list cannot be read, a finding about the log or the pages has the cause.
+        if options.reads_pages
+            && let Ok(history) = HistoryRepair::open(dir, &options.scratch)
+        {
+            scan.missing_volumes.extend(history.missing(progress));
+        }
     }
     Ok(scan.into_report())
 }
@@ -344,8 +359,7 @@ fn inspect_node(scan: &mut DirectoryScan<'_>, disk: &dyn Disk, options: &Inspect
         let shards = read.as_ref().and_then(|read| read.as_ref().ok()).map(ReadOnlyLog::shards);
         for shard in (0..identity.settings.shards).map(ShardId) {
             let log = shards.as_ref().and_then(|shards| shards.get(&shard).cloned());
-            let (databases, listed) = databases::inspect(dir, shard, identity, options);
-            scan.missing_volumes.extend(history::missing(dir, shard, listed, &options.scratch));
+            let databases = databases::inspect(dir, shard, identity, options);
             scan.shards.push(shard_facts(shard, log.unwrap_or_default(), databases));
         }
     }

@@ -53,7 +53,7 @@ pub(crate) use self::regroup::{ClusterRegroup, RegroupPlan};
 pub use self::retirement::RetiredDirectory;
 pub(crate) use self::retirement::refuse_second_recovery;
 pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
-pub(super) use self::source::last_state;
+pub(super) use self::source::last_volumes;
 use self::source::{SourceDirectory, recover_shard};
 pub(crate) use self::window::SalesWindow;
 use crate::server::backup::MissingVolumes;
@@ -65,6 +65,7 @@ use crate::server::ledger::{ItemName, Ledger, NodeId, ShardId, UnixMs};
 use crate::server::node::files;
 use crate::server::offline::backup::BackupState;
 use crate::server::offline::volumes::OfflineVolumes;
+pub use crate::server::offline::volumes::VolumeProgress;
 use crate::server::raft::StoredVote;
 use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
 use crate::server::storage::{DataDirError, Identity, RealDisk};
@@ -146,7 +147,7 @@ impl OldCluster {
                 return Err(refusal("two of the directories belong to the same node"));
             }
         }
-        let mut volumes = OfflineVolumes::new(dirs, scratch, "Name a larger one with --scratch");
+        let mut volumes = OfflineVolumes::of_nodes(dirs, scratch);
         let shards = (0..settings.shards)
             .map(|at| recover_shard(&sources, ShardId(at), scratch, &mut volumes));
         let (shards, ledgers) = shards.collect::<Result<_, _>>()?;
@@ -261,7 +262,7 @@ impl ClusterRecovery {
             voters: Voters::count(old.sources.iter().filter(|it| it.can_start()), members, &roster),
         };
         let tracked_items = ledgers.iter().map(Ledger::tracked_items).sum();
-        let missing = old.volumes.missing(&ledgers);
+        let missing = old.volumes.missing(&ledgers, &options.progress);
         Ok(ClusterRecovery { left, found, old, node, window, tracked_items, missing, ledgers })
     }
 
@@ -326,7 +327,7 @@ impl ClusterRecovery {
         wall: &WallClock,
         overrides: RecoverOverrides,
     ) -> Result<RecoveredCluster, RecoverError> {
-        Ok(Box::pin(self.write_with(to, wall, overrides, &[])).await?.0)
+        Ok(Box::pin(self.write_with(to, wall, overrides, &[], &VolumeProgress::default())).await?.0)
     }
 
     /// As [`ClusterRecovery::write`], with files for the operator. Also returns their paths.
@@ -336,6 +337,7 @@ impl ClusterRecovery {
         wall: &WallClock,
         overrides: RecoverOverrides,
         files: &[OperatorFile<'_>],
+        progress: &VolumeProgress,
     ) -> Result<(RecoveredCluster, Vec<PathBuf>), RecoverError> {
         // A bare file name has no parent to sync.
         let to = &absolute(to).map_err(|error| refusal(format!("{}: {error}", to.display())))?;
@@ -373,7 +375,7 @@ impl ClusterRecovery {
         let written = async {
             let paths = files.iter().map(|file| destination.write_file(file, &self.ledgers));
             let paths = paths.collect::<io::Result<Vec<_>>>()?;
-            old.volumes.write(destination.path(), &self.ledgers, &self.missing)?;
+            old.volumes.write(destination.path(), &self.ledgers, &self.missing, progress)?;
             write_new(destination.path(), &identity, &spec, self.ledgers, old.term + 1).await?;
             if mark != Default::default() {
                 files::ACCESS.write(&RealDisk, destination.path(), &mark)?;

@@ -68,10 +68,13 @@ impl Ownership {
         // A directory keeps the bit by which its files inherit its group.
         let mode =
             if found.is_dir() { self.mode | found.mode() & 0o2000 } else { self.mode & 0o666 };
-        // A file system without permissions refuses, and so does an earlier node's lock file.
-        match file.set_permissions(Permissions::from_mode(mode)) {
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-            changed => changed?,
+        // Even an equal mode would give the sync something to write.
+        if mode != found.mode() & 0o7777 {
+            // A file system without permissions refuses, and so does an earlier node's lock file.
+            match file.set_permissions(Permissions::from_mode(mode)) {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+                changed => changed?,
+            }
         }
         let user = self.user.filter(|user| *user != found.uid());
         let group = self.group.filter(|group| *group != found.gid());

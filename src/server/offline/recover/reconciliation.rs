@@ -25,7 +25,7 @@ use crate::server::ledger::cart::{
     BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns,
 };
 use crate::server::ledger::{Batch, ItemName, Ledger, LogIndex, UnixMs};
-use crate::server::offline::volumes::OfflineVolumes;
+use crate::server::offline::volumes::{OfflineVolumes, VolumeProgress};
 
 /// The most that a recovery adds to a ledger time that is ahead of the wall clock, in ms. Holds
 /// expire that much earlier.
@@ -40,6 +40,8 @@ pub struct RecoveryOptions {
     pub closes: bool,
     /// Whether the ledgers have every acknowledged change, so that no link is in doubt.
     pub is_lossless: bool,
+    /// The display of the passes over the history.
+    pub progress: VolumeProgress,
 }
 
 /// The findings of [`reconcile_shards`].
@@ -69,7 +71,7 @@ pub(super) fn reconcile_shards(
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
     roster::restore_schema(ledgers)?;
     let paid = options.sales.as_ref().map_or(&[][..], |(sales, _)| sales);
-    let filed = sales::fetch_filed(ledgers, volumes, paid);
+    let filed = sales::fetch_filed(ledgers, volumes, paid, &options.progress);
     let mut sales = sales::confirm_held(ledgers, paid, &filed);
     let mut broken_carts = reconcile_carts(ledgers);
     let lost_returns = reconcile_returns(ledgers);

@@ -4,13 +4,13 @@ use std::fmt::Display;
 use std::path::Path;
 
 use super::{RecoverError, RecoveredShard, refusal};
-use crate::server::ledger::history::Volume;
+use crate::server::ledger::history::{Volume, VolumeName};
 use crate::server::ledger::{Ledger, SchemaRange, SchemaVersion, ShardId};
 use crate::server::node::files;
 use crate::server::offline::backup::BackupDirectory;
-use crate::server::offline::pages::{closed_databases, load_ledger};
-use crate::server::offline::volumes::{OfflineVolumes, take_unsaved};
-use crate::server::raft::replay;
+use crate::server::offline::pages::{closed_databases, listed_volumes, load_ledger};
+use crate::server::offline::volumes::{OfflineVolumes, ShardVolume, take_unsaved};
+use crate::server::raft::{changes_volumes, replay};
 use crate::server::routing::MemberSpec;
 use crate::server::storage::pages::{PageError, SledPages};
 use crate::server::storage::read_only::RETIRED_FILE;
@@ -35,8 +35,11 @@ pub(super) struct SourceDirectory {
 
 impl SourceDirectory {
     pub(super) fn open(dir: &Path, stop_at_damage: bool) -> Result<SourceDirectory, RecoverError> {
-        let visit = ReadOnlyDir::begin(dir)?;
-        let disk = visit.disk();
+        SourceDirectory::read(ReadOnlyDir::begin(dir)?, stop_at_damage)
+    }
+
+    fn read(visit: ReadOnlyDir, stop_at_damage: bool) -> Result<SourceDirectory, RecoverError> {
+        let (dir, disk) = (visit.path(), visit.disk());
         let in_dir = |what: &dyn Display| refusal(format!("{}: {what}", dir.display()));
         let identity = Identity::read(disk.as_ref(), dir).map_err(|error| {
             let is_backup = BackupDirectory::read(dir).is_ok_and(|files| files.counts() != (0, 0));
@@ -91,16 +94,47 @@ impl SourceDirectory {
         let databases = databases.into_iter().filter_map(|(_, header)| header.state.position);
         databases.chain(log).max()
     }
+
+    /// Returns the newest checkpoint's volumes, if the log shows that no later entry changes them.
+    fn unchanged_volumes(&self, shard: ShardId, scratch: &Path) -> Option<Vec<VolumeName>> {
+        let store = self.pages(shard, scratch);
+        let newest = closed_databases(&store, shard, &self.identity).into_iter().next();
+        let after = |at: Option<LogPosition>| at.map_or(0, |at| at.index.0 + 1);
+        let mut next = after(newest.as_ref().and_then(|(_, header)| header.state.position));
+        let end = after(self.log.shards().get(&shard).and_then(|log| log.last));
+        while next < end {
+            let entries = self.log.read(shard, next..end, READ_BYTES).ok()?;
+            entries.first().filter(|first| first.position.index.0 == next)?;
+            next += entries.len() as u64;
+            if entries.into_iter().any(|entry| changes_volumes(entry).unwrap_or(true)) {
+                return None;
+            }
+        }
+        newest.map_or(Some(Vec::new()), |(turn, _)| listed_volumes(&store, turn).ok())
+    }
 }
 
-/// Returns a shard's state at the end of one directory's log.
-pub(crate) fn last_state(
+/// Lists the volumes at the end of a directory's log, and adds those that a replay makes to
+/// `volumes`. The node may be running, so a ledger is loaded only if the list needs it.
+pub(crate) fn last_volumes(
     dir: &Path,
-    shard: ShardId,
     scratch: &Path,
-) -> Result<Ledger, RecoverError> {
-    let replayed = replay_shard(&SourceDirectory::open(dir, true)?, shard, scratch, &mut |_| ());
-    Ok(replayed.map_err(refusal)?.1)
+    volumes: &mut OfflineVolumes,
+) -> Result<Vec<ShardVolume>, RecoverError> {
+    let (source, mut listed) =
+        (SourceDirectory::read(ReadOnlyDir::unlocked(dir), true)?, Vec::new());
+    for shard in (0..source.identity.settings.shards).map(ShardId) {
+        let names = match source.unchanged_volumes(shard, scratch) {
+            Some(names) => names,
+            None => {
+                let sources = std::slice::from_ref(&source);
+                let (_, ledger) = recover_shard(sources, shard, scratch, volumes)?;
+                ledger.history().volumes_from(0).collect()
+            }
+        };
+        listed.extend(names.into_iter().map(|name| (shard, name)));
+    }
+    Ok(listed)
 }
 
 /// Reconstructs a shard from the directory with its most advanced state.

@@ -29,9 +29,8 @@ impl SalesWindow {
         let end = complete_until.map(|time| time.0).or(earliest).unwrap_or(latest);
         let longest_ms = ledgers.iter().filter_map(longest_lifetime_ms).max().unwrap_or(0);
         let since = UnixMs(end.saturating_sub(longest_ms));
-        let kept_ms = ledgers.iter().map(Ledger::shortest_retention_ms).min().unwrap_or(u64::MAX);
-        let forgotten_before =
-            Some(UnixMs(latest.saturating_sub(kept_ms))).filter(|it| *it > since);
+        let forgotten = ledgers.iter().map(|ledger| ledger.forgotten_until(UnixMs(latest)));
+        let forgotten_before = forgotten.max().filter(|it| *it > since);
         SalesWindow { since, forgotten_before }
     }
 }

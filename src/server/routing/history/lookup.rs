@@ -3,6 +3,7 @@
 //! A result is complete for its [`HistoryPoint`], or it is an error. The few volumes that an index
 //! lacks, such as the one that was filed just now, are searched directly.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,10 +33,12 @@ pub(crate) type LookupResult<T> = Result<Option<T>, Box<Outcome>>;
 #[derive(Debug, Clone)]
 pub struct HistoryReader(pub(crate) Arc<Router>);
 
+/// Clients cut the detail at "Nothing was taken", so the remedy comes before those words.
 fn unavailable(shard: ShardId, cause: &str) -> Box<Outcome> {
     Box::new(Outcome::NotServing(format!(
-        "The history of shard {shard} cannot be searched now, because {cause}. Nothing was done, \
-         and the order may exist. Retry with the same key; `holdfast status` shows the progress."
+        "The history of shard {shard} cannot be searched now, because {cause}. The records \
+         that this call needs may be there; `holdfast status` shows what to do. Nothing was taken \
+         or changed: repeat the same request."
     )))
 }
 
@@ -80,23 +83,27 @@ impl Router {
         limit: usize,
         deadline: Instant,
     ) -> LookupResult<Vec<FiledHit>> {
-        let (shard, mut hits, mut last) = (point.shard, Vec::new(), None::<Volume>);
+        let (shard, mut hits) = (point.shard, Vec::new());
         while hits.len() < limit {
             let wanted = (limit - hits.len()).min(KEYS_MAX);
             let keys = self.complete_scan(point, &range, wanted, deadline).await?;
-            for place in Vec::from_iter(keys.iter().filter_map(|key| RecordPlace::of(key))) {
-                let name = match self.with_list(shard, |list| list.status_of(place.row, point)) {
-                    RowStatus::Filed(name) => name,
-                    RowStatus::Absent => continue,
+            let mut by_volume: BTreeMap<VolumeName, Vec<_>> = BTreeMap::new();
+            for (at, place) in keys.iter().filter_map(|key| RecordPlace::of(key)).enumerate() {
+                match self.with_list(shard, |list| list.status_of(place.row, point)) {
+                    RowStatus::Filed(name) => by_volume.entry(name).or_default().push((at, place)),
+                    RowStatus::Absent => {}
                     RowStatus::Moved => return Ok(None),
-                };
-                if last.as_ref().is_none_or(|volume| volume.name() != name) {
-                    last = self.volume(shard, name, deadline).await;
                 }
-                let lost =
-                    || unavailable(shard, &format!("no node gives its volume {}", name.number));
-                hits.extend(last.as_ref().ok_or_else(lost)?.hit(place));
             }
+            let mut found = vec![None; keys.len()];
+            for (name, places) in by_volume {
+                let Some(volume) = self.volume(shard, name, deadline).await else {
+                    let cause = format!("no node gives its volume {}", name.number);
+                    return Err(unavailable(shard, &cause));
+                };
+                places.into_iter().for_each(|(at, place)| found[at] = volume.hit(place));
+            }
+            hits.extend(found.into_iter().flatten());
             let Some(key) = keys.get(wanted - 1) else { break };
             range.resume_after(key);
         }
@@ -119,7 +126,8 @@ impl Router {
             } else if !pause.is_zero() {
                 runtime::sleep(pause).await;
             }
-            for source in std::iter::once(None).chain(self.others().into_iter().map(Some)) {
+            let others = std::iter::once_with(|| self.others()).flatten();
+            for source in std::iter::once(None).chain(others.map(Some)) {
                 let until = share_of(deadline);
                 let scan = match &source {
                     None => runtime::timeout_at(until, own.scan(range.clone(), limit)).await.ok(),

@@ -1,6 +1,6 @@
 //! Completes the statements that name a record which may be filed (`shard/history.rs`).
 //!
-//! | the lookup finds | a query | a command |
+//! | the lookup finds | a read | a change |
 //! |---|---|---|
 //! | the record | is answered from its row | follows a `Recall` |
 //! | nothing | is repeated, and passes now | the same |
@@ -20,7 +20,7 @@ pub(crate) use self::peers::{HistoryConversation, VolumeHoldings};
 use super::router::Router;
 use crate::server::ledger::Answer;
 use crate::server::runtime::Instant;
-use crate::server::shard::{Addressed, Outcome, Reply, Statement};
+use crate::server::shard::{Addressed, Outcome, Reply};
 
 /// The most attempts of one statement. A recalled row may name another, and rows may move.
 const ATTEMPTS_MAX: usize = 8;
@@ -90,10 +90,8 @@ impl Router {
                 replica.history().inspect(|it| it.note_absent(sought, point.now));
                 continue;
             };
-            if let Statement::Query { query, .. } = statement {
-                return Err(
-                    Outcome::Found(replica.read().ledger.history().answer(query, &hit)).into()
-                );
+            if let Some(outcome) = statement.read_from(&hit, &replica.read().ledger) {
+                return Err(outcome.into());
             }
             // The caller's own command was not proposed, whatever becomes of the recall.
             let reply = self.command_on(*shard, hit.recall(*shard), deadline).await;

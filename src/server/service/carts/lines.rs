@@ -115,7 +115,11 @@ impl Gateway {
             return Ok(None);
         }
         if consistency == Consistency::Local {
-            return Ok(Some(lines.iter().filter_map(|line| self.local_line(line)).collect()));
+            let mut found = Vec::with_capacity(lines.len());
+            for line in &lines {
+                found.extend(self.local_or_filed_line(line, deadline).await?.map(|view| *view));
+            }
+            return Ok(Some(found));
         }
         let commands = lines.into_iter().map(LineRef::read).collect();
         self.collect_lines(commands, consistency, deadline).await.map(Some)

@@ -1,7 +1,8 @@
 //! Completes a search of this node's replica with the filed records.
 
+use crate::server::ledger::cart::LineRef;
 use crate::server::ledger::history::{FiledHit, HistoryView, IndexRange};
-use crate::server::ledger::{Ledger, ShardId};
+use crate::server::ledger::{HoldView, Ledger, ShardId};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::gateway::{FailedReply, Gateway};
 use crate::server::shard::{Outcome, Reply};
@@ -40,5 +41,19 @@ impl Gateway {
             }
         }
         Err(failure(Outcome::Late))
+    }
+
+    /// Reads a line in this node's replica, or else in history.
+    pub(in crate::server::service) async fn local_or_filed_line(
+        &self,
+        line: &LineRef,
+        deadline: Instant,
+    ) -> Result<Option<Box<HoldView>>, FailedReply> {
+        self.read_with_history(
+            (line.site.shard, usize::MAX, deadline),
+            |ledger| (ledger.line_view(line), ledger.history().range_of_line(line)),
+            |history, _, hits| hits.iter().find_map(|hit| history.line_in(hit, line)),
+        )
+        .await
     }
 }

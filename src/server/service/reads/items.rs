@@ -7,7 +7,7 @@ use crate::server::collect::CollectTree;
 use crate::server::ledger::cart::BundlePart;
 use crate::server::ledger::{
     AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, RegionInfo, ShardId,
-    WaitingTotals,
+    UnixMs, WaitingTotals,
 };
 use crate::server::runtime::Instant;
 use crate::server::service::gateway::{FailedReply, Gateway};
@@ -66,6 +66,23 @@ impl Gateway {
             },
         )
         .await
+    }
+
+    /// Returns the time up to which a result of [`Gateway::adjustments`] may lack forgotten ones.
+    pub(crate) fn adjustments_forgotten_until(
+        &self,
+        item: &ItemView,
+        range: (u64, usize),
+        page: &[AdjustmentView],
+    ) -> Option<UnixMs> {
+        let read = |it: &Ledger| it.history().adjustments_forgotten_until(&item.name, range, page);
+        self.read_local(item.home_shard(), read)?
+    }
+
+    /// Returns whether any of these shards has filed or forgotten a sale of the item.
+    pub(crate) fn has_old_sales(&self, shards: &[ShardId], name: NameRef<'_>) -> bool {
+        let read = |ledger: &Ledger| ledger.has_forgotten_sales(name);
+        shards.iter().any(|shard| self.read_local(*shard, read) == Some(true))
     }
 
     /// Returns up to `limit` names from each shard that begin with `prefix`, all in order.

@@ -12,9 +12,9 @@ use parking_lot::Mutex;
 
 use crate::server::ledger::history::{FetchedRows, FiledHit, HistoryPoint, Sought};
 use crate::server::ledger::paid::{
-    LookalikeCursor, PaidSale, SalesCheck, SalesMatch, Shards, purchases,
+    LookalikeCursor, PaidSale, SalesCheck, SalesMatch, Shards, WantedRows, purchases,
 };
-use crate::server::ledger::{Ledger, ShardId};
+use crate::server::ledger::{Ledger, ShardId, UnixMs};
 use crate::server::runtime::{self, Instant};
 use crate::server::service::gateway::{FailedReply, Gateway};
 use crate::server::shard::{Outcome, Reply};
@@ -26,6 +26,8 @@ const FIRST_STEPS_MAX: usize = 4;
 const STEPS_MAX: usize = 1_024;
 /// The lookups that run together. Each may read a volume, and a buyer's lookup waits behind them.
 const LOOKUPS_AT_ONCE: usize = 8;
+/// The most volumes that a call searches for other spellings: about 130,000 orders of three lines.
+const VOLUMES_MAX: usize = 256;
 
 /// The reason why a check has no result.
 pub(crate) enum SalesCheckError {
@@ -116,13 +118,43 @@ impl Gateway {
             for sale in sales.iter().filter(|sale| doubted.contains(&sale.row)) {
                 found.doubt(sale, "an earlier page of this check has the reason".to_owned());
             }
-            let check = found.into_check(ledgers);
+            // Memory comes first, because a sale may be filed meanwhile.
+            if let Some(since) = found.lookalikes_since(ledgers).filter(|_| next.is_none()) {
+                Box::pin(self.fetch_lookalikes(sales, since, &mut filed, deadline)).await;
+            }
+            let check = found.into_check(Shards::Replicas(count, &reader, &filed, &note_miss));
             if !is_complete.load(Ordering::Relaxed) {
                 return Err(SalesCheckError::Late);
             } else if self.history_lacks(take_misses(), &mut lookups).await? {
                 return Ok((check, next));
             }
         }
+    }
+
+    /// Adds the filed rows of `since` or later that the sales may mean, the newest first.
+    async fn fetch_lookalikes(
+        &self,
+        sales: &[PaidSale],
+        since: UnixMs,
+        filed: &mut FetchedRows,
+        deadline: Instant,
+    ) {
+        let (wanted, until) = (WantedRows::new([], sales), halfway_to(deadline));
+        let mut volumes = Vec::new();
+        for shard in (0..).map(ShardId).take(self.node.shards().len()) {
+            self.node.read_replica(shard, &mut |ledger, _| {
+                volumes.extend(ledger.history().reaching(since).map(|(at, it)| (at, shard, it)));
+            });
+        }
+        volumes.sort_unstable();
+        for _ in 0..VOLUMES_MAX {
+            let reader = self.node.history().filter(|_| runtime::now() < until);
+            let Some((reader, &(_, shard, name))) = reader.zip(volumes.last()) else { break };
+            let Some(volume) = reader.0.volume(shard, name, until).await else { break };
+            self.node.read_replica(shard, &mut |it, _| filed.pick(it.history(), &volume, &wanted));
+            volumes.pop();
+        }
+        filed.unsearched = volumes.last().map(|(newest, ..)| *newest);
     }
 
     /// Looks up the records that a run has missed. Returns whether none of them was filed.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::server::collect::CollectTree;
+use crate::server::ledger::history::FiledHolds;
 use crate::server::ledger::{
     BucketRef, FoundHolds, HoldId, HoldSearch, HoldView, Ledger, SearchPoint, ShardId,
 };
@@ -14,7 +15,7 @@ use crate::server::service::gateway::{FailedReply, Gateway};
 
 /// The steps of a page after each shard's first. They cover about 32,000 items.
 const STEPS_MAX: usize = 32;
-/// The filed holds of one step. Each may take the read of a volume.
+/// The filed holds of one lookup. Each may take the read of a volume.
 const FILED_MAX: usize = 64;
 
 impl Gateway {
@@ -32,6 +33,7 @@ impl Gateway {
         let mut unfinished: BTreeSet<_> =
             shards.iter().map(|shard| (from.clone(), *shard)).collect_tree();
         let mut found: BTreeMap<SearchPoint, HoldView> = BTreeMap::new();
+        let mut filed = BTreeMap::new();
         for steps in 0..shards.len() + STEPS_MAX {
             let is_late = steps >= shards.len() && runtime::now() > until;
             if is_late
@@ -40,7 +42,9 @@ impl Gateway {
                 break;
             }
             let Some((point, shard)) = unfinished.pop_first() else { break };
-            let step = self.search_step(shard, search, &point, deadline).await?;
+            let (step, known) =
+                self.search_step(shard, search, &point, filed.get(&shard), deadline).await?;
+            filed.insert(shard, known);
             let holds = step.holds.into_iter().filter(|hold| self.has_item_of(hold, shard));
             found.extend(holds.map(|hold| (search.point_of(&hold), hold)));
             unfinished.extend(step.next.map(|next| (next, shard)));
@@ -54,20 +58,26 @@ impl Gateway {
         Ok(FoundHolds { holds: holds.map(|(_, hold)| hold).collect(), next })
     }
 
+    /// Takes and returns the filed holds that the shard's next step may reuse.
     async fn search_step(
         &self,
         shard: ShardId,
         search: HoldSearch<'_>,
         from: &SearchPoint,
+        known: Option<&FiledHolds>,
         deadline: Instant,
-    ) -> Result<FoundHolds, FailedReply> {
+    ) -> Result<(FoundHolds, FiledHolds), FailedReply> {
         let read = |ledger: &Ledger| {
-            let step = ledger.search_holds(search, from);
-            let range = ledger.history().range_of_step(search, from, &step);
-            (step, range)
+            let (step, history) = (ledger.search_holds(search, from), ledger.history());
+            match known.and_then(|known| known.reused(history, from)) {
+                Some(filed) => ((history.merge_step(search, step, &filed), filed), None),
+                None => ((step, FiledHolds::new(history)), history.range_of_search(search, from)),
+            }
         };
-        self.read_with_history((shard, FILED_MAX + 1, deadline), read, |history, step, hits| {
-            history.merge_step(search, step, hits, FILED_MAX)
+        let lookup = (shard, FILED_MAX + 1, deadline);
+        self.read_with_history(lookup, read, |history, (step, filed), hits| {
+            let filed = filed.with(hits, FILED_MAX);
+            (history.merge_step(search, step, &filed), filed)
         })
         .await
     }

@@ -188,12 +188,13 @@ impl ShardHistory {
     ) -> io::Result<()> {
         let is_deleted =
             || self.index.read().is_some() && self.index_dir().is_some_and(|it| !it.exists());
+        let rescans = request.rescans || !faults.volumes.is_empty();
         if let Some(error) = faults.index {
             self.drop_if_damaged(&error, state)?;
-        } else if request.rescans && is_deleted() {
+        } else if rescans && is_deleted() {
             self.drop_if_damaged(&io::ErrorKind::NotFound.into(), state)?;
         }
-        if request.rescans || !state.is_scanned || !faults.volumes.is_empty() {
+        if rescans || !state.is_scanned {
             self.scan_directory(state)?;
         }
         let mut names = faults.volumes.iter().chain(&request.checks);

@@ -192,8 +192,7 @@ impl Year {
             let moved = sum(&rows, |cause, row| match cause {
                 "sale" | "allowance" => false,
                 "return" => row["after_shipment"] == true,
-                // A voucher counts as shipped for as long as it is filed.
-                _ => good != Good::Voucher || row["detail"] != "forgotten",
+                _ => true,
             });
             let is_explained = opening_shelf.checked_add_signed(moved) == Some(shelf);
             // The shelf of a gift set is only a number, which forgetting changes.

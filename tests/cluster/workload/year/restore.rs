@@ -168,15 +168,8 @@ impl Year {
                         checkout_paid_at,checkout_refunded\n"
             .to_owned();
         let now = Timestamp::now();
-        // Under a retention of two days, yesterday's lost rows are in doubt if they have a time.
-        let time_of = |hour: &u64| {
-            let time = now + SignedDuration::from_hours(hour.cast_signed());
-            if self.has_history() && *hour < self.hour {
-                String::new()
-            } else {
-                format!("{time:.0}")
-            }
-        };
+        let time_of =
+            |hour: &u64| format!("{:.0}", now + SignedDuration::from_hours(hour.cast_signed()));
         for RefundedOrder { placement: Ask { key, body, .. }, goods, hour } in refunded {
             let member = |name| body.as_ref().and_then(|it| it[name].as_str()).unwrap_or_default();
             let ([buyer, number], time) = (["buyer", "reference"].map(member), time_of(hour));

@@ -81,6 +81,29 @@ fn lookup_neither_misses_nor_repeats_a_row_that_has_moved_since_memory_was_read(
 }
 
 #[test]
+fn later_step_of_a_search_reuses_its_lookup_only_as_far_as_that_is_complete() {
+    let mut shop = FilingShop::new();
+    let sales = ["a", "b", "c"].map(|item| shop.buy(shop.single("ann", item, false)));
+    shop.reach_day(92);
+    let search = HoldSearch { tenant: "t", buyer: Some("ann"), ..HoldSearch::default() };
+    let known = shop.filed_holds(search, &SearchPoint::default());
+    let found_from_each = |shop: &FilingShop| {
+        sales.each_ref().map(|sale| {
+            let (history, from) = (shop.ledger.history(), search.point_of(sale));
+            let step = shop.ledger.search_holds(search, &from);
+            Some(history.merge_step(search, step, &known.reused(history, &from)?).holds.len())
+        })
+    };
+    for recalled in &sales[1..] {
+        assert_eq!(found_from_each(&shop), [Some(2), Some(1), None]);
+        shop.recall(&shop.row_of(recalled));
+    }
+    assert_eq!(found_from_each(&shop), [Some(2), Some(1), None]);
+    shop.reach_day(94);
+    assert_eq!(found_from_each(&shop), [None; 3]);
+}
+
+#[test]
 fn return_acts_once_before_and_after_the_archive_that_was_chosen_without_it() {
     for overtakes in [true, false] {
         let mut shop = FilingShop::new();
@@ -209,6 +232,20 @@ fn recall_after_a_count_puts_no_unshipped_unit_on_the_shelf() {
         shop.grant(take_back(order.id, None, PARCEL));
         assert_eq!(shop.free("a"), 9);
     }
+}
+
+#[test]
+fn filed_unit_that_never_ships_counts_as_shipped_until_its_plain_return() {
+    let mut shop = FilingShop::new();
+    shop.send(definition_of("a", None, gift_card()));
+    let ((order, _), _) = (shop.sell("ann", "a*2"), shop.sell("bob", "a"));
+    shop.reach_day(92);
+    shop.recall(&shop.row_of(&order));
+    let before = shop.stock("t", "a").facts.expect("its facts");
+    shop.grant(take_back(order.id, None, RESTOCK));
+    let after = shop.stock("t", "a").facts.expect("its facts");
+    assert_eq!((before.shipped, after.shipped, shop.free("a")), (3, 1, 8));
+    assert!(before.revision < after.revision, "a count that has read 3 is out of date");
 }
 
 #[test]

@@ -129,3 +129,27 @@ fn final_refusal_survives_a_reload_and_names_its_item_in_any_sequence() {
     assert_eq!(shop.refused_line(Command::AdjustMany(van)), (0, why));
     assert_eq!((shop.free("a"), shop.free("b")), (18, 9));
 }
+
+/// The holds of another buyer raised the floor of all empty slots past the lost id.
+#[test]
+fn lost_hold_is_ignored_whenever_other_slots_are_emptied() {
+    for is_emptied_first in [false, true] {
+        let [mut lost, mut shop] = [(); 2].map(|()| shop_of(SchemaVersion::EIGHTH));
+        let slot_of = |buyer: &str| shop.ledger.hashes(Some(buyer), "").slot;
+        let other = ["bob", "cy", "di", "ed"].into_iter().find(|it| slot_of(it) != slot_of("ann"));
+        for it in [&mut lost, &mut shop] {
+            (0..5).for_each(|_| _ = it.grant(it.single(other.expect("a buyer"), "a", false)));
+            if is_emptied_first {
+                let sale = it.grant(it.single("ann", "a", false));
+                it.grant(pay(&sale));
+                it.wait(AFTER_RETENTION, 99);
+            }
+        }
+        let hold = lost.grant(lost.single("ann", "a", false));
+        restore(&mut shop);
+        shop.wait(100 * 86_400_000, 99);
+        let mut place = Place { key: shop.key(), ..line("ann", "a") };
+        place.options.replaces = Some(hold.id);
+        assert_eq!(shop.grant(Command::Place(place)).id.sequence, hold.id.sequence);
+    }
+}

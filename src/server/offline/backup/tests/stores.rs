@@ -186,5 +186,5 @@ fn repeated_step_stores_no_second_base() {
         assert_eq!(writer.add(&file).is_err(), refuses);
     }
     let [base, _] = &public.names().unwrap()[..] else { panic!("a base and its checksum") };
-    assert_eq!(checksum::check(&public, &public.path.join(base)), Ok(true));
+    assert_eq!(checksum::check(&public, &public.path.join(base), &|_| ()), Ok(true));
 }

@@ -2,23 +2,21 @@
 //!
 //! There is no index, so each volume is read once. Only the named rows stay in memory.
 
-use std::collections::BTreeSet;
-
 use super::{decide, describe};
-use crate::server::collect::CollectTree;
 use crate::server::ledger::history::FetchedRows;
-use crate::server::ledger::paid::{PaidSale, PredecessorName};
+use crate::server::ledger::paid::{PaidSale, PredecessorName, WantedRows};
 use crate::server::ledger::{KeyScope, Ledger, Place, Query, ShardId};
-use crate::server::offline::volumes::OfflineVolumes;
+use crate::server::offline::volumes::{OfflineVolumes, VolumeProgress};
 
 /// The most rows of a shard that one command names: a key, a predecessor, and their substitutes.
 const RECALLS_MAX: usize = 4;
 
-/// Reads the filed rows of the sales' keys and predecessors.
+/// Reads the filed rows of the sales' keys and predecessors, and their lookalikes.
 pub(in super::super) fn fetch_filed(
     ledgers: &[Ledger],
     volumes: &OfflineVolumes,
     sales: &[PaidSale],
+    progress: &VolumeProgress,
 ) -> FetchedRows {
     let mut filed = FetchedRows::default();
     for (shard, history) in (0..).map(ShardId).zip(ledgers.iter().map(Ledger::history)) {
@@ -26,13 +24,14 @@ pub(in super::super) fn fetch_filed(
             continue;
         }
         let named = sales.iter().flat_map(named_by);
-        let wanted: BTreeSet<_> =
-            named.flat_map(|query| history.use_by_query(&query).absent).collect_tree();
-        for name in history.volumes_from(0) {
+        let wanted = WantedRows::new(named.flat_map(|it| history.use_by_query(&it).absent), sales);
+        for name in
+            progress.pass("looking for the paid sales in", history.volumes_from(0).collect())
+        {
             let unsaved = || history.unsaved().find(|it| it.name() == name).cloned();
             match volumes.read(shard, name).or_else(unsaved) {
                 Some(volume) => filed.pick(history, &volume, &wanted),
-                None => filed.note_unread(shard, name.number),
+                None => filed.note_unread(history, name.number),
             }
         }
     }

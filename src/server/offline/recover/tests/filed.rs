@@ -1,6 +1,7 @@
 //! Rows whose sales, refunds or predecessors are in the history.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
@@ -11,16 +12,16 @@ use super::{HOME, settings};
 use crate::server::clock::WallClock;
 use crate::server::ledger::cart::CartOrder;
 use crate::server::ledger::history::{FetchedRows, HistoryPoint, Sought};
-use crate::server::ledger::paid::{RowVerdict, SalesMatch, Shards};
+use crate::server::ledger::paid::{RowVerdict, SalesMatch, Shards, WantedRows};
 use crate::server::ledger::{
-    Command, Define, HoldState, HomeRule, Ledger, OrderBook, Place, SchemaVersion, SetOrderBook,
-    ShardId, UnixMs,
+    Command, Define, GiveUpVolume, HoldState, HomeRule, Ledger, LimitChange, OrderBook, Place,
+    SchemaVersion, SetLimits, SetOrderBook, ShardId, UnixMs,
 };
 use crate::server::offline::recover::reconciliation::reconcile_shards;
 use crate::server::offline::recover::{
     PaidSale, PredecessorName, RecoveryOptions, SalePredecessor, SalesReport,
 };
-use crate::server::offline::volumes::take_unsaved;
+use crate::server::offline::volumes::{VolumeProgress, take_unsaved};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -70,6 +71,25 @@ impl Shop {
         assert_eq!(self.0[0].retained_records(), 0);
     }
 
+    fn limit(&mut self, retention_days: u64, history_days: u64) {
+        let [sold_retention_ms, history_ms] =
+            [retention_days, history_days].map(|it| Some(it * DAY_MS));
+        let change = LimitChange { sold_retention_ms, history_ms, items_max: None };
+        self.send(0, Command::SetLimits(SetLimits { shard: HOME, change }));
+    }
+
+    /// Restores lost sales that were paid 201, 150, 50 and 1 days ago. Returns the listed ages.
+    fn listed_ages(&mut self) -> Vec<u64> {
+        let (ages, now) = ([201, 150, 50, 1], self.0[0].now().0);
+        let lost = |days: u64| PaidSale {
+            paid_at: Some(UnixMs(now - days * DAY_MS)),
+            ..line(0, &format!("b{days}"), 1)
+        };
+        let report = self.restore(ages.map(lost).into());
+        assert_eq!(report.placed + report.unfit.len(), ages.len(), "{report:?}");
+        report.unfit.iter().map(|it| ages[it.row]).collect()
+    }
+
     /// Returns the sold units, and the rows that are filed.
     fn sold_and_filed(&self) -> (u64, u64) {
         (self.0[0].figures().units_sold, self.0[0].history().figures().rows)
@@ -108,7 +128,9 @@ fn row_that_contradicts_history_is_listed() {
         (refunded(single(0, "bob", 3)), "is sold"),
         (line(0, "cy", 1), "voided"),
         (single(2, "dee", 1), "voided"),
-        (PaidSale { paid_at: Some(UnixMs(1)), ..single(0, "Bob", 3) }, "another spelling"),
+        (single(0, "Bob", 3), "looks like hold"),
+        (line(0, "ANN", 2), "looks like a line of order"),
+        (PaidSale { paid_at: Some(UnixMs(1)), ..single(0, "eve", 3) }, "a deleted item"),
     ] {
         let mut shop = old_shop();
         let (before, report) = (shop.sold_and_filed(), shop.restore(vec![row.clone()]));
@@ -193,7 +215,8 @@ fn check_asks_for_an_order_that_is_filed_between_any_two_reads() {
         if verdict(Shards::Replicas(1, &reader, &filed, &note_miss)) != RowVerdict::Doubtful {
             let Shop(ledgers) = shop.into_inner();
             let history = ledgers[0].history();
-            history.unsaved().for_each(|volume| filed.pick(history, volume, &misses.lock()));
+            let wanted = WantedRows::new(misses.into_inner(), &[]);
+            history.unsaved().for_each(|volume| filed.pick(history, volume, &wanted));
             assert_eq!(verdict(Shards::WithFiled(&ledgers, &filed)), RowVerdict::Doubtful);
             wrong += 1;
         } else if reads.into_inner() <= filed_at {
@@ -201,4 +224,45 @@ fn check_asks_for_an_order_that_is_filed_between_any_two_reads() {
         }
     }
     assert!(wrong > 1, "{wrong} runs needed the row");
+}
+
+/// The limits are set one after another, 202 days after the only volume's sales.
+#[test]
+fn lost_row_is_listed_only_if_the_limits_have_ever_let_its_sale_be_forgotten() {
+    for (limits, listed) in [
+        (&[(2, 3_660)][..], &[][..]),
+        (&[(2, 180)], &[201]),
+        (&[(2, 180), (2, 3_660)], &[201]),
+        (&[(90, 0), (2, 3_660)], &[201, 150]),
+        (&[(9, 0), (90, 0)], &[201, 150, 50]),
+    ] {
+        let mut shop = old_shop();
+        limits.iter().for_each(|(retention, history)| shop.limit(*retention, *history));
+        assert_eq!(shop.listed_ages(), listed, "{limits:?}");
+    }
+}
+
+#[test]
+fn lost_volume_lists_no_row_that_was_paid_long_after_its_sales() {
+    for is_given_up in [false, true] {
+        let mut shop = old_shop();
+        take_unsaved(&mut shop.0[0]);
+        if is_given_up {
+            shop.send(0, Command::GiveUpVolume(GiveUpVolume { shard: HOME, volume: 0 }));
+        }
+        assert_eq!(shop.listed_ages(), [201]);
+    }
+}
+
+#[test]
+fn search_of_the_volumes_reports_its_progress() {
+    let lines = Arc::new(Mutex::new(Vec::new()));
+    let (shown, sales) = (Arc::clone(&lines), vec![single(0, "bob", 3)]);
+    let options = RecoveryOptions {
+        sales: Some((sales, WallClock::system())),
+        progress: VolumeProgress::new(move |line| shown.lock().push(line)),
+        ..Default::default()
+    };
+    reconcile_shards(&mut old_shop().0, &options, &Default::default()).expect("paused");
+    assert_eq!(*lines.lock(), ["looking for the paid sales in volume 1 of 1"]);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::server::ledger::history::{
-    FiledHit, HistoryPoint, IndexRange, RecordPlace, RowStatus, Sought, Volume,
+    FiledHit, FiledHolds, HistoryPoint, IndexRange, RecordPlace, RowStatus, Sought, Volume,
 };
 use crate::server::ledger::tests::whole_carts::RuledBatch;
 
@@ -101,8 +101,7 @@ impl FilingShop {
         self.enter(command)
     }
 
-    /// Recalls a row, which must move no unit and make no event. Only the units of a `card`, which
-    /// never ship, cease to count as shipped.
+    /// Recalls a row, which must move no unit and make no event.
     pub(super) fn recall(&mut self, hit: &FiledHit) {
         let units = |shop: &FilingShop| {
             let Figures { units_available, units_held, units_sold, .. } = shop.ledger.figures();
@@ -118,7 +117,7 @@ impl FilingShop {
         self.plain.ledger.take_events(&mut events);
         self.plain.ledger.context.events = None;
         assert_eq!((units(self), self.rows()), (before, rows - 1));
-        assert_eq!(events.is_empty(), cards(self) == cards_before);
+        assert_eq!((cards(self), events), (cards_before, Vec::new()));
         self.recalls += 1;
     }
 
@@ -269,13 +268,18 @@ impl FilingShop {
         pages.map(|page| page.orders).collect()
     }
 
+    pub(super) fn filed_holds(&self, search: HoldSearch<'_>, from: &SearchPoint) -> FiledHolds {
+        let history = self.ledger.history();
+        let hits = self.hits(history.range_of_search(search, from), PAGE + 1);
+        FiledHolds::new(history).with(&hits, PAGE)
+    }
+
     pub(super) fn holds_of(&self, search: HoldSearch<'_>) -> Vec<HoldView> {
         let (history, mut holds) = (self.ledger.history(), Vec::new());
         let mut next = Some(SearchPoint::default());
         while let Some(from) = next {
             let step = self.ledger.search_holds(search, &from);
-            let hits = self.hits(history.range_of_step(search, &from, &step), PAGE + 1);
-            let step = history.merge_step(search, step, &hits, PAGE);
+            let step = history.merge_step(search, step, &self.filed_holds(search, &from));
             assert!(step.next.as_ref().is_none_or(|next| *next > from), "{from:?}");
             holds.extend(step.holds);
             next = step.next;

@@ -53,6 +53,33 @@ fn one_kept_sale_keeps_no_other_from_the_upgrade_on() {
     }
 }
 
+/// The first entry of version 8 precedes any command that could turn history on.
+#[test]
+fn sales_that_version_7_has_kept_wait_a_week_for_the_choice_of_a_history() {
+    for history in [None, Some(0), Some(999)] {
+        let mut shop = of_version_7();
+        shop.send(shop.count("t", "a", 99));
+        let [unshipped, sale] = [(); 2].map(|()| shop.buy(shop.single("ann", "a", false)));
+        let (_, lines) = shop.sell("bob", "a");
+        let kept = [&sale, &lines[0]].map(|it| shop.grant(ship(it.id, 1)));
+        for (day, warns) in [(89, false), (200, true)] {
+            shop.reach_day(day);
+            assert_eq!(shop.ledger.grace_warning(true).is_some(), warns);
+        }
+        shop.plain.version = SchemaVersion::EIGHTH;
+        [200, 206].into_iter().for_each(|day| shop.reach_day(day));
+        assert!(kept.iter().all(|it| shop.knows(it)));
+        if let Some(days) = history {
+            shop.send(set_history(days * DAY));
+        }
+        shop.reach_day(if history.is_some() { 206 } else { 207 });
+        for hold in &kept {
+            assert_eq!((shop.knows(hold), shop.find(hold).is_some()), (false, history > Some(0)));
+        }
+        assert_eq!((shop.read(unshipped.id).unshipped(), shop.free("a")), (1, 96));
+    }
+}
+
 #[test]
 fn empty_slots_share_one_floor_from_the_upgrade_on_and_no_id_comes_twice() {
     let (mut shop, mut ids) = (of_version_7(), std::collections::BTreeSet::new());

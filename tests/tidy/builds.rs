@@ -1,0 +1,43 @@
+//! Checks that `make test` reuses everything that `cargo run` has compiled. It compiles nothing.
+//!
+//! A dev-dependency or a member of the workspace can change a shared crate's features or profile.
+//! Cargo then compiles that crate again, and every crate above it.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::assert_none;
+use super::project::root;
+
+/// Describes each run of the compiler or of a build script that a cargo command would need.
+fn units(command: &[&str]) -> BTreeSet<String> {
+    // `cargo tree` shows no profiles, so this needs an unstable option. The compiler's answers
+    // under that option must stay out of the cache that real builds use.
+    let output = Command::new(env!("CARGO"))
+        .args(command)
+        .args(["--locked", "--unit-graph", "-Zunstable-options"])
+        .envs([("RUSTC_BOOTSTRAP", "1"), ("CARGO_CACHE_RUSTC_INFO", "0")])
+        .current_dir(root())
+        .output()
+        .expect("cargo has built this test");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let mut graph: Value = serde_json::from_slice(&output.stdout).expect("the graph is JSON");
+    let units = graph["units"].as_array_mut().expect("the graph has units");
+    let describe = |unit: &mut Value| {
+        // The profiles `dev` and `test` share their output if only their names differ.
+        unit["profile"]["name"] = Value::Null;
+        let facts = ["pkg_id", "mode", "features", "profile"].map(|key| unit[key].to_string());
+        format!("{} {}", unit["target"]["kind"], facts.join(" "))
+    };
+    units.iter_mut().map(describe).collect()
+}
+
+#[test]
+fn tests_compile_nothing_again_after_a_run() {
+    let (run, test) = (units(&["build"]), units(&["test", "--workspace"]));
+    assert!(!run.is_empty());
+    let advice = "the tests compile this differently; ask for the same in [dependencies]";
+    assert_none(run.difference(&test).map(|unit| format!("Cargo.toml: {advice}: {unit}")));
+}
