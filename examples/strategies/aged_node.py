@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, Popen
 from typing import Any
@@ -124,6 +125,9 @@ class AgedNode:
 
     def restart(self, days_later: int = 0) -> None:
         self.day += days_later
+        # Without timed checkpoints, the idle shards would keep the whole log for a start to read.
+        for shard in range(1, len(self.get("/admin/v1/cluster")["shards"])):
+            servers.retry(partial(self.send, "POST", f"/admin/v1/shards/{shard}/checkpoint", b"{}"))
         self.process.kill()
         self.process.start(**clock_of(self.day))
         servers.retry(lambda: self.send("GET", "/readyz"))

@@ -1,10 +1,12 @@
-"""The steps of `grown_shop.py --filed`: one node's costs without history, and then with it."""
+"""The steps of `grown_shop.py --filed`: a node with filed orders takes turns with one without."""
 
 import argparse
+import json
 import random
 import time
 from collections.abc import Callable
 from statistics import median
+from urllib.parse import quote
 
 import servers
 from aged_node import FILING_DAYS, HISTORY_DAYS, LINES, AgedNode
@@ -52,22 +54,29 @@ def measure_checkpoint(node: AgedNode, stage: str) -> dict[str, float]:
     seconds, read, written = map(median, zip(*runs, strict=True))
     sizes = f"{read / MB:.1f} MB read, {written / MB:.1f} MB written"
     report(stage, f"checkpoint: {seconds:.3f} s, {sizes}")
-    return {"checkpoint": seconds, "its bytes": read + written}
+    return {"checkpoint": seconds, "its MB": (read + written) / MB}
 
 
-def measure_reads(node: AgedNode, old: list[tuple[int, str]]) -> None:
-    """Times reads of filed orders. Raises `Failure` unless each shows its order and lines."""
+def read_pages(node: AgedNode, path: str) -> str:
+    pages = [node.send("GET", path)]
+    while cursor := json.loads(pages[-1]).get("next_cursor"):
+        pages.append(node.send("GET", f"{path}&cursor={quote(cursor)}"))
+    return b"".join(pages).decode()
+
+
+def measure_reads(node: AgedNode, stage: str, orders: list[tuple[int, str]]) -> None:
+    """Times reads of orders. Raises `Failure` unless each shows its order and lines."""
     paths = {"id": "holds/{1}", "reference": "orders?reference=o{0}"}
     for name, path in (paths | {"buyer": "holds?buyer=cus_{0:010}"}).items():
         ms = []
-        for number, hold in random.sample(old, min(READS, len(old))):
+        for number, hold in random.sample(orders, min(READS, len(orders))):
             began = time.monotonic()
-            answer = node.send("GET", "/v1/" + path.format(number, hold)).decode()
+            answer = read_pages(node, "/v1/" + path.format(number, hold))
             ms.append((time.monotonic() - began) * 1000)
             if f'"id":"{hold}"' not in answer or answer.count(f'"cart":"{hold}"') != LINES:
                 raise Failure(f"the read of o{number} by {name} found {answer}")
         p99 = sorted(ms)[len(ms) * 99 // 100]
-        report("filed", f"old order by {name}: p50 {median(ms):.1f} ms, p99 {p99:.1f} ms")
+        report(stage, f"order by {name}: p50 {median(ms):.1f} ms, p99 {p99:.1f} ms")
 
 
 class FilingShop:
@@ -90,15 +99,13 @@ class FilingShop:
         report(stage, f"new orders for {run.seconds:.0f} s: {times}")
         return run.p99_ms
 
-    def measure(self, stage: str, old: list[tuple[int, str]]) -> dict[str, float]:
-        """Sells the recent orders, and measures the node with them."""
+    def take_turn(self, stage: str, orders: list[tuple[int, str]]) -> dict[str, float]:
+        """Measures the node once, with reads of these orders."""
         node = self.node
-        node.place(self.options.recent)
         figures = measure_start(node, stage) | measure_checkpoint(node, stage)
         figures["p99"] = self.time_orders(stage, lambda: time.sleep(self.options.seconds))
-        if old:
-            measure_reads(node, old)
-        report(stage, f"after these calls: {node.process.resident_bytes() / MB:.1f} MB")
+        measure_reads(node, stage, orders)
+        figures["memory in use"] = node.process.resident_bytes() / MB
         return figures
 
     def measure_restore(self, stage: str) -> None:
@@ -110,13 +117,20 @@ class FilingShop:
         """Sells and files the old orders. Returns the p99 while the last wave was filed."""
         node, options, began = self.node, self.options, time.monotonic()
         wave = min(options.filed, max(options.wave, options.filed // WAVES_MAX + 1))
-        while True:
-            node.file_all()
-            report("loading", f"{self.orders():,} orders filed in {time.monotonic() - began:.0f} s")
-            rows = node.usage()["filed"] + wave
+        while (
+            node.orders + wave < options.filed and time.monotonic() < began + options.load_seconds
+        ):
             node.place(wave)
-            if self.orders() >= options.filed or time.monotonic() - began > options.load_seconds:
-                break
+            node.file_all()
+            report("loading", f"{node.orders:,} orders filed in {time.monotonic() - began:.0f} s")
+        return self.time_filing(wave)
+
+    def time_filing(self, wave: int) -> float:
+        """Sells a wave, and returns the p99 of new orders while all of it is filed at once."""
+        node = self.node
+        rows = node.usage()["filed"] + wave
+        node.place(wave)
+        node.abandon(1)
 
         def is_filed() -> bool:
             time.sleep(0.2)  # Frequent polls would delay the generator.
@@ -138,22 +152,36 @@ class FilingShop:
         measure_start(node, "adjusted")
 
 
-def compare(node: AgedNode, load: Load, options: argparse.Namespace) -> None:
-    """Raises `Failure` unless the node has sold exactly the units that it acknowledged."""
-    measure_start(node, "empty")
-    shop = FilingShop(node, load, options)
-    measure_start(node, "items")
-    none = shop.measure("none", [])
-    shop.measure_restore("none")
-    p99_while_filing, orders = shop.load_waves(), shop.orders()
+def take_turns(none: FilingShop, filed: FilingShop, p99_while_filing: float) -> None:
+    """Gives both nodes the recent orders, and prints the medians of their turns."""
+    old, orders = list(filed.node.samples.items()), filed.node.usage()["filed"]
+    for shop in none, filed:
+        shop.node.place(shop.options.recent)
+    turns = []
+    for _ in range(none.options.turns):
+        with servers.suspended([filed.node.process.pid]):
+            first = none.take_turn("none", list(none.node.samples.items()))
+        with servers.suspended([none.node.process.pid]):
+            turns.append((first, filed.take_turn("filed", old)))
+    report("compared", f"{orders:,} filed orders against none")
+    for name in turns[0][0]:
+        without, own = (median(turn[side][name] for turn in turns) for side in (0, 1))
+        report("compared", f"{name}: {own:.2f} against {without:.2f}, {own / without:.2f} x")
+    ratio = p99_while_filing / median(turn[0]["p99"] for turn in turns)
+    report("compared", f"p99 while filing: {p99_while_filing:.2f}, {ratio:.2f} x")
+
+
+def compare(nodes: list[AgedNode], load: Load, options: argparse.Namespace) -> None:
+    """Raises `Failure` unless both nodes have sold exactly the units that they acknowledged."""
+    none, filed = (FilingShop(node, load, options) for node in nodes)
+    measure_start(none.node, "items")
+    with servers.suspended([none.node.process.pid]):
+        p99_while_filing, orders, node = filed.load_waves(), filed.orders(), filed.node
     disk, volumes = node.history_disk_bytes() // orders, node.usage()["history_bytes"] // orders
     report("filed", f"disk: {disk:,} bytes an order, of which {volumes:,} in volumes")
-    filed = shop.measure("filed", list(node.samples.items()))
-    more = filed.pop("memory") - none["memory"]
-    ratios = {name: figure / none[name] for name, figure in filed.items()}
-    ratios["p99 while filing"] = p99_while_filing / none["p99"]
-    text = ", ".join(f"{name} {ratio:.2f} x" for name, ratio in ratios.items())
-    report("compared", f"{orders:,} filed orders against none: {more:+.0f} MB, {text}")
-    shop.measure_restore("filed")
-    shop.measure_other_terms()
-    shop.shop.require_sold(node.units_sold)
+    take_turns(none, filed, p99_while_filing)
+    none.measure_restore("none")
+    filed.measure_restore("filed")
+    filed.measure_other_terms()
+    for shop in none, filed:
+        shop.shop.require_sold(shop.node.units_sold)

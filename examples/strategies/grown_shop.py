@@ -11,6 +11,7 @@ import time
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.request import Request
@@ -117,6 +118,7 @@ def main() -> None:
     add("--filed", type=up_to(10**8), help="old orders of three lines, rounded up to a wave")
     add("--recent", type=up_to(10**6), default=50_000, help="orders that stay in memory (50000)")
     add("--wave", type=up_to(10**6), default=100_000, help="orders filed at a time (100000)")
+    add("--turns", type=up_to(100), default=3, help="measurements of each node (3)")
     add("--load-seconds", type=up_to(10**6), default=3600, help="no wave follows later (3600)")
     options = parser.parse_args()
     binary, shards = options.build
@@ -128,10 +130,10 @@ def main() -> None:
         parser.error(f"--filed needs at least {LINES} items, and BINARY or BINARY:1")
     else:
         slots, load = options.slots or 256, Load(CONNECTIONS, options.rate)
-        with servers.cluster(
-            options.dir, path, *SETTINGS, shards=shards, slots=slots, nodes=1
-        ) as cluster:
-            filed_orders.compare(AgedNode(cluster, options.items), load, options)
+        start = partial(servers.cluster, options.dir, path, *SETTINGS, shards=shards, slots=slots)
+        with start(nodes=1) as none, start(nodes=1) as filed:
+            nodes = [AgedNode(cluster, options.items) for cluster in (none, filed)]
+            filed_orders.compare(nodes, load, options)
     print("\nThe cluster has sold exactly the units that it acknowledged.")
 
 

@@ -119,12 +119,14 @@ def test_grown_shop_keeps_its_sales_through_an_operators_work(binary: Path) -> N
 @pytest.mark.skipif(not any(Path("/usr/lib").glob("*/faketime")), reason="needs libfaketime")
 def test_grown_shop_finds_the_orders_that_it_has_filed(binary: Path) -> None:
     flags = ["--filed=900", "--wave=500", "--recent=100", "--items=100", "--rate=20", "--seconds=1"]
-    done = run([sys.executable, "strategies/grown_shop.py", *flags, str(binary)])
+    done = run([sys.executable, "strategies/grown_shop.py", *flags, "--turns=1", str(binary)])
     assert done.returncode == 0, done.stdout
     starts = re.findall(r"^(?:none|filed) .* (\S+) holds.* (\S+) filed rows", done.stdout, re.M)
     (recent, none), (same, filed) = starts
-    assert (recent, same, none) == ("400", "400", "0") and int(filed.replace(",", "")) > 1100
-    assert "old order by buyer" in done.stdout and "401 kept keys, 400 adjustments" in done.stdout
+    assert (recent, same, none) == ("400", "400", "0") and int(filed.replace(",", "")) > 1000
+    assert (
+        done.stdout.count("order by buyer") == 2 and "401 kept keys, 400 adjustments" in done.stdout
+    )
 
 
 def test_full_order_book_finds_each_order(binary: Path) -> None:
