@@ -477,7 +477,7 @@ fn cluster_init_adopts_all_before_any_begins() {
     let upgraded = json(200, r#"{"done":"it is 2"}"#);
     // A late follower is not an old build.
     let silent = json(409, &unled.replace("every-shard-has-a-leader", "every-node-reads-it"));
-    let mut script = vec![writes(1), writes(1), json(409, unled), writes(1), silent, writes(1)];
+    let mut script = vec![writes(1), json(409, unled), writes(1), silent, writes(1)];
     script.extend([upgraded, writes(2)]);
     let (one, two) = (node(1, script), node(2, vec![writes(1), writes(2)]));
     let urls = format!("{},{}", one.url(), two.url());
@@ -495,7 +495,7 @@ fn cluster_init_adopts_all_before_any_begins() {
     assert_eq!(begin["members"][1]["peer_addr"], "p:2");
     assert!(!plan.exists(), "the secret does not lie about");
     // A new cluster has no old data, so it starts at the newest schema version.
-    assert!(one.got()[10].line.starts_with("POST /admin/v1/cluster/upgrade"), "{:?}", one.got());
+    assert!(one.got()[9].line.starts_with("POST /admin/v1/cluster/upgrade"), "{:?}", one.got());
 }
 
 #[test]

@@ -51,7 +51,9 @@ impl OldShop {
         fleet.ids().for_each(|id| clock.drive(&mut fleet, id));
         Box::pin(fleet.unite()).await;
         let shop = OldShop { fleet, clock, orders: Vec::new(), days: 0 };
-        Box::pin(shop.clerk(1).stock("mug=1000 cap=1000")).await;
+        for item in ["mug", "cap"] {
+            Box::pin(shop.clerk(1).define(item, json!({"total": 1_000}))).await;
+        }
         Some(shop)
     }
 

@@ -86,6 +86,7 @@ impl Twins {
             (it.has_v8_rules(), it.retained_records(), it.due_sales(Default::default()))
         });
         self.agree("history", |it| (it.history().version(), it.history().figures()));
+        self.agree("grace period", |it| it.grace_warning(it.keeps_tenants_whole()));
         self.agree("shortest retention", |it| it.shortest_retention_ms());
         self.agree("paused order books", |it| {
             (it.paused_order_books().count(), it.is_book_paused("t"))
