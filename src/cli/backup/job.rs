@@ -192,7 +192,7 @@ impl BackupRun {
             match self.nodes.open(&query).await {
                 // Another job may have stored a newer base.
                 Err(CliError::Refused(problem)) if is_too_old(&problem) => {
-                    drop(writer.lock().refresh()?)
+                    writer.lock().refresh()?;
                 }
                 stream => return stream,
             }

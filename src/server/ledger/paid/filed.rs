@@ -149,12 +149,13 @@ impl SalesMatch<'_> {
         for (shard, hit) in ledgers.fetched().into_iter().flat_map(|rows| rows.heads()) {
             let found = ledgers.records_at(shard, |records| {
                 let head = records.record(hit).filter(|it| !it.record.parts.has::<LinePart>())?;
-                let numbers = references(&head.record).map(|it| it.map(str::to_owned));
+                let numbers =
+                    references(&head.record).map(|it| head.order().and(it).map(str::to_owned));
                 Some((head.record.key.to_owned(), numbers, *records.ledger.view_of(&head)))
             });
             let Some((key, numbers, hold)) = found else { continue };
             self.doubt_lookalikes(ledgers, &key, &hold);
-            if hold.is_order() && !self.paid_carts.contains(&hold.id) {
+            if !self.paid_carts.contains(&hold.id) {
                 for number in numbers.into_iter().flatten() {
                     orders.entry(number).or_default().push(hold.clone());
                 }

@@ -147,7 +147,7 @@ fn lost_hold_is_ignored_whenever_other_slots_are_emptied() {
         }
         let hold = lost.grant(lost.single("ann", "a", false));
         restore(&mut shop);
-        shop.wait(100 * 86_400_000, 99);
+        shop.wait(86_400_000, 99);
         let mut place = Place { key: shop.key(), ..line("ann", "a") };
         place.options.replaces = Some(hold.id);
         assert_eq!(shop.grant(Command::Place(place)).id.sequence, hold.id.sequence);

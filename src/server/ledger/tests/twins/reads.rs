@@ -88,6 +88,7 @@ impl Twins {
         self.agree("history", |it| (it.history().version(), it.history().figures()));
         self.agree("grace period", |it| it.grace_warning(it.keeps_tenants_whole()));
         self.agree("shortest retention", |it| it.shortest_retention_ms());
+        self.agree("forgotten until", |it| it.forgotten_until(it.now()));
         self.agree("paused order books", |it| {
             (it.paused_order_books().count(), it.is_book_paused("t"))
         });
