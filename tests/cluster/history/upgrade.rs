@@ -43,8 +43,8 @@ async fn history_takes(shop: &OldShop, sale: &Value) {
 #[tokio::test]
 async fn upgrade_advises_a_history_and_keeps_the_overdue_sales_for_it() {
     let Some((mut shop, sale)) = Box::pin(with_overdue_sale(1)).await else { return };
-    advises(&shop, "cluster upgrade --dry-run", BEGIN_HISTORY);
-    advises(&shop, "cluster upgrade", BEGIN_HISTORY);
+    advises(&shop, "cluster upgrade --dry-run --json", BEGIN_HISTORY);
+    advises(&shop, "cluster upgrade --json", BEGIN_HISTORY);
     shop.clerk(1).deliver("mug", 1).await;
     shop.pass_days(6).await;
     Box::pin(history_takes(&shop, &sale)).await;
@@ -53,7 +53,7 @@ async fn upgrade_advises_a_history_and_keeps_the_overdue_sales_for_it() {
 #[tokio::test]
 async fn regroup_advises_a_history_and_keeps_the_overdue_sales_for_it() {
     let Some((mut shop, sale)) = Box::pin(with_overdue_sale(2)).await else { return };
-    advises(&shop, "cluster upgrade --dry-run", "regroup");
+    advises(&shop, "cluster upgrade --dry-run --json", "regroup");
     shop.fleet.stop_all().await;
     advises(&shop, "regroup n1/data --to new", BEGIN_HISTORY);
     serve(&mut shop.fleet, 1, "new").await;
