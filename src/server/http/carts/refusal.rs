@@ -22,9 +22,9 @@ pub(super) async fn of_cart(
         // An earlier attempt, with the lines in another sequence, may yet complete the order.
         return HttpError::unknown();
     } else if let Refusal::NotReplaceable { hold, obstacle } = refusal
-        && order.is_order()
         && order.cart.options.replaces.is_some()
     {
+        // A cart cannot replace anything, and a bundle meets an earlier obstacle.
         return not_editable(hold, obstacle).with_origin(origin);
     }
     let (failure, outlook) = of_hold(state, &order.cart, refusal, origin, deadline).await;
