@@ -192,6 +192,11 @@ impl Year {
             let moved = sum(&rows, |cause, row| match cause {
                 "sale" | "allowance" => false,
                 "return" => row["after_shipment"] == true,
+                // A filed voucher counts as shipped. Only its return undoes that, never a recall.
+                _ if good == Good::Voucher && row["detail"] == "forgotten" => {
+                    let returned = sum(&rows, |why, it| why == "return" && it["at"] == row["at"]);
+                    row["units"].as_i64() > Some(returned)
+                }
                 _ => true,
             });
             let is_explained = opening_shelf.checked_add_signed(moved) == Some(shelf);
