@@ -31,6 +31,12 @@ const UNSAVED_MAX: usize = 3;
 /// The pause before a command that had to wait is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
+/// The pause after a full command on a busy shard, as a multiple of its duration. One call in a
+/// hundred then waits for such a command.
+const PAUSE_FACTOR: u32 = 100;
+/// The longest such pause. It lets a shard that is always busy file 50 million records a day.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+
 /// The facts whose change calls for a new search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct SearchOccasion {
@@ -77,7 +83,7 @@ impl Archiver {
         let empty = || Archive::of(self.shard.shard());
         let (mut next, mut gathered, mut records) = (Some(ArchiveCursor::default()), empty(), 0);
         while let Some(from) = next.filter(|_| !*self.stop.borrow()) {
-            let began = runtime::now();
+            let (began, mut factor) = (runtime::now(), 1);
             let (found, after) = self.shard.replica().read().ledger.due_sales(from);
             next = after;
             if let Some(found) = found {
@@ -85,14 +91,14 @@ impl Archiver {
                 let more = self.records_of(&found, 0).max(found.named());
                 if records + more > ARCHIVED_RECORDS_MAX {
                     self.propose(std::mem::replace(&mut gathered, empty())).await?;
-                    records = 0;
+                    (records, factor) = (0, PAUSE_FACTOR);
                 }
                 gathered.sales.extend(found.sales);
                 gathered.adjusted.extend(found.adjusted);
                 records += more;
             }
-            // The callers get at least half of the shard's time.
-            runtime::sleep((runtime::now() - began).min(POLL_INTERVAL)).await;
+            let applied = || self.shard.replica().read().ledger.history().point();
+            give_way(runtime::now() - began, factor, applied).await;
         }
         let limits = self.shard.replica().read().ledger.capacity();
         let overdue_ms = limits.sold_retention_ms_min.min(OVERDUE_MS);
@@ -160,5 +166,34 @@ impl Archiver {
         let shard = self.router.shard(line.site.shard)?;
         let is_current = shard.leads() || shard.replica().is_caught_up();
         is_current.then(|| shard.replica().read().ledger.keeps_line(line, now))
+    }
+}
+
+/// Pauses for as long as a step `took`, and up to `factor` times while callers change the `state`.
+async fn give_way<T: PartialEq>(took: Duration, factor: u32, state: impl Fn() -> T) {
+    let until = runtime::now() + (took * factor).min(PAUSE_MAX);
+    loop {
+        let before = state();
+        runtime::sleep(took.min(POLL_INTERVAL)).await;
+        if runtime::now() >= until || state() == before {
+            return;
+        }
+    }
+}
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn pause_ends_at_once_on_an_idle_shard_and_at_its_limit_on_a_busy_one() {
+        let (took, looks) = (Duration::from_millis(1), Cell::new(0));
+        give_way(took, PAUSE_FACTOR, || looks.set(looks.get() + 1)).await;
+        assert!(looks.get() <= 2);
+        let began = runtime::now();
+        give_way(took, PAUSE_FACTOR, || looks.replace(looks.get() + 1)).await;
+        assert!(runtime::now() - began >= took * PAUSE_FACTOR);
     }
 }
