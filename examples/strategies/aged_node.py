@@ -147,9 +147,15 @@ class AgedNode:
 
         servers.wait_until(what, step)
 
-    def file_all(self) -> None:
+    def begin_filing(self) -> None:
+        """Makes all sales old, and waits for the first volume."""
+        before = self.usage()["filed"]
         self.restart(FILING_DAYS)
-        self.clean_up("all sales are filed", lambda: self.usage()["sales"] == 0)
+        self.clean_up("filing begins", lambda: self.usage()["filed"] > before)
+
+    def file_all(self) -> None:
+        self.begin_filing()
+        servers.wait_until("all sales are filed", lambda: self.usage()["sales"] == 0)
         servers.wait_until("the volumes are indexed", self.is_indexed)
         self.checkpoint()
 

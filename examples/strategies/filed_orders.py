@@ -126,18 +126,13 @@ class FilingShop:
         return self.time_filing(wave)
 
     def time_filing(self, wave: int) -> float:
-        """Sells a wave, and returns the p99 of new orders while all of it is filed at once."""
+        """Sells a wave, and returns the p99 of new orders during the first part of its filing."""
         node = self.node
-        rows = node.usage()["filed"] + wave
         node.place(wave)
-        node.abandon(1)
-
-        def is_filed() -> bool:
-            time.sleep(0.2)  # Frequent polls would delay the generator.
-            return node.usage()["filed"] >= rows and node.is_indexed()
-
-        node.restart(FILING_DAYS)
-        p99 = self.time_orders("filing", lambda: servers.wait_until("the last wave", is_filed))
+        node.begin_filing()
+        before = node.usage()["filed"]
+        p99 = self.time_orders("filing", lambda: time.sleep(self.options.seconds))
+        report("filing", f"{node.usage()['filed'] - before:,} of {wave:,} orders filed meanwhile")
         node.file_all()
         return p99
 
