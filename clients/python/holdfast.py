@@ -195,6 +195,7 @@ class Hold:
     change: int | None = None
     ships: bool = True
     to_ship: int | None = None
+    unit_count: int | None = None
 
 
 @dataclass(frozen=True)
@@ -616,7 +617,7 @@ class Refused:
 class Unknown:
     """The call may still take effect. Repeat it with the same key and `again=True`.
 
-    After `Client.ship`, which needs neither, `key` is empty.
+    `Client.change` needs only the key. After `Client.ship`, which needs neither, `key` is empty.
     """
 
     key: str
@@ -954,7 +955,7 @@ def _seconds(name: str, value: object) -> float:
 def _member(name: str, value: object, prefix: str) -> object:
     """Returns a checked copy of one member of a request about a hold."""
     label = prefix + name
-    if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "line_count", "allowance", "set_total"):
+    if name in ("quantity", "ttl_ms", "wait_ms", "shipped", "allowance", "set_total"):
         return _integer(label, value)
     if name in ("adjacent", "reacquire", "only_free"):
         return _flag(label, value)
@@ -1556,43 +1557,45 @@ class _BaseClient(ABC):
         key: str,
         returns: Sequence[Json] | None = None,
         lines: Sequence[Json] | None = None,
-        again: bool = False,
     ) -> Done | Refused | Unknown:
         """Takes back units of a paid order and sells it further lines, all or none.
 
         A return is like `{"item": "cap", "quantity": 1}`, or names a line's id in `hold`. It takes
         `units`, `after_shipment` and `restock`, as `return_units` does. `lines` are those of
         `place_order`. The order keeps its id. Needs `--shop`.
+
+        `Refused` is final for the key, so a surcharge can be paid back. An outage, a pause or a
+        bad token is `Unknown`: repeat the call unchanged.
         """
         returned = functools.partial(_sold_units, owners=("item", "hold"))
         lists = ("returns", returns, returned), ("lines", lines, _order_line)
         body = {name: _each(name, it, check) for name, it, check in lists if it is not None}
         path = f"/v1/holds/{_segment('order_id', order_id)}/change"
         call = _Call("POST", path, body, _check_header("key", key))
-        last, doubt = await self._decide(call, again, time.monotonic() + self._timeout)
-        if last.kind == "ok":
-            return Done(_hold(last.body), last.replayed)
-        return Unknown(key, last.detail) if doubt and not last.ends_key() else last.refusal()
+        last, _ = await self._checked_call(call.made_final(), time.monotonic() + self._timeout)
+        return _verdict(last, key)
 
     async def ship(
-        self,
-        hold_id: str,
-        *,
-        shipped: int | None = None,
-        lines: bool = False,
-        line_count: int | None = None,
+        self, hold_id: str | Hold, *, shipped: int | None = None, lines: bool = False
     ) -> Done | Refused | Unknown:
         """Reports that sold units have left the shelf. The call is safe to repeat.
 
-        `shipped` is the hold's running total, and defaults to all its sold units.
+        Pass an order as you read it for packing, also in a repeat. No later line then ships, and
+        the call is refused with `order-changed` if units were cancelled meanwhile.
+
+        An id ships the units that are sold now, or up to the running total `shipped`.
         With `lines`, a cart's lines or a bundle's parts ship too.
-        Pass an order's `line_count` as you read it for packing, so that no later line ships.
         """
-        body = _members(shipped=shipped, line_count=line_count) | _flags(lines=lines)
+        body = _members(shipped=shipped) | _flags(lines=lines)
+        if isinstance(hold_id, Hold):
+            body |= {"line_count": hold_id.line_count or 0, "unit_count": hold_id.unit_count or 0}
+            hold_id = hold_id.id
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         deadline = time.monotonic() + self._timeout
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
         last, doubt = await self._retry(attempt, deadline)
+        if "unit_count" in body:
+            return _verdict(last, "")
         return await self._changed(call, last, doubt, deadline)
 
     async def stock(self, items: Iterable[str]) -> dict[str, Stock]:
@@ -1686,7 +1689,7 @@ class _BaseClient(ABC):
     async def _decide(
         self, call: _Call, doubt: bool, deadline: float, last: _Attempt = _UNSENT
     ) -> tuple[_Attempt, bool]:
-        """Sends an adjustment or an order's change, unless `last` is its answer from a batch.
+        """Sends an adjustment, unless `last` is its answer from a batch.
 
         If a call that is in doubt is refused, a `final` repeat stores that refusal.
         """
@@ -2051,6 +2054,8 @@ class _BaseClient(ABC):
         last, doubt, pause = _Attempt("retry", "no time was left for an attempt"), False, 0.01
         nodes_left = len(self._nodes)
         token_refusal: _Attempt | None = None
+        # The last temporary problem that a node has reported. It says more than a dead node does.
+        answer = ""
         avoid: set[int] = set()
         # The nodes whose last attempt says nothing about the token.
         silent: set[int] = set()
@@ -2060,6 +2065,11 @@ class _BaseClient(ABC):
             send_by = deadline if doubt or is_urgent else deadline - time_to_answer
             last = await attempt(_Turn(deadline, send_by, doubt or is_urgent, frozenset(avoid)))
             doubt = doubt or last.kind == "unanswered"
+            is_temporary = last.kind in ("retry", "unanswered")
+            if is_temporary and "type" in last.body:
+                answer = last.detail
+            elif is_temporary and answer:
+                last = replace(last, detail=f"{answer} (then {last.detail})")
             if doubt and not idempotent:
                 break
             if last.node is None:
@@ -2160,6 +2170,14 @@ async def _awaited(result: object) -> object:
 def _is_lasting(refused: Refused) -> bool:
     awaits_upgrade = refused.problem.get("reason") == "schema-version"
     return refused.problem.get("status") in _LASTING and not awaits_upgrade
+
+
+def _verdict(last: _Attempt, key: str) -> Done | Refused | Unknown:
+    """Judges a call that may have been made before, and may be made again."""
+    if last.kind == "ok":
+        return Done(_hold(last.body), last.replayed)
+    refused = last.refusal()
+    return refused if last.ends_key() or _is_lasting(refused) else Unknown(key, last.detail)
 
 
 def _pending(result: Refused | Unknown) -> Pending:

@@ -31,6 +31,8 @@ def begin(client, call):
     given = [call[name] for name in ("target", "value") if call.get(name) is not None]
     if "units" in call:
         given = [Stock(**call["target"]), call["units"]]
+    if call["call"] == "ship" and isinstance(call["target"], dict):
+        given = [Hold(**call["target"])]
     if call["call"] == "adjust_many":
         given = [[it | {"row": Stock(**it["row"])} if "row" in it else it for it in call["target"]]]
     return getattr(client, call["call"].replace("return", "return_units"))(*given, **options)

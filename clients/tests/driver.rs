@@ -65,7 +65,6 @@ struct Options {
     /// The sold units of an exchange, or the list of a change.
     returns: Value,
     hold: String,
-    line_count: Option<usize>,
     confirm: bool,
     restock: Option<bool>,
     after_shipment: bool,

@@ -47,8 +47,9 @@ pub(super) async fn run(client: &Client, call: &Call) -> Option<Value> {
         "return" => done(client.take_back(name, &options.returned(), key, until).await),
         "change" => done(alone.change_order(name, &change(options), key, until).await),
         "orders_to_ship" => typed(client.orders_to_ship().collect().await),
-        "ship" if options.line_count.is_some() => {
-            done(client.ship_lines(name, options.line_count?, until).await)
+        "ship" if call.target.is_object() => {
+            let order = Reservation::deserialize(&call.target).expect("the target is an order");
+            done(client.ship_order(&order, until).await)
         }
         "ship" if options.lines == true => match options.shipped {
             Some(shipped) => done(client.ship_up_to(name, shipped, until).await),
@@ -117,7 +118,7 @@ fn change(options: &Options) -> OrderChange {
     });
     let mut change = returns.fold(OrderChange::default(), OrderChange::returning);
     change.lines = entries(&options.lines).map(line).collect();
-    if options.again { change.again() } else { change }
+    change
 }
 
 fn selection(options: &Options) -> Selection {

@@ -58,6 +58,14 @@ def test_request_that_never_left_the_queue_is_refused_and_one_that_left_is_unkno
     assert {each["reason"] for each in results if each["outcome"] != "unknown"} == {"unavailable"}
 
 
+@pytest.mark.parametrize("language", ["python", "typescript"])
+def test_later_failures_do_not_hide_the_answer_of_a_node(nodes, language):
+    shop = Shop(nodes, 0)
+    with Proxy(shop.node, ["503 item-paused", "break"]) as proxy:
+        [result] = shop.run(language, [proxy.url], adjustments(1), timeout_ms=3_000)
+    assert result["outcome"] == "unknown" and "scripted" in result["detail"], result
+
+
 def test_typescript_client_keeps_its_bounds():
     subprocess.run(["node", "--test-reporter=spec", HERE / "bursts.mjs"], check=True, timeout=300)
 

@@ -11,7 +11,7 @@ from holdfast import Client, Done, NotSold, Sold
 from proxy import Proxy
 from test_after_sale import each_implementation
 from test_catalogue import call, has, in_parallel, run, total
-from test_clients import ROOT, Shop, assert_documented
+from test_clients import ROOT, Shop, assert_documented, bound
 from test_orders import Fatal, X, Y, leader_of, two_items
 from test_seats import verdicts
 from test_stock import each_language
@@ -52,7 +52,7 @@ def test_change_acts_once_and_keeps_the_id(shop_node, language):
 
     purchase = {"buyer": "ann", "lines": [X | {"quantity": 2}]}
     callback = call("checkout", purchase, key="o", paid=True)
-    reused = call("change", order.id, key="c", lines=[Y], again=True)
+    reused = call("change", order.id, key="c", lines=[Y])
     events = call("events", types=["hold.changed"], take=1)
     sold, refused, feed = run(shop, language, callback, reused, events)
     assert has(sold, {"outcome": "sold", "hold": hold, "payments": []}), sold
@@ -61,32 +61,61 @@ def test_change_acts_once_and_keeps_the_id(shop_node, language):
     assert_documented(proxy.requests[0])
 
 
-@each_implementation
-def test_only_a_change_in_doubt_is_refused_for_good(shop_node, language):
+@each_language
+def test_refused_change_never_acts_when_the_stock_is_back(shop_node, language):
     shop, other = two_items(shop_node, 1, 0)
     order = buy(shop.client, X).hold.id
-    plain, late = (call("change", order, key=key, lines=[Y]) for key in ("plain", "late"))
+    plain, late, new = (call("change", order, key=key, lines=[Y]) for key in "abc")
     assert has(run(shop, language, plain), {"reason": "sold-out", "problem": Y | {"line": 0}})
     with Proxy(shop.node, ["late", "pass"]) as proxy:
         assert verdicts(shop.run(language, [proxy.url], [late])) == ["sold-out"]
         shop.client.adjust("y", 5, key="in", reason="delivery")
         assert proxy.forward(proxy.late[0])[0] == 409
-    assert verdicts(run(shop, language, plain, late)) == ["done", "key-voided"]
+    assert verdicts(run(shop, language, plain, late, new)) == ["key-voided", "key-voided", "done"]
     assert other.figures()["sold"] == 1
 
 
 @each_implementation
-def test_repeated_change_is_unknown_until_its_refusal_is_stored(shop_node, language):
+def test_pause_or_outage_refuses_no_change_and_no_parcel(shop_node, language):
+    shop, _ = two_items(shop_node, 1, 1)
+    change = call("change", buy(shop.client, X).hold.id, key="c", lines=[Y])
+    [listed] = run(shop, language, call("orders_to_ship"))
+    with ExitStack() as stack:
+        results = shop.run(
+            language, [f"http://{bound(stack)}"], [change, call("ship", listed)], 300
+        )
+    shop.client.pause_item("y")
+    results += shop.run(language, shop_node, [change], 2_000)
+    assert [it["outcome"] for it in results] == ["unknown"] * 3
+    shop.client.resume_item("y")
+    empty = call("change", listed["id"], key="empty")
+    assert verdicts(run(shop, language, change, empty)) == ["done", "validation"]
+
+
+def test_order_that_is_full_of_refusals_keeps_them_and_still_ships_and_comes_back(shop_node):
+    client = two_items(shop_node, 1, 0)[0].client
+    order = buy(client, X).hold
+
+    def reasons():
+        return {client.change(order.id, key=f"c{n}", lines=[Y]).reason for n in range(41)}
+
+    assert reasons() == {"sold-out", "validation"}
+    client.adjust("y", 5, key="in", reason="delivery")
+    assert isinstance(client.ship(order), Done)
+    assert reasons() == {"key-voided", "validation"}
+    assert isinstance(client.return_units(order.id, key="back", after_shipment=True), Done)
+
+
+@each_implementation
+def test_change_is_unknown_until_its_refusal_is_stored(shop_node, language):
     shop = Shop(shop_node, 4)
     shipped, returned = (buy(shop.client, X, key=key).hold.id for key in "ab")
     held = shop.client.place_order([X], key="c", buyer="ann").hold.id
     shop.client.ship(shipped)
     shop.client.return_units(returned, key="back")
-    calls = [
-        call("change", it, key="k", returns=[ONE_X], again=True) for it in (shipped, returned, held)
-    ]
-    assert run(shop, language, calls[0], script=["pass", "403 forbidden"])["outcome"] == "unknown"
-    results = run(shop, language, *calls, call("change", shipped, key="y", lines=[Y], again=True))
+    calls = [call("change", it, key="k", returns=[ONE_X]) for it in (shipped, returned, held)]
+    assert run(shop, language, calls[0], script=["403 forbidden"])["outcome"] == "unknown"
+    results = run(shop, language, *calls, call("change", shipped, key="y", lines=[Y]))
     assert verdicts(results) == ["hold-shipped", "hold-released", "hold-not-sold", "not-found"]
     # A later line of the item would otherwise serve a late copy of the return.
     assert isinstance(shop.client.change(shipped, key="more", lines=[X]), Done)
@@ -98,15 +127,30 @@ def test_shipment_takes_only_the_lines_that_were_read(shop_node, language):
     shop, _ = two_items(shop_node, 2, 1)
     assert run(shop, language, call("put_item", "y", {"ships": False}))["ships"] is False
     order = buy(shop.client, X, Y).hold.id
+    [packed] = run(shop, language, call("orders_to_ship"))
     shop.client.change(order, key="c", lines=[X])
-    first = run(shop, language, call("ship", order, line_count=2), script=["lose-answer", "pass"])
+    first = run(shop, language, call("ship", packed), script=["lose-answer", "pass"])
     lines = [{"shipped": 1, "to_ship": 0}, {"ships": False, "to_ship": 0}, {"to_ship": 1}]
     assert has(first["hold"], {"lines_not_shipped": True, "lines": lines}), first
     blind, listed = run(shop, language, call("ship", order), call("orders_to_ship"))
     assert has(blind["problem"], {"errors": [{"field": "line_count"}]}), blind
     assert has(listed, [{"id": order, "line_count": 3, "lines": lines}])
-    assert verdicts(run(shop, language, *[call("ship", order, line_count=3)] * 4)) == ["done"] * 4
+    packers = run(shop, language, *[call("ship", listed[0])] * 4)
+    assert sorted(it["replayed"] for it in packers) == [False, True, True, True]
     assert not list(shop.client.orders_to_ship())
+
+
+@each_language
+def test_parcel_with_a_cancelled_unit_is_refused(shop_node, language):
+    shop = Shop(shop_node, 3)
+    order = buy(shop.client, X | {"quantity": 3}).hold.id
+    [packed] = run(shop, language, call("orders_to_ship"))
+    shop.client.change(order, key="c", returns=[ONE_X])
+    now = {"unit_count": 2, "lines": [{"to_ship": 2}]}
+    for refused in run(shop, language, *[call("ship", packed)] * 4):
+        assert has(refused, {"reason": "order-changed", "problem": {"hold": now}}), refused
+    [repacked] = run(shop, language, call("orders_to_ship"))
+    assert has(run(shop, language, call("ship", repacked))["hold"], {"lines": [{"shipped": 2}]})
 
 
 @each_implementation

@@ -71,6 +71,8 @@ export interface Hold {
   ships?: boolean;
   /** In the `lines` of a paid order: the units to send now. */
   to_ship?: number;
+  /** The units of a paid order that have shipped or are to ship. `Client.ship` compares it. */
+  unit_count?: number;
 }
 
 /**
@@ -412,7 +414,7 @@ export interface Refused {
 
 /**
  * The call may still take effect. Repeat it with the same key and `again: true`.
- * After `Client.ship`, which needs neither, `key` is empty.
+ * `Client.change` needs only the key. After `Client.ship`, which needs neither, `key` is empty.
  */
 export interface Unknown {
   outcome: "unknown";
@@ -490,7 +492,7 @@ export type ReturnedUnits = ({ item: string } | { hold: string }) &
   ({ quantity: number } | { units: readonly string[] });
 
 /** The units that come back and the lines to add. One of the lists may be absent. */
-export interface ChangeOptions extends Keyed {
+export interface ChangeOptions extends Pick<Keyed, "key"> {
   returns?: readonly ReturnedUnits[];
   lines?: readonly OrderLine[];
 }
@@ -1521,42 +1523,48 @@ export class Client {
     return this.#change(holdId, "return", options);
   }
 
-  /** Takes back units of a paid order and sells it further lines, all or none. Needs `--shop`. */
+  /**
+   * Takes back units of a paid order and sells it further lines, all or none. Needs `--shop`.
+   *
+   * `refused` is final for the key, so a surcharge can be paid back. An outage, a pause or a bad
+   * token is `unknown`: repeat the call unchanged.
+   */
   async change(orderId: string, options: ChangeOptions): Promise<Changed> {
-    const given = rejectUnknown("options", options, ["returns", "lines", "key", "again"]);
+    const given = rejectUnknown("options", options, ["returns", "lines", "key"]);
     const returned = (name: string, it: unknown): Json => soldUnits(name, it, ["item", "hold"]);
     const returns = checkEach("returns", given.returns ?? [], returned);
     const body = { returns, lines: checkEach("lines", given.lines ?? [], orderLine) };
     const path = `/v1/holds/${segment("orderId", orderId)}/change`;
     const call = { method: "POST", path, body, key: checkHeader("key", given.key) };
-    const { last, doubt } = await this.#decide(call, Boolean(given.again));
-    if (last.kind === "ok") {
-      return { outcome: "done", hold: last.body as unknown as Hold, replayed: last.replayed };
-    }
-    if (doubt && !endsKey(last)) return { outcome: "unknown", key: call.key, detail: last.detail };
-    return refusal(last);
+    return verdict((await this.#checkedCall(madeFinal(call))).last, call.key);
   }
 
   /**
-   * Reports that sold units have left the shelf. `shipped` is the hold's running total,
-   * and defaults to all its sold units. The call is safe to repeat, and is batched like `place`.
+   * Reports that sold units have left the shelf. The call is safe to repeat, and is batched.
+   *
+   * Pass an order as you read it for packing, also in a repeat. No later line then ships, and the
+   * call is refused with `order-changed` if units were cancelled meanwhile.
+   *
+   * An id ships the units that are sold now, or up to the running total `shipped`.
    * With `lines`, a cart's lines or a bundle's parts ship too.
-   * Pass an order's `line_count` as you read it for packing, so that no later line ships.
    */
   async ship(
-    holdId: string,
-    options: { shipped?: number; lines?: boolean; line_count?: number | undefined } = {},
+    hold: string | Hold,
+    options: { shipped?: number; lines?: boolean } = {},
   ): Promise<Changed> {
-    const given = rejectUnknown("options", options, ["shipped", "lines", "line_count"]);
+    const given = rejectUnknown("options", options, ["shipped", "lines"]);
     const body = changedFlags(given, { lines: false });
-    for (const name of ["shipped", "line_count"]) {
-      if (given[name] !== undefined) body[name] = checkInteger(name, given[name]);
+    if (given.shipped !== undefined) body.shipped = checkInteger("shipped", given.shipped);
+    const order = asObject(hold);
+    for (const name of ["line_count", "unit_count"]) {
+      if (order) body[name] = checkInteger(name, order[name] ?? 0);
     }
+    const holdId = checkId("holdId", order?.id ?? hold);
     const call = { method: "POST", path: `/v1/holds/${segment("holdId", holdId)}/ship`, body };
-    const operation = { op: "ship", hold: checkId("holdId", holdId), ...body };
+    const operation = { op: "ship", hold: holdId, ...body };
     const deadline = this.#deadline();
     const attempts = await this.#retry((turn) => this.#submit(operation, call, turn), deadline);
-    return this.#changed(call, "ship", attempts, deadline);
+    return order ? verdict(attempts.last, "") : this.#changed(call, "ship", attempts, deadline);
   }
 
   /**
@@ -1648,7 +1656,7 @@ export class Client {
   }
 
   /**
-   * Sends an adjustment or an order's change, unless `own` is its answer from a batch.
+   * Sends an adjustment, unless `own` is its answer from a batch.
    * If a call that is in doubt is refused, a `final` repeat stores that refusal.
    */
   async #decide(call: Call, again: boolean, own?: Attempt): Promise<Attempts> {
@@ -2088,6 +2096,8 @@ export class Client {
     let doubt = false;
     let nodesLeft = this.#nodes.length;
     let tokenRefusal: Attempt | undefined;
+    // The last temporary problem that a node has reported. It says more than a dead node does.
+    let answer = "";
     const avoid = new Set<number>();
     // The nodes whose last attempt says nothing about the token.
     const silent = new Set<number>();
@@ -2098,6 +2108,10 @@ export class Client {
       const sendBy = doubt || isUrgent ? deadline : deadline - timeToAnswer;
       last = await send({ deadline, sendBy, isUrgent: doubt || isUrgent, avoid });
       doubt ||= last.kind === "unanswered";
+      if (last.kind === "retry" || last.kind === "unanswered") {
+        if ("type" in last.body) answer = last.detail;
+        else if (answer) last = { ...last, detail: `${answer} (then ${last.detail})` };
+      }
       if (doubt && !repeatable) break;
       if (last.node === undefined) {
         if (performance.now() + 2 >= sendBy) break;
@@ -2228,6 +2242,16 @@ export class Client {
 
 function isLasting({ problem }: Refused): boolean {
   return LASTING.includes(Number(problem.status)) && problem.reason !== "schema-version";
+}
+
+/** Judges a call that may have been made before, and may be made again. */
+function verdict(last: Attempt, key: string): Changed {
+  if (last.kind === "ok") {
+    return { outcome: "done", hold: last.body as unknown as Hold, replayed: last.replayed };
+  }
+  const refused = refusal(last);
+  if (endsKey(last) || isLasting(refused)) return refused;
+  return { outcome: "unknown", key, detail: last.detail };
 }
 
 function pending(result: Refused | Unknown): Pending {

@@ -32,7 +32,8 @@ pub(super) enum OrderVerb {
     Edit(Box<place::EditOrderArgs>),
     /// Take units of a paid order back and add lines, all or none. Needs a --shop cluster.
     ///
-    /// The order keeps its id. With the same --key, the command is safe to repeat.
+    /// The order keeps its id. With the same --key, the command is safe to repeat, and a refusal is
+    /// final: another attempt needs a new key.
     #[command(after_help = "Examples:
   holdfast order change o7 --return shirt/M=1 --line shirt/L=1 --key o7-c1
   holdfast order change o7 --return shirt/L=1:after-shipment:no-restock --return mug=1")]
@@ -59,7 +60,7 @@ For a buyer's orders, use `holdfast hold list --buyer`.")]
     #[command(after_help = "Example:
   holdfast order list --unshipped
 
-Then give `holdfast order ship` each order's id and its line_count.")]
+Then give `holdfast order ship` each order's id, line_count and unit_count.")]
     List {
         /// List the orders that have units to ship.
         #[arg(long, required = true)]
@@ -106,7 +107,7 @@ Then give `holdfast order ship` each order's id and its line_count.")]
     /// A number covers the same buyer's paid exchanges.
     #[command(after_help = "Examples:
   holdfast order ship o7
-  holdfast order ship o7 --line-count 4
+  holdfast order ship o7 --line-count 4 --unit-count 6    # as `order list --unshipped` showed it
 
 For a part, use `holdfast hold ship` with a line's id.")]
     Ship(ship::ShipOrderArgs),

@@ -33,8 +33,8 @@ fn change_mixes_shipped_and_unshipped_returns_acts_once_and_the_books_follow() {
     let (shirt, order) = (id(&order["lines"][0]), id(&order));
     shop.says(&format!("hold ship {shirt}"), 0, &[]);
     assert_eq!(shop.books("daily", 100).len(), 3);
-    shop.says("order change o7 --return M=1 --key c", 1, &["after-shipment"]);
-    shop.says("order change o7 --return set=1 --line L=10 --key c", 1, &["insufficient"]);
+    shop.says("order change o7 --return M=1", 1, &["after-shipment"]);
+    shop.says("order change o7 --return set=1 --line L=10", 1, &["insufficient"]);
     let change = format!(
         "change o7 --return {shirt}=1:after-shipment:no-restock --return set=1 --from L,M=3 --key c"
     );
@@ -62,8 +62,8 @@ fn change_mixes_shipped_and_unshipped_returns_acts_once_and_the_books_follow() {
 fn repeated_change_never_acts_on_an_exchange_or_after_a_final_refusal() {
     let shop = open();
     let order = paid(&shop, "o7", "--line M=1");
-    shop.says("order change o7 --line L=10 --key lost --again", 1, &[]);
-    shop.says("order change o7 --line XL=1 --key unknown --again", 1, &["not-found", "final"]);
+    shop.says("order change o7 --line L=10 --key lost", 1, &[]);
+    shop.says("order change o7 --line XL=1 --key unknown", 1, &["not-found", "final"]);
     shop.says("item adjust L --delta 9", 0, &[]);
     shop.says("order change o7 --line L=10 --key lost", 1, &["key-voided"]);
     shop.order("change o7 --line cap=1 --key c");
@@ -76,12 +76,12 @@ fn repeated_change_never_acts_on_an_exchange_or_after_a_final_refusal() {
 fn unanswered_change_names_its_key_and_invalid_flags_send_nothing() {
     let found = json!({"orders": [sale(&json!({"order": true}))]});
     let node = Scripted::start(vec![answer(200, &found.to_string()), Step::Break]);
-    for flags in ["", "--return M=1:broken", "--line M=1 --no-restock", "--line M=1 --again"] {
+    for flags in ["", "--return M=1:broken", "--line M=1 --no-restock"] {
         text(&node.url(), format!("order change o7 {flags}").trim(), 2);
     }
     assert!(node.got().is_empty());
     let message = text(&node.url(), "--timeout-ms 2000 order change o7 --line M=1 --key c", 3);
-    assert!(message.contains("--key c --again"), "{message}");
+    assert!(message.contains("--key c"), "{message}");
 }
 
 #[test]
@@ -91,8 +91,8 @@ fn packer_ships_only_the_lines_that_the_pick_list_had() {
     paid(&shop, "o2", "--line card=100");
     let last = paid(&shop, "o3", "--line set=1");
     let list = shop.says("order list --unshipped", 0, &[]);
-    assert_eq!(row(&list, "M"), [id(&first), "o1", "ann", "2", "M", "2"]);
-    assert_eq!(row(&list, "cap"), [id(&last), "o3", "ann", "2", "cap", "1", "yes"]);
+    assert_eq!(row(&list, "M"), [id(&first), "o1", "ann", "2", "2", "M", "2"]);
+    assert_eq!(row(&list, "cap"), [id(&last), "o3", "ann", "2", "2", "cap", "1", "yes"]);
     assert!(row(&list, "card").is_empty(), "{list}");
     let page = shop.order("list --unshipped --limit 1");
     let cursor = page["next_cursor"].as_str().expect("a cursor");
@@ -101,11 +101,15 @@ fn packer_ships_only_the_lines_that_the_pick_list_had() {
         id(&last)
     );
 
-    shop.order("change o1 --line L=1");
-    shop.says("order ship o1 --line-count 2", 0, &["have not shipped"]);
+    shop.order("change o1 --return M=1 --line L=1");
+    shop.says("order ship o1 --line-count 2", 2, &["--unit-count"]);
+    shop.says("order ship o1 --line-count 2 --unit-count 2", 1, &["order-changed"]);
+    shop.says("order ship o1 --line-count 2 --unit-count 1", 0, &["have not shipped"]);
     shop.says("order ship o1", 1, &["--line-count"]);
     assert_eq!(of_lines(&shop.order("show o1"), "to_ship"), json!([0, 0, 1]));
-    assert!(!shop.says("order ship o1 --line-count 3", 0, &[]).contains("not shipped"));
+    assert!(
+        !shop.says("order ship o1 --line-count 3 --unit-count 2", 0, &[]).contains("not shipped")
+    );
     shop.order("ship o3");
     assert_eq!(shop.order("list --unshipped"), json!({"orders": []}));
 }
@@ -118,7 +122,7 @@ fn number_shows_and_ships_the_exchanges_of_the_same_buyer_only() {
     let both = [id(&order), id(&exchange)];
     shop.says("order show o7", 0, &both);
     shop.says(&format!("order ship {}", id(&order)), 0, &["have not shipped"]);
-    shop.says("order ship o7 --line-count 1", 1, &both);
+    shop.says("order ship o7 --line-count 1 --unit-count 2", 1, &both);
     for verb in ["ship o7", "ship o7", "show o7"] {
         let shown = shop.order(verb);
         assert_eq!([id(&shown), id(&shown["exchanges"][0])], both);
@@ -171,6 +175,7 @@ async fn concurrent_changes_of_one_client_each_get_their_own_result() {
     }
     let waiting = client.orders_to_ship().collect().await.expect("a list");
     assert_eq!(Vec::from_iter(waiting.iter().map(|it| (it.changes, it.lines.len()))), [(9, 10)]);
-    let shipped = client.ship_lines(id(&order), 9, client.deadline()).await.expect("shipped");
-    assert!(shipped.lines_not_shipped && shipped.lines[9].to_ship == Some(1), "{shipped:?}");
+    shop.order("change o7 --line L=1");
+    let shipped = client.ship_order(&waiting[0], client.deadline()).await.expect("shipped");
+    assert!(shipped.lines_not_shipped && shipped.lines[10].to_ship == Some(1), "{shipped:?}");
 }

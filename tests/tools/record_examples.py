@@ -182,7 +182,7 @@ def sell_order(call: Recorder) -> None:
         "lines": [{"item": "shirt", "quantity": 1}],
     }
     changed = call("change_order", swap, id=order, idempotency_key="change-81")
-    call("ship_hold", {"line_count": changed["line_count"]}, id=order)
+    call("ship_hold", {it: changed[it] for it in ("line_count", "unit_count")}, id=order)
     parcel = {"quantity": 1, "after_shipment": True}
     call("return_hold", parcel, id=mugs, idempotency_key="parcel-81")
     call("put_order_book", {"hold": {"ttl_ms": 900_000}})

@@ -14,9 +14,7 @@ use crate::cli::hold::ALREADY_DONE;
 use crate::cli::hold::place::{line, units_of};
 use crate::cli::output::Console;
 use crate::cli::request::with_key;
-use crate::client::{
-    CallError, Client, LineReturn, OrderChange, OrderLine, PurchaseLine, Reservation,
-};
+use crate::client::{Client, LineReturn, OrderChange, OrderLine, PurchaseLine, Reservation};
 use crate::server::ledger::HoldId;
 
 #[derive(Debug, Args)]
@@ -41,10 +39,6 @@ pub(in crate::cli) struct ChangeOrderArgs {
     no_restock: bool,
     #[command(flatten)]
     order: KeyedOrderArgs,
-    /// Repeat a run whose outcome was unknown. A refusal then rules out that run too, and uses up
-    /// the key.
-    #[arg(long, requires = "key")]
-    again: bool,
 }
 
 fn returned(text: &str) -> Result<LineReturn, String> {
@@ -64,7 +58,7 @@ fn returned(text: &str) -> Result<LineReturn, String> {
 impl ChangeOrderArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut change = OrderChange::default();
-        (change.returns, change.again) = (self.returns, self.again);
+        (change.returns, change.is_key_private) = (self.returns, self.order.key.key.is_none());
         for units in &mut change.returns {
             units.after_shipment |= self.after_shipment;
             units.restock &= !self.no_restock;
@@ -87,12 +81,8 @@ impl ChangeOrderArgs {
             )));
         }
         let key = self.order.key.or_fresh(client);
-        let with_flag = |unknown: CliError| CliError::Unavailable(format!("{unknown} --again"));
         let changing = client.change_order(&id, &change, &key, client.deadline());
-        let order = match with_key(&key, changing).await.map_err(with_flag)? {
-            Err(unknown @ CallError::Unknown { .. }) => return Err(with_flag(unknown.into())),
-            changed => changed?,
-        };
+        let order = with_key(&key, changing).await??;
         print_hold(console, &json!(order));
         if order.replayed {
             console.message(ALREADY_DONE);

@@ -18,8 +18,11 @@ pub(in crate::cli) struct ShipOrderArgs {
     named: OrderArg,
     /// Ship only the first N lines of one order: its line_count when you packed it. An order that
     /// got further lines after a shipment needs this.
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", requires = "unit_count")]
     line_count: Option<usize>,
+    /// The order's unit_count when you packed it. The command fails if units were cancelled since.
+    #[arg(long, value_name = "N", requires = "line_count")]
+    unit_count: Option<u64>,
 }
 
 impl ShipOrderArgs {
@@ -36,8 +39,10 @@ impl ShipOrderArgs {
             return Err(CliError::Broken(cause.to_owned()));
         }
         let ship = async |order: &Reservation| {
-            let whole = ChangeCall::of_shipment(None, true);
-            let call = self.line_count.map_or(whole, ChangeCall::of_first_lines);
+            let call = match self.line_count.zip(self.unit_count) {
+                Some((lines, units)) => ChangeCall::of_parcel(lines, units),
+                None => ChangeCall::of_shipment(None, true),
+            };
             Ok::<_, CliError>(repeatable(send_change(client, &order.id, call)).await??)
         };
         let mut answers = Vec::new();
@@ -72,7 +77,8 @@ pub(super) async fn list(
     let body = page.joined(client, "/v1/orders?unshipped=true", "orders", PAGE_ORDERS_MAX).await?;
     let orders: Vec<Reservation> = decode(&body["orders"])?;
     let picks = Vec::from_iter(orders.iter().flat_map(pick_rows));
-    let mut columns = vec!["id", "reference", "buyer", "line_count", "item", "to_ship"];
+    let mut columns =
+        vec!["id", "reference", "buyer", "line_count", "unit_count", "item", "to_ship"];
     columns.extend(present(&picks, &["units", "included"]));
     console.data(&body, || rows(&picks, &columns));
     if let Some(next) = next_cursor(&body) {
@@ -90,6 +96,7 @@ fn pick_rows(order: &Reservation) -> Vec<Value> {
     for pick in &mut picks {
         (pick["id"], pick["reference"]) = (json!(order.id), json!(order.reference));
         (pick["buyer"], pick["line_count"]) = (json!(order.buyer), json!(order.line_count));
+        pick["unit_count"] = json!(order.unit_count);
     }
     picks
 }

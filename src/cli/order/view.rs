@@ -123,6 +123,7 @@ fn summary(order: &Reservation) -> Value {
         "pay_by": order.pay_by, "renews": order.renews,
         "changes": is_changed.then_some(order.changes),
         "line_count": is_changed.then_some(order.line_count),
+        "unit_count": order.unit_count.filter(|_| is_changed),
         "extends_left": is_held.then_some(order.extends_left),
         "gathering": order.gathering.then_some(true), "returning": order.returning.then_some(true),
     }))

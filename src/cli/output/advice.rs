@@ -84,8 +84,8 @@ fn cli_detail(problem: &Problem) -> Option<String> {
                 .to_owned()
         }
         "validation" if invalid_field(problem) == Some("line_count") => format!(
-            "{} Give `holdfast order ship` the order's id, and its --line-count from `holdfast \
-             order list --unshipped`.",
+            "{} Give `holdfast order ship` the order's id, and its --line-count and --unit-count \
+             from `holdfast order list --unshipped`.",
             problem.detail
         ),
         "validation" => {

@@ -54,7 +54,7 @@ refusal_labels! {
     StockCommitted => "stock-committed",
     OpenHolds => "open-holds",
     UseAdjustments => "use-adjustments",
-    RevisionMismatch => "revision-mismatch",
+    RevisionMismatch | OrderChanged => "revision-mismatch",
     NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",

@@ -134,6 +134,26 @@ pub(super) async fn draws_and_spread_items_stay_out_of_changes(shop: Clerk<'_>) 
     }
 }
 
+pub(super) async fn cancelled_unit_of_a_spread_item_stops_the_parcel(shop: Clerk<'_>) {
+    let till = Till::of(shop.fleet, shop.tenant);
+    till.define("pass", json!({"total": 40, "buckets": 2})).await;
+    let parcel = |units: u64| json!({"line_count": 1, "unit_count": units});
+    for (kept, buyer) in (0..).zip(till.buyers_by_bucket("pass").await) {
+        let body = json!({"buyer": buyer, "lines": units("pass=2")});
+        let order = till.act(&till.achieve("POST /v1/orders", body).await, "confirm").await;
+        till.has_taken("pass", [0, kept + 2]).await;
+        let order = shop.reread(&order).await;
+        has(&order, parcel(2));
+        shop.does(&order["lines"][0], "return", json!({"quantity": 1})).await;
+        shop.fails(&order, "ship", parcel(2), "409 order-changed").await;
+        shop.fails(&order, "ship", json!({"unit_count": 1}), "422 line_count").await;
+        for _ in 0..2 {
+            shop.does(&order, "ship", parcel(1)).await;
+            assert_eq!(shop.lines(&order).await, "pass 1/0");
+        }
+    }
+}
+
 pub(super) async fn events_and_movements_tell_one_change(shop: Clerk<'_>) {
     shop.stock("cap=9 mug=9 pen=9").await;
     let order = shop.sell("o1", "mug=3 pen").await;

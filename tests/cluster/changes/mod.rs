@@ -39,6 +39,7 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     wishes::broken_parcel_keeps_the_cents_of_its_gift_card,
     wishes::guest_signs_in_and_keeps_the_ticket,
     shipping::late_copy_of_a_shipment_leaves_later_lines,
+    features::cancelled_unit_of_a_spread_item_stops_the_parcel,
     shipping::cancelled_rest_takes_no_later_line,
     shipping::part_that_shipped_alone_comes_back_with_its_order,
     shipping::line_keeps_the_setting_of_its_placement,

@@ -19,6 +19,7 @@ impl World {
                 tenant,
                 shipped: line.number("shipped")?,
                 line_count: None,
+                unit_count: None,
             }),
             _ => {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);

@@ -107,7 +107,7 @@ class AsyncClient(_BaseClient):
     """A connection to one cluster, with the parameters and calls of `holdfast.Client`.
 
     The tasks of one event loop may share it. Close it, or use `async with`.
-    A cancelled change has an unknown outcome: repeat it with the same key and `again=True`.
+    A cancelled call has an unknown outcome: repeat it as after `Unknown`.
     """
 
     def _reset(self) -> None:

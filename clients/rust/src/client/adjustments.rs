@@ -190,7 +190,7 @@ fn settles(problem: &Problem) -> bool {
         || problem.members.get("final") == Some(&Value::Bool(true))
 }
 
-fn made_final(request: &ClientRequest) -> Result<ClientRequest, CallError> {
+pub(super) fn made_final(request: &ClientRequest) -> Result<ClientRequest, CallError> {
     let mut body: Value = serde_json::from_slice(&request.body).expect("the client wrote the body");
     body["final"] = true.into();
     Ok(ClientRequest { body: to_json(&body)?, ..request.clone() })

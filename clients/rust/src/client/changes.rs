@@ -133,8 +133,8 @@ impl<'a> ChangeCall<'a> {
         ChangeCall::new("ship", json!({"shipped": shipped, "lines": lines.then_some(true)}), None)
     }
 
-    pub fn of_first_lines(line_count: usize) -> ChangeCall<'a> {
-        ChangeCall::new("ship", json!({ "line_count": line_count }), None)
+    pub fn of_parcel(line_count: usize, unit_count: u64) -> ChangeCall<'a> {
+        ChangeCall::new("ship", json!({"line_count": line_count, "unit_count": unit_count}), None)
     }
 
     /// Returns whether the refusal of a retry also applies to earlier attempts. An expired hold can
@@ -246,6 +246,16 @@ impl Client {
         };
         Err(failed)
     }
+}
+
+/// Judges the failure of a call that may have been made before, and may be made again.
+pub(super) fn final_or_unknown(error: CallError, key: Option<&str>) -> CallError {
+    let last = match error {
+        CallError::Refused(why) if !why.is_lasting() && !why.settles() => why.to_string(),
+        CallError::Unavailable(last) => last,
+        CallError::Refused(_) | CallError::Unknown { .. } | CallError::Invalid(_) => return error,
+    };
+    CallError::Unknown { key: key.map(str::to_owned), last }
 }
 
 /// Converts a failure for the calls that answer [`Changed`].

@@ -242,7 +242,7 @@ impl Client {
         let late = ConfirmOptions::default().reacquire();
         match self.confirm(&id, &late, &format!("{id}-confirm"), self.deadline()).await {
             Ok(hold) => Ok(sold(hold)),
-            Err(error) if !refusal(&error).is_some_and(is_lasting) => pending(error),
+            Err(error) if !refusal(&error).is_some_and(Problem::is_lasting) => pending(error),
             // A renewal may still get the units, or another run has renewed the order already.
             Err(error) if run.checkout.is_order() && run.refused_confirm.is_none() => {
                 run.refused_confirm = Some(error);
@@ -338,12 +338,4 @@ fn own_hold(error: &CallError) -> Option<Reservation> {
         members.iter().filter(|(name, _)| matches!(name.as_str(), "pay_by" | "pay_in_ms"));
     hold.extend(payment.map(|(name, value)| (name.clone(), value.clone())));
     Reservation::deserialize(serde_json::Value::Object(hold)).ok()
-}
-
-/// Returns whether a node has judged the request itself. A proxy's page, a pause, a limit, a token
-/// and a pending upgrade say nothing about it.
-fn is_lasting(problem: &Problem) -> bool {
-    matches!(problem.status, 404 | 409 | 410 | 413 | 422)
-        && problem.slug != "about:blank"
-        && problem.reason_code() != Some("schema-version")
 }

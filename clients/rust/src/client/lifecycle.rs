@@ -1,6 +1,7 @@
 //! Extends, confirms, releases, ships and takes back a [`Reservation`]. Each call on an order
 //! reaches all its lines.
 
+use super::changes::final_or_unknown;
 use super::{CallError, ChangeCall, Client, Reservation, ReturnOrder, Step};
 use crate::runtime::Instant;
 
@@ -76,7 +77,7 @@ impl Client {
     }
 
     /// Reports that a whole sale has shipped, with its lines and parts. It is safe to repeat.
-    /// An order that got further lines after a shipment needs [`Client::ship_lines`].
+    /// For an order, [`Client::ship_order`] also checks that the parcel is still right.
     ///
     /// # Errors
     ///
@@ -85,19 +86,20 @@ impl Client {
         self.apply(id, ChangeCall::of_shipment(None, true), deadline).await
     }
 
-    /// Ships an order's first lines. Pass the [`Reservation::line_count`] from which the parcel was
-    /// packed, also in a repeat, so that no later line ships. Needs schema version 8.
+    /// Ships an order as it was read for packing, so that no later line ships. Pass the same
+    /// `order` in a repeat. Needs schema version 8.
     ///
     /// # Errors
     ///
-    /// As [`Client::send`].
-    pub async fn ship_lines(
+    /// `Refused` with `order-changed` if units were cancelled meanwhile. An outage or a bad token
+    /// is `Unknown`: repeat the call.
+    pub async fn ship_order(
         &self,
-        id: &str,
-        line_count: usize,
+        order: &Reservation,
         deadline: Instant,
     ) -> Result<Reservation, CallError> {
-        self.apply(id, ChangeCall::of_first_lines(line_count), deadline).await
+        let call = ChangeCall::of_parcel(order.line_count, order.unit_count.unwrap_or(0));
+        self.apply(&order.id, call, deadline).await.map_err(|error| final_or_unknown(error, None))
     }
 
     /// Raises the running total of a hold's or a line's shipped units, so it is safe to repeat. The

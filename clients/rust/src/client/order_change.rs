@@ -3,10 +3,12 @@
 use http::Method;
 use serde::Serialize;
 
+use super::adjustments::made_final;
 use super::batcher::BatchOperation;
+use super::changes::final_or_unknown;
 use super::encoding::{is_default, is_true, not_a, resource};
 use super::request::ClientRequest;
-use super::{CallError, Client, PurchaseLine, Reservation, Selection, to_json};
+use super::{CallError, Client, PurchaseLine, Reservation, Selection, answered, to_json};
 use crate::runtime::Instant;
 
 /// A change of a paid order, with at least one return or line.
@@ -19,10 +21,10 @@ pub struct OrderChange {
     /// The lines to sell and append. A refusal has the index of one as `line`.
     #[serde(skip_serializing_if = "is_default")]
     pub lines: Vec<PurchaseLine>,
-    /// Whether an earlier call with this key had an unknown outcome. A failure is then `Unknown`
-    /// too, unless the node stores its refusal, which uses up the key.
+    /// Whether nobody can repeat the key after a refusal, which then need not take a receipt.
+    #[doc(hidden)]
     #[serde(skip)]
-    pub again: bool,
+    pub is_key_private: bool,
 }
 
 impl OrderChange {
@@ -38,12 +40,6 @@ impl OrderChange {
     pub fn with_line(mut self, item: impl Into<String>, selection: Selection) -> OrderChange {
         self.lines.push(PurchaseLine::of(item, selection));
         self
-    }
-
-    /// Marks the call as the repetition of one whose outcome is unknown.
-    #[must_use]
-    pub fn again(self) -> OrderChange {
-        OrderChange { again: true, ..self }
     }
 }
 
@@ -103,7 +99,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// As [`Client::send`]. After `Unknown`, repeat the call with [`OrderChange::again`].
+    /// `Refused` is final for the key, so a surcharge can be paid back. An outage, a pause or a bad
+    /// token is `Unknown`: repeat the call unchanged.
     pub async fn change_order(
         &self,
         id: &str,
@@ -113,10 +110,15 @@ impl Client {
     ) -> Result<Reservation, CallError> {
         let path = format!("{}/change", resource("holds", id)?);
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(change)?);
+        let request = if change.is_key_private { request } else { made_final(&request)? };
         let operation = BatchOperation::new("change", id, Some(key), &request.body);
-        let mut outcome = self.retry_batched(&request, Some(operation), deadline).await;
-        outcome.unanswered |= change.again;
-        let answer = self.judge_with_final(request, outcome, deadline).await?;
+        let outcome = self.retry_batched(&request, Some(operation), deadline).await;
+        let answer = if change.is_key_private {
+            self.judge_with_final(request, outcome, deadline).await?
+        } else {
+            let response = outcome.result.map_err(|error| final_or_unknown(error, Some(key)))?;
+            answered(&response, outcome.unanswered)?
+        };
         let order = serde_json::from_value(answer.body).map_err(|e| not_a("an order", e))?;
         Ok(Reservation { replayed: answer.replayed, ..order })
     }

@@ -115,6 +115,14 @@ impl Problem {
         self.reason_code() == Some("schema-version") || errors.any(|it| it["field"] == member)
     }
 
+    /// Returns whether the problem judges the request itself, unlike that of an outage, a pause, a
+    /// limit or a token.
+    pub(super) fn is_lasting(&self) -> bool {
+        matches!(self.status, 404 | 409 | 410 | 413 | 422)
+            && self.slug != "about:blank"
+            && self.reason_code() != Some("schema-version")
+    }
+
     /// Returns whether a 429 names a limit that another node would apply too.
     pub(super) fn limits_every_node(&self) -> bool {
         self.slug == "too-many-requests"
@@ -156,7 +164,7 @@ impl Problem {
     pub fn settles(&self) -> bool {
         match self.slug.as_str() {
             "key-voided" | "idempotency-key-reused" => true,
-            "hold-confirmed" | "hold-released" | "hold-shipped" => true,
+            "hold-confirmed" | "hold-released" | "hold-shipped" | "order-changed" => true,
             // A waiting hold can still get its units, and an unsold one can still be sold.
             "not-replaceable" => !matches!(self.reason_code(), Some("waiting" | "not-sold")),
             _ => self.members.get("final") == Some(&Value::Bool(true)),

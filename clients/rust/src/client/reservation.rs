@@ -71,6 +71,9 @@ pub struct Reservation {
     /// The number of lines of an order, a cart or a bundle, parts included.
     #[serde(default, skip_serializing_if = "is_default")]
     pub line_count: usize,
+    /// For a paid order with its `lines`, the units that have shipped or are to ship.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unit_count: Option<u64>,
     /// The number of changes of a paid order.
     #[serde(default, skip_serializing_if = "is_default")]
     pub changes: u32,

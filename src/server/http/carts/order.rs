@@ -74,7 +74,7 @@ pub(crate) fn checked(order: CartOrder) -> Result<CartOrder, HttpError> {
 fn read_hold(fields: &mut Fields<'_>, name: NameRef<'_>, key: &str) -> Option<Place> {
     let placement = PlaceFields::read(fields)?;
     if placement.options.wait_ms.is_some() {
-        fields.reject("wait_ms", "must be omitted: a cart and its lines cannot wait");
+        fields.reject("wait_ms", "must be omitted: only a single hold can wait");
     }
     replacements::reject_in_cart(fields, &placement.options);
     Some(placement.of(name, key).owned())

@@ -8,7 +8,7 @@ import { badge, clock, count, el, linkTo, plural, table, verbatim } from "./dom.
  *   wait_ms?: number, offered_at?: string, replaces?: string, cart?: string, line_count?: number,
  *   lines?: Hold[], included?: boolean, gathering?: boolean, returning?: boolean,
  *   came_back?: number, replaced_by?: string, order?: boolean, changes?: number, change?: number,
- *   ships?: boolean, to_ship?: number, successor?: Hold, predecessor?: Hold,
+ *   ships?: boolean, to_ship?: number, unit_count?: number, successor?: Hold, predecessor?: Hold,
  *   whole?: Hold}} Hold The page adds the last three members.
  */
 
@@ -58,17 +58,20 @@ function successorLine({ order, item, buyer, state, replaced_by, successor }) {
 }
 
 /** Sums up what a changed order has lost and gained, and what is to ship. @param {Hold} hold */
-function summaryLines({ changes, lines = [] }) {
+function summaryLines({ id, changes, lines = [], line_count, unit_count }) {
   /** @param {string} label @param {(line: Hold) => number | boolean | undefined} units */
   const summary = (label, units) => {
     const names = lines.filter(units).flatMap((line, at) => [at ? "; " : "",
       `${count(Number(units(line)))} × `, verbatim(line.item), line.included ? " (part)" : ""]);
     return names.length ? el("p", el("b", `${label}: `), ...names) : [];
   };
+  const command = `holdfast order ship ${id} --line-count ${line_count} --unit-count ${unit_count}`;
   return [
     summary("Returned", (line) => changes && !line.included && line.quantity - line.sold),
     summary("Added", (line) => line.change && !line.included && line.quantity),
     summary("To ship", (line) => line.to_ship),
+    unit_count && lines.some((line) => line.to_ship)
+      ? el("p", el("b", "Before the parcel leaves: "), el("code", command)) : [],
   ].flat();
 }
 

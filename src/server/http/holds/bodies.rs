@@ -106,13 +106,17 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = isize)]
     line_count: Option<usize>,
+    /// For a paid order with its `lines`: the units that have shipped or are to ship.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    unit_count: Option<u64>,
     #[doc = "A cart's lines, in the order of the request, and then the parts of its bundles. \
              Each change of an order appends its own likewise. Omitted in lists of holds, receipts \
-             and problems, in a batch except for a placement or a change, and if a \
+             and most problems, in a batch except for a placement or a change, and if a \
              line's shard did not answer in time."]
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, max_items = 100, no_recursion)]
-    lines: Option<Vec<HoldBody>>,
+    pub(crate) lines: Option<Vec<HoldBody>>,
     /// True for a line that the server added, because a bundle of the cart includes its item.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     included: bool,
@@ -231,6 +235,7 @@ impl HoldBody {
         let may_have_kept = lines.as_deref().filter(|_| view.bundle().is_some());
         let numbers = may_have_kept.map(|lines| view.numbers_of(lines)).unwrap_or_default();
         let mut body = HoldBody::new(view, positions);
+        body.unit_count = lines.as_deref().filter(|_| is_paid_order).map(HoldView::unit_count);
         body.lines = lines.map(|lines| lines.into_iter().map(show).collect());
         // A line that is a bundle passes a return on by itself.
         for line in body.lines.iter().flatten() {
@@ -284,6 +289,7 @@ impl HoldBody {
             kept_units: false,
             gathering: false,
             line_count: None,
+            unit_count: None,
             lines: None,
             included: false,
             returning: false,

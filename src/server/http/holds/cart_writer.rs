@@ -56,6 +56,10 @@ impl<'a> CartWriter<'a> {
         }
         number(cart.placed_lines() as u64, after(br#","line_count":"#, out));
         if shows_lines {
+            if !cart.has_own_units() && cart.state == HoldState::Sold {
+                let units = cart.plain_lines().into_iter().flatten().map(|line| line.sold);
+                number(units.sum(), after(br#","unit_count":"#, out));
+            }
             self.write_lines(after(br#","lines":"#, out));
         }
         out.push(b'}');

@@ -27,7 +27,9 @@ use super::items::spread;
 use super::openapi::parameter::{one_of, query, unicode_name};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::draws::NOT_ADMITTED;
-use super::problem::holds::{ENDED, HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, PART_OF_CART};
+use super::problem::holds::{
+    ENDED, HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, ORDER_CHANGED, PART_OF_CART,
+};
 use super::problem::refusals::require_held;
 use super::problem::waiting::{HOLD_WAITING, WAITING_LIST_FULL};
 use super::problem::{HttpError, Origin, map_answer};
@@ -250,7 +252,8 @@ pub(crate) fn transition_command(
             let shipped = fields.integer("shipped", 0, UNITS_MAX);
             let line_count =
                 fields.integer("line_count", 1, ORDER_LINES_MAX as u8).map(usize::from);
-            Command::Ship(Ship { hold, tenant, shipped, line_count })
+            let unit_count = fields.integer("unit_count", 0, UNITS_MAX);
+            Command::Ship(Ship { hold, tenant, shipped, line_count, unit_count })
         }
         HoldAction::Change => orders::change::read(fields, hold, tenant, key),
         HoldAction::Place | HoldAction::Sale | HoldAction::Void => {
@@ -355,7 +358,7 @@ pub(crate) fn release_doc() -> RouteDoc {
 }
 
 pub(crate) fn return_doc() -> RouteDoc {
-    transition_doc::<ReturnRequest>("Returns an order, a line or a hold")
+    transition_doc::<ReturnRequest>("Returns an order or a line, or takes a parcel back")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
         .or(&[HOLD_WAITING, HOLD_SHIPPED, PART_OF_CART])
@@ -367,7 +370,7 @@ pub(crate) fn ship_doc() -> RouteDoc {
         .returns::<HoldBody>(200, "The order, line or hold as it is now.")
         .or(&ENDED)
         .or(&[ProblemKind::HoldNotSold])
-        .or(&[HOLD_WAITING])
+        .or(&[HOLD_WAITING, ORDER_CHANGED])
 }
 
 fn transition_doc<B: ToSchema>(summary: &'static str) -> RouteDoc {

@@ -207,6 +207,10 @@ pub(crate) struct ShipRequest {
     /// Required for lines that were added after a shipment. Needs schema version 8.
     #[schema(minimum = 1, maximum = 100)]
     line_count: Option<u8>,
+    /// The `unit_count` that the order had then. If units were cancelled since, the
+    /// answer is `409 order-changed`. Needs `line_count`.
+    #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    unit_count: Option<u64>,
 }
 
 /// Changes a paid order (`POST /v1/holds/{id}/change`). Needs an element in one of its lists,
@@ -305,6 +309,10 @@ macro_rules! operations {
                 /// Required for lines that were added after a shipment. Needs schema version 8.
                 #[schema(minimum = 1, maximum = 100)]
                 line_count: Option<u8>,
+                /// The `unit_count` that the order had then. If units were cancelled since, the
+                /// answer is `409 order-changed`. Needs `line_count`.
+                #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+                unit_count: Option<u64>,
             },
             /// Records a paid sale. Needs the scope `configure` too.
             Sale {

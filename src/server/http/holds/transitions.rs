@@ -8,7 +8,7 @@ use crate::server::http::problem::{HttpError, Origin, holds, map_answer};
 use crate::server::http::request::fields::Fields;
 use crate::server::http::state::HttpState;
 use crate::server::ledger::{
-    Answer, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return, SchemaVersion,
+    Answer, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return, SchemaVersion, Ship,
 };
 use crate::server::runtime::Instant;
 use crate::server::service::{ShipReach, StockRequest};
@@ -22,6 +22,8 @@ pub(crate) enum Subject {
     Reacquire(Confirm),
     Return(Return),
     Ship(ShipReach),
+    /// The shipment of an order with a `unit_count`.
+    ShipCounted(Ship),
 }
 
 impl Subject {
@@ -32,11 +34,12 @@ impl Subject {
         } else if let Command::Return(returned) = command {
             Subject::Return(returned.clone())
         } else if let Command::Ship(ship) = command {
-            Subject::Ship(match (fields.flag("lines"), ship.shipped) {
-                (false, _) => ShipReach::Own,
-                (true, Some(_)) => ShipReach::Parts,
-                (true, None) => ShipReach::Whole,
-            })
+            match (fields.flag("lines"), ship.shipped) {
+                _ if ship.unit_count.is_some() => Subject::ShipCounted(ship.clone()),
+                (false, _) => Subject::Ship(ShipReach::Own),
+                (true, Some(_)) => Subject::Ship(ShipReach::Parts),
+                (true, None) => Subject::Ship(ShipReach::Whole),
+            }
         } else if let Command::Confirm(confirm @ Confirm { units: Some(_), .. }) = command {
             Subject::ConfirmUnits(confirm.clone())
         } else {
@@ -48,6 +51,7 @@ impl Subject {
     pub(crate) fn continues_after(&self, reply: &Reply) -> bool {
         matches!(self, Subject::Ship(ShipReach::Parts | ShipReach::Whole))
             || (matches!(self, Subject::Ship(_)) && shows_order(reply))
+            || (matches!(self, Subject::ShipCounted(_)) && !shows_order(reply))
             || refusing_cart(reply).is_some()
     }
 
@@ -60,6 +64,8 @@ impl Subject {
     ) -> Result<(), HttpError> {
         if let Subject::Ship(reach) = self {
             state.gateway.ship_lines(reply, *reach, deadline).await;
+        } else if let Subject::ShipCounted(ship) = self {
+            Box::pin(state.gateway.ship_counted(reply, ship, deadline)).await;
         } else if let (Subject::Return(returned), Some(cart)) = (self, refusing_cart(reply))
             && state.gateway.is_orphan(returned, cart, deadline).await?
         {
@@ -73,7 +79,9 @@ impl Subject {
 
     /// Returns [`HoldResult::leaves_lines`].
     pub(crate) fn leaves_lines(&self, done: &HoldResult) -> bool {
-        matches!((self, &done.hold), (Subject::Ship(reach), Some(it)) if reach.leaves_lines_of(it))
+        let leaves = |reach: ShipReach| done.hold.iter().any(|it| reach.leaves_lines_of(it));
+        matches!(self, Subject::Ship(reach) if leaves(*reach))
+            || (matches!(self, Subject::ShipCounted(_)) && leaves(ShipReach::Whole))
     }
 }
 

@@ -179,10 +179,18 @@ impl ProblemBody {
         ProblemBody { state: Some(hold.state), hold: Some(hold), pay_by, pay_in_ms, ..self }
     }
 
+    /// Adds a paid order, with the lines that the ledger has attached.
+    pub(super) fn with_order(self, order: HoldView) -> ProblemBody {
+        let lines = order.attached_lines();
+        let hold = Box::new(HoldBody::with_lines(order, lines, Positions::Hidden));
+        ProblemBody { state: Some(hold.state), hold: Some(hold), ..self }
+    }
+
     /// Shows the log positions that the caller may see.
     pub(crate) fn show(&mut self, positions: Positions) {
         if let Some(hold) = &mut self.hold {
             hold.revision.show(positions);
+            hold.lines.iter_mut().flatten().for_each(|line| line.revision.show(positions));
         }
     }
 

@@ -35,6 +35,7 @@ const EXTENSIONS: &[ProblemType] = &[
     holds::HOLD_GATHERING,
     holds::PART_OF_CART,
     holds::HOLD_SHIPPED,
+    holds::ORDER_CHANGED,
     OTHER_STOCK,
 ];
 

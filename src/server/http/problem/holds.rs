@@ -51,6 +51,16 @@ pub(crate) const HOLD_SHIPPED: ProblemType = ProblemType {
                   back, send the call with `\"after_shipment\": true`. Nothing was changed.",
 };
 
+pub(crate) const ORDER_CHANGED: ProblemType = ProblemType {
+    uri: "/problems/order-changed",
+    status: 409,
+    title: "The order has changed since it was packed.",
+    retryable: false,
+    retry_same_key: false,
+    explanation: "Units were cancelled after the shipment's `unit_count` was read, and may be on \
+                  sale again. Keep the parcel back, and pack the order as it is now.",
+};
+
 pub(super) fn shipped(hold: HoldView) -> HttpError {
     if let Some(detail) = super::orders::shipped(&hold) {
         return ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into();

@@ -1,6 +1,7 @@
 //! The details of problems that show an order.
 
 use super::body::ProblemBody;
+use super::holds::ORDER_CHANGED;
 use crate::api::ProblemKind as K;
 use crate::server::http::response;
 use crate::server::ledger::{HoldState, HoldView};
@@ -40,6 +41,18 @@ pub(super) fn shipped(hold: &HoldView) -> Option<&'static str> {
         "The order has shipped. When all of it has come back, return it with \
          `\"after_shipment\": true`. For a part, send that in a change, or for its lines.",
     )
+}
+
+/// Returns the problem of a shipment whose `unit_count` is out of date.
+pub(super) fn changed(order: HoldView) -> ProblemBody {
+    let advice = if order.shipped() > 0 {
+        "The rest counts as shipped: check that the buyer gets each line's `shipped` units once."
+    } else {
+        "Read the order again, and pack its units `to_ship`."
+    };
+    let cause = "The order does not have this `unit_count`: units were cancelled since it was read";
+    ProblemBody::new(ORDER_CHANGED, format!("{cause}. Keep the parcel back. {advice}"))
+        .with_order(order)
 }
 
 /// Returns the problem of shipping or changing an order whose lines have no units.

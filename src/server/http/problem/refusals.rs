@@ -87,6 +87,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         }
         Refusal::HoldReleased { hold } => hold_problem(K::HoldReleased, hold),
         Refusal::Emptied { hold } => orders::emptied(*hold),
+        Refusal::OrderChanged { hold } => orders::changed(*hold),
         Refusal::NotSold { hold } => hold_problem(K::HoldNotSold, hold),
         Refusal::ExtendBudgetSpent { extends_used, latest } => budget_spent(extends_used, latest),
         Refusal::Invalid { field, rule } => validation(vec![api::FieldError { field, rule }]),

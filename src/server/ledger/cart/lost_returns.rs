@@ -50,7 +50,13 @@ fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Optio
         if after_shipment && proven.units() > hold.shipped() {
             // Named units ship together.
             let shipped = hold.facts.as_ref()?.units.is_none().then_some(proven.units());
-            let ship = Ship { hold: hold.id, tenant: tenant.clone(), shipped, line_count: None };
+            let ship = Ship {
+                hold: hold.id,
+                tenant: tenant.clone(),
+                shipped,
+                line_count: None,
+                unit_count: None,
+            };
             ledgers[shard].decide_now(Command::Ship(ship));
         }
         for (units, write_off) in proven.with(known, u64::saturating_sub).by_write_off() {

@@ -23,6 +23,9 @@ pub struct Ship {
     /// The number of lines that an order had when it was packed (`order/shipping.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub line_count: Option<usize>,
+    /// The shippable units that those lines had then.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unit_count: Option<u64>,
 }
 
 /// A record and its new parts.
@@ -33,7 +36,8 @@ impl Handler for Ship {
     type Plan = Option<ShipPlan>;
 
     fn since(ship: &Self) -> SchemaVersion {
-        ship.line_count.map_or(SchemaVersion::SIXTH, |_| SchemaVersion::EIGHTH)
+        let has_count = ship.line_count.is_some() || ship.unit_count.is_some();
+        if has_count { SchemaVersion::EIGHTH } else { SchemaVersion::SIXTH }
     }
 
     fn destination(ship: &Self) -> Destination<'_> {
@@ -42,12 +46,14 @@ impl Handler for Ship {
 
     fn check(ship: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::name("tenant", &ship.tenant)?;
+        let is_alone = ship.unit_count.is_some() && ship.line_count.is_none();
+        require(!is_alone, "line_count", "is required beside `unit_count`")?;
         let hold = ledger.hold(&ship.hold, &ship.tenant)?;
         let record = hold.record;
         match hold.kind() {
             HoldKind::Order(order) if ship.shipped.is_none() && order.acts_at_once(ledger) => {
                 if order.is_settled(ledger) {
-                    ledger.plan_order_shipment(order, ship.line_count)?;
+                    ledger.plan_order_shipment(order, ship)?;
                 }
                 return Ok(None);
             }
@@ -66,6 +72,9 @@ impl Handler for Ship {
         let rule =
             "must be left out for an order: to ship a part, send it for the lines, in a batch";
         require(hold.order().is_none() || ship.shipped.is_none(), "shipped", rule)?;
+        if ship.unit_count.is_some() {
+            return validate::refuse(Refusal::OrderChanged { hold: ledger.view_of(&hold) });
+        }
         let all = record.shippable();
         let shipped = ship.shipped.unwrap_or(all);
         if shipped > all {
@@ -82,7 +91,7 @@ impl Handler for Ship {
 
     fn apply(ship: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         let Some(plan) = plan else {
-            let answer = ledger.ship_order(ship.hold.address(), ship.line_count);
+            let answer = ledger.ship_order(ship.hold.address(), ship);
             return answer.unwrap_or(Answer::Refused(Refusal::HoldNotFound));
         };
         ledger.record_shipment(plan)

@@ -129,6 +129,11 @@ impl HoldView {
         if self.ships() { self.unshipped() } else { 0 }
     }
 
+    /// Returns the `unit_count` of an order with these lines (`order/shipping.rs`).
+    pub(crate) fn unit_count(lines: &[HoldView]) -> u64 {
+        lines.iter().filter(|it| it.ships()).map(HoldView::shippable).fold(0, u64::saturating_add)
+    }
+
     /// Returns the hold's latest successor.
     pub fn replaced_by(&self) -> Option<HoldId> {
         self.facts.as_ref()?.replaced_by

@@ -3,6 +3,10 @@
 //! A shipment has no key, and a change can append lines between two copies of it. The head
 //! therefore stores how many lines have shipped whole. Later lines ship only if the call names a
 //! `line_count` that covers them.
+//!
+//! A `unit_count` keeps a cancelled unit from leaving. The shippable units of the covered lines
+//! fall only by a cancellation: neither their shipment nor the parcel's return changes the sum. So
+//! a stale count never matches again, and the repeat of a shipment always does.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +18,7 @@ use crate::server::ledger::record::RecordStatus;
 use crate::server::ledger::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::server::ledger::shelf::shipments::Shipped;
 use crate::server::ledger::validate::{Checked, answer_now, invalid, refuse};
-use crate::server::ledger::{Answer, Ledger, Refusal, ShipPlan};
+use crate::server::ledger::{Answer, Ledger, Refusal, Ship, ShipPlan};
 
 /// A shipment reads no further exchange once it has this many of their lines.
 const EXCHANGED_LINES_MAX: usize = 100;
@@ -78,17 +82,25 @@ impl Ledger {
     pub(in crate::server::ledger) fn plan_order_shipment(
         &self,
         order @ OrderRef { head }: OrderRef<'_>,
-        line_count: Option<usize>,
+        ship: &Ship,
     ) -> Checked<OrderShipment> {
         let (is_sold, before) = (head.record.status == RecordStatus::Sold, order.shipped_lines());
         if !is_sold && before == 0 {
             return self.ended(&self.sale_instead_of(head)?.unwrap_or(*head));
-        } else if !is_sold {
+        }
+        let lines = order.lines(self);
+        if let Some((count, units)) = ship.line_count.zip(ship.unit_count) {
+            let packed = lines.iter().filter(|it| it.number < count).flat_map(OrderedLine::holds);
+            let shippable = packed.filter(|it| it.record.ships()).map(|it| it.record.shippable());
+            if shippable.fold(0, u64::saturating_add) != units {
+                return refuse(Refusal::OrderChanged { hold: self.view_with_lines(head) });
+            }
+        }
+        if !is_sold {
             // The report of a parcel may be repeated after the order has come back.
             return answer_now(self.shipment_answer(head, false, true));
         }
-        let lines = order.lines(self);
-        let count = order.reach(&lines, line_count)?;
+        let count = order.reach(&lines, ship.line_count)?;
         let covered = || lines.iter().filter(|line| line.number < count);
         let own = || covered().flat_map(OrderedLine::holds);
         let exchanged = self.exchanged_lines(&lines);
@@ -147,10 +159,10 @@ impl Ledger {
     pub(in crate::server::ledger) fn ship_order(
         &mut self,
         at: RecordAddress,
-        line_count: Option<usize>,
+        ship: &Ship,
     ) -> Option<Answer> {
         self.settle_order(at);
-        let plan = match self.plan_order_shipment(self.head_at(at)?.order()?, line_count) {
+        let plan = match self.plan_order_shipment(self.head_at(at)?.order()?, ship) {
             Ok(plan) => plan,
             Err(answer) => return Some(*answer),
         };

@@ -97,6 +97,7 @@ impl PaidSale {
                             tenant: tenant.clone(),
                             shipped: Some(total),
                             line_count: None,
+                            unit_count: None,
                         },
                     )
                 })

@@ -127,7 +127,13 @@ fn shorter_retention_keeps_the_unshipped_sales_of_a_tracked_item() {
     let report = ShelfReport { counted: None, allowance: Some(1) };
     let count =
         Count { name: name(), key: "c".into(), if_revision: 1, report, reason: String::new() };
-    let ship = Ship { hold: sales[0], tenant: "t".into(), shipped: None, line_count: None };
+    let ship = Ship {
+        hold: sales[0],
+        tenant: "t".into(),
+        shipped: None,
+        line_count: None,
+        unit_count: None,
+    };
     shard.apply(8 * HOUR_MS, vec![Command::Count(count), Command::Ship(ship)]);
     assert_eq!(shard.ledger.sales_older_than(HOUR_MS, shard.ledger.now()), 1);
     shard.one(8 * HOUR_MS, limits(None, Some(1)));

@@ -27,7 +27,13 @@ struct Order {
 impl Order {
     fn shipment(&self) -> Command {
         let shipped = Some(self.left + self.came_back);
-        Command::Ship(Ship { hold: self.id, tenant: name().tenant, shipped, line_count: None })
+        Command::Ship(Ship {
+            hold: self.id,
+            tenant: name().tenant,
+            shipped,
+            line_count: None,
+            unit_count: None,
+        })
     }
 }
 

@@ -39,6 +39,11 @@ impl ShipReach {
     }
 }
 
+/// Returns whether the ledger's answer to a shipment covers the hold's lines too.
+fn is_decided_with_lines(hold: &HoldView) -> bool {
+    hold.facts.as_ref().is_some_and(|it| it.lines.is_some() || it.changes.is_some())
+}
+
 /// The result of shipping a line. Of several results, the greatest counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum LineShipment {
@@ -51,6 +56,44 @@ enum LineShipment {
 }
 
 impl Gateway {
+    /// Ships an order with a spread item, whose `unit_count` its ledger could not compare. The
+    /// lines are read before the shipment, and again after it, when none can be cancelled any more.
+    pub(crate) async fn ship_counted(&self, reply: &mut Reply, ship: &Ship, deadline: Instant) {
+        let Outcome::Answered(Answer::Refused(Refusal::OrderChanged { hold })) = &reply.outcome
+        else {
+            return;
+        };
+        if is_decided_with_lines(hold) {
+            return;
+        } else if let Some(failure) = self.compare_units(hold, ship, deadline).await {
+            reply.outcome = failure;
+            return;
+        }
+        let plain = Command::Ship(Ship { unit_count: None, ..ship.clone() });
+        *reply = Box::pin(self.forward(plain.into(), Consistency::Leader, deadline)).await;
+        Box::pin(self.ship_lines(reply, ShipReach::Whole, deadline)).await;
+        if let Outcome::Answered(Answer::Hold { hold, .. }) = &reply.outcome
+            && let Some(failure) = self.compare_units(hold, ship, deadline).await
+        {
+            reply.outcome = failure;
+        }
+    }
+
+    /// Returns the outcome of a shipment, unless the order's lines have its `unit_count`.
+    async fn compare_units(
+        &self,
+        order: &HoldView,
+        ship: &Ship,
+        deadline: Instant,
+    ) -> Option<Outcome> {
+        let Some(lines) = Box::pin(self.settle_lines(order, deadline)).await else {
+            return Some(Outcome::Unknown);
+        };
+        let refusal = Refusal::OrderChanged { hold: Box::new(order.clone()) };
+        (ship.unit_count != Some(HoldView::unit_count(&lines)))
+            .then_some(Outcome::Answered(Answer::Refused(refusal)))
+    }
+
     /// Ships the lines of the hold in `reply`, which answers its own shipment. The outcome becomes
     /// unknown unless every line answers in time.
     pub(crate) async fn ship_lines(&self, reply: &mut Reply, reach: ShipReach, deadline: Instant) {
@@ -65,8 +108,7 @@ impl Gateway {
         } else {
             return;
         };
-        if hold.facts.as_ref().is_some_and(|it| it.lines.is_some() || it.changes.is_some()) {
-            // The ledger has decided for the lines too.
+        if is_decided_with_lines(hold) {
             return;
         }
         let deadline = deadline - REPLY_MARGIN;
@@ -146,6 +188,7 @@ impl Gateway {
                         tenant: hold.name.tenant,
                         shipped: Some(total),
                         line_count: None,
+                        unit_count: None,
                     })
                 }
                 // A refusal means that the line has changed since it was read.

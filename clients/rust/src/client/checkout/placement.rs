@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{
-    Checkout, CheckoutCause, CheckoutOutcome, CheckoutStep, is_lasting, lacks, own_hold, pending,
-    refusal, slug, sold,
+    Checkout, CheckoutCause, CheckoutOutcome, CheckoutStep, lacks, own_hold, pending, refusal,
+    slug, sold,
 };
 use crate::client::encoding::is_default;
 use crate::client::holds::{PlacementAnswer, ended};
@@ -112,7 +112,7 @@ impl Client {
             (Some("idempotency-key-reused" | "hold-confirmed" | "hold-expired"), None) => {
                 pending(error)
             }
-            (_, None) if run.is_new() || refusal(&error).is_some_and(is_lasting) => {
+            (_, None) if run.is_new() || refusal(&error).is_some_and(Problem::is_lasting) => {
                 Box::pin(self.void_checkout(run, error)).await
             }
             // A pause keeps the key: after a restore, its sale may yet be recorded.

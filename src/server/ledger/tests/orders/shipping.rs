@@ -1,6 +1,7 @@
 //! An order has no units: only its lines say what can ship or come back.
 
 use super::*;
+use crate::server::ledger::Ship;
 use crate::server::ledger::tests::cart_shop::DAMAGED_PARCEL;
 
 fn leaves_lines(order: HoldView) -> bool {
@@ -27,6 +28,26 @@ fn late_copy_of_a_shipment_leaves_the_appended_lines() {
         (shop.each(&order, HoldView::shipped), listed_ids(&shop.ledger)),
         (vec![1; 3], vec![])
     );
+}
+
+#[test]
+fn parcel_with_a_cancelled_unit_is_refused_and_the_right_one_can_be_repeated() {
+    let mut shop = OrderShop::new(9, &unlimited());
+    let order = shop.sell("ann", "a*3");
+    let parcel = |lines, units| {
+        let (hold, line_count, unit_count) = (order.id, Some(lines), Some(units));
+        Command::Ship(Ship { hold, tenant: "t".into(), shipped: None, line_count, unit_count })
+    };
+    shop.changed(&order, "a", "b");
+    assert!(matches!(shop.refusal(parcel(1, 3)), Refusal::OrderChanged { .. }));
+    assert_eq!(shop.each(&order, HoldView::shipped), [0, 0]);
+    assert!(matches!(shop.send(parcel(1, 2)), Answer::Hold { replayed: false, .. }));
+    // The buyer cancels the second parcel, and then sends the first one back.
+    for options in [RESTOCK, PARCEL] {
+        shop.grant(take_back(order.id, None, options));
+        assert!(matches!(shop.refusal(parcel(2, 3)), Refusal::OrderChanged { .. }));
+        assert!(matches!(shop.send(parcel(1, 2)), Answer::Hold { replayed: true, .. }));
+    }
 }
 
 #[test]

@@ -27,6 +27,7 @@ impl Market {
                     tenant: tenant.clone(),
                     shipped: some,
                     line_count: None,
+                    unit_count: None,
                 }),
             );
         }

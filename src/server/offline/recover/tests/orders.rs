@@ -51,6 +51,7 @@ fn life() -> Vec<(u16, Command)> {
                 tenant: tenant.clone(),
                 shipped: None,
                 line_count: None,
+                unit_count: None,
             }),
         ),
         (
