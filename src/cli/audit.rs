@@ -5,11 +5,12 @@ use comfy_table::Table;
 use serde_json::{Value, json};
 
 use super::item::outline::ListedName;
-use super::output::format::counted;
+use super::output::format::{counted, listed};
 use super::output::{Console, list_in, members, rows, table};
 use super::request::{for_each_listed, item_path};
 use super::response::decode;
-use super::{CliError, GlobalArgs};
+use super::status::view::NodeView;
+use super::{CliError, GlobalArgs, tenant};
 use crate::api::BucketAudit;
 use crate::client::Client;
 
@@ -40,7 +41,7 @@ impl AuditVerb {
         let (client, console) = (global.client()?, global.console());
         match self.item.or(self.item_named) {
             Some(item) => show_item(&client, console, &item).await,
-            None => show_all(&client, console).await,
+            None => show_all(&client, &global).await,
         }
     }
 }
@@ -132,8 +133,8 @@ fn by_region(buckets: &[Value]) -> Result<Vec<(String, usize, [u64; 4])>, CliErr
     Ok(regions)
 }
 
-async fn show_all(client: &Client, console: Console) -> Result<(), CliError> {
-    let mut audits = Vec::new();
+async fn show_all(client: &Client, global: &GlobalArgs) -> Result<(), CliError> {
+    let (console, mut audits) = (global.console(), Vec::new());
     let visit = async |item: &Value| {
         let ListedName { item } = decode(item)?;
         let audit = read(client, &item).await?;
@@ -145,15 +146,32 @@ async fn show_all(client: &Client, console: Console) -> Result<(), CliError> {
         audits.iter().map(|(name, audit)| (name.clone(), is_conserved(audit))).collect();
     let result = verdict(&verdicts);
     let items: Vec<_> = audits.iter().map(|(_, audit)| audit).collect();
-    console.data(&json!({"conserved": result.is_ok(), "items": items}), || audits_table(&audits));
-    explain_written_off(&items, console);
-    if result.is_ok() {
-        console.message(&format!("{}, every unit accounted for", counted(audits.len(), "item")));
+    if console.is_json() || !audits.is_empty() {
+        let report = json!({"conserved": result.is_ok(), "items": items});
+        console.data(&report, || audits_table(&audits));
     }
+    explain_written_off(&items, console);
+    let own = tenant::describe_own(global).await;
     if audits.is_empty() {
-        console.message("this tenant has no items; --tenant audits another one");
+        let advice = other_tenants(client).await;
+        console.message(&format!("warning: nothing was audited: {own} has no items. {advice}"));
+    } else if result.is_ok() {
+        let items = counted(audits.len(), "item");
+        console.message(&format!("{own}: {items}, every unit accounted for"));
     }
     result
+}
+
+/// Advises another tenant, and names those with items if the token may see them.
+async fn other_tenants(client: &Client) -> String {
+    let tenants = NodeView::fetch(client).await.map(|view| view.tenants).unwrap_or_default();
+    let advice = "To audit another tenant, run `holdfast audit --tenant NAME`";
+    match tenants.is_empty() {
+        true => advice.to_owned(),
+        false => {
+            format!("{advice}. These have items: {}", listed(tenants.iter().map(|it| &it.tenant)))
+        }
+    }
 }
 
 /// Reads one item's audit.

@@ -76,7 +76,7 @@ pub(super) struct Init {
     /// A hot item can still be spread. Like `cluster.homes = "tenant"`.
     #[arg(long)]
     shop: bool,
-    /// Number of shards, fixed for the life of the cluster. Default: from --config, or 4.
+    /// Number of shards. Only `holdfast regroup` adds more later. Default: from --config, or 4.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: Option<u16>,
     /// Use the `[cluster]` keys of this file instead of the defaults.

@@ -328,6 +328,15 @@ fn reject_arguments(error: &clap::Error, is_json: bool) -> ExitCode {
 fn run_verb(line: CommandLine) -> ExitCode {
     let CommandLine { global, verb } = line;
     let console = global.console();
+    let within_tenant = matches!(
+        verb,
+        CliVerb::Item(_)
+            | CliVerb::Hold(_)
+            | CliVerb::Order(_)
+            | CliVerb::Unit(_)
+            | CliVerb::Audit(_)
+    )
+    .then(|| global.clone());
     let done = match verb {
         CliVerb::Serve(serve) => serve.run(global),
         CliVerb::Demo(demo) => block_on(demo.run(global)),
@@ -361,6 +370,12 @@ fn run_verb(line: CommandLine) -> ExitCode {
         CliVerb::Bench(bench) => block_on(bench.run(global)),
         CliVerb::Completions(completions) => completions.run(CommandLine::command(), console),
         CliVerb::Man(man) => man.run(help::arrange(CommandLine::command()), console),
+    };
+    let done = match (done, within_tenant) {
+        (Err(error @ CliError::Refused(_)), Some(global)) => {
+            block_on(tenant::name_in(error, &global))
+        }
+        (done, _) => done,
     };
     exit_code(done.and_then(|()| output::check_written()), console)
 }

@@ -11,10 +11,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use self::outcome::NewCluster;
 pub(super) use self::sales::SalesArg;
 use self::survey::OldClusterSurvey;
-use super::output::format::listed;
+use super::output::format::{counted, listed};
 use super::output::{progress, prompt};
 use super::{CliError, GlobalArgs};
 use crate::server::collect::CollectTree;
@@ -25,16 +24,16 @@ use crate::server::offline::recover::{
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   holdfast recover /var/lib/holdfast
-  holdfast recover /mnt/n1 /mnt/n3 --to /var/lib/holdfast-new --accept-loss
+  holdfast recover /mnt/n1 /mnt/n3 --to /var/lib/holdfast-new --accept-loss --sales paid.csv
 
 Use this only if a majority of the nodes is lost permanently: a minority may lack acknowledged
 writes. Stop all surviving nodes first, and never start a node of the old cluster again.
 Without --to, the command only reports the surviving data. With --to, it writes a new one-node
-cluster with every item paused, NEW_DIR.resume.csv for `holdfast item resume --from`, and the
+cluster with every item paused, NEW_DIR.resume.csv for `holdfast reopen --from`, and the
 opening balance NEW_DIR.books.csv. On a mount point, or if the parent is not writable, both files
 are inside the directory, as in NEW_DIR/resume.csv.
 Both forms list the items that need a decision first, such as those of a cart that lost a line.
-All tokens are suspended: use the new node's operator token for `holdfast token resume`.
+All tokens are suspended: use the operator token for `holdfast reopen --tokens`.
 
 The command first queries --url and every address that the directories list. It refuses if the old
 cluster has or can form a majority, or if a cluster runs that was recovered from it.
@@ -122,17 +121,20 @@ impl Recover {
             if console.is_json() {
                 console.line(&report.to_string());
             }
-            let next = objection.as_deref().unwrap_or_else(|| next_step(&left));
+            let next = objection.unwrap_or_else(|| next_step(&left, &self.sales));
             return Err(CliError::Attention(format!("nothing was written. {next}")));
         };
         if let Some(objection) = objection {
-            return Err(CliError::Usage(format!("nothing was written. {objection}")));
+            let refusal = CliError::Usage(format!("nothing was written. {objection}"));
+            return Err(self.sales.unrecorded(refusal));
         }
         if would_write && !self.yes {
             prompt::confirm(console, "Are all other nodes gone for good?")?;
         }
         let (unfit, missing) = (recovery.sales().unfit.len(), recovery.missing_volumes().clone());
-        outcome::write(&global, report, recovery, (&to, consent), NewCluster::Restored).await?;
+        outcome::write(&global, report, recovery, (&to, consent), self.sales.new_cluster())
+            .await
+            .map_err(|error| self.sales.unrecorded(error))?;
         if !left.doubts.is_empty() {
             console.message(&reminder(&left));
         }
@@ -142,13 +144,15 @@ impl Recover {
 }
 
 /// Returns the advice that ends a run without `--to`.
-fn next_step(left: &RecoveryPlan) -> &'static str {
+fn next_step(left: &RecoveryPlan, sales: &SalesArg) -> String {
     if !left.given_up.is_empty() {
-        "Start the previously recovered cluster, if it still exists"
+        "Start the previously recovered cluster, if it still exists. `holdfast sales record` adds \
+         the paid sales that it lacks"
+            .to_owned()
     } else if left.voters.is_majority {
-        "Start these nodes unchanged"
+        "Start these nodes unchanged".to_owned()
     } else {
-        "To proceed, repeat the command with --to NEW_DIR --accept-loss"
+        sales.next_step()
     }
 }
 
@@ -189,8 +193,8 @@ fn summary(left: &RecoveryPlan, despite_majority: bool) -> String {
     lines.push(format!(
         "Anything that the missing nodes acknowledged after these indexes and stamps may be lost: \
          holds, confirmations, releases, returns and item changes. Every entry found here counts \
-         as committed, even if it was never acknowledged.\n{} items will be paused.",
-        left.paused
+         as committed, even if it was never acknowledged.\n{} will be paused.",
+        counted(left.paused, "item")
     ));
     lines.extend(outcome::doubt_lines(&left.doubts));
     lines.join("\n")

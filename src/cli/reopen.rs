@@ -16,12 +16,15 @@ use super::item::resume::ResumeFile;
 use super::output::Console;
 use super::request::send;
 use super::status::view::{NodeView, TenantWebhook};
-use super::{CliError, GlobalArgs, node, token, webhook};
+use super::{CliError, GlobalArgs, node, status, token, webhook};
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 #[command(after_help = "Example:
   holdfast reopen --machines n2:7101,n3:7101 --from new.resume.csv --webhooks --tokens
+
+After a restore or a recovery, first record the paid sales, or their units sell again. If that
+command had no --sales, use `holdfast sales record`.
 
 The steps run in this order, and the command is safe to repeat. If the cluster requires tokens,
 give all nodes one operator token, and pass it with --token-file. With --tenant, only that tenant's
@@ -60,8 +63,8 @@ impl ReopenArgs {
                          this command. Give --url the restored node; nothing was changed";
             return Err(CliError::Broken(cause.to_owned()));
         };
-        let mut items =
-            items.zip(self.from).map(|(it, file)| (ResumeMark::of(&it, &file, &cluster), it));
+        let items = items.zip(self.from.as_ref());
+        let mut items = items.map(|(it, file)| (ResumeMark::of(&it, file, &cluster), it));
         if items.take_if(|(mark, _)| mark.is_set()).is_some() {
             console.message(
                 "these items were resumed already, so a later pause stands. `holdfast item resume \
@@ -108,10 +111,26 @@ impl ReopenArgs {
         }
         let last = failures.pop();
         failures.iter().for_each(|failure| console.message(&failure.to_string()));
-        console.message("`holdfast status` lists what is still open");
+        Box::pin(self.print_open_steps(global)).await;
         let has_gap = hooks.iter().any(|hook| hook.undelivered_since.is_some());
         let gap = "every step is done, but the receivers named above have missed events";
         last.or(has_gap.then(|| CliError::Attention(gap.to_owned()))).map_or(Ok(()), Err)
+    }
+
+    async fn print_open_steps(&self, global: &GlobalArgs) {
+        let console = global.console();
+        if self.from.is_some() || self.orders {
+            console.message(
+                "note: if a restore or a recovery had no --sales, and you have not recorded the \
+                 paid sales since, their units can now sell again. In that case, pause their \
+                 items at once, and run `holdfast sales record --from PAID_CSV`",
+            );
+            match status::shops::paused_items(global).await {
+                Ok(tenants) => tenants.iter().for_each(|line| console.message(line)),
+                Err(error) => console.message(&format!("items may still be paused: {error}")),
+            }
+        }
+        console.message("`holdfast status` lists what is still open");
     }
 }
 

@@ -80,7 +80,8 @@ pub(super) struct RestoreArgs {
 impl RestoreArgs {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
         let console = global.console();
-        self.to.as_deref().map(require_empty).transpose()?;
+        let refused = |error| if self.closed { error } else { self.sales.unrecorded(error) };
+        self.to.as_deref().map_or(Ok(()), require_empty).map_err(|it| refused(it.into()))?;
         let sales = self.sales.read(&global)?;
         let state = self.read(&self.source.store(console)?)?;
         let (mut report, text) = describe(&state, self.until);
@@ -93,7 +94,7 @@ impl RestoreArgs {
         let recovery = ClusterRecovery::from_backup(state, &options)?;
         drop(spinner);
         let overrides = RecoverOverrides { again: self.again, despite_majority: false };
-        let kind = if self.closed { NewCluster::Closed } else { NewCluster::Restored };
+        let kind = if self.closed { NewCluster::Closed } else { self.sales.new_cluster() };
         let survey = match self.closed {
             true => None,
             false => Some(OldClusterSurvey::take(&recovery, &global).await?),
@@ -116,14 +117,14 @@ impl RestoreArgs {
             if console.is_json() {
                 console.line(&report.to_string());
             }
-            let flag = if self.closed { "" } else { " --accept-loss" };
-            let next = objection.unwrap_or_else(|| {
-                format!("To proceed, repeat the command with --to NEW_DIR{flag}")
+            let next = objection.unwrap_or_else(|| match self.closed {
+                true => "To proceed, repeat the command with --to NEW_DIR".to_owned(),
+                false => self.sales.next_step(),
             });
             return Err(CliError::Attention(format!("nothing was written. {next}")));
         };
         if let Some(objection) = objection {
-            return Err(CliError::Usage(format!("nothing was written. {objection}")));
+            return Err(refused(CliError::Usage(format!("nothing was written. {objection}"))));
         }
         if !self.closed && !self.yes {
             prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;

@@ -12,7 +12,7 @@ mod memory;
 mod poll;
 mod restore;
 mod schema;
-mod shops;
+pub(super) mod shops;
 mod tables;
 pub(super) mod unknown_nodes;
 pub(super) mod view;
@@ -90,12 +90,14 @@ impl Status {
         cluster.backup_overdue_ms = views.iter().filter_map(|view| view.backup_overdue_ms).min();
         let mut sale_findings = None;
         if cluster.takes_part() && cluster.unavailable_shards().is_empty() {
-            let mut findings = shops::findings(&global, &cluster, from_other_member).await;
+            let of_shops = shops::findings(&global, &cluster, from_other_member).await;
+            let mut findings = of_shops.clone();
             findings.extend(schema::notes(&cluster));
             findings.extend(restore::notes(&cluster, &views));
             findings.extend(backup::notes(&cluster));
             findings.extend(history::notes(&views));
             alerts.extend(findings.iter().cloned());
+            restore::sort_as_steps(&mut alerts, &cluster, of_shops);
             sale_findings = Some(findings);
         }
         if console.is_json() {

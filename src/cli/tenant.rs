@@ -75,6 +75,27 @@ pub(super) async fn tenant_of(client: &Client) -> Result<String, CallError> {
     Ok(fetch_as::<TenantWithLimits>(client, "/v1/self").await?.tenant)
 }
 
+/// Returns the words for the tenant that a command acts for. Only a token's tenant needs a request.
+pub(super) async fn describe_own(global: &GlobalArgs) -> String {
+    let name = match (&global.tenant, &global.credentials.token_file) {
+        (Some(name), _) => Some(name.clone()),
+        (None, None) => Some("default".to_owned()),
+        (None, Some(_)) => async { tenant_of(&global.client().ok()?).await.ok() }.await,
+    };
+    name.map_or_else(|| "the token's tenant".to_owned(), |name| format!("tenant {name:?}"))
+}
+
+/// Fails with `error`, which names the searched tenant if something was not found.
+pub(super) async fn name_in(mut error: CliError, global: &GlobalArgs) -> Result<(), CliError> {
+    if let CliError::Refused(problem) = &mut error
+        && problem.slug == "not-found"
+    {
+        let own = describe_own(global).await;
+        problem.detail += &format!(" The command searched {own}; --tenant names another.");
+    }
+    Err(error)
+}
+
 impl LimitArgs {
     fn applied_to(self, old: TenantLimitsView) -> TenantLimitsView {
         let limit = |given: Option<u64>, old: Option<u64>| given.or(old).filter(|n| *n > 0);

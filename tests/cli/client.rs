@@ -433,19 +433,18 @@ async fn retry_of_a_wait_for_events_waits_only_for_the_rest() {
 }
 
 #[tokio::test]
-async fn refused_change_is_made_final_only_if_an_earlier_attempt_may_still_act() {
+async fn refused_change_is_made_final_unless_nobody_can_repeat_its_key() {
     let shipped = || problem(409, "hold-shipped");
     let stored = || json(409, r#"{"type":"/problems/hold-shipped","final":true}"#);
-    for (again, steps, finals, is_refused) in [
-        (false, vec![shipped()], vec![false], true),
-        (false, vec![Step::Break, shipped(), stored()], vec![false, false, true], true),
-        (true, vec![problem(410, "hold-expired"), stored()], vec![false, true], true),
-        (true, vec![stored()], vec![false], true),
-        (true, vec![shipped(), shipped()], vec![false, true], false),
+    for (is_key_private, steps, finals, is_refused) in [
+        (true, vec![shipped()], vec![false], true),
+        (true, vec![Step::Break, shipped(), stored()], vec![false, false, true], true),
+        (false, vec![stored()], vec![true], true),
+        (false, vec![problem(403, "forbidden")], vec![true], false),
     ] {
         let server = Scripted::start(steps);
         let mut change = OrderChange::default().with_line("x", Selection::any(1));
-        change.again = again;
+        change.is_key_private = is_key_private;
         let client = client_of(&[server.url()]);
         let error = client.change_order("h", &change, "k", now() + SECONDS).await.err();
         assert_eq!(matches!(error, Some(CallError::Refused(_))), is_refused, "{error:?}");

@@ -161,7 +161,9 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     hook = "orders $HOLDFAST_EVENTS__WEBHOOK_ORIGINS --type hold.confirmed --tenant shop"
     webhook, shop = Webhook(terminal.run(f"holdfast webhook set {hook}")), Shop(terminal)
     shop.sell(3)
-    variables, *jobs = blocks("backup.md", "Backing up")
+    sale, variables, *jobs = blocks("backup.md", "Backing up")
+    terminal.run(sale)
+    shop.paid.append("u-17")
     assert terminal.run(variables + "echo $AWS_ENDPOINT_URL") == s3.url
     terminal.run("".join(jobs))
     terminal.run("holdfast sales export --tenant shop --to books")
@@ -182,15 +184,15 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     shop.pay(*paid_late)
     shop.sell(2)
     shop.export_paid(since=-5, refunded=refunded)
-    terminal.run("kill -9 $(jobs -pr); wait")
+    terminal.run("kill -9 $(jobs -pr); wait; unset PUBLIC_KEY")
     for n in 1, 2, 3:
         shutil.rmtree(terminal.folder / f"n{n}/data")
 
     (terminal.folder / "outage").unlink()
     report, *steps = blocks("backup.md", "After a fire")
     assert "paid, sold or refunded since" in terminal.run(f"({report}) 2>&1")
-    restore, start, repeat, reopen, books, follow, status = steps
-    assert (restore + reopen + books + follow + status).count("holdfast ") == 5
+    restore, start, repeat, reopen, books, follow, check = steps
+    assert (restore + reopen + books + follow + check).count("holdfast ") == 7
     terminal.run(restore + start + repeat)
     assert "--machines https://" in " ".join(terminal.run("holdfast status || true").split())
     reopened = terminal.run(f"{reopen.strip()} 2>&1 || echo exit $?")
@@ -201,7 +203,9 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
     assert "--accept-gap" in still_open and "holdfast backup --to" in still_open
     terminal.run(books + follow)
     terminal.await_backup("second", len(shop.paid))
-    wait_until("no step is open", lambda: "restore" not in terminal.run(status))
+    wait_until("no step is open", lambda: "restore" not in terminal.run("holdfast status"))
+    terminal.run(check)
+    assert terminal.json("order show 1001 --tenant shop")["state"] == "sold"
 
     assert [node["state"] for node in terminal.json("node list")["nodes"]].count("voter") == 3
     holds = terminal.json("hold list ticket --tenant shop --state sold --limit 100")["holds"]
@@ -214,7 +218,7 @@ def test_shop_sells_again_after_an_outage_of_the_bucket_and_a_fire(
             buyer in str([webhook.verify(*it) for it in deliveries]) for buyer in shop.paid[-3:]
         ),
     )
-    check_encryption(terminal, s3, "first", sold=3 + OUTAGE_SECONDS)
+    check_encryption(terminal, s3, "first", sold=4 + OUTAGE_SECONDS)
     check_encryption(terminal, s3, "second", sold=len(shop.paid))
 
 

@@ -128,7 +128,7 @@ fn table_of(raw: &[Value], movements: &[Movement]) -> comfy_table::Table {
             _ => "",
         };
         let detail = match movement.change.detail.as_deref() {
-            Some("forgotten") if movement.change.units > Some(0) => Some("old sale in use again"),
+            Some("forgotten") if movement.change.units > Some(0) => Some("old sale came back"),
             Some("forgotten") => Some("old sales counted as shipped"),
             detail => detail,
         };

@@ -27,8 +27,10 @@ const ROWS_SHOWN: usize = 100;
 /// The kind of cluster that a command writes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::cli) enum NewCluster {
-    /// It may have lost changes, and will sell again.
-    Restored,
+    /// It may have lost changes, and will sell again. `has_sales` says that `--sales` was given.
+    Restored {
+        has_sales: bool,
+    },
     /// A copy that never sells.
     Closed,
     Regrouped,
@@ -59,7 +61,7 @@ pub(in crate::cli) fn findings(
         left.cluster_id, left.paused
     )];
     lines.extend(history_lines(recovery));
-    if has_sales || kind == NewCluster::Restored {
+    if has_sales || matches!(kind, NewCluster::Restored { .. }) {
         lines.extend(sales_lines(recovery, has_sales));
     }
     lines.extend(doubt_lines(&left.doubts));
@@ -260,7 +262,7 @@ fn access_notes(dir: &str) -> Vec<String> {
 }
 
 /// Returns the flags that reach the new node, if it is secured as the old cluster was.
-fn flags_for_new_node(global: &GlobalArgs, dir: &str) -> String {
+fn flags_for_new_node(global: &GlobalArgs) -> String {
     let mut flags = String::new();
     if let Some(ca) = &global.credentials.ca {
         flags += &format!(" --url https://NEW_NODE --ca {}", shell_quote(&ca.to_string_lossy()));
@@ -268,7 +270,8 @@ fn flags_for_new_node(global: &GlobalArgs, dir: &str) -> String {
         flags += " --url http://NEW_NODE";
     }
     if global.credentials.token_file.is_some() {
-        flags += &format!(" --token-file {}", shell_quote(&format!("{dir}/operator-token")));
+        // The given token may be a suspended one, and the node's configuration is not known here.
+        flags += " --token-file OPERATOR_TOKEN_FILE";
     }
     flags
 }
@@ -290,8 +293,9 @@ fn print_made(
         shell_quote(dir)
     );
     let tokens = format!(
-        "Any bearer tokens are suspended. Until you resume them, pass --token-file {}, or the file \
-         of access.operator_token_file.",
+        "Any bearer tokens are suspended. Until you resume them, give --token-file the operator \
+         token that you have kept: the file of access.operator_token_file. Only a node without \
+         that key creates {} at its start.",
         shell_quote(&format!("{dir}/operator-token"))
     );
     let others = match kind {
@@ -300,19 +304,29 @@ fn print_made(
             "keep that directory, empty the old data directory on every other machine, and start \
              their nodes"
         }
-        NewCluster::Restored | NewCluster::Closed => {
+        NewCluster::Restored { .. } | NewCluster::Closed => {
             "start empty nodes on the other machines; repeat lost shipments and returns, and lost \
              changes of orders"
         }
     };
-    let flags = flags_for_new_node(global, dir);
+    let flags = flags_for_new_node(global);
+    let sales = match kind {
+        NewCluster::Restored { has_sales: false } => format!(
+            "holdfast sales record --from PAID_CSV{flags}\n     \
+             Warning: without --sales, the last paid orders may be missing, and their units would \
+             sell again.\n     Then "
+        ),
+        NewCluster::Restored { has_sales: true } | NewCluster::Closed | NewCluster::Regrouped => {
+            String::new()
+        }
+    };
     let rest = match &file {
         None => format!(
             "Every item is closed for good. Beside the live cluster, give the node other ports \
              with http.listen and peer.listen.\n{tokens}"
         ),
         Some(file) => format!(
-            "  2. {others}\n  \
+            "  2. {sales}{others}\n  \
              3. holdfast reopen --machines URL,URL --from {} --webhooks --tokens{flags}\n  \
              4. holdfast sales export --tenant NAME --to DIR --accept-gap{flags}, if you keep \
              books\n  \

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use super::outcome::NewCluster;
 use super::paid_at::PaymentTimes;
 use crate::api::UNITS_MAX;
 use crate::cli::item::sheet::SheetError;
@@ -54,6 +55,37 @@ pub(in crate::cli) struct SalesArg {
 impl SalesArg {
     pub(in crate::cli) fn is_given(&self) -> bool {
         self.sales.is_some()
+    }
+
+    pub(in crate::cli) fn new_cluster(&self) -> NewCluster {
+        NewCluster::Restored { has_sales: self.is_given() }
+    }
+
+    /// Returns the advice that ends a run without `--to`, if nothing objects to a new cluster.
+    pub(in crate::cli) fn next_step(&self) -> String {
+        let repeat = "repeat the command with --to NEW_DIR --accept-loss";
+        if self.is_given() {
+            return format!("To proceed, {repeat}");
+        }
+        format!(
+            "To proceed, export your payments, and {repeat} --sales FILE. Without --sales, the \
+             last paid orders may be lost, and their units would sell again"
+        )
+    }
+
+    /// Adds to a refusal that the file had no effect: the run may repeat one that lacked it.
+    pub(in crate::cli) fn unrecorded(&self, mut refusal: CliError) -> CliError {
+        if let CliError::Usage(text) = &mut refusal
+            && self.is_given()
+        {
+            *text = format!(
+                "{}.\nThis run has recorded no paid sale. If an earlier run wrote the new cluster \
+                 without these sales, their units would sell again. Start its node, and while the \
+                 items are paused, run `holdfast sales record --from FILE`",
+                text.trim_end_matches('.')
+            );
+        }
+        refusal
     }
 
     /// Reads the file, if there is one, and returns its sales with the clock that dates them.

@@ -1,7 +1,7 @@
 //! Notes the steps after a restore that no alert covers. They leave the exit code alone, because a
 //! cluster may be meant to have one node or no backup.
 
-use super::alert::{StatusAlert, as_note, warning};
+use super::alert::{AlertLevel, StatusAlert, as_note, warning};
 use super::view::NodeView;
 use crate::cli::output::format::listed;
 
@@ -18,13 +18,7 @@ pub(super) fn notes(cluster: &NodeView, views: &[NodeView]) -> Vec<StatusAlert> 
     if !is_recent(cluster) {
         return open;
     }
-    if cluster.shards.iter().any(|shard| shard.voters.len() < 3) {
-        open.push(warning(
-            "the restored cluster has fewer than three voters",
-            "the loss of one machine stops the sale",
-            "start empty nodes, then: holdfast reopen --machines URL,URL",
-        ));
-    }
+    open.extend(few_voters(cluster));
     if !views.iter().any(|view| view.backup_age_ms.is_some()) {
         open.push(warning(
             "the books may not go on yet",
@@ -40,12 +34,38 @@ pub(super) fn notes(cluster: &NodeView, views: &[NodeView]) -> Vec<StatusAlert> 
     open.into_iter().map(as_note).collect()
 }
 
+/// Until the reopening, puts the alerts in the order in which to act: anything broken, the paid
+/// sales, the nodes, the items, and then the rest.
+pub(super) fn sort_as_steps(
+    alerts: &mut [StatusAlert],
+    cluster: &NodeView,
+    of_shops: Vec<StatusAlert>,
+) {
+    let Some(sales) = paused_order_books(cluster) else { return };
+    let steps = Vec::from_iter([sales].into_iter().chain(few_voters(cluster)).chain(of_shops));
+    alerts.sort_by_key(|alert| {
+        let step = steps.iter().position(|step| step == alert).unwrap_or(steps.len());
+        (alert.severity != AlertLevel::Broken, step)
+    });
+}
+
+fn few_voters(cluster: &NodeView) -> Option<StatusAlert> {
+    cluster.shards.iter().any(|shard| shard.voters.len() < 3).then(|| {
+        as_note(warning(
+            "the restored cluster has fewer than three voters",
+            "the loss of one machine stops the sale",
+            "start empty nodes, then: holdfast reopen --machines URL,URL",
+        ))
+    })
+}
+
 fn paused_order_books(cluster: &NodeView) -> Option<StatusAlert> {
     let tenants = &cluster.restore.as_ref().filter(|it| !it.order_books.is_empty())?.order_books;
     Some(as_note(warning(
         &format!("the orders of these tenants are paused: {}", listed(tenants.iter())),
-        "after a restore, no order is placed, sold or ended until an item of its tenant resumes",
-        "record the paid sales that were lost (a regroup loses none), then resume the items. \
-         Without items: holdfast reopen --orders",
+        "after a restore, no order is placed, sold or ended until an item of its tenant resumes. \
+         From then on, the units of a lost paid sale can sell again (a regroup loses none)",
+        "first, unless --sales has recorded them all: holdfast sales record --from PAID_CSV. Then \
+         resume the items. For a tenant without items: holdfast reopen --orders",
     )))
 }

@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::alert::{StatusAlert, as_note, warning};
 use super::view::{NodeView, TenantView};
-use super::{VIEW_TIMEOUT, VIEW_TIMEOUT_MS};
+use super::{SECOND_POLL_DELAY, VIEW_TIMEOUT, VIEW_TIMEOUT_MS};
 use crate::api::UNITS_MAX;
-use crate::cli::GlobalArgs;
 use crate::cli::item::outline::ListedName;
 use crate::cli::members::serving_only;
 use crate::cli::output::advice::shell_quote;
@@ -19,8 +18,10 @@ use crate::cli::output::escape_controls;
 use crate::cli::output::format::{counted, listed};
 use crate::cli::response::decode;
 use crate::cli::tenant::TenantWithLimits;
+use crate::cli::{CliError, GlobalArgs};
 use crate::client::CallError;
 use crate::server::http::TENANTS_SHOWN_MAX;
+use crate::server::runtime::sleep;
 
 /// The most paused items that a finding names.
 const NAMED_MAX: usize = 5;
@@ -104,8 +105,44 @@ pub(super) async fn findings(
     found
 }
 
+/// Describes the paused items of `--tenant`, or else of each tenant in a node's view.
+pub(in crate::cli) async fn paused_items(global: &GlobalArgs) -> Result<Vec<String>, CliError> {
+    let tenants = match global.tenant.clone() {
+        Some(tenant) => vec![TenantView { tenant, ..TenantView::default() }],
+        None => NodeView::fetch(&global.client()?).await?.tenants,
+    };
+    let describe = async |health: TenantView| {
+        let mut shop = TenantSale::read(global, health, "").await;
+        if shop.counts().paused > 0 {
+            // The node's replicas may not have applied the latest resumptions yet.
+            sleep(SECOND_POLL_DELAY).await;
+            shop = TenantSale::read(global, shop.health, "").await;
+        }
+        let (catalog, tenant) = (shop.catalog?, shell_quote(&shop.name));
+        Ok::<_, CliError>((catalog.matches.paused > 0).then(|| {
+            escape_controls(&format!(
+                "tenant {tenant} still has {}. To sell one whose paid sales are recorded: \
+                 holdfast item resume ITEM --tenant {tenant}",
+                catalog.paused_text()
+            ))
+        }))
+    };
+    let lines = stream::iter(tenants).map(|health| Box::pin(describe(health)));
+    let lines: Vec<_> = lines.buffered(CONCURRENCY).collect().await;
+    lines.into_iter().filter_map(Result::transpose).collect()
+}
+
 async fn read<T: DeserializeOwned>(global: &GlobalArgs, path: &str) -> Result<T, CallError> {
     decode(&global.impatient_client(&global.url, VIEW_TIMEOUT)?.get(path).await?.body)
+}
+
+impl CatalogView {
+    fn paused_text(&self) -> String {
+        let CatalogMatches { all, paused, .. } = self.matches;
+        let names = listed(self.items.iter().map(|one| one.stock.item.as_str()));
+        let more = if paused > NAMED_MAX as u64 { ", …" } else { "" };
+        format!("{paused} of {} paused: {names}{more}", counted(all as usize, "item"))
+    }
 }
 
 impl TenantSale {
@@ -161,14 +198,17 @@ impl TenantSale {
                 found.push(as_note(finding(what, &error.to_string(), &list)));
             }
             Ok(catalog) if paused > 0 => {
-                let names = catalog.items.iter().map(|one| one.stock.item.as_str());
-                let more = if paused > NAMED_MAX as u64 { ", …" } else { "" };
-                let what = format!("{paused} of {all} paused: {}{more}", listed(names));
+                let what = catalog.paused_text();
                 let why = "a paused item grants no hold. A restore or a recovery pauses all items";
-                let act = format!(
-                    "holdfast item resume ITEM {flag}; after a restore, first settle what it has \
-                     listed, then: holdfast reopen --from DIR.resume.csv"
-                );
+                let one = format!("holdfast item resume ITEM {flag}");
+                let first = "first record the paid sales, and settle what the restore has listed";
+                let act = match is_restored && self.has_nothing_on_sale() {
+                    true => format!(
+                        "{first}. Then: holdfast reopen --from DIR.resume.csv. For an item that \
+                         this file lacks: {one}"
+                    ),
+                    false => format!("{one}; after a restore, {first}"),
+                };
                 found.push(match self.has_nothing_on_sale() {
                     true => finding(&format!("nothing is on sale, with {what}"), why, &act),
                     false => as_note(finding(&what, why, &act)),

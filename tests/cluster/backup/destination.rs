@@ -36,6 +36,7 @@ fn assert_private(path: &Path, (user, group): (u32, u32)) {
 async fn prepared_directory_stays_as_it_is_and_its_owner_alone_gets_the_data() {
     let mut fleet = lost_cluster().await;
     let root = fleet.dir().to_owned();
+    fs::write(root.join("paid.csv"), "item,buyer,key,quantity\nposter,ann,k,1\n").expect("written");
     for (name, line) in [("restored", RESTORE), ("recovered", RECOVER)] {
         let volume = root.join(format!("{name}-volume"));
         fs::create_dir_all(volume.join("lost+found")).expect("made");
@@ -44,7 +45,10 @@ async fn prepared_directory_stays_as_it_is_and_its_owner_alone_gets_the_data() {
         let _ = chown(&volume, Some(4_242), Some(4_343));
         symlink(&volume, root.join(name)).expect("linked");
         let (before, inode) = (access(&volume), fs::metadata(&volume).expect("made").ino());
-        exits(&fleet, &format!("{line} --to {name}"), 0);
+        let next = exits(&fleet, &format!("{line} --to {name}"), 0).stdout;
+        assert!(next.contains("2. holdfast sales record"), "{next}");
+        let repeat = format!("{} --to {name} --sales paid.csv", line.trim_end_matches(" --again"));
+        is_refused(&fleet, &repeat, 2, &["recorded no paid sale", "holdfast sales record"]);
         assert_eq!((access(&volume), fs::metadata(&volume).expect("kept").ino()), (before, inode));
         fs::remove_dir(volume.join("lost+found")).expect("it has stayed");
         let written = fs::read_dir(&volume).expect("listed").map(|it| it.expect("listed").path());
@@ -92,7 +96,7 @@ async fn interrupted_directory_starts_no_node_and_only_its_own_files_are_cleared
     let new = fleet.dir().join("new");
     let line = format!("{RESTORE} --to new");
     exits(&fleet, &line, 0);
-    is_refused(&fleet, &line, 2, &["it is complete"]);
+    is_refused(&fleet, &line, 2, &["that run has finished"]);
     // The state before the last step.
     fs::rename(new.join("identity"), new.join("identity.unfinished")).expect("renamed");
     fleet.set_on(1, "node.data_dir", new.display());

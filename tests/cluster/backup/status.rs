@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{exits, report_of, serve};
+use super::{exits, is_refused, report_of, serve};
 use crate::access::{OPERATOR, call, id_of, place, secured, shop};
 use crate::harness::{Fleet, Plan, SOON, wait_for};
 
@@ -37,23 +37,36 @@ async fn status_names_each_step_from_a_restore_to_the_first_sale() {
     exits(&fleet, &format!("backup --to backup {operator}"), 0);
     exits(&fleet, &format!("reopen --tokens {operator}"), 1);
     fleet.kill(1);
-    exits(&fleet, "restore backup --to new --accept-loss", 0);
+    is_refused(&fleet, "restore backup", 4, &["--accept-loss --sales FILE", "would sell again"]);
+    let restore = format!("restore backup --to new --accept-loss {operator}");
+    let next = exits(&fleet, &restore, 0).stdout;
+    assert!(next.contains("--token-file OPERATOR_TOKEN_FILE"), "{next}");
+    assert!(next.contains("operator token that you have kept"), "{next}");
     serve(&mut fleet, 1, "new").await;
 
     let paused = "tenant shop: nothing is on sale, with 2 of 3 items paused: flyer, ticket";
     let suspended = format!("suspended since a restore or a recovery: {}", id_of(&seller));
-    status(&fleet, operator, 4, &[&suspended, paused, "no valid token has the scope `sell`"]);
+    let steps =
+        ["sales record --from", "--machines", paused, "scope `sell`", &suspended, "--accept-gap"];
+    let text = status(&fleet, operator, 4, &steps);
+    assert!(steps.map(|step| text.find(step)).is_sorted(), "{text}");
+    let audit = exits(&fleet, &format!("audit {operator}"), 0).output();
+    assert!(audit.contains("have items: shop") && !audit.contains("accounted for"), "{audit}");
+    is_refused(&fleet, &format!("item resume flyer {operator}"), 1, &["tenant \"default\""]);
     exits(&fleet, &format!("token resume {} {operator}", id_of(&seller)), 0);
     assert!(!status(&fleet, operator, 4, &[paused]).contains("token"));
     let findings = &report_of(&fleet, &format!("status {operator}"), 4)["sale_findings"];
     assert_eq!(findings[0]["what"], paused);
+    is_refused(&fleet, "item resume mug --token-file seller", 1, &["searched tenant \"shop\""]);
     exits(&fleet, "item resume ticket --token-file seller", 0);
     status(&fleet, operator, 0, &["tenant shop: 1 of 3 items paused: flyer"]);
-    exits(&fleet, &format!("reopen --from new.resume.csv {operator}"), 0);
+    let reopen = format!("reopen --from new.resume.csv {operator}");
+    let text = exits(&fleet, &reopen, 0).output();
+    assert!(text.contains("holdfast sales record") && !text.contains("items paused"), "{text}");
     let open = ["reopen --machines", "--accept-gap", "has no backup"];
     assert!(!status(&fleet, operator, 0, &open).contains("items paused"));
     exits(&fleet, "item pause flyer --token-file seller", 0);
-    exits(&fleet, &format!("reopen --from new.resume.csv {operator}"), 0);
+    is_refused(&fleet, &reopen, 0, &["items paused: flyer", "item resume ITEM --tenant shop"]);
     status(&fleet, operator, 0, &["tenant shop: 1 of 3 items paused: flyer"]);
     exits(&fleet, "item resume flyer --token-file seller", 0);
     exits(&fleet, &format!("backup --to second {operator}"), 0);

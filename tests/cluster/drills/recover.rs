@@ -87,6 +87,7 @@ async fn new_cluster_of_the_last_directory_has_every_hold_and_sells_when_it_is_r
     let printed = fleet.recover(&["--json", &dir]);
     println!("{}", printed.output());
     assert_eq!(printed.code, Some(4), "it writes nothing by itself: {}", printed.output());
+    assert!(printed.stderr.contains("--accept-loss --sales FILE"), "{}", printed.output());
     let left: Value = serde_json::from_str(&printed.stdout).expect("JSON");
     assert_eq!(left["left"]["paused"], 2, "{left}");
     assert_eq!(left["left"]["doubts"], json!([]), "{left}");

@@ -36,6 +36,7 @@ async fn refusals_leave_the_old_cluster_and_a_regroup_keeps_its_open_orders() {
     is_refused(&fleet, ALL, 0, &["410", "movements", "Nothing was written"]);
     // The directories may be copies, whose originals would still start.
     let advice = exits(&fleet, &format!("{ALL} --to new"), 0).output();
+    assert!(!advice.contains("sales record"), "a regroup loses no sale: {advice}");
     let emptying = advice.find("empty the old data directory on every other machine");
     assert!(emptying.is_some() && emptying < advice.rfind("holdfast reopen"), "{advice}");
     is_refused(&fleet, &format!("{ALL} --to second"), 2, &["was given up before"]);

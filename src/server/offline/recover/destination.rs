@@ -69,8 +69,8 @@ pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
     Err(refusal(match has_node {
         true => format!(
             "{to} already exists and is not empty: it has a node's data. If an earlier run of this \
-             command wrote it, it is complete, and so is its resume file. Otherwise name a new or \
-             empty directory"
+             command wrote it, that run has finished, and a repeat adds nothing to it. Otherwise \
+             name a new or empty directory"
         ),
         false => format!(
             "{to} already exists and is not empty: it has {name:?}. Name a new or empty directory"

@@ -82,7 +82,7 @@ async fn killed_regroup_never_leaves_two_clusters_and_its_repeat_finishes() {
                 assert_starts(&mut fleet, node, starts).await;
             }
             if starts[2] {
-                is_refused(&fleet, &line, 2, &["it is complete"]);
+                is_refused(&fleet, &line, 2, &["that run has finished"]);
             } else {
                 exits(&fleet, &line, 0);
             }
