@@ -17,7 +17,7 @@ pub(super) async fn add_records_of_one_shard(fleet: &Fleet, round: u32) {
     fleet.put_item(&kit, &json!({"total": 9, "includes": [{"item": vase}, {"item": code}]})).await;
     let order = post(fleet, "/v1/orders", basket("changed", &[&vase, &code])).await;
     change(fleet, &order, "confirm", json!({})).await;
-    change(fleet, &order, "ship", json!({"line_count": 2})).await;
+    change(fleet, &order, "ship", json!({"line_count": 2, "unit_count": 1})).await;
     let broken = json!({"item": vase, "quantity": 1, "after_shipment": true, "restock": false});
     change(fleet, &order, "change", with(swap("", &kit), json!({"returns": [broken]}))).await;
     let greedy = with(swap("", &format!("{vase}=99")), json!({"final": true}));
