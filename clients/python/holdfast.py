@@ -1115,13 +1115,13 @@ def _early_refusal(body: Json) -> _Attempt | None:
                 rule = "must be Unicode text, without a lone surrogate"
             else:
                 continue
-            problem = {
-                "type": "/problems/validation",
-                "detail": f"`{prefix}{name}` {rule}.",
-                "errors": [{"field": prefix + name, "rule": rule}],
-            }
-            return _classify(422, problem | {"status": 422}, replayed=False)
+            return _invalid(prefix + name, rule)
     return None
+
+
+def _invalid(name: str, rule: str) -> _Attempt:
+    problem = {"type": "/problems/validation", "status": 422, "detail": f"`{name}` {rule}."}
+    return _classify(422, problem | {"errors": [{"field": name, "rule": rule}]}, replayed=False)
 
 
 def _segment(name: str, value: object) -> str:
@@ -1587,15 +1587,12 @@ class _BaseClient(ABC):
         With `lines`, a cart's lines or a bundle's parts ship too.
         """
         body = _members(shipped=shipped) | _flags(lines=lines)
-        if isinstance(hold_id, Hold):
-            body |= {"line_count": hold_id.line_count or 0, "unit_count": hold_id.unit_count or 0}
-            hold_id = hold_id.id
-        call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         deadline = time.monotonic() + self._timeout
+        if isinstance(hold_id, Hold):
+            return await self._ship_order(hold_id, body, deadline)
+        call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
         last, doubt = await self._retry(attempt, deadline)
-        if "unit_count" in body:
-            return _verdict(last, "")
         return await self._changed(call, last, doubt, deadline)
 
     async def stock(self, items: Iterable[str]) -> dict[str, Stock]:
@@ -1993,6 +1990,18 @@ class _BaseClient(ABC):
         return await self._changed(
             call, last, doubt or again, deadline, is_confirm=verb == "confirm"
         )
+
+    async def _ship_order(
+        self, order: Hold, body: Json, deadline: float
+    ) -> Done | Refused | Unknown:
+        """Sends the call outside a batch, whose results have no lines."""
+        if order.unit_count is None:
+            rule = "is absent: pass a paid order with its lines, as from `get_hold`, or an id"
+            return _invalid("unit_count", rule).refusal()
+        body = body | {"line_count": order.line_count, "unit_count": order.unit_count}
+        call = _Call("POST", f"/v1/holds/{_segment('hold_id', order.id)}/ship", body)
+        last, _ = await self._call(call, deadline)
+        return _verdict(last, "")
 
     async def _changed(
         self, call: _Call, last: _Attempt, doubt: bool, deadline: float, is_confirm: bool = False

@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 from holdfast import Client, Done, NotSold, Sold
@@ -15,6 +15,7 @@ from test_clients import ROOT, Shop, assert_documented, bound
 from test_orders import Fatal, X, Y, leader_of, two_items
 from test_seats import verdicts
 from test_stock import each_language
+from test_verdicts import blocks_of
 
 ONE_X = X | {"quantity": 1}
 WRONG_CHANGES = [
@@ -137,6 +138,7 @@ def test_shipment_takes_only_the_lines_that_were_read(shop_node, language):
     assert has(listed, [{"id": order, "line_count": 3, "lines": lines}])
     packers = run(shop, language, *[call("ship", listed[0])] * 4)
     assert sorted(it["replayed"] for it in packers) == [False, True, True, True]
+    assert all(len(it["hold"]["lines"]) == 3 for it in packers), packers
     assert not list(shop.client.orders_to_ship())
 
 
@@ -151,6 +153,40 @@ def test_parcel_with_a_cancelled_unit_is_refused(shop_node, language):
         assert has(refused, {"reason": "order-changed", "problem": {"hold": now}}), refused
     [repacked] = run(shop, language, call("orders_to_ship"))
     assert has(run(shop, language, call("ship", repacked))["hold"], {"lines": [{"shipped": 2}]})
+    bare = {name: it for name, it in repacked.items() if name not in ("lines", "unit_count")}
+    refused = run(shop, language, call("ship", bare))
+    assert has(refused["problem"], {"errors": [{"field": "unit_count"}]}), refused
+
+
+@pytest.mark.parametrize(
+    ("mishaps", "units"),
+    [("cancel", 2), ("cancel ship", 2), ("ship crash", 3), ("add", 4), ("cancel " * 3, 0)],
+)
+def test_packing_job_of_the_manual_sends_each_sold_unit_once(shop_node, mishaps, units):
+    """With a spread item, `order-changed` can come although the rest has shipped."""
+    client = Shop(shop_node, 4).client
+    program = {"client": client}
+    exec(next(it for it in blocks_of("guides/checkout.md") if "def pack" in it), program)
+    buy(client, X | {"quantity": 3})
+
+    def disturbed(order):
+        del client.ship
+        for key, mishap in zip("abc", mishaps.split(), strict=False):
+            if mishap == "crash":
+                raise InterruptedError
+            change = {"lines": [X]} if mishap == "add" else {"returns": [ONE_X]}
+            if mishap == "ship":
+                client.ship(order.id)
+            else:
+                client.change(order.id, key=key, **change)
+        return client.ship(order)
+
+    client.ship = disturbed
+    for _ in range(3):
+        with suppress(InterruptedError):
+            program["pack"]()
+    assert sum(n for _, contents in program["parcels"] for _, n in contents) == units
+    assert not program["packing"] and not list(client.orders_to_ship())
 
 
 @each_implementation

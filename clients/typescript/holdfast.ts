@@ -1109,12 +1109,10 @@ function earlyRefusal(body: Json, prefix = ""): Attempt | undefined {
     const texts = ["units", "from"].includes(name) ? (value as string[]) : [asText(value)];
     const lacksUnits = name === "units" && texts.length === 0;
     if (!lacksUnits && !texts.some((text) => LONE_SURROGATE.test(text))) continue;
-    const field = prefix + name;
     const rule = texts.length
       ? "must be Unicode text, without a lone surrogate"
       : "must list at least one unit";
-    const problem = { type: "/problems/validation", status: 422, detail: `\`${field}\` ${rule}.` };
-    return classify(422, { ...problem, errors: [{ field, rule }] }, false);
+    return invalid(prefix + name, rule);
   }
   const inner = ["lines", "returns"].flatMap((name) => {
     const value = asObject(body[name]);
@@ -1122,6 +1120,11 @@ function earlyRefusal(body: Json, prefix = ""): Attempt | undefined {
     return value.map((each: Json, at) => earlyRefusal(each, `${name}.${at}.`));
   });
   return inner.find(Boolean);
+}
+
+function invalid(field: string, rule: string): Attempt {
+  const problem = { type: "/problems/validation", status: 422, detail: `\`${field}\` ${rule}.` };
+  return classify(422, { ...problem, errors: [{ field, rule }] }, false);
 }
 
 /** Returns a copy of a body. Throws for every value that JSON would change or leave out. */
@@ -1540,7 +1543,7 @@ export class Client {
   }
 
   /**
-   * Reports that sold units have left the shelf. The call is safe to repeat, and is batched.
+   * Reports that sold units have left the shelf. The call is safe to repeat.
    *
    * Pass an order as you read it for packing, also in a repeat. No later line then ships, and the
    * call is refused with `order-changed` if units were cancelled meanwhile.
@@ -1556,15 +1559,19 @@ export class Client {
     const body = changedFlags(given, { lines: false });
     if (given.shipped !== undefined) body.shipped = checkInteger("shipped", given.shipped);
     const order = asObject(hold);
-    for (const name of ["line_count", "unit_count"]) {
-      if (order) body[name] = checkInteger(name, order[name] ?? 0);
-    }
     const holdId = checkId("holdId", order?.id ?? hold);
     const call = { method: "POST", path: `/v1/holds/${segment("holdId", holdId)}/ship`, body };
+    if (order) {
+      const rule = "is absent: pass a paid order with its lines, as from `getHold`, or an id";
+      if (typeof order.unit_count !== "number") return refusal(invalid("unit_count", rule));
+      for (const name of ["line_count", "unit_count"]) body[name] = checkInteger(name, order[name]);
+      // The result in a batch would have no lines.
+      return verdict((await this.#checkedCall(call)).last, "");
+    }
     const operation = { op: "ship", hold: holdId, ...body };
     const deadline = this.#deadline();
     const attempts = await this.#retry((turn) => this.#submit(operation, call, turn), deadline);
-    return order ? verdict(attempts.last, "") : this.#changed(call, "ship", attempts, deadline);
+    return this.#changed(call, "ship", attempts, deadline);
   }
 
   /**

@@ -218,13 +218,15 @@ impl Client {
         deadline: Instant,
     ) -> Result<RawHold, CallError> {
         if call.body["units"].as_array().is_some_and(Vec::is_empty) {
-            return Err(CallError::Refused(no_units()));
+            return Err(CallError::Refused(invalid("units", "must list at least one unit")));
         }
         let path = format!("/v1/holds/{}/{}", path_segment(hold), call.verb);
         let body = to_json(&call.body)?;
-        let operation = BatchOperation::new(call.verb, hold, call.key, &body);
+        // The result in a batch would have none of a parcel's lines.
+        let is_batched = call.body["unit_count"].is_null();
+        let operation = is_batched.then(|| BatchOperation::new(call.verb, hold, call.key, &body));
         let request = ClientRequest::new(Method::POST, &path, call.key, body);
-        let outcome = self.retry_batched(&request, Some(operation), deadline).await;
+        let outcome = self.retry_batched(&request, operation, deadline).await;
         let unresolved = |last: String| CallError::Unknown { key: request.key.clone(), last };
         let is_final = |problem: &Problem| !outcome.unanswered || call.is_settled_by(problem);
         let failed = match outcome.result {
@@ -270,13 +272,13 @@ pub(super) fn unchanged(error: CallError) -> Box<Changed> {
     })
 }
 
-/// Returns the refusal that a node gives for an empty list of units.
-fn no_units() -> Problem {
+/// Returns the refusal that a node would give for a wrong field.
+pub(super) fn invalid(field: &str, rule: &str) -> Problem {
     let members = [
         ("type", json!("/problems/validation")),
         ("status", json!(422)),
-        ("detail", json!("`units` must list at least one unit.")),
-        ("errors", json!([{"field": "units", "rule": "must list at least one unit"}])),
+        ("detail", json!(format!("`{field}` {rule}."))),
+        ("errors", json!([{"field": field, "rule": rule}])),
     ];
     let members = members.into_iter().map(|(name, value)| (name.to_owned(), value));
     Problem::from_members(422, members.collect(), None)

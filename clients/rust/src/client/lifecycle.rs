@@ -1,7 +1,7 @@
 //! Extends, confirms, releases, ships and takes back a [`Reservation`]. Each call on an order
 //! reaches all its lines.
 
-use super::changes::final_or_unknown;
+use super::changes::{final_or_unknown, invalid};
 use super::{CallError, ChangeCall, Client, Reservation, ReturnOrder, Step};
 use crate::runtime::Instant;
 
@@ -98,7 +98,11 @@ impl Client {
         order: &Reservation,
         deadline: Instant,
     ) -> Result<Reservation, CallError> {
-        let call = ChangeCall::of_parcel(order.line_count, order.unit_count.unwrap_or(0));
+        let Some(unit_count) = order.unit_count else {
+            let rule = "is absent: pass a paid order with its lines, as from `orders_to_ship`";
+            return Err(CallError::Refused(invalid("unit_count", rule)));
+        };
+        let call = ChangeCall::of_parcel(order.line_count, unit_count);
         self.apply(&order.id, call, deadline).await.map_err(|error| final_or_unknown(error, None))
     }
 
