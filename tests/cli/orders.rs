@@ -73,7 +73,7 @@ fn order_is_edited_exchanged_and_returned_by_its_number_and_the_books_follow() {
     assert_eq!((id(&shop.order(edit)), &order["replaces"]), (id(&order), &first["id"]));
     shop.says(&format!("order confirm {}", id(&first)), 1, &[id(&order)]);
     shop.order("confirm o7 --reference pay");
-    shop.says("order edit o7 --line L=1", 1, &["order exchange"]);
+    shop.says("order edit o7 --line L=1", 1, &["order change"]);
     shop.order("ship pay");
     shop.says("order return o7", 1, &["--after-shipment"]);
     assert_eq!(shop.books("daily", 100).len(), 2);

@@ -116,7 +116,7 @@ impl VerifyArgs {
             let (id, from) = (uuid_hex(&head.cluster_id), mark.from.map(|from| Timestamp(from.0)));
             text += &format!(", of cluster {id}\nA restore has {}", coverage(mark));
             text.extend(age_ms.map(|ms| format!(" ({} ago)", span(ms))));
-            text += &format!(": {held} units held, {sold} sold");
+            text += &format!(": {} held, {sold} sold", counted(held as usize, "unit"));
             value["restores"] = json!({"cluster_id": id, "from": from, "to": Timestamp(mark.to.0),
                 "age_ms": age_ms, "held": held, "sold": sold});
         } else if let Some(mark) = files.newest_mark().filter(|_| self.no_decrypt) {

@@ -56,8 +56,9 @@ pub(in crate::cli) fn findings(
     let sum = |figure: fn(&RecoveredShard) -> u64| left.shards.iter().map(figure).sum::<u64>();
     let items = counted(left.shards.iter().map(|shard| shard.items).sum(), "item");
     let (held, sold) = (sum(|shard| shard.held), sum(|shard| shard.sold));
+    let held = counted(held as usize, "unit");
     let mut lines = vec![format!(
-        "Cluster {} had {items}, {} of them on sale, with {held} units held and {sold} sold.",
+        "Cluster {} had {items}, {} of them on sale, with {held} held and {sold} sold.",
         left.cluster_id, left.paused
     )];
     lines.extend(history_lines(recovery));

@@ -54,7 +54,8 @@ async fn status_names_each_step_from_a_restore_to_the_first_sale() {
     assert!(audit.contains("have items: shop") && !audit.contains("accounted for"), "{audit}");
     is_refused(&fleet, &format!("item resume flyer {operator}"), 1, &["tenant \"default\""]);
     exits(&fleet, &format!("token resume {} {operator}", id_of(&seller)), 0);
-    assert!(!status(&fleet, operator, 4, &[paused]).contains("token"));
+    let text = status(&fleet, operator, 4, &[paused]);
+    assert!(text.contains(operator) && !text.replace(operator, "").contains("token"), "{text}");
     let findings = &report_of(&fleet, &format!("status {operator}"), 4)["sale_findings"];
     assert_eq!(findings[0]["what"], paused);
     is_refused(&fleet, "item resume mug --token-file seller", 1, &["searched tenant \"shop\""]);
