@@ -23,18 +23,20 @@ impl Browser {
         let profile = tempfile::tempdir().expect("a directory");
         let log = profile.path().join("driver.log");
         let mut command = Command::new("chromedriver");
-        command.arg("--port=0").env("TMPDIR", profile.path()).process_group(0);
+        // With port 0, the driver picks one that is free in IPv6, and exits if IPv4 has it in use.
+        let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+        let port = free.expect("a free port").port();
+        command.arg(format!("--port={port}")).env("TMPDIR", profile.path()).process_group(0);
         // If the test is killed, the driver must not keep its output pipe open.
         command.stderr(Stdio::null());
         let Ok(driver) = command.stdout(std::fs::File::create(&log).expect("a log")).spawn() else {
             crate::skip::skip("chromedriver");
             return None;
         };
-        let mut browser = Browser { driver, port: 0, session: "/session".to_owned(), profile };
-        browser.port = wait_for("chromedriver listens", SOON, async || {
+        let mut browser = Browser { driver, port, session: "/session".to_owned(), profile };
+        wait_for("chromedriver listens", SOON, async || {
             let text = std::fs::read_to_string(&log).unwrap_or_default();
-            let rest = text.split("successfully on port ").nth(1);
-            rest.and_then(|rest| rest.split_once('.')?.0.parse().ok()).ok_or(text.clone())
+            if text.contains("successfully on port") { Ok(()) } else { Err(text) }
         })
         .await;
         // The sandbox does not start as root. The browser can reach only the loopback.
