@@ -2000,7 +2000,7 @@ class _BaseClient(ABC):
             return _invalid("unit_count", rule).refusal()
         body = body | {"line_count": order.line_count, "unit_count": order.unit_count}
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', order.id)}/ship", body)
-        last, _ = await self._call(call, deadline)
+        last, _ = await self._retry(self._sender(call, None), deadline)
         return _verdict(last, "")
 
     async def _changed(

@@ -103,7 +103,9 @@ def test_order_that_is_full_of_refusals_keeps_them_and_still_ships_and_comes_bac
     assert reasons() == {"sold-out", "validation"}
     client.adjust("y", 5, key="in", reason="delivery")
     assert isinstance(client.ship(order), Done)
-    assert reasons() == {"key-voided", "validation"}
+    # A stored refusal names the present obstacle, which is the full order.
+    assert reasons() == {"validation"}
+    assert len(client.get_hold(order.id).lines) == 1
     assert isinstance(client.return_units(order.id, key="back", after_shipment=True), Done)
 
 

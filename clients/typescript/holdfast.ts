@@ -1566,7 +1566,7 @@ export class Client {
       if (typeof order.unit_count !== "number") return refusal(invalid("unit_count", rule));
       for (const name of ["line_count", "unit_count"]) body[name] = checkInteger(name, order[name]);
       // The result in a batch would have no lines.
-      return verdict((await this.#checkedCall(call)).last, "");
+      return verdict((await this.#call({ ...call, repeatable: true })).last, "");
     }
     const operation = { op: "ship", hold: holdId, ...body };
     const deadline = this.#deadline();
