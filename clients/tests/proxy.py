@@ -35,8 +35,12 @@ class Proxy(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.requests, self.reads, self.late, self.lock = [], [], [], threading.Lock()
         self.stalled, self.resume = threading.Semaphore(0), threading.Event()
-        self.read_script, self.connections = read_script, set()
+        self.read_script, self.connections = read_script, 0
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
+
+    def verify_request(self, *_):
+        self.connections += 1
+        return True
 
     def __exit__(self, *_):
         self.shutdown()
@@ -99,7 +103,6 @@ class Handler(BaseHTTPRequestHandler):
             self.close_connection = True
             return
         with proxy.lock:
-            proxy.connections.add(self)
             step = script[min(len(seen), len(script) - 1)]
             seen.append(self.path if self.command == "GET" else request)
         if step == "pass" or (proxy.voids_pass and self.path.endswith("/void")):

@@ -43,8 +43,7 @@ def test_burst_takes_few_connections(nodes, language):
         results = shop.run(language, [proxy.url], adjustments(1_000))
     assert {each["outcome"] for each in results} == {"adjusted"}
     # A pool may dial for a request just before another connection becomes free.
-    # Only those with a request count, because a starved client abandons a dial after a second.
-    assert len(proxy.connections) <= 2.5 * IN_FLIGHT_MAX[language]
+    assert proxy.connections <= 2.5 * IN_FLIGHT_MAX[language]
 
 
 @pytest.mark.parametrize("language", IN_FLIGHT_MAX)
