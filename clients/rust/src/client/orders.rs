@@ -286,6 +286,9 @@ pub struct HoldDetails {
     /// False for a line that its order's shipment skips, and otherwise absent.
     #[serde(skip_serializing_if = "is_default")]
     pub ships: Option<bool>,
+    /// For a paid order with its lines, the units that have shipped or are to ship.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unit_count: Option<u64>,
 }
 
 /// A line as its cart shows it.
