@@ -100,7 +100,7 @@ impl RegroupArgs {
 
 fn print_plan(ClusterRegroup { recovery, plan }: &ClusterRegroup, console: Console) {
     let RegroupPlan { shards_before, homes_before, schema_before, shards, tenants, .. } = plan;
-    console.message(&outcome::findings(recovery, false, NewCluster::Regrouped));
+    console.message(&outcome::findings(recovery, NewCluster::Regrouped));
     console.message(&format!(
         "It has {}, chosen by {}. It gets {shards}, chosen by tenant:",
         counted(usize::from(*shards_before), "shard"),

@@ -94,7 +94,10 @@ impl RestoreArgs {
         let recovery = ClusterRecovery::from_backup(state, &options)?;
         drop(spinner);
         let overrides = RecoverOverrides { again: self.again, despite_majority: false };
-        let kind = if self.closed { NewCluster::Closed } else { self.sales.new_cluster() };
+        let kind = match self.closed {
+            true => NewCluster::Closed { has_sales: self.sales.is_given() },
+            false => self.sales.new_cluster(),
+        };
         let survey = match self.closed {
             true => None,
             false => Some(OldClusterSurvey::take(&recovery, &global).await?),
@@ -102,7 +105,7 @@ impl RestoreArgs {
         let objection = survey.as_ref().and_then(|it| it.objection(recovery.left(), overrides));
         let objection = objection.map(|it| format!("{it}. For a copy beside it, pass --closed"));
         console.message(&text);
-        console.message(&outcome::findings(&recovery, self.sales.is_given(), kind));
+        console.message(&outcome::findings(&recovery, kind));
         if let Some(survey) = &survey {
             console.message(&survey.report());
             if objection.is_none() {

@@ -12,17 +12,18 @@ pub(crate) mod suspend;
 mod ticks;
 pub(crate) mod vital;
 
-/// Runs blocking I/O on a thread of its own, or inline in the simulator. The thread is detached:
-/// tokio's pool would make the process wait for a hung disk at its exit.
-pub(crate) async fn blocking(
-    io: impl FnOnce() -> std::io::Result<()> + Send + 'static,
-) -> std::io::Result<()> {
+/// Runs blocking work on a thread of its own, or inline in the simulator. The thread is detached:
+/// tokio's pool would make the process wait for a hung disk at its exit. Fails if the thread cannot
+/// start, or panics.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> std::io::Result<T> {
     if cfg!(feature = "sim") {
-        return io();
+        return Ok(work());
     }
     let (done, result) = tokio::sync::oneshot::channel();
-    std::thread::Builder::new().name("blocking-io".into()).spawn(move || done.send(io()).ok())?;
-    result.await.map_err(|_| std::io::Error::other("the thread for blocking I/O panicked"))?
+    std::thread::Builder::new().name("blocking-io".into()).spawn(move || done.send(work()).ok())?;
+    result.await.map_err(|_| std::io::Error::other("the thread for blocking I/O panicked"))
 }
 
 #[cfg(feature = "sim")]

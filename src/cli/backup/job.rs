@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use rustix::fs::fsync;
 use rustix::io::Errno;
 use serde_json::json;
-use tokio::sync::oneshot;
 
 use super::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
 use super::{coverage, require_volumes};
@@ -447,11 +446,9 @@ impl BackupRun {
     }
 }
 
-/// Runs blocking work. The process does not wait for it at its exit.
+/// As [`runtime::blocking`], for work without which the job cannot go on.
 async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let (done, result) = oneshot::channel();
-    std::thread::spawn(move || done.send(work()).is_ok());
-    result.await.expect("the work never panics")
+    runtime::blocking(work).await.expect("a thread starts, and the work never panics")
 }
 
 fn lack_of_leaders(mark: &BackupMark) -> String {

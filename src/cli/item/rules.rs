@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::includes::IncludesArgs;
 use super::waiting::WaitingArgs;
-use crate::api::Timestamp;
+use crate::api::{HoldRules, Timestamp};
 use crate::cli::output::Console;
 use crate::cli::output::advice::shell_quote;
 use crate::cli::output::format::span;
@@ -79,22 +79,35 @@ pub(in crate::cli) fn retention_ms(text: &str) -> Result<u64, String> {
     ms.filter(|ms| *ms <= SOLD_RETENTION_MS_MAX).ok_or_else(|| rule.to_owned())
 }
 
-/// Shortens a lifetime that the command does not name, so that it fits under a new limit.
-pub(in crate::cli) fn capped(kept_ms: Option<u64>, limit_ms: Option<u64>) -> Option<u64> {
-    kept_ms.map(|ms| ms.min(limit_ms.unwrap_or(ms)))
+/// Returns the `given` rules, completed by the `old` ones. An old lifetime is shortened so that it
+/// fits under a new limit.
+pub(in crate::cli) fn completed(given: &HoldRules, old: &HoldRules) -> HoldRules {
+    let capped = |ms: Option<u64>, limit: Option<u64>| ms.map(|ms| ms.min(limit.unwrap_or(ms)));
+    let max_ttl_ms = given.max_ttl_ms.or(capped(old.max_ttl_ms, given.max_lifetime_ms));
+    HoldRules {
+        ttl_ms: given.ttl_ms.or(capped(old.ttl_ms, max_ttl_ms)),
+        max_ttl_ms,
+        max_extends: given.max_extends.or(old.max_extends),
+        max_lifetime_ms: given.max_lifetime_ms.or(old.max_lifetime_ms),
+    }
 }
 
 impl RuleArgs {
     /// Writes the given rules into a definition and keeps its other fields.
     pub(super) fn write_into(&self, definition: &mut Map<String, Value>) {
         let old = |name: &str| definition.get("hold").and_then(|hold| hold[name].as_u64());
-        let max_ttl_ms = self.max_ttl_ms.or(capped(old("max_ttl_ms"), self.max_lifetime_ms));
-        let ttl_ms = self.ttl_ms.or(capped(old("ttl_ms"), max_ttl_ms));
+        let old = HoldRules {
+            ttl_ms: old("ttl_ms"),
+            max_ttl_ms: old("max_ttl_ms"),
+            ..HoldRules::default()
+        };
+        let RuleArgs { ttl_ms, max_ttl_ms, max_extends, max_lifetime_ms, .. } = *self;
+        let hold = completed(&HoldRules { ttl_ms, max_ttl_ms, max_extends, max_lifetime_ms }, &old);
         let nested = [
-            ("hold", "ttl_ms", json!(ttl_ms)),
-            ("hold", "max_ttl_ms", json!(max_ttl_ms)),
-            ("hold", "max_extends", json!(self.max_extends)),
-            ("hold", "max_lifetime_ms", json!(self.max_lifetime_ms)),
+            ("hold", "ttl_ms", json!(hold.ttl_ms)),
+            ("hold", "max_ttl_ms", json!(hold.max_ttl_ms)),
+            ("hold", "max_extends", json!(hold.max_extends)),
+            ("hold", "max_lifetime_ms", json!(hold.max_lifetime_ms)),
             ("sale", "opens_at", json!(self.opens_at)),
             ("sale", "closes_at", json!(self.closes_at)),
             ("draw", "source", json!(self.draw_source)),

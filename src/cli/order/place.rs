@@ -124,6 +124,7 @@ impl EditOrderArgs {
     }
 }
 
+/// Names a command where the node's advice names a route.
 fn with_edit_advice(problem: Problem, id: &str) -> Problem {
     let (state, verb) = match problem.reason_code() {
         Some("sold") => ("is paid, so it cannot be edited. To add or return units", "change"),

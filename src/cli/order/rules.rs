@@ -5,7 +5,7 @@ use serde_json::json;
 
 use crate::api::HoldRules;
 use crate::cli::CliError;
-use crate::cli::item::rules::{capped, retention_ms};
+use crate::cli::item::rules::{completed, retention_ms};
 use crate::cli::output::Console;
 use crate::cli::parse::whole_ms;
 use crate::cli::request::repeatable;
@@ -42,13 +42,8 @@ impl OrderRuleArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut book = client.order_book().await?;
         let old = book.hold.clone().unwrap_or_default();
-        let max_ttl_ms = self.max_ttl_ms.or(capped(old.max_ttl_ms, self.max_lifetime_ms));
-        let hold = HoldRules {
-            ttl_ms: self.ttl_ms.or(capped(old.ttl_ms, max_ttl_ms)),
-            max_ttl_ms,
-            max_extends: self.max_extends.or(old.max_extends),
-            max_lifetime_ms: self.max_lifetime_ms.or(old.max_lifetime_ms),
-        };
+        let OrderRuleArgs { ttl_ms, max_ttl_ms, max_extends, max_lifetime_ms, .. } = self;
+        let hold = completed(&HoldRules { ttl_ms, max_ttl_ms, max_extends, max_lifetime_ms }, &old);
         let mut change = OrderRules::default();
         (change.hold, change.sold_retention_ms) =
             ((hold != old).then_some(hold), self.sold_retention);

@@ -24,15 +24,17 @@ use crate::server::offline::recover::{
 /// The most rows of `--sales` that are printed as text. `--json` has all.
 const ROWS_SHOWN: usize = 100;
 
-/// The kind of cluster that a command writes.
+/// The kind of cluster that a command writes. `has_sales` says that `--sales` was given.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::cli) enum NewCluster {
-    /// It may have lost changes, and will sell again. `has_sales` says that `--sales` was given.
+    /// It may have lost changes, and will sell again.
     Restored {
         has_sales: bool,
     },
     /// A copy that never sells.
-    Closed,
+    Closed {
+        has_sales: bool,
+    },
     Regrouped,
 }
 
@@ -47,11 +49,7 @@ pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
 }
 
 /// Describes a restored state, the result of `--sales`, and the items in doubt.
-pub(in crate::cli) fn findings(
-    recovery: &ClusterRecovery,
-    has_sales: bool,
-    kind: NewCluster,
-) -> String {
+pub(in crate::cli) fn findings(recovery: &ClusterRecovery, kind: NewCluster) -> String {
     let left = recovery.left();
     let sum = |figure: fn(&RecoveredShard) -> u64| left.shards.iter().map(figure).sum::<u64>();
     let items = counted(left.shards.iter().map(|shard| shard.items).sum(), "item");
@@ -62,7 +60,9 @@ pub(in crate::cli) fn findings(
         left.cluster_id, left.paused
     )];
     lines.extend(history_lines(recovery));
-    if has_sales || matches!(kind, NewCluster::Restored { .. }) {
+    if let NewCluster::Restored { has_sales } | NewCluster::Closed { has_sales: has_sales @ true } =
+        kind
+    {
         lines.extend(sales_lines(recovery, has_sales));
     }
     lines.extend(doubt_lines(&left.doubts));
@@ -224,7 +224,7 @@ pub(in crate::cli) async fn write(
     (to, overrides): (&Path, RecoverOverrides),
     kind: NewCluster,
 ) -> Result<(), CliError> {
-    let is_closed = kind == NewCluster::Closed;
+    let is_closed = matches!(kind, NewCluster::Closed { .. });
     let resumable = (!is_closed).then(|| recovery.resumable());
     let (text, wall) = (resume_text(resumable.as_deref().unwrap_or_default()), WallClock::system());
     let resume = |_: &[Ledger], out: &mut dyn Write| out.write_all(text.as_bytes());
@@ -305,7 +305,7 @@ fn print_made(
             "keep that directory, empty the old data directory on every other machine, and start \
              their nodes"
         }
-        NewCluster::Restored { .. } | NewCluster::Closed => {
+        NewCluster::Restored { .. } | NewCluster::Closed { .. } => {
             "start empty nodes on the other machines; repeat lost shipments and returns, and lost \
              changes of orders"
         }
@@ -317,9 +317,9 @@ fn print_made(
              Warning: without --sales, the last paid orders may be missing, and their units would \
              sell again.\n     Then "
         ),
-        NewCluster::Restored { has_sales: true } | NewCluster::Closed | NewCluster::Regrouped => {
-            String::new()
-        }
+        NewCluster::Restored { has_sales: true }
+        | NewCluster::Closed { .. }
+        | NewCluster::Regrouped => String::new(),
     };
     let rest = match &file {
         None => format!(

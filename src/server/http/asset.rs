@@ -102,7 +102,6 @@ impl<T: Send + Sync> OnDemand<T> {
             let build = move || {
                 self.built.get_or_init(self.build);
                 drop(turn);
-                Ok(())
             };
             if let Err(error) = runtime::blocking(build).await {
                 tracing::warn!(%error, "a page was not built");

@@ -366,7 +366,7 @@ impl NodeController {
     {
         let _one = self.storing.lock().await;
         let (disk, dir) = (Arc::clone(&self.parts.disk), self.dir().to_owned());
-        runtime::blocking(move || file.write(disk.as_ref(), &dir, &value)).await
+        runtime::blocking(move || file.write(disk.as_ref(), &dir, &value)).await?
     }
 
     /// Stores the first member list, before the node runs.

@@ -269,6 +269,7 @@ pub(crate) fn inspect_with(
     }
     if scan.kind == DirectoryKind::Node {
         inspect_node(&mut scan, disk.as_ref(), options);
+        // This reads the log again as `history restore` does, so that both name the same volumes.
         // If the list cannot be read, a finding about the log or the pages has the cause.
         if options.reads_pages
             && let Ok(history) = HistoryRepair::open(dir, &options.scratch)
