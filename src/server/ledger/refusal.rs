@@ -178,9 +178,11 @@ pub enum Refusal {
     /// History may have a record that the statement names. Only the gate refuses so, and its own
     /// node then looks the record up.
     MayBeFiled,
-    /// A shipment's `unit_count` is not the order's, or the order's lines do not ship in one
-    /// command. In the second case, the node that took the call compares the count.
+    /// A shipment's `unit_count` is not the order's.
     OrderChanged { hold: Box<HoldView> },
+    /// The order's lines do not ship in one command. The node that took the call compares the
+    /// shipment's `unit_count`.
+    NotCompared { hold: Box<HoldView> },
 }
 
 impl Refusal {

@@ -55,7 +55,7 @@ refusal_labels! {
     OpenHolds => "open-holds",
     UseAdjustments => "use-adjustments",
     RevisionMismatch | OrderChanged => "revision-mismatch",
-    NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled => "not-owner",
+    NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled | NotCompared => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",

@@ -123,6 +123,7 @@ fn failure_of(refused: Refusal) -> HttpError {
         | Refusal::NotLocal
         | Refusal::LinesEnding
         | Refusal::MayBeFiled
+        | Refusal::NotCompared { .. }
         | Refusal::UnderWay { .. }
         | Refusal::NotAnswered { .. } => paused("moving"),
         Refusal::NotUnderWay | Refusal::LowerInSteps => {

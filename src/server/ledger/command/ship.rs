@@ -73,7 +73,7 @@ impl Handler for Ship {
             "must be left out for an order: to ship a part, send it for the lines, in a batch";
         require(hold.order().is_none() || ship.shipped.is_none(), "shipped", rule)?;
         if ship.unit_count.is_some() {
-            return validate::refuse(Refusal::OrderChanged { hold: ledger.view_of(&hold) });
+            return validate::refuse(Refusal::NotCompared { hold: ledger.view_of(&hold) });
         }
         let all = record.shippable();
         let shipped = ship.shipped.unwrap_or(all);

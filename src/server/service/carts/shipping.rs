@@ -59,13 +59,11 @@ impl Gateway {
     /// Ships an order with a spread item, whose `unit_count` its ledger could not compare. The
     /// lines are read before the shipment, and again after it, when none can be cancelled any more.
     pub(crate) async fn ship_counted(&self, reply: &mut Reply, ship: &Ship, deadline: Instant) {
-        let Outcome::Answered(Answer::Refused(Refusal::OrderChanged { hold })) = &reply.outcome
+        let Outcome::Answered(Answer::Refused(Refusal::NotCompared { hold })) = &reply.outcome
         else {
             return;
         };
-        if is_decided_with_lines(hold) {
-            return;
-        } else if let Some(failure) = self.compare_units(hold, ship, deadline).await {
+        if let Some(failure) = self.compare_units(hold, ship, deadline).await {
             reply.outcome = failure;
             return;
         }
