@@ -31,11 +31,15 @@ const UNSAVED_MAX: usize = 3;
 /// The pause before a command that had to wait is tried again.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 
-/// The pause after a full command on a busy shard, as a multiple of its duration. One call in a
-/// hundred then waits for such a command.
-const PAUSE_FACTOR: u32 = 100;
-/// The longest such pause. It lets a shard that is always busy file 50 million records a day.
-const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// The pause after a full command on a busy shard, as a multiple of its duration. About one call in
+/// so many then waits for such a command.
+const PAUSE_FACTOR: u32 = 500;
+/// The longest such pause. A busy shard then files 200 records a second.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A search that has lasted this long uses [`CATCH_UP_FACTOR`]. A shard that is never idle could
+/// otherwise sell faster than it files, until its memory is full.
+const CATCH_UP_AFTER: Duration = Duration::from_secs(3 * 3_600);
+const CATCH_UP_FACTOR: u32 = 4;
 
 /// The facts whose change calls for a new search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +86,7 @@ impl Archiver {
     async fn search(&self) -> Option<()> {
         let empty = || Archive::of(self.shard.shard());
         let (mut next, mut gathered, mut records) = (Some(ArchiveCursor::default()), empty(), 0);
+        let catch_up_at = runtime::now() + CATCH_UP_AFTER;
         while let Some(from) = next.filter(|_| !*self.stop.borrow()) {
             let (began, mut factor) = (runtime::now(), 1);
             let (found, after) = self.shard.replica().read().ledger.due_sales(from);
@@ -91,7 +96,8 @@ impl Archiver {
                 let more = self.records_of(&found, 0).max(found.named());
                 if records + more > ARCHIVED_RECORDS_MAX {
                     self.propose(std::mem::replace(&mut gathered, empty())).await?;
-                    (records, factor) = (0, PAUSE_FACTOR);
+                    records = 0;
+                    factor = if began < catch_up_at { PAUSE_FACTOR } else { CATCH_UP_FACTOR };
                 }
                 gathered.sales.extend(found.sales);
                 gathered.adjusted.extend(found.adjusted);
@@ -170,11 +176,14 @@ impl Archiver {
 }
 
 /// Pauses for as long as a step `took`, and up to `factor` times while callers change the `state`.
+/// The looks become rarer, so that a short gap between calls does not end the pause.
 async fn give_way<T: PartialEq>(took: Duration, factor: u32, state: impl Fn() -> T) {
     let until = runtime::now() + (took * factor).min(PAUSE_MAX);
+    let mut gap = took.min(POLL_INTERVAL);
     loop {
         let before = state();
-        runtime::sleep(took.min(POLL_INTERVAL)).await;
+        runtime::sleep(gap).await;
+        gap = (gap * 2).min(POLL_INTERVAL);
         if runtime::now() >= until || state() == before {
             return;
         }
