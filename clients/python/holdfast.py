@@ -1589,10 +1589,16 @@ class _BaseClient(ABC):
         body = _members(shipped=shipped) | _flags(lines=lines)
         deadline = time.monotonic() + self._timeout
         if isinstance(hold_id, Hold):
-            return await self._ship_order(hold_id, body, deadline)
+            if hold_id.unit_count is None:
+                rule = "is absent: pass a paid order with its lines, as from `get_hold`, or an id"
+                return _invalid("unit_count", rule).refusal()
+            body |= {"line_count": hold_id.line_count, "unit_count": hold_id.unit_count}
+            hold_id = hold_id.id
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
         last, doubt = await self._retry(attempt, deadline)
+        if "unit_count" in body:
+            return _verdict(last, "")
         return await self._changed(call, last, doubt, deadline)
 
     async def stock(self, items: Iterable[str]) -> dict[str, Stock]:
@@ -1990,18 +1996,6 @@ class _BaseClient(ABC):
         return await self._changed(
             call, last, doubt or again, deadline, is_confirm=verb == "confirm"
         )
-
-    async def _ship_order(
-        self, order: Hold, body: Json, deadline: float
-    ) -> Done | Refused | Unknown:
-        """Sends the call outside a batch, whose results have no lines."""
-        if order.unit_count is None:
-            rule = "is absent: pass a paid order with its lines, as from `get_hold`, or an id"
-            return _invalid("unit_count", rule).refusal()
-        body = body | {"line_count": order.line_count, "unit_count": order.unit_count}
-        call = _Call("POST", f"/v1/holds/{_segment('hold_id', order.id)}/ship", body)
-        last, _ = await self._retry(self._sender(call, None), deadline)
-        return _verdict(last, "")
 
     async def _changed(
         self, call: _Call, last: _Attempt, doubt: bool, deadline: float, is_confirm: bool = False

@@ -1565,12 +1565,11 @@ export class Client {
       const rule = "is absent: pass a paid order with its lines, as from `getHold`, or an id";
       if (typeof order.unit_count !== "number") return refusal(invalid("unit_count", rule));
       for (const name of ["line_count", "unit_count"]) body[name] = checkInteger(name, order[name]);
-      // The result in a batch would have no lines.
-      return verdict((await this.#call({ ...call, repeatable: true })).last, "");
     }
     const operation = { op: "ship", hold: holdId, ...body };
     const deadline = this.#deadline();
     const attempts = await this.#retry((turn) => this.#submit(operation, call, turn), deadline);
+    if (order) return verdict(attempts.last, "");
     return this.#changed(call, "ship", attempts, deadline);
   }
 

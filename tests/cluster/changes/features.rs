@@ -147,8 +147,9 @@ pub(super) async fn cancelled_unit_of_a_spread_item_stops_the_parcel(shop: Clerk
         shop.does(&order["lines"][0], "return", json!({"quantity": 1})).await;
         shop.fails(&order, "ship", parcel(2), "409 order-changed").await;
         shop.fails(&order, "ship", json!({"unit_count": 1}), "422 line_count").await;
-        for _ in 0..2 {
-            shop.does(&order, "ship", parcel(1)).await;
+        for is_batched in [shop.is_batched, !shop.is_batched] {
+            let shipped = Clerk { is_batched, ..shop }.does(&order, "ship", parcel(1)).await;
+            assert_eq!(lines_of(&shipped), "pass 1/0");
             assert_eq!(shop.lines(&order).await, "pass 1/0");
         }
     }

@@ -222,11 +222,9 @@ impl Client {
         }
         let path = format!("/v1/holds/{}/{}", path_segment(hold), call.verb);
         let body = to_json(&call.body)?;
-        // The result in a batch would have none of a parcel's lines.
-        let is_batched = call.body["unit_count"].is_null();
-        let operation = is_batched.then(|| BatchOperation::new(call.verb, hold, call.key, &body));
+        let operation = BatchOperation::new(call.verb, hold, call.key, &body);
         let request = ClientRequest::new(Method::POST, &path, call.key, body);
-        let outcome = self.retry_batched(&request, operation, deadline).await;
+        let outcome = self.retry_batched(&request, Some(operation), deadline).await;
         let unresolved = |last: String| CallError::Unknown { key: request.key.clone(), last };
         let is_final = |problem: &Problem| !outcome.unanswered || call.is_settled_by(problem);
         let failed = match outcome.result {

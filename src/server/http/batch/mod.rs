@@ -332,7 +332,9 @@ async fn results(
                 let decided =
                     transitions::conclude(state, action, subject, reply(), deadline).await;
                 let decided = decided.map(|done| {
-                    lines = done.lines.filter(|_| action == HoldAction::Change);
+                    lines = done
+                        .lines
+                        .filter(|_| matches!(action, HoldAction::Change | HoldAction::Ship));
                     (done.answer, done.origin)
                 });
                 result_of(action, decided).map(|(mut done, origin)| {

@@ -101,7 +101,7 @@ fn refusing_cart(reply: &Reply) -> Option<HoldId> {
 pub(crate) struct Conclusion {
     pub(crate) answer: Answer,
     pub(crate) origin: Origin,
-    /// The lines of a cart, if the answer depended on them.
+    /// The lines of a cart, if the answer depended on them, or is that of a change or a parcel.
     pub(crate) lines: Option<Vec<HoldView>>,
 }
 
@@ -149,6 +149,10 @@ pub(crate) async fn conclude(
         (action, &reply.outcome)
     {
         lines = hold.attached_lines();
+    } else if let (Some(Subject::ShipCounted(_)), Outcome::Answered(answer)) =
+        (subject, &reply.outcome)
+    {
+        lines = state.gateway.settle_answer(answer, deadline).await;
     }
     let mut result = map_answer(reply);
     if let (Some(Subject::Reacquire(confirm)), Err(failure)) = (subject, &mut result)
