@@ -6,6 +6,7 @@ bursts.mjs has further cases of the TypeScript client, and tests/cli/client.rs o
 import asyncio
 import os
 import subprocess
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -98,6 +99,21 @@ def test_waits_for_events_and_cancelled_calls_take_no_room_from_others(nodes):
             asyncio.run(scenario(proxy))
         finally:
             proxy.resume.set()
+
+
+def test_busy_event_loop_still_connects(nodes):
+    async def block():
+        while True:
+            asyncio.get_running_loop().call_soon(time.sleep, 1.1)
+            await asyncio.sleep(0)
+
+    async def scenario():
+        async with AsyncClient(nodes[0], timeout=60, attempt_timeout=60) as client:
+            blocker = asyncio.create_task(block())
+            assert await client.request("GET", "/admin/v1/cluster")
+            blocker.cancel()
+
+    asyncio.run(scenario())
 
 
 def test_connection_that_a_dead_node_has_closed_leaves_no_doubt(start_cluster, processes):

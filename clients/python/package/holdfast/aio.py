@@ -48,6 +48,9 @@ __all__ = ["AsyncClient", "AsyncEvents"]
 # Further requests wait, so that a burst of tasks cannot use up the file descriptors. Waits for
 # events are counted apart, because each keeps its connection for seconds.
 _IN_FLIGHT_MAX = 256
+# A connection takes several turns of the event loop, so a busy loop would abandon every dial. After
+# a timeout that was noticed late, dials get this multiple of the delay in addition.
+_DIAL_TURNS = 10
 
 
 class _Slots:
@@ -116,6 +119,7 @@ class AsyncClient(_BaseClient):
         self._queue: dict[_Queued, asyncio.Future[None]] = {}
         self._senders: set[asyncio.Task[None]] = set()
         self._requests, self._long_polls = _Slots(), _Slots()
+        self._dial_seconds = _CONNECT_SECONDS_MAX
 
     def events(
         self,
@@ -211,11 +215,12 @@ class AsyncClient(_BaseClient):
     async def _transmit(
         self, node: int, call: _Call, headers: Mapping[str, str], until: float
     ) -> _Attempt:
-        url, left = self._nodes[node], max(until - time.monotonic(), 0.001)
+        began, dial_seconds = time.monotonic(), self._dial_seconds
+        url, left = self._nodes[node], max(until - began, 0.001)
         timeout = aiohttp.ClientTimeout(
             total=left + _GRACE_SECONDS,
             connect=left,
-            sock_connect=_CONNECT_SECONDS_MAX,
+            sock_connect=dial_seconds,
             ceil_threshold=math.inf,
         )
         # Without `encoded`, yarl would resolve the name `%2E%2E` like a directory.
@@ -233,6 +238,8 @@ class AsyncClient(_BaseClient):
                 while chunk := await response.content.read(_ANSWER_BYTES_MAX - len(text)):
                     text += chunk
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
+            delay = max(time.monotonic() - began - dial_seconds, 0)
+            self._dial_seconds = _CONNECT_SECONDS_MAX + _DIAL_TURNS * delay
             return _Attempt("retry", f"{url.netloc}: {error}")
         except (_Broken, aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
             return _Attempt("unanswered", f"{url.netloc}: {str(error) or 'timed out'}")
