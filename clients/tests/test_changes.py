@@ -191,6 +191,21 @@ def test_packing_job_of_the_manual_sends_each_sold_unit_once(shop_node, mishaps,
     assert not program["packing"] and not list(client.orders_to_ship())
 
 
+def test_packing_job_of_the_manual_skips_a_returned_part_that_never_ships(shop_node):
+    client = Shop(shop_node, 4).client
+    client.put_item("code", {"total": 4, "ships": False})
+    client.put_item("set", {"total": 4, "includes": [{"item": "code", "quantity": 1}]})
+    program = {"client": client}
+    exec(next(it for it in blocks_of("guides/checkout.md") if "def pack" in it), program)
+    order = buy(client, {"item": "set", "quantity": 2}).hold
+    program["packing"][order.id] = {}
+    client.ship(order.id)
+    returns = [{"item": "set", "quantity": 1, "after_shipment": True}]
+    assert isinstance(client.change(order.id, key="c", returns=returns), Done)
+    program["pack"]()
+    assert [contents for _, contents in program["parcels"]] == [[("set", 2)]]
+
+
 @each_implementation
 def test_orders_to_ship_come_from_all_pages(shop_node, language):
     shop = Shop(shop_node, 101)

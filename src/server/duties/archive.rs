@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::server::ledger::cart::LineRef;
+use crate::server::ledger::cart::RecordAddress;
 use crate::server::ledger::order::ArchiveCursor;
 use crate::server::ledger::{
-    ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Precheck, UnixMs,
+    ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Ledger, Precheck, ShardId, UnixMs,
 };
 use crate::server::routing::Router;
 use crate::server::runtime;
@@ -92,7 +92,7 @@ impl Archiver {
             let (found, after) = self.shard.replica().read().ledger.due_sales(from);
             next = after;
             if let Some(found) = found {
-                let found = self.without_kept_lines(found)?;
+                let found = self.without_kept_rows(found)?;
                 let more = self.records_of(&found, 0).max(found.named());
                 if records + more > ARCHIVED_RECORDS_MAX {
                     self.propose(std::mem::replace(&mut gathered, empty())).await?;
@@ -154,24 +154,37 @@ impl Archiver {
         self.router.command_on(self.shard.shard(), command, deadline).await.outcome
     }
 
-    /// Leaves out the orders of which another shard keeps a line, such as a seat.
-    fn without_kept_lines(&self, mut archive: Archive) -> Option<Archive> {
+    /// Leaves out the rows that another shard keeps, such as the order of a seat there.
+    fn without_kept_rows(&self, mut archive: Archive) -> Option<Archive> {
         for row in std::mem::take(&mut archive.sales) {
-            let (lines, now) = {
-                let ledger = &self.shard.replica().read().ledger;
-                (ledger.lines_elsewhere(row), ledger.now())
-            };
-            let kept: Option<Vec<_>> = lines.iter().map(|line| self.is_kept(line, now)).collect();
-            archive.sales.extend((!kept?.contains(&true)).then_some(row));
+            archive.sales.extend((!self.is_kept(row)?).then_some(row));
         }
         Some(archive)
     }
 
-    /// Returns `None` if this node's replica may not have applied the line yet.
-    fn is_kept(&self, line: &LineRef, now: UnixMs) -> Option<bool> {
-        let shard = self.router.shard(line.site.shard)?;
+    fn is_kept(&self, row: RecordAddress) -> Option<bool> {
+        let (mut lines, order, now) = {
+            let ledger = &self.shard.replica().read().ledger;
+            (ledger.lines_elsewhere(row), ledger.order_elsewhere(row), ledger.now())
+        };
+        if let Some(order) = order {
+            match self
+                .read(order.shard, |it| it.lines_that_may_keep(&order.id, &order.tenant, now))?
+            {
+                Some(siblings) => lines.extend(siblings),
+                None => return Some(true),
+            }
+        }
+        lines.iter().try_fold(false, |is_kept, line| {
+            Some(is_kept || self.read(line.site.shard, |ledger| ledger.keeps_line(line, now))?)
+        })
+    }
+
+    /// Returns `None` if this node's replica may not have applied the record yet.
+    fn read<T>(&self, shard: ShardId, read: impl FnOnce(&Ledger) -> T) -> Option<T> {
+        let shard = self.router.shard(shard)?;
         let is_current = shard.leads() || shard.replica().is_caught_up();
-        is_current.then(|| shard.replica().read().ledger.keeps_line(line, now))
+        is_current.then(|| read(&shard.replica().read().ledger))
     }
 }
 

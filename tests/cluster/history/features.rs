@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{NINE_YEARS, OldShop, plan};
+use super::{NINE_YEARS, OldShop, PAST_RETENTION, plan};
 use crate::changes::clerk::{Clerk, has, lines_of, says, swap, units};
 use crate::harness::{Answer, place_line};
 use crate::homes::Till;
@@ -145,4 +145,38 @@ async fn orders_have_their_lines_on_every_shard(shop: &OldShop, orders: Vec<Valu
         }
     }
     Till::of(clerk.fleet, clerk.tenant).has_taken("pass", [0, 0]).await;
+}
+
+/// The line was once filed alone. It then counted as shipped, and the parcel lacked it.
+#[tokio::test]
+async fn unshipped_line_on_another_shard_stays_as_long_as_its_order() {
+    let mut plan = plan(1);
+    plan.shards = 2;
+    let Some(mut shop) = Box::pin(OldShop::start(plan)).await else { return };
+    let (mut orders, long) = (Vec::new(), json!({"sold_retention_ms": 400 * 86_400_000_u64}));
+    // One tenant's orders are kept by a line, and the other's by its rules.
+    for (tenant, lines) in [("default", "pre pass"), ("patient", "pass")] {
+        let (clerk, till) = (Clerk::of(&shop.fleet, tenant), Till::of(&shop.fleet, tenant));
+        till.define("pass", json!({"total": 40, "buckets": 2})).await;
+        till.define("pre", with(json!({"total": 9}), long.clone())).await;
+        if tenant == "patient" {
+            clerk.grant("PUT /v1/order-book", long.clone()).await;
+        }
+        for buyer in till.buyers_by_bucket("pass").await {
+            let body = json!({"buyer": buyer, "lines": units(lines)});
+            let order = till.achieve("POST /v1/orders", body).await;
+            orders.push((tenant, till.act(&order, "confirm").await));
+            // Its filing shows that this shard was searched.
+            let body = json!({"buyer": buyer, "quantity": 1});
+            till.act(&till.achieve("POST /v1/items/pass/holds", body).await, "confirm").await;
+        }
+        till.has_taken("pass", [0, 4]).await;
+    }
+    shop.pass_days(PAST_RETENTION).await;
+    shop.wait_filed(10).await;
+    for (tenant, order) in &orders {
+        let lines = Clerk::of(&shop.fleet, tenant).lines(order).await;
+        assert!(lines.ends_with("pass 1/1"), "{tenant}: {lines}");
+    }
+    shop.file_after(NINE_YEARS).await;
 }

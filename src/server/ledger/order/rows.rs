@@ -6,6 +6,7 @@
 //! |---|---|
 //! | a paid order on its tenant's home, with the lines there | its lines elsewhere |
 //! | any other paid order | its lines, which their items forget |
+//! | an unshipped line whose order is elsewhere | the retention of all that order's records |
 //! | an unsold order, or a void | its successor |
 //! | an exchange | the sale that it has returned |
 //! | any other retained record, such as a line whose order is gone | |
@@ -19,7 +20,7 @@ use crate::server::ledger::cart::{LinePart, LineRef, RecordAddress};
 use crate::server::ledger::hold::replace::{Predecessor, Successor};
 use crate::server::ledger::hold::transitions::HoldRef;
 use crate::server::ledger::{
-    ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, ItemRef, Ledger, UnixMs,
+    ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, HoldId, ItemRef, Ledger, ShardId, UnixMs,
 };
 
 /// The buckets, slots and records that one step of a search reads, to keep the read lock short.
@@ -28,6 +29,14 @@ const READS_PER_STEP: usize = 500;
 /// The position of a search for due rows. The default is the beginning.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ArchiveCursor(RecordAddress);
+
+/// The order of a line, on another shard.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct DistantOrder {
+    pub(crate) shard: ShardId,
+    pub(crate) id: HoldId,
+    pub(crate) tenant: String,
+}
 
 /// One step of such a search.
 #[derive(Default)]
@@ -99,6 +108,29 @@ impl Ledger {
     /// Returns whether this shard still remembers a line at `now`.
     pub(crate) fn keeps_line(&self, line: &LineRef, now: UnixMs) -> bool {
         self.line_hold(line).is_some_and(|line| !self.is_past_retention(&line, now))
+    }
+
+    /// Returns the order of an unshipped line, if it is on another shard. Filing would count the
+    /// line as shipped, so the leader waits for the order's retention, and for that of its lines.
+    pub(crate) fn order_elsewhere(&self, row: RecordAddress) -> Option<DistantOrder> {
+        let line =
+            self.hold_at(row).filter(|it| self.has_history() && it.record.awaits_shipment())?;
+        let LinePart { cart: id, .. } = line.record.parts.get()?;
+        let tenant = line.item.record.name.tenant.clone();
+        let shard = self.homes().of_item(&tenant, id.home);
+        (shard != self.context.shard).then_some(DistantOrder { shard, id, tenant })
+    }
+
+    /// Returns the lines that may keep an order at `now`, or `None` if its own record keeps it.
+    /// This ignores whether a line is filed, so the order and its line never wait for each other.
+    pub(crate) fn lines_that_may_keep(
+        &self,
+        order: &HoldId,
+        tenant: &str,
+        now: UnixMs,
+    ) -> Option<Vec<LineRef>> {
+        let Ok(head) = self.hold(order, tenant) else { return Some(Vec::new()) };
+        self.is_past_retention(&head, now).then(|| self.sold_lines(OrderRef { head: &head }))
     }
 
     /// Takes one step of the search for due rows. Returns the command that takes those found, and

@@ -264,6 +264,8 @@ impl Twins {
         let at =
             (BucketRef { home: id.home, item: id.item, bucket: id.bucket }, id.slot, id.sequence);
         self.agree(id, |it| it.lines_elsewhere(at));
+        self.agree(id, |it| it.order_elsewhere(at));
+        self.agree(id, |it| it.lines_that_may_keep(&id, tenant, it.now()));
         for line in hold.lines() {
             self.agree(id, |it| it.keeps_line(&line, it.now()));
         }
