@@ -109,13 +109,7 @@ fn failure_of(refused: Refusal) -> HttpError {
             let detail = format!("The total is {total}. Omit `total`, or POST to …/adjustments.");
             ProblemBody { total: Some(total), ..ProblemBody::new(K::UseAdjustments, detail) }
         }
-        Refusal::RevisionMismatch { revision } => {
-            let detail = format!("The current revision is {revision}. Read the item again.");
-            ProblemBody {
-                revision: Some(revision),
-                ..ProblemBody::new(K::RevisionMismatch, detail)
-            }
-        }
+        Refusal::RevisionMismatch { revision } => revision_mismatch(revision),
         Refusal::TransferRefused { rule } => {
             ProblemBody::new(K::StockCommitted, format!("Nothing was moved: {rule}."))
         }
@@ -238,6 +232,11 @@ fn insufficient_stock(available: u64) -> ProblemBody {
         available_hint: Some(available),
         ..ProblemBody::new(K::InsufficientStock, detail)
     }
+}
+
+fn revision_mismatch(revision: u64) -> ProblemBody {
+    let detail = format!("The current revision is {revision}. Read the item again.");
+    ProblemBody { revision: Some(revision), ..ProblemBody::new(K::RevisionMismatch, detail) }
 }
 
 fn buyer_limit(limit: u64, held: u64, sold: u64) -> ProblemBody {
