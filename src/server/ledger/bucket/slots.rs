@@ -90,23 +90,11 @@ impl Slots {
         self.search(number)
     }
 
-    /// Reads the start of a slot's search into the cache. The result only keeps the read alive.
-    #[inline]
-    pub(in crate::server::ledger) fn prefetch(&self, number: u16) -> u16 {
-        let (at, last) = (self.estimate(number), self.used.len().saturating_sub(1));
-        let number_at = |at: usize| self.used.get(at.min(last)).map_or(0, |slot| slot.0);
-        number_at(at.saturating_sub(2)) ^ number_at(at.saturating_add(2))
-    }
-
-    /// Slots are chosen by hash, so interpolation comes within a few positions of a slot.
-    #[inline]
-    fn estimate(&self, number: u16) -> usize {
-        let scaled = usize::from(number.min(self.greatest)).saturating_mul(self.used.len());
-        scaled.checked_div(self.greatest.into()).unwrap_or(0)
-    }
-
+    /// Slots are chosen by hash, so interpolation starts within a few positions of the result.
     fn search(&self, number: u16) -> Result<usize, usize> {
-        let (before, after) = self.used.split_at(self.estimate(number));
+        let scaled = usize::from(number.min(self.greatest)).saturating_mul(self.used.len());
+        let (before, after) =
+            self.used.split_at(scaled.checked_div(self.greatest.into()).unwrap_or(0));
         let back = before.iter().rev().take_while(|slot| slot.0 >= number).count();
         let ahead = after.iter().take_while(|slot| slot.0 < number).count();
         let at = before.len().saturating_sub(back).saturating_add(ahead);

@@ -4,16 +4,12 @@
 //! whether it has unshipped units. A step reads such slots of the tenant's buckets in turn. It
 //! never visits another tenant's item.
 
-use std::hint::black_box;
 use std::ops::Bound;
-
-use smallvec::SmallVec;
 
 use super::find::HoldFilter;
 use crate::server::ledger::cart::LinePart;
-use crate::server::ledger::item::ItemKey;
 use crate::server::ledger::key::hashes::slot_of;
-use crate::server::ledger::{BucketId, HoldState, HoldView, Ledger, PREFETCH_MAX};
+use crate::server::ledger::{BucketId, HoldState, HoldView, Ledger};
 
 /// The work of one step, in records read. The shard waits for the step.
 const STEP_COST_MAX: usize = 4_096;
@@ -68,12 +64,8 @@ impl Ledger {
         let own = buyer.map(|buyer| slot_of(buyer, self.context.settings.slots));
         let (mut holds, mut left) = (Vec::new(), STEP_COST_MAX);
         let first = Bound::Included(only.unwrap_or_default().max(&from.item));
-        let items = || {
-            let items = self.names.with_book(tenant, first);
-            items.take_while(|(name, _)| only.is_none_or(|only| only == *name))
-        };
-        let mut ahead = items().map(|(_, key)| key);
-        for (visited, (name, key)) in items().enumerate() {
+        let items = self.names.with_book(tenant, first);
+        for (name, key) in items.take_while(|(name, _)| only.is_none_or(|only| only == *name)) {
             let at = |(bucket, slot), sequence| SearchPoint {
                 item: name.into(),
                 bucket,
@@ -82,9 +74,6 @@ impl Ledger {
             };
             if left == 0 {
                 return FoundHolds { holds, next: Some(at((BucketId(0), 0), 0)) };
-            }
-            if let Some(slot) = own.filter(|_| visited.is_multiple_of(PREFETCH_MAX)) {
-                self.prefetch_slot(ahead.by_ref().take(PREFETCH_MAX), slot);
             }
             left = left.saturating_sub(ITEM_COST);
             let start = (name == from.item).then_some((from.bucket, from.slot));
@@ -123,12 +112,5 @@ impl Ledger {
             }
         }
         FoundHolds { holds, next: None }
-    }
-
-    /// Overlaps the cache misses on the way to one slot of each item, in two tight loops.
-    fn prefetch_slot(&self, items: impl Iterator<Item = ItemKey>, slot: u16) {
-        let buckets: SmallVec<[_; PREFETCH_MAX]> =
-            items.filter_map(|key| self.buckets_of(key).next()).collect();
-        black_box(buckets.iter().fold(0, |all, bucket| all ^ bucket.holds.slots.prefetch(slot)));
     }
 }
