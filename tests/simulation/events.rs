@@ -1,7 +1,7 @@
 //! Consumers of events hop between nodes under faults, and must end with the ledger's own state.
 
-#[path = "../consumer/mod.rs"]
-mod consumer;
+#[path = "../feed_reader/mod.rs"]
+mod feed_reader;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use futures_util::future::join3;
 use holdfast::server::runtime::{self, life, now};
 use serde_json::json;
 
-use self::consumer::Consumer;
+use self::feed_reader::Consumer;
 use super::call::{Ask, CallResult};
 use super::cut::Cut;
 use super::nemesis::Nemesis;

@@ -1,8 +1,8 @@
 //! Three nodes in one thread of virtual time, with HTTP clients and faults drawn from a seed. Every
 //! response and every applied entry is checked against the laws.
 //!
-//! The tests (`tests/simulation.rs`) and the command (`tests/tools/simulate`) both include this
-//! folder, so either replays a failure of the other.
+//! The tests (`main.rs`) and the command (`tests/tools/simulate`) both include this module, so
+//! either replays a failure of the other.
 //!
 //! A seed and a [`Cut`] determine the trace, in any process.
 

@@ -29,8 +29,8 @@ fn only_compat_imports_released_paths() {
 fn released_import_is_noticed() {
     let rule = released_imports;
     finds(rule, "src/server/http/items.rs", "use crate::ledger::Command;", 1);
-    finds(rule, "src/cli/hold.rs", "use crate::{api::Hold, compat::ledger, server::ledger};", 1);
-    finds(rule, "src/cli/hold.rs", "fn f() { assert!(super::super::printable::is(a)) }", 1);
+    finds(rule, "src/cli/unit.rs", "use crate::{api::Hold, compat::ledger, server::ledger};", 1);
+    finds(rule, "src/cli/unit.rs", "fn f() { assert!(super::super::printable::is(a)) }", 1);
     finds(rule, "src/cli/tests.rs", "use crate::*;", 1);
     finds(rule, "src/server/codec.rs", "pub(crate) use super::ledger::Command;", 0);
     finds(rule, "src/compat/node.rs", "use crate::{cli, compat::raft, ledger::Command};", 0);

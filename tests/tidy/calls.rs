@@ -23,7 +23,7 @@ const IMPURE: &str = "std::time std::fs std::io std::net std::env std::thread st
 /// Where a test may wait by the clock, each with its reason.
 const SLEEPS: [(&str, &str); 7] = [
     ("tests/api/runtime.rs", "the sleep is the call under test"),
-    ("src/server/raft/fixtures.rs", "between two looks at a group, never instead of looking"),
+    ("src/server/raft/fixtures/mod.rs", "between two looks at a group, never instead of looking"),
     ("tests/simulation", "time is virtual there"),
     (
         "tests/storage/wal_driver.rs",
@@ -35,7 +35,7 @@ const SLEEPS: [(&str, &str); 7] = [
 ];
 
 /// The only file that may ignore a test. `make test-released` builds its input and runs it.
-const RUN_BY_ITS_OWN_TARGET: &str = "tests/cluster/released.rs";
+const RUN_BY_ITS_OWN_TARGET: &str = "tests/cluster/released/mod.rs";
 
 /// Turns on the bans of `clippy.toml` for a crate's shipped code.
 const DENIAL: &str = "#![cfg_attr(not(test), deny(clippy::disallowed_methods))]";
@@ -211,5 +211,5 @@ fn sleep_in_a_test_is_noticed() {
     finds(rule, "tests/http_holds.rs", "fn f() { std::thread::sleep(d) }", 1);
     finds(rule, "src/server/node.rs", "#[cfg(test)]\nmod tests { fn f() { sleep(d) } }", 1);
     finds(rule, "src/server/node.rs", "fn f() { runtime::sleep(d) }", 0);
-    finds(rule, "tests/simulation.rs", "fn f() { runtime::sleep(d) }", 0);
+    finds(rule, "tests/simulation/main.rs", "fn f() { runtime::sleep(d) }", 0);
 }

@@ -65,8 +65,8 @@ const CRATES: [(&str, &[&str]); 7] = [
             "src/lib.rs",
             "src/server/clock.rs",
             "src/server/mod.rs",
-            "src/server/planted.rs",
-            "src/server/runtime.rs",
+            "src/server/planted/mod.rs",
+            "src/server/runtime/mod.rs",
             "src/server/tls/mod.rs",
         ],
     ),
@@ -178,9 +178,9 @@ fn library_out_of_place_is_noticed() {
     finds(rule, "src/server/raft/mod.rs", "use sled::Db;", 1);
     finds(rule, "src/server/node.rs", "use axum as web;", 1);
     finds(rule, "src/server/node.rs", "fn f() { openraft_rt_tokio::TokioRuntime::new() }", 1);
-    finds(rule, "clients/rust/src/runtime.rs", "use openraft_rt::Instant;", 0);
+    finds(rule, "clients/rust/src/runtime/mod.rs", "use openraft_rt::Instant;", 0);
     finds(rule, "src/server/ledger/mod.rs", "use holdfast_client::Client;", 1);
-    finds(rule, "src/server/runtime.rs", "use openraft::Raft;", 1);
+    finds(rule, "src/server/runtime/mod.rs", "use openraft::Raft;", 1);
     finds(rule, "src/server/raft/mod.rs", "use openraft::Raft; // sled, axum", 0);
 }
 

@@ -46,7 +46,7 @@ fn check_workload(workload: &str, call: &str, path: &str) -> Result<(), &'static
     let module = module_of(workload).ok_or("the partition suite has no such workload")?;
     let (files, action) = (sources(&[&module]), format!("Action::{call}"));
     let (file, separator) = if files.iter().any(|file| file.uses(&action).next().is_some()) {
-        ("jepsen/src/wire.rs", "\n        Action::")
+        ("jepsen/src/wire/mod.rs", "\n        Action::")
     } else if files.iter().any(|file| file.text.contains(&format!("worker.{call}("))) {
         ("jepsen/src/worker.rs", " fn ")
     } else {
@@ -66,7 +66,7 @@ fn check_claim(operation: &str, claim: &str) -> Result<(), &'static str> {
         ["workload", name, call] => check_workload(name, call, path),
         ["scene", name] => {
             let is_in = |file| read(file).contains(&format!("(\"{name}\""));
-            let is_played = is_in("tests/simulation/stage.rs") && is_in("tests/simulation.rs");
+            let is_played = is_in("tests/simulation/stage.rs") && is_in("tests/simulation/main.rs");
             if is_played { Ok(()) } else { Err("no test of the simulator plays such a scene") }
         }
         ["unsent:", _, ..] | ["no", "stock"] => Ok(()),

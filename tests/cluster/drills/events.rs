@@ -1,13 +1,13 @@
 //! A consumer of events ends with the ledger's own state, whatever happens to the nodes.
 
-#[path = "../../consumer/mod.rs"]
-mod consumer;
+#[path = "../../feed_reader/mod.rs"]
+mod feed_reader;
 
 use std::fs;
 
 use serde_json::{Value, json};
 
-use self::consumer::Consumer;
+use self::feed_reader::Consumer;
 use crate::harness::{Fleet, Plan, SOON, verb_path, wait_for};
 
 fn plan(nodes: usize, shards: u16) -> Plan {

@@ -1,4 +1,4 @@
-//! The rules of carts, one interleaving each. `cart_model.rs` searches all interleavings.
+//! The rules of carts, one interleaving each. `cart_model/` searches all interleavings.
 
 use super::cart_shop::*;
 use super::*;

@@ -1,4 +1,4 @@
-//! Simulated sockets, with the same interface as `tcp.rs`.
+//! Simulated sockets, with the same interface as `tcp/mod.rs`.
 
 use std::future::poll_fn;
 use std::io;

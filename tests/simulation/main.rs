@@ -5,11 +5,9 @@
 //! command that replays it.
 #![cfg(feature = "sim")]
 
-#[path = "simulation/executor.rs"]
 mod executor;
-#[path = "simulation/peer.rs"]
 mod peer;
-#[path = "simulation/mod.rs"]
+#[path = "mod.rs"]
 mod simulation;
 
 use std::collections::BTreeSet;

@@ -3,50 +3,30 @@
 //! Each rule is a function from a file to its faults. One test applies it to every file, and
 //! another proves that it rejects a bad sample. A fault gives its location and the remedy.
 
-#[path = "tidy/boundary.rs"]
 mod boundary;
-#[path = "tidy/builds.rs"]
 mod builds;
-#[path = "tidy/calls.rs"]
 mod calls;
-#[path = "tidy/cycles.rs"]
 mod cycles;
-#[path = "tidy/imports.rs"]
 mod imports;
-#[path = "tidy/keys.rs"]
 mod keys;
-#[path = "tidy/manual.rs"]
 mod manual;
-#[path = "tidy/markers.rs"]
 mod markers;
-#[path = "tidy/names.rs"]
 mod names;
-#[path = "tidy/operations.rs"]
 mod operations;
-#[path = "tidy/order_book.rs"]
 mod order_book;
-#[path = "tools/ladder/patch.rs"]
+#[path = "../tools/ladder/patch.rs"]
 mod patch;
-#[path = "tidy/planted.rs"]
 mod planted;
-#[path = "tidy/project.rs"]
 mod project;
-#[path = "tidy/readers.rs"]
 mod readers;
-#[path = "tidy/reads.rs"]
 mod reads;
-#[path = "tidy/released.rs"]
 mod released;
+#[path = "../senders/mod.rs"]
 mod senders;
-#[path = "tidy/sizes.rs"]
 mod sizes;
-#[path = "tidy/source.rs"]
 mod source;
-#[path = "tidy/tagged.rs"]
 mod tagged;
-#[path = "tidy/text.rs"]
 mod text;
-#[path = "tidy/tokens.rs"]
 mod tokens;
 
 use source::Source;
