@@ -8,7 +8,7 @@ CARGO ?= cargo
 .NOTPARALLEL:
 
 # The last released commit. Its API, data and clients must keep working.
-RELEASED = d02c0df
+RELEASED = 36325cb8
 
 # Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
 LONG = checkpoint_power:: targets:: drills::

@@ -41,3 +41,4 @@ fn is_send(_: impl Send) {}
 include!("pins/c3fe07b.pin");
 include!("pins/437d39d.pin");
 include!("pins/d02c0df.pin");
+include!("pins/36325cb8.pin");
