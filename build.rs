@@ -1,4 +1,4 @@
-//! Embeds the source commit for `holdfast --version`, and sets `cfg(dev_profile)` in debug builds.
+//! Embeds the source commit for `holdfast --version`.
 //!
 //! The variable `SOURCE_COMMIT` overrides git, for builds from an archive. Without either, the
 //! commit is empty. Only release builds ask git, so that other builds stay fresh after a commit.
@@ -13,10 +13,6 @@ fn main() {
     let given = std::env::var("SOURCE_COMMIT").ok();
     let given = given.filter(|commit| commit.bytes().all(|byte| byte.is_ascii_graphic()));
     let is_release = std::env::var("PROFILE").is_ok_and(|profile| profile == "release");
-    println!("cargo::rustc-check-cfg=cfg(dev_profile)");
-    if !is_release {
-        println!("cargo::rustc-cfg=dev_profile");
-    }
     let commit = given.or_else(|| if is_release { git_commit() } else { None });
     println!("cargo::rustc-env=SOURCE_COMMIT={}", commit.unwrap_or_default());
 }

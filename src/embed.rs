@@ -20,8 +20,8 @@
 //! effect here. As with `holdfast serve`, a new node is empty until `holdfast cluster init`.
 
 #[doc(inline)]
-pub use crate::server::config::keys::*;
-use crate::server::node::{Node, NodeError};
+pub use holdfast_server::config::keys::*;
+use holdfast_server::node::{Node, NodeError};
 
 /// Checks `config` and starts a node on its own threads. Must be called on a tokio runtime, which
 /// then serves the peer port and runs phase changes.

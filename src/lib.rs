@@ -35,19 +35,36 @@
 //!
 //! [`cli`] runs the command line. [`embed`] starts a node inside another program. The other modules
 //! are the released interface of the engine: they keep working, but do not follow its new
-//! features. The engine itself is the hidden module `server`, which promises nothing.
+//! features. The crates of the engine, and the hidden module `server`, promise nothing.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-pub mod cli;
-mod compat;
 pub mod embed;
-#[doc(hidden)]
-pub mod server;
 
-pub use compat::{
+/// The command line.
+pub mod cli {
+    use std::ffi::OsString;
+    use std::process::ExitCode;
+
+    /// Parses the arguments, starting with the program name, runs the verb and returns the exit
+    /// code.
+    pub fn run(arguments: Vec<OsString>) -> ExitCode {
+        // Only this crate knows the commit, so that a new one compiles no other again.
+        holdfast_cli::run(arguments, env!("SOURCE_COMMIT"))
+    }
+}
+
+/// The engine, for the project's own tests.
+#[doc(hidden)]
+pub mod server {
+    pub use holdfast_ledger::{self as ledger, codec, planted};
+    pub use holdfast_server::*;
+}
+
+#[doc(inline)]
+pub use holdfast_client::{api, client};
+#[doc(inline)]
+pub use holdfast_server::compat::{
     access, clock, codec, config, duties, feed, http, ledger, membership, node, offline, peer,
     planted, printable, raft, routing, runtime, service, shard, steward, storage, transfer,
 };
-#[doc(inline)]
-pub use holdfast_client::{api, client};

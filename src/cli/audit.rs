@@ -2,6 +2,8 @@
 
 use clap::Args;
 use comfy_table::Table;
+use holdfast_client::Client;
+use holdfast_client::api::BucketAudit;
 use serde_json::{Value, json};
 
 use super::item::outline::ListedName;
@@ -11,8 +13,6 @@ use super::request::{for_each_listed, item_path};
 use super::response::decode;
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs, tenant};
-use crate::api::BucketAudit;
-use crate::client::Client;
 
 /// Items per page of the item list.
 const PAGE_SIZE: usize = 500;

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use clap::Args;
+use holdfast_client::{CallError, Client, ClientConfig, Credentials, is_https};
 
 use super::output::advice::shell_quote;
-use crate::client::{CallError, Client, ClientConfig, Credentials, is_https};
 
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct CredentialArgs {

@@ -3,18 +3,18 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_ledger::HomeRule;
+use holdfast_server::offline::doctor::{
+    DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
+    LogFacts, LogVerdict, Severity, inspect_with,
+};
+use holdfast_server::storage::{DataDirError, Identity, ReadOnlyDisk};
 use serde::Serialize;
 use serde_json::json;
 
 use super::output::format::{alert_text, bar, counted, size};
 use super::output::progress;
 use super::{CliError, GlobalArgs};
-use crate::server::ledger::HomeRule;
-use crate::server::offline::doctor::{
-    DatabaseFacts, DatabaseState, DirectoryKind, IdentityFacts, InspectOptions, Inspection,
-    LogFacts, LogVerdict, Severity, inspect_with,
-};
-use crate::server::storage::{DataDirError, Identity, ReadOnlyDisk};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

@@ -3,8 +3,9 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use holdfast_client::{CallError, Problem};
+
 use super::output::advice;
-use crate::client::{CallError, Problem};
 
 /// The reason for a non-zero exit code.
 #[derive(Debug, thiserror::Error)]

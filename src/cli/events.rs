@@ -4,6 +4,9 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
+use holdfast_client::{BundlePart, CallError, Client, EventPage, StockCause, path_segment};
+use holdfast_ledger::events::{EventCursor, EventKinds};
+use holdfast_server::runtime::sleep;
 use serde_json::{Value, json};
 
 use super::item::includes::spelled;
@@ -13,9 +16,6 @@ use super::request::note_unknown_item;
 use super::response::decode;
 use super::serve::stop_signal;
 use super::{CliError, GlobalArgs, members};
-use crate::client::{BundlePart, CallError, Client, EventPage, StockCause, path_segment};
-use crate::server::ledger::events::{EventCursor, EventKinds};
-use crate::server::runtime::sleep;
 
 /// The longest wait of a request, in ms: half of the client's timeout for an attempt.
 const WAIT_MS: u64 = 1_000;

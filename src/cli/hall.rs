@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::ValueEnum;
+use holdfast_client::{Client, Section, path_segment};
 use serde::{Deserialize, Serialize};
 
 use super::CliError;
 use super::output::escape_controls;
 use super::request::{fetch_as, item_path};
-use crate::client::{Client, Section, path_segment};
 
 /// The state of a unit, in the order of the map's two-bit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]

@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn every_command_is_in_one_group() {
-        let mut command = crate::cli::command();
+        let mut command = crate::command();
         let page = command.render_help().to_string();
         let mut defined = Vec::from_iter(command.get_subcommands().map(Command::get_name));
         let mut grouped = GROUPS.map(|(_, names)| names).concat();
@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn global_flags_follow_a_commands_own_under_their_heading() {
         let line = ["holdfast", "node", "add", "--help"];
-        let page = crate::cli::command().try_get_matches_from(line).expect_err("help").to_string();
+        let page = crate::command().try_get_matches_from(line).expect_err("help").to_string();
         let (own, global) = page.split_once("Global options:").expect("the heading");
         assert!(own.contains("--valid-ms") && !own.contains("--timeout-ms"), "{page}");
         assert!(global.contains("--timeout-ms") && !global.contains("--valid-ms"), "{page}");

@@ -4,10 +4,10 @@
 use std::io::Read;
 use std::path::Path;
 
+pub(super) use holdfast_server::http::without_nulls;
 use serde_json::Value;
 
 use super::CliError;
-pub(super) use crate::server::http::without_nulls;
 
 /// The largest file that [`read_input`] reads, in MiB.
 const INPUT_MIB_MAX: usize = 16;

@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
+use holdfast_client::{Client, is_https};
+use holdfast_server::runtime::{self, sleep, timeout};
+
 use super::GlobalArgs;
 use super::output::format::listed;
 use super::status::unknown_nodes::{NodeReply, address_of, is_local};
 use super::status::view::NodeView;
-use crate::client::{Client, is_https};
-use crate::server::runtime::{self, sleep, timeout};
 
 /// The pause between two looks at one member. A small cluster replaces its only node in a second,
 /// and a removed node names no successor.

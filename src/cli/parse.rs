@@ -1,6 +1,6 @@
 //! Parsers for flag values that several commands share.
 
-use crate::server::ledger::QUANTITY_MAX;
+use holdfast_ledger::QUANTITY_MAX;
 
 /// Parses a quantity: 1 to 2^53 − 1.
 pub(super) fn quantity(text: &str) -> Result<u64, String> {
@@ -38,9 +38,9 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
 
 /// Parses a time span with a unit, such as `90s` or `1h30m`, into ms.
 pub(super) fn span_ms(text: &str) -> Result<u64, String> {
-    any_span_ms(text).filter(|ms| (1..=crate::api::TTL_MS_MAX).contains(ms)).ok_or_else(|| {
-        "must be from 1ms to 366d, with its unit, like 90s, 15m, 1h or 2d".to_owned()
-    })
+    any_span_ms(text).filter(|ms| (1..=holdfast_client::api::TTL_MS_MAX).contains(ms)).ok_or_else(
+        || "must be from 1ms to 366d, with its unit, like 90s, 15m, 1h or 2d".to_owned(),
+    )
 }
 
 /// As [`span_ms`], without bounds.

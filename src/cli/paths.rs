@@ -78,7 +78,7 @@ mod tests {
     /// An argument that holds a path in another type than `PathBuf` would escape the rule.
     #[test]
     fn every_argument_that_names_a_file_or_directory_refuses_a_url() {
-        let (mut open, mut paths) = (vec![crate::cli::command()], 0);
+        let (mut open, mut paths) = (vec![crate::command()], 0);
         while let Some(command) = open.pop() {
             for argument in command.get_arguments() {
                 let names = argument.get_value_names().unwrap_or_default();

@@ -3,6 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_ledger::HomeRule;
+use holdfast_server::offline::recover::{
+    ClusterRegroup, RecoverOverrides, RegroupPlan, refuse_second_recovery, require_empty,
+};
 use serde_json::json;
 
 use super::output::format::{counted, listed};
@@ -10,10 +14,6 @@ use super::output::{Console, progress, rows};
 use super::recover::outcome::{self, NewCluster};
 use super::recover::survey::OldClusterSurvey;
 use super::{CliError, GlobalArgs};
-use crate::server::ledger::HomeRule;
-use crate::server::offline::recover::{
-    ClusterRegroup, RecoverOverrides, RegroupPlan, refuse_second_recovery, require_empty,
-};
 
 /// The most tenants and webhooks that are printed as text. `--json` has all.
 const NAMES_SHOWN: usize = 20;

@@ -1,6 +1,8 @@
 //! Requests that several commands share: paths, idempotency keys, and Ctrl-C during a write.
 
 use clap::Args;
+use holdfast_client::api::Layout;
+use holdfast_client::{Answered, CallError, Client, Problem, path_segment};
 use http::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -10,8 +12,6 @@ use super::CliError;
 use super::json::without_nulls;
 use super::output::{Console, list_in};
 use super::response::decode;
-use crate::api::Layout;
-use crate::client::{Answered, CallError, Client, Problem, path_segment};
 
 /// The most attempts of an [`edit`] while concurrent changes conflict with it.
 const EDIT_TRIES: usize = 20;

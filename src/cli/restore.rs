@@ -3,6 +3,18 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::UnixMs;
+use holdfast_server::backup::BackupMark;
+use holdfast_server::clock::WallClock;
+use holdfast_server::offline::backup::{
+    BackupDirectory, BackupFileError, BackupState, BackupStore, FileFault, ReplayOptions,
+    WantedLogs,
+};
+use holdfast_server::offline::recover::{
+    ClusterRecovery, RecoverOverrides, RecoveryOptions, require_empty,
+};
+use holdfast_server::offline::volumes::OfflineVolumes;
 use serde_json::{Value, json};
 
 use super::backup::{BackupSourceArgs, coverage, replay};
@@ -12,18 +24,6 @@ use super::recover::outcome::NewCluster;
 use super::recover::survey::OldClusterSurvey;
 use super::recover::{SalesArg, outcome};
 use super::{CliError, GlobalArgs};
-use crate::api::Timestamp;
-use crate::server::backup::BackupMark;
-use crate::server::clock::WallClock;
-use crate::server::ledger::UnixMs;
-use crate::server::offline::backup::{
-    BackupDirectory, BackupFileError, BackupState, BackupStore, FileFault, ReplayOptions,
-    WantedLogs,
-};
-use crate::server::offline::recover::{
-    ClusterRecovery, RecoverOverrides, RecoveryOptions, require_empty,
-};
-use crate::server::offline::volumes::OfflineVolumes;
 
 /// Marks are a second apart, so even a whole log may end this long before `--until`.
 const USUAL_MISSING_MS: u64 = 2_000;

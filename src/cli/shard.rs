@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use comfy_table::Table;
+use holdfast_client::api::ShardList;
 use http::Method;
 use serde_json::json;
 
@@ -11,7 +12,6 @@ use super::output::table;
 use super::request::send;
 use super::response::decode;
 use super::{CliError, GlobalArgs};
-use crate::api::ShardList;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ShardVerb {

@@ -1,6 +1,7 @@
 //! `holdfast tenant`: sets and lists tenants' limits.
 
 use clap::{Args, Subcommand};
+use holdfast_client::{CallError, Client, path_segment};
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -11,7 +12,6 @@ use super::output::table;
 use super::request::{fetch_as, send};
 use super::response::decode;
 use super::{CliError, GlobalArgs};
-use crate::client::{CallError, Client, path_segment};
 
 const TENANTS: &str = "/admin/v1/tenants";
 const LIMITS: [&str; 4] =
@@ -144,7 +144,7 @@ impl TenantVerb {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::response::contract::assert_documented;
+    use crate::response::contract::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

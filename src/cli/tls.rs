@@ -3,17 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Subcommand;
+use holdfast_client::api::Timestamp;
+use holdfast_server::clock::WallClock;
+use holdfast_server::storage::{RealDisk, create_dir_durably};
+use holdfast_server::tls::TlsError;
+use holdfast_server::tls::authority::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
+use holdfast_server::tls::x509::Validity;
 use rustls::pki_types::ServerName;
 use serde_json::json;
 
 use super::CliError;
 use super::output::Console;
-use crate::api::Timestamp;
-use crate::server::clock::WallClock;
-use crate::server::storage::{RealDisk, create_dir_durably};
-use crate::server::tls::TlsError;
-use crate::server::tls::authority::{self, CA_CERT, CA_KEY, NODE_CERT, NODE_KEY};
-use crate::server::tls::x509::Validity;
 
 /// The most names in one certificate, which has to fit into a handshake.
 const HOSTS_MAX: usize = 100;

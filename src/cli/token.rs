@@ -2,6 +2,9 @@
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
+use holdfast_client::{CallError, path_segment};
+use holdfast_ledger::access::Scopes;
+use holdfast_server::access::secret;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -12,9 +15,6 @@ use super::output::{lost_output, stdout, table};
 use super::request::send;
 use super::response::decode;
 use super::{CliError, GlobalArgs};
-use crate::client::{CallError, path_segment};
-use crate::server::access::secret;
-use crate::server::ledger::access::Scopes;
 
 const TOKENS: &str = "/admin/v1/tokens";
 
@@ -169,7 +169,7 @@ impl NewToken {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::response::contract::assert_documented;
+    use crate::response::contract::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
+use holdfast_client::{Client, Section};
 use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
@@ -12,7 +13,6 @@ use super::output::{Console, list_in, rows};
 use super::request;
 use super::response::decode;
 use super::{CliError, GlobalArgs};
-use crate::client::{Client, Section};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum UnitVerb {

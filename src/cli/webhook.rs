@@ -1,6 +1,7 @@
 //! `holdfast webhook`: sets, lists and removes a tenant's webhooks.
 
 use clap::{Args, Subcommand};
+use holdfast_client::path_segment;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -10,7 +11,6 @@ use super::output::{prompt, stdout, table};
 use super::request::{find, note_unknown_item, send};
 use super::response::decode;
 use super::{CliError, GlobalArgs};
-use crate::client::path_segment;
 
 const WEBHOOKS: &str = "/v1/webhooks";
 
@@ -186,7 +186,7 @@ fn path_of(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::response::contract::assert_documented;
+    use crate::response::contract::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

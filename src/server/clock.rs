@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use crate::server::ledger::UnixMs;
+use holdfast_ledger::UnixMs;
 
 /// The system's wall clock, with an optional offset for tests.
 #[derive(Clone, Debug, Default)]

@@ -11,7 +11,7 @@ use std::path::Path;
 
 /// Creates or replaces a file, and returns when it is durable. A new file gets the permissions
 /// `mode`, less the umask. A pipe or a device just gets the bytes.
-pub(crate) fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+pub fn write_whole(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     if !path.is_symlink() && !path.try_exists()? {
         return rename_into_place(path, bytes, mode, None);
     }

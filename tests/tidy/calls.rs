@@ -2,7 +2,7 @@
 //!
 //! Clippy checks the calls for time and tasks, which `clippy.toml` lists.
 
-use super::project::{ALL, CLIENT, PRODUCT, read};
+use super::project::{ALL, CLIENT, CRATES, LEDGER, PRODUCT, read};
 use super::{Source, enforce, finds};
 
 /// The files that may exempt code from the bans of `clippy.toml`.
@@ -15,10 +15,11 @@ const REAL_TIME: [&str; 6] = [
     "src/server/storage/",
 ];
 
-/// Names that the ledger may not use: they do I/O, wait, log, round, or differ between replicas.
+/// Names of Rust and its standard library that the ledger may not use: they do I/O, wait, log,
+/// round, or differ between replicas. Its `Cargo.toml` keeps such crates out.
 const IMPURE: &str = "std::time std::fs std::io std::net std::env std::thread std::process \
-    std::sync::atomic std::sync::mpsc Mutex RwLock OnceLock LazyLock tokio async await rand \
-    tracing println eprintln f32 f64 RandomState HashMap::new HashSet::new HashMap::with_capacity";
+    std::sync::atomic std::sync::mpsc Mutex RwLock OnceLock LazyLock async await println \
+    eprintln f32 f64 RandomState HashMap::new HashSet::new HashMap::with_capacity";
 
 /// Where a test may wait by the clock, each with its reason.
 const SLEEPS: [(&str, &str); 7] = [
@@ -49,8 +50,8 @@ fn lifted_bans(file: &Source) -> Vec<String> {
 
 #[test]
 fn time_and_tasks_come_from_the_runtime_and_the_clock() {
-    for root in ["src/lib.rs", "src/main.rs", "clients/rust/src/lib.rs"] {
-        assert!(read(root).lines().any(|line| line == DENIAL), "{root} needs {DENIAL}");
+    for root in CRATES.map(|it| format!("{it}lib.rs")).into_iter().chain(["src/main.rs".into()]) {
+        assert!(read(&root).lines().any(|line| line == DENIAL), "{root} needs {DENIAL}");
     }
     enforce(lifted_bans, PRODUCT);
 }
@@ -118,7 +119,10 @@ fn unfinished_work_is_noticed() {
 
 fn impurities_of_the_ledger(file: &Source) -> Vec<String> {
     let mut faults = Vec::new();
-    for name in IMPURE.split(' ').filter(|_| file.is_in(&["src/server/ledger/"])) {
+    // No replica runs the build script, or reads the name of a planted bug.
+    let is_ledger =
+        file.is_in(&[LEDGER]) && !file.is_in(&["src/ledger/build.rs", "src/ledger/planted/"]);
+    for name in IMPURE.split(' ').filter(|_| is_ledger) {
         let advice = format!("the ledger is pure and knows no `{name}`; every replica must agree");
         faults.extend(file.uses(name).map(|name| file.fault(name.at, &advice)));
     }
@@ -127,12 +131,12 @@ fn impurities_of_the_ledger(file: &Source) -> Vec<String> {
 
 #[test]
 fn ledger_knows_nothing_of_the_world() {
-    enforce(impurities_of_the_ledger, &["src/server/ledger/"]);
+    enforce(impurities_of_the_ledger, &[LEDGER]);
 }
 
 #[test]
 fn impure_ledger_is_noticed() {
-    let (rule, path) = (impurities_of_the_ledger, "src/server/ledger/slot.rs");
+    let (rule, path) = (impurities_of_the_ledger, "src/ledger/slot.rs");
     finds(rule, path, "use std::time::Duration;", 1);
     finds(rule, path, "use std::{fmt, fs::File, sync::{Arc, atomic}, time};", 3);
     finds(rule, path, "static A: std::sync::Mutex<u8> = f();", 1);
@@ -159,7 +163,7 @@ fn replica_read_in_a_handler_is_noticed() {
     let read = "fn f() { state.node.read_replica(shard, &mut |it, _| g(it)) }";
     finds(rule, path, read, 1);
     finds(rule, path, "fn f() { state.gateway.read_local(shard, Ledger::now) }", 2);
-    finds(rule, path, "use crate::server::ledger::{Ledger, Query, cart::CartDriver};", 2);
+    finds(rule, path, "use holdfast_ledger::{Ledger, Query, cart::CartDriver};", 2);
     finds(rule, path, "/// Ledger time\nfn f() { state.gateway.tokens(\"Ledger\") }", 0);
     finds(rule, "src/server/service/gateway.rs", read, 0);
 }

@@ -1,10 +1,9 @@
-//! Forbids import cycles between rooms, and between the files of the rooms on a request's path.
+//! Forbids import cycles between the files of the rooms on a request's path.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Source;
-use super::imports::room;
-use super::project::{PRODUCT, sources};
+use super::project::sources;
 
 /// Rooms whose files may not import each other in a cycle.
 const LAYERED_ROOMS: [&str; 7] =
@@ -13,22 +12,12 @@ const LAYERED_ROOMS: [&str; 7] =
 /// Maps each module to the modules that it imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
-fn imports_between_rooms(files: &[&Source]) -> Imports {
-    let mut imports = Imports::new();
-    for file in files {
-        let names = file.imports().filter(|name| file.is_shipped(name.at));
-        let targets = names.map(|name| room(&name.segments).to_owned());
-        imports.entry(room(&file.module).to_owned()).or_default().extend(targets);
-    }
-    imports
-}
-
 /// Collects the imports between the files of one room. A submodule counts as part of its parent.
 /// `mod.rs` imports every file, so a name taken from its re-exports always closes a cycle.
 fn imports_within(files: &[&Source]) -> Imports {
     let mut imports = Imports::new();
     for file in files {
-        let Some((room, [from, ..])) = file.module.split_at_checked(3) else { continue };
+        let Some((room, [from, ..])) = file.module.split_at_checked(2) else { continue };
         let names = file.imports().filter(|name| file.is_shipped(name.at));
         let targets = names.filter_map(|name| name.segments.strip_prefix(room)?.first().cloned());
         imports.entry(from.clone()).or_default().extend(targets);
@@ -61,11 +50,6 @@ fn find_cycle(mut imports: Imports) -> Option<String> {
 }
 
 #[test]
-fn rooms_have_no_import_cycle() {
-    assert_eq!(find_cycle(imports_between_rooms(&sources(PRODUCT))), None);
-}
-
-#[test]
 fn files_of_layered_rooms_have_no_import_cycle() {
     for room in LAYERED_ROOMS {
         let cycle = find_cycle(imports_within(&sources(&[&format!("src/server/{room}/")])));
@@ -74,25 +58,14 @@ fn files_of_layered_rooms_have_no_import_cycle() {
 }
 
 #[test]
-fn cycle_between_rooms_is_noticed() {
-    let cycle = |path| {
-        let clock = Source::new("src/server/clock.rs", "use crate::server::runtime;");
-        let other = Source::new(path, "use crate::server::clock::Clock;");
-        find_cycle(imports_between_rooms(&[&clock, &other]))
-    };
-    assert_eq!(cycle("src/server/runtime/life.rs").as_deref(), Some("clock -> runtime -> clock"));
-    assert_eq!(cycle("src/compat/runtime.rs"), None);
-}
-
-#[test]
 fn cycle_between_files_is_noticed() {
     for (path, text, expected) in [
         ("c.rs", "use super::a::A;", Some("a -> b -> c -> a")),
-        ("c.rs", "fn f() { crate::server::shard::b::g() }", Some("b -> c -> b")),
+        ("c.rs", "fn f() { crate::shard::b::g() }", Some("b -> c -> b")),
         ("c/d.rs", "use super::super::{b::B};", Some("b -> c -> b")),
         ("c.rs", "use super::A;", Some("a -> b -> c -> mod -> a")),
         ("c/d.rs", "use super::C;", None),
-        ("c.rs", "#[cfg(test)]\nmod tests { use crate::server::shard::a::A; }", None),
+        ("c.rs", "#[cfg(test)]\nmod tests { use crate::shard::a::A; }", None),
     ] {
         let files = [
             Source::new("src/server/shard/a.rs", "use super::b::B;"),

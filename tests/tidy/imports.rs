@@ -1,19 +1,15 @@
-//! Rules for imports: the floors of the rooms, and the places that may name a library.
+//! Rules for imports inside a crate: the floors of the rooms, and the places that may name a
+//! library. Cargo enforces the order of the crates.
 
-use super::project::{PRODUCT, read, sources};
+use super::project::{CLIENT, PRODUCT, SERVER, read, sources};
 use super::{Source, enforce, finds};
 
-/// The rooms of `src/`, `src/server/` and the client's crate, and their floors: a room imports only
-/// from lower ones. `runtime`, `clock`, `tls` and `planted` have a part in each crate.
+/// The rooms of the server and of the client, and their floors: a room imports only from lower
+/// ones. `runtime`, `clock` and `tls` have a part in each crate.
 const FLOORS: &[(&str, u8)] = &[
-    // `lib.rs` and `main.rs`.
+    // `lib.rs`.
     ("crate", TOP_FLOOR),
-    // The module itself, which only lists the engine's rooms.
-    ("server", TOP_FLOOR),
-    // Holds only released paths, so no room may import it.
     ("compat", TOP_FLOOR),
-    ("cli", 11),
-    ("embed", 10),
     ("offline", 10),
     ("node", 9),
     ("http", 8),
@@ -32,43 +28,27 @@ const FLOORS: &[(&str, u8)] = &[
     ("peer", 2),
     ("client", 2),
     ("access", 2),
-    ("ledger", 1),
     ("api", 1),
-    ("codec", 1),
     ("config", 1),
     ("clock", 1),
-    ("runtime", 1),
     ("tls", 1),
-    // The ledger calls it too. Without its feature it is a constant.
+    ("runtime", 0),
+    ("logging", 0),
     ("planted", 0),
-    // The rule for names, which the ledger and the wire types share.
     ("printable", 0),
     ("collect", 0),
     ("whole_file", 0),
 ];
 
 /// The floor whose files may import every room.
-const TOP_FLOOR: u8 = 12;
-
-/// Imports between two rooms of one floor, each with its reason.
-const BESIDE: [(&str, &str, &str); 2] = [
-    ("clock", "ledger", "wall time is told in the ledger's unit, UnixMs"),
-    ("clock", "runtime", "in the simulator wall time is virtual time"),
-];
+const TOP_FLOOR: u8 = 11;
 
 /// Crates that only these places of the product may name.
 const CRATES: [(&str, &[&str]); 7] = [
-    // Other files use these re-exports, whose paths have floors.
+    // Its macros would give a line another target than the released one.
     (
-        "holdfast_client",
-        &[
-            "src/lib.rs",
-            "src/server/clock.rs",
-            "src/server/mod.rs",
-            "src/server/planted/mod.rs",
-            "src/server/runtime/mod.rs",
-            "src/server/tls/mod.rs",
-        ],
+        "tracing",
+        &["src/server/logging.rs", "src/server/http/access/audit.rs", "src/cli/serve/mod.rs"],
     ),
     ("openraft", &["src/server/raft/"]),
     ("openraft_rt", &["src/server/raft/", "clients/rust/src/runtime"]),
@@ -79,9 +59,8 @@ const CRATES: [(&str, &[&str]); 7] = [
 ];
 
 /// Returns the room of a path that begins with `crate`.
-pub(super) fn room(path: &[String]) -> &str {
-    let depth = if path.get(1).is_some_and(|name| name == "server") { 2 } else { 1 };
-    &path[depth.min(path.len() - 1)]
+fn room(path: &[String]) -> &str {
+    path.get(1).unwrap_or(&path[0])
 }
 
 fn floor(room: &str) -> Option<u8> {
@@ -94,16 +73,16 @@ fn imports_that_climb(file: &Source) -> Vec<String> {
         return vec![format!("{}: `{here}` is no room; add it to FLOORS", file.path)];
     };
     let mut faults = Vec::new();
-    for name in file.imports().filter(|name| file.is_shipped(name.at)) {
+    // The macros of `logging` are at the crate's root.
+    for name in file.imports().filter(|name| file.is_shipped(name.at) && name.after != "!") {
         let there = room(&name.segments);
         if there == here || own == TOP_FLOOR {
             continue;
         }
-        let is_beside = BESIDE.iter().any(|(from, to, _)| (*from, *to) == (here, there));
         if name.is_relative {
             faults
                 .push(file.fault(name.at, "this `super::` leaves the room; begin with `crate::`"));
-        } else if !is_beside && floor(there).is_none_or(|other| other >= own) {
+        } else if floor(there).is_none_or(|other| other >= own) {
             let advice = format!(
                 "`{here}` (floor {own}) may not import `{there}`; take what you need as an \
                  argument, or move the item down"
@@ -116,12 +95,12 @@ fn imports_that_climb(file: &Source) -> Vec<String> {
 
 #[test]
 fn rooms_import_only_from_lower_floors() {
-    enforce(imports_that_climb, PRODUCT);
+    enforce(imports_that_climb, &[SERVER, CLIENT]);
 }
 
 #[test]
 fn every_room_of_the_table_exists() {
-    let files = sources(PRODUCT);
+    let files = sources(&[SERVER, CLIENT]);
     for (name, _) in FLOORS {
         let exists = files.iter().any(|file| room(&file.module) == *name);
         assert!(exists, "`{name}` is in FLOORS and not in the product; remove it");
@@ -131,30 +110,30 @@ fn every_room_of_the_table_exists() {
 #[test]
 fn import_that_climbs_is_noticed() {
     for (path, text, count) in [
-        ("shard/gate.rs", "use crate::server::http::Router;", 1),
-        ("duties/mod.rs", "use crate::server::transfer::Delivery;", 1),
-        ("routing/router.rs", "use crate::server::transfer::StockExchange;", 1),
-        ("node/mod.rs", "use crate::{server::offline::recover};", 1),
-        ("shard/gate.rs", "use crate::server::{ledger::{Ledger, http}, node::N, raft as r};", 1),
-        ("ledger/bucket.rs", "fn f() -> crate::server::codec::CodecError {}", 1),
-        ("storage/log.rs", "fn f(p: crate::server::peer::Peer) {}", 1),
-        ("shard/gate.rs", "fn f() { select! { a = crate::server::http::g() => {} } }", 1),
-        ("shard/gate.rs", "macro_rules! m { () => { $crate::server::http::g() } }", 1),
-        ("shard/gate.rs", "use crate::server::nowhere::X; use crate::server as s;", 2),
+        ("shard/gate.rs", "use crate::http::Router;", 1),
+        ("duties/mod.rs", "use crate::transfer::Delivery;", 1),
+        ("routing/router.rs", "use crate::transfer::StockExchange;", 1),
+        ("node/mod.rs", "use crate::{offline::recover};", 1),
+        ("shard/gate.rs", "use crate::{peer::{Peer, http}, node::N, raft as r};", 1),
+        ("config/keys.rs", "fn f() -> crate::clock::WallClock {}", 1),
+        ("storage/log.rs", "fn f(p: crate::peer::Peer) {}", 1),
+        ("shard/gate.rs", "fn f() { select! { a = crate::http::g() => {} } }", 1),
+        ("shard/gate.rs", "macro_rules! m { () => { $crate::http::g() } }", 1),
+        ("shard/gate.rs", "use crate::nowhere::X; use crate as s;", 2),
         ("attic.rs", "fn f() {}", 1),
-        ("codec.rs", "use super::node::Node;", 1),
+        ("clock.rs", "use super::node::Node;", 1),
         ("http/items.rs", "use super::super::shard::Gate;", 1),
-        ("http/items.rs", "use super::problem::Problem; use crate::server::shard::Gate;", 0),
-        ("codec.rs", "mod inner { pub(in crate::server) use super::Reader; }", 0),
-        ("clock.rs", "use crate::server::ledger::UnixMs;", 0),
-        ("ledger/mod.rs", "// crate::cli\nconst A: &str = \"crate::cli::x\";", 0),
-        ("codec.rs", "#[cfg(test)] mod tests { use super::*; use crate::server::node::N; }", 0),
+        ("http/items.rs", "use super::problem::Problem; use crate::shard::Gate;", 0),
+        ("clock.rs", "mod inner { pub(in crate::clock) use super::Reader; }", 0),
+        ("clock.rs", "use crate::runtime::now; fn f() { crate::warn!() }", 0),
+        ("config/mod.rs", "// crate::http\nconst A: &str = \"crate::http::x\";", 0),
+        ("clock.rs", "#[cfg(test)] mod tests { use super::*; use crate::node::N; }", 0),
     ] {
         finds(imports_that_climb, &format!("src/server/{path}"), text, count);
     }
     finds(imports_that_climb, "clients/rust/src/api/hold.rs", "use crate::client::Step;", 1);
-    finds(imports_that_climb, "src/lib.rs", "use crate::server::node::Node;", 0);
-    finds(imports_that_climb, "src/compat/shard.rs", "use crate::server::service::Service;", 0);
+    finds(imports_that_climb, "src/server/lib.rs", "use crate::node::Node;", 0);
+    finds(imports_that_climb, "src/server/compat/shard.rs", "use crate::service::Service;", 0);
 }
 
 fn crates_out_of_place(file: &Source) -> Vec<String> {
@@ -179,7 +158,7 @@ fn library_out_of_place_is_noticed() {
     finds(rule, "src/server/node.rs", "use axum as web;", 1);
     finds(rule, "src/server/node.rs", "fn f() { openraft_rt_tokio::TokioRuntime::new() }", 1);
     finds(rule, "clients/rust/src/runtime/mod.rs", "use openraft_rt::Instant;", 0);
-    finds(rule, "src/server/ledger/mod.rs", "use holdfast_client::Client;", 1);
+    finds(rule, "src/server/node.rs", "fn f() { tracing::warn!() }", 1);
     finds(rule, "src/server/runtime/mod.rs", "use openraft::Raft;", 1);
     finds(rule, "src/server/raft/mod.rs", "use openraft::Raft; // sled, axum", 0);
 }

@@ -15,7 +15,9 @@ const KEY_METHODS: [(&str, &str); 3] = [
 fn keys_without_effect(toml: &str, files: &[&Source]) -> Vec<String> {
     let mut members = BTreeSet::new();
     // These two only declare and convert the keys.
-    for file in files.iter().filter(|file| !file.is_in(&["src/server/config/", "src/compat/"])) {
+    for file in
+        files.iter().filter(|file| !file.is_in(&["src/server/config/", "src/server/compat/"]))
+    {
         let names =
             file.tokens.names.iter().filter(|it| it.before == "." && file.is_shipped(it.at));
         members.extend(names.map(|name| name.segments[0].as_str()));
@@ -45,7 +47,7 @@ fn key_without_effect_is_noticed() {
     let files = [
         Source::new("src/server/config/keys.rs", "fn f(c: &C) { c.batch_max }"),
         Source::new("src/server/node.rs", "fn f(c: &C) { c.http.listen; c.http.advertised() }"),
-        Source::new("src/cli/mod.rs", "fn f(threads: u8) { threads }"),
+        Source::new("src/cli/lib.rs", "fn f(threads: u8) { threads }"),
     ];
     let faults = keys_without_effect(toml, &files.each_ref());
     assert_eq!(faults.len(), 2, "{faults:?}");

@@ -19,7 +19,7 @@ const INNOCENT: [(&str, &str, &str); 4] = [
     ("src/cli/item/sheet/encoding.rs", "\0", "recognises a file that is not text"),
     ("src/cli/json.rs", "\0", "recognises a file that is not UTF-8"),
     ("src/server/config/rule.rs", "\0", "refuses a value that contains NUL"),
-    ("src/server/ledger/command/manual_transfer.rs", "\0move/", "separates keys, in memory only"),
+    ("src/ledger/command/manual_transfer.rs", "\0move/", "separates keys, in memory only"),
 ];
 
 fn disguises(file: &Source) -> Vec<String> {
@@ -67,7 +67,7 @@ fn disguise_is_noticed() {
     ] {
         let text = format!("fn f() {{ {code} }}");
         finds(disguises, "src/server/shard/gate.rs", &text, count);
-        finds(disguises, "src/compat/ledger.rs", &text, count);
+        finds(disguises, "src/ledger/compat/ledger.rs", &text, count);
         finds(disguises, "src/server/shard/gate.rs", &format!("#[cfg(test)] {text}"), 0);
         finds(disguises, &format!("{FROZEN}envelope.rs"), &text, 0);
     }

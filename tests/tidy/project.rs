@@ -8,8 +8,15 @@ use super::Source;
 
 /// The folders whose Rust files follow the rules.
 pub(super) const ALL: &[&str] = &["src/", CLIENT, "jepsen/", "tests/"];
-/// The client's crate. Its modules are rooms of the same house as the server's.
 pub(super) const CLIENT: &str = "clients/rust/src/";
+pub(super) const LEDGER: &str = "src/ledger/";
+pub(super) const SERVER: &str = "src/server/";
+/// The folder of each library of the product. The last one contains others.
+pub(super) const CRATES: [&str; 5] = [CLIENT, LEDGER, SERVER, "src/cli/", "src/"];
+/// The folders of the released paths.
+pub(super) const COMPAT: &[&str] = &["src/ledger/compat/", "src/server/compat/"];
+/// The folders of tests that lie apart from their code.
+pub(super) const TESTS: &[&str] = &["tests/", "src/ledger/tests/"];
 /// The folders of the product.
 pub(super) const PRODUCT: &[&str] = &["src/", CLIENT];
 /// Folders that builds and local clusters create.
@@ -26,9 +33,12 @@ static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(|| {
         let threads: Vec<_> = shares.map(|share| scope.spawn(move || parse(share))).collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("the files parse")).collect()
     });
-    let tests: Vec<_> = files.iter().flat_map(|file| file.test_modules.clone()).collect();
+    let declared =
+        files.iter().flat_map(|it| it.test_modules.iter().map(|of| (it.root, of.clone())));
+    let tests: Vec<_> = declared.collect();
     for file in &mut files {
-        file.is_test |= tests.iter().any(|module| file.module.starts_with(module));
+        file.is_test |=
+            tests.iter().any(|(root, of)| file.root == *root && file.module.starts_with(of));
     }
     files
 });

@@ -1,14 +1,15 @@
 //! An engine type that `compat` exports says so at its definition, and no other type does.
 //!
 //! A `#[non_exhaustive]` type can grow and has no mark. Neither have the old formats, whose whole
-//! module is fixed.
+//! module is fixed. A member that is public only for our other crates is hidden, or the next pin
+//! would promise it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use syn::visit::{self, Visit};
 
 use super::boundary::FROZEN;
-use super::project::sources;
+use super::project::{COMPAT, LEDGER, SERVER, sources, texts};
 use super::{Source, assert_none};
 
 /// The line directly above the type's name.
@@ -36,7 +37,7 @@ impl Visit<'_> for Exports {
     }
 
     fn visit_use_path(&mut self, path: &syn::UsePath) {
-        if !["self", "super", "frozen"].iter().any(|it| path.ident == it) {
+        if !["self", "super", "compat", "frozen"].iter().any(|it| path.ident == it) {
             visit::visit_use_path(self, path);
         }
     }
@@ -61,7 +62,10 @@ fn wrong_marks(file: &Source, exports: &Exports) -> Vec<String> {
     let lines: Vec<&str> = file.text.lines().map(str::trim).collect();
     let mut marks: BTreeSet<usize> = (1..=lines.len()).filter(|n| lines[n - 1] == MARK).collect();
     let mut faults = Vec::new();
-    let is_engine = file.is_in(&["src/server/"]) && !file.is_in(&[FROZEN]) && !file.is_test;
+    let is_engine = file.is_in(&[LEDGER, SERVER])
+        && !file.is_in(&[FROZEN])
+        && !file.is_in(COMPAT)
+        && !file.is_test;
     for (number, name) in definitions(file) {
         if !is_engine || !exports.0.contains(name) {
             continue;
@@ -79,14 +83,14 @@ fn wrong_marks(file: &Source, exports: &Exports) -> Vec<String> {
 
 #[test]
 fn exactly_the_released_types_are_marked() {
-    let exports = Exports::of(&sources(&["src/compat/"]));
+    let exports = Exports::of(&sources(COMPAT));
     assert_none(sources(&["src/"]).into_iter().flat_map(|file| wrong_marks(file, &exports)));
 }
 
 #[test]
 fn missing_or_needless_mark_is_noticed() {
-    let compat = "pub mod m { pub use crate::server::{A, B as C, frozen::D}; } use crate::E;";
-    let exports = Exports::of(&[&Source::new("src/compat/a.rs", compat)]);
+    let compat = "pub mod m { pub use crate::{A, B as C, frozen::D}; } use crate::E;";
+    let exports = Exports::of(&[&Source::new("src/server/compat/a.rs", compat)]);
     for (code, is_fixed) in [
         ("@pub struct A;", true),
         ("#[derive(Debug)]\n@pub enum B {}", true),
@@ -102,5 +106,87 @@ fn missing_or_needless_mark_is_noticed() {
             wrong_marks(&file, &exports).is_empty()
         };
         assert_eq!((passes(&format!("{MARK}\n")), passes("")), (is_fixed, !is_fixed), "{code}");
+    }
+}
+
+/// Collects the public members of the marked types that the documentation shows.
+struct Members<'a> {
+    marked: &'a BTreeSet<&'a str>,
+    found: Vec<syn::Ident>,
+}
+
+fn is_hidden(attributes: &[syn::Attribute]) -> bool {
+    let hides =
+        |list: &syn::MetaList| list.path.is_ident("doc") && list.tokens.to_string() == "hidden";
+    attributes.iter().any(|it| it.meta.require_list().is_ok_and(hides))
+}
+
+impl Visit<'_> for Members<'_> {
+    fn visit_item_impl(&mut self, block: &syn::ItemImpl) {
+        let syn::Type::Path(owner) = &*block.self_ty else { return };
+        let is_marked = |it: &syn::PathSegment| self.marked.contains(&*it.ident.to_string());
+        if !owner.path.segments.last().is_some_and(is_marked) || is_hidden(&block.attrs) {
+            return;
+        }
+        for item in &block.items {
+            if let syn::ImplItem::Fn(syn::ImplItemFn {
+                attrs,
+                vis,
+                sig: syn::Signature { ident, .. },
+                ..
+            })
+            | syn::ImplItem::Const(syn::ImplItemConst { attrs, vis, ident, .. }) = item
+                && matches!(vis, syn::Visibility::Public(_))
+                && !is_hidden(attrs)
+            {
+                self.found.push(ident.clone());
+            }
+        }
+    }
+}
+
+fn unpromised_members(
+    file: &Source,
+    marked: &BTreeSet<&str>,
+    pinned: &BTreeSet<&str>,
+) -> Vec<String> {
+    let mut members = Members { marked, found: Vec::new() };
+    members.visit_file(&syn::parse_file(&file.text).expect("the file parses"));
+    let unpinned = members.found.iter().filter(|name| !pinned.contains(&*name.to_string()));
+    let advice = "this would become part of a released type: add `#[doc(hidden)]`";
+    unpinned.map(|name| file.fault(name.span().start(), advice)).collect()
+}
+
+#[test]
+fn released_types_show_only_released_members() {
+    let mut files = sources(&[LEDGER, SERVER]);
+    files.retain(|file| !file.is_test && !file.is_in(&[FROZEN]) && !file.is_in(COMPAT));
+    let mut marked = BTreeSet::new();
+    for file in &files {
+        let lines: Vec<&str> = file.text.lines().map(str::trim).collect();
+        let names = definitions(file).into_iter().filter(|(number, _)| lines[number - 2] == MARK);
+        marked.extend(names.map(|(_, name)| name.as_str()));
+    }
+    let pins = texts(|path| path.ends_with(".pin"));
+    let segments = pins.iter().flat_map(|(_, text)| text.split("::"));
+    let pinned =
+        segments.filter_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+    let pinned = pinned.collect();
+    assert_none(files.iter().flat_map(|file| unpromised_members(file, &marked, &pinned)));
+}
+
+#[test]
+fn unpromised_member_is_noticed() {
+    for (code, count) in [
+        ("impl A { pub fn new() {} pub const NEW: u8 = 1; pub fn old() {} }", 2),
+        ("impl A { #[doc(hidden)] pub fn new() {} pub(crate) fn own() {} }", 0),
+        ("#[doc(hidden)] impl A { pub fn new() {} } impl B { pub fn new() {} }", 0),
+    ] {
+        let file = Source::new("src/server/a.rs", code);
+        assert_eq!(
+            unpromised_members(&file, &["A"].into(), &["old"].into()).len(),
+            count,
+            "{code}"
+        );
     }
 }

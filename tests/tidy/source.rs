@@ -11,6 +11,7 @@ use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
 use syn::{ImplItem, Item, Meta, ReceiverKind, Token, Type, Visibility};
 
+use super::project::CRATES;
 use super::tokens::{Name, Tokens};
 
 /// Macros that define a type for each capitalised name at the top level of their input.
@@ -22,12 +23,14 @@ pub(super) struct Source {
     /// The path from the root, with `/`.
     pub(super) path: String,
     pub(super) text: String,
+    /// The folder of the file's crate in the product.
+    pub(super) root: &'static str,
     /// The module's path, which begins with `crate` in the product.
     pub(super) module: Vec<String>,
     pub(super) tokens: Tokens,
     /// The shipped types of the file's modules. Associated and local types are left out.
     pub(super) types: Vec<(LineColumn, String)>,
-    /// The shipped `&self` methods that the whole crate can call, as (position, type, method).
+    /// The shipped `&self` methods that other crates can call, as (position, type, method).
     pub(super) getters: Vec<(LineColumn, String, String)>,
     /// Whether the whole file is test code.
     pub(super) is_test: bool,
@@ -39,13 +42,20 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(path: &str, text: &str) -> Source {
-        let stem = path.trim_start_matches("clients/rust/").trim_end_matches(".rs");
+        let root = CRATES.into_iter().find(|root| path.starts_with(root));
+        let stem = root.map_or(path.to_owned(), |root| path.replacen(root, "crate/", 1));
+        let stem = stem.trim_end_matches(".rs");
         let stem = ["/mod", "/lib", "/main"].iter().fold(stem, |it, end| it.trim_end_matches(end));
-        let stem = stem.strip_prefix("src").map_or(stem.to_owned(), |rest| format!("crate{rest}"));
         let module: Vec<String> = stem.split('/').map(str::to_owned).collect();
         let is_test = module.iter().any(|name| name == "tests");
-        let mut file =
-            Source { path: path.to_owned(), text: text.to_owned(), is_test, ..Source::default() };
+        let root = root.unwrap_or_default();
+        let mut file = Source {
+            path: path.to_owned(),
+            text: text.to_owned(),
+            root,
+            is_test,
+            ..Source::default()
+        };
         let stream: TokenStream = text.parse().unwrap_or_else(|error| panic!("{path}: {error}"));
         if !is_test {
             let tree: syn::File =
@@ -135,11 +145,9 @@ impl Source {
         let Some(owner) = owner.path.segments.last() else { return };
         for item in &block.items {
             let ImplItem::Fn(syn::ImplItemFn { vis, sig, .. }) = item else { continue };
-            let is_offered = matches!(vis, Visibility::Public(_))
-                || matches!(vis, Visibility::Restricted(to) if to.path.is_ident("crate"));
             let receiver = sig.receiver().map(|receiver| &receiver.kind);
             let at = sig.ident.span().start();
-            if is_offered
+            if matches!(vis, Visibility::Public(_))
                 && matches!(receiver, Some(ReceiverKind::Reference(_, _, None)))
                 && self.is_shipped(at)
             {

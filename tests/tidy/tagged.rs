@@ -26,7 +26,7 @@ const ROOTS: [(&str, &[&str]); 13] = [
     ("item/adjustments.rs", &["CountReceipt", "StoredRefusal"]),
     ("item/pages.rs", &["Definition"]),
     ("link/pages.rs", &["PeerLink"]),
-    ("mod.rs", &["StoredLimits"]),
+    ("lib.rs", &["StoredLimits"]),
     ("page/load.rs", &["Shelf"]),
     ("page/tagged.rs", &[]),
     ("seats/pages.rs", &["SectionTail"]),
@@ -236,7 +236,7 @@ fn split_line(line: &str) -> Option<(&str, Vec<&str>)> {
 
 #[test]
 fn every_tagged_name_is_listed_and_every_listed_name_is_kept() {
-    let mut files = sources(&["src/server/ledger/"]);
+    let mut files = sources(&["src/ledger/"]);
     files.sort_by_key(|file| file.is_in(&[FROZEN]));
     let roots: Vec<&str> = ROOTS.iter().flat_map(|(_, types)| *types).copied().collect();
     assert_none(differences(&read(LIST), &stored_names(&shapes(files), &roots)));
@@ -246,7 +246,7 @@ fn every_tagged_name_is_listed_and_every_listed_name_is_kept() {
 fn changed_name_is_noticed() {
     let count = |list: &str, filter: &str| {
         let code = format!("enum Query {{ All, Units {{ only: Vec<Filter> }} }} {filter}");
-        let shapes = shapes([&Source::new("src/server/ledger/a.rs", &code)]);
+        let shapes = shapes([&Source::new("src/ledger/a.rs", &code)]);
         let list = format!("Query: All Units\nQuery::Units: only\nFilter: row?\n{list}");
         differences(&list, &stored_names(&shapes, &["Query"])).len()
     };
@@ -266,7 +266,7 @@ fn changed_name_is_noticed() {
 }
 
 fn unlisted_codecs(file: &Source) -> Vec<String> {
-    if ROOTS.iter().any(|(path, _)| file.path == format!("src/server/ledger/{path}")) {
+    if ROOTS.iter().any(|(path, _)| file.path == format!("src/ledger/{path}")) {
         return Vec::new();
     }
     let advice = "names become stored data here: add the file and its types to `ROOTS`";
@@ -275,12 +275,12 @@ fn unlisted_codecs(file: &Source) -> Vec<String> {
 
 #[test]
 fn only_listed_files_store_tagged_values() {
-    enforce(unlisted_codecs, &["src/server/"]);
+    enforce(unlisted_codecs, &["src/"]);
 }
 
 #[test]
 fn unlisted_file_that_stores_a_tagged_value_is_noticed() {
     let code = "fn f() { tagged::encode(&shelf, out) }";
-    finds(unlisted_codecs, "src/server/ledger/draw/mod.rs", code, 1);
-    finds(unlisted_codecs, "src/server/ledger/bucket/pages.rs", code, 0);
+    finds(unlisted_codecs, "src/ledger/draw/mod.rs", code, 1);
+    finds(unlisted_codecs, "src/ledger/bucket/pages.rs", code, 0);
 }

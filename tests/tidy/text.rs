@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use super::project::{ALL, root, texts};
+use super::project::{ALL, TESTS, root, texts};
 use super::{Source, assert_none, enforce, finds};
 
 /// A sentence with one of these openings has no named subject.
@@ -201,7 +201,7 @@ fn public_secret_is_noticed() {
 
 #[test]
 fn every_reported_case_keeps_a_test() {
-    let tests = texts(|path| path.starts_with("tests/"));
+    let tests = texts(|path| TESTS.iter().any(|folder| path.starts_with(folder)));
     let covered: BTreeSet<&str> = tests.iter().flat_map(|(_, text)| cases(text)).collect();
     assert_eq!(covered.len(), CASES, "{covered:?}");
 }

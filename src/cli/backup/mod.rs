@@ -11,6 +11,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use holdfast_client::api::Timestamp;
+use holdfast_server::backup::{BackupMark, EVERY_MS_MAX, EVERY_MS_MIN, MissingVolumes};
+use holdfast_server::offline::backup::{BackupFileError, BackupJob, FileFault};
 
 use self::job::BackupRun;
 use self::place::BackupPlace;
@@ -18,9 +21,6 @@ pub(super) use self::place::BackupSourceArgs;
 use self::verify::VerifyArgs;
 pub(super) use self::verify::replay;
 use super::{CliError, GlobalArgs, parse};
-use crate::api::Timestamp;
-use crate::server::backup::{BackupMark, EVERY_MS_MAX, EVERY_MS_MIN, MissingVolumes};
-use crate::server::offline::backup::{BackupFileError, BackupJob, FileFault};
 
 #[derive(Debug, Args)]
 #[command(

@@ -4,20 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_client::api::Timestamp;
+use holdfast_client::{CallError, Client, Download, Problem};
+use holdfast_ledger::{LogIndex, UnixMs};
+use holdfast_server::backup::{BackupFrame, FrameDecoder};
+use holdfast_server::http::Route;
+use holdfast_server::routing::uuid_hex;
+use holdfast_server::runtime::{now, timeout};
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::json;
 
-use crate::api::Timestamp;
-use crate::cli::output::escape_controls;
-use crate::cli::status::unknown_nodes::address_of;
-use crate::cli::{CliError, GlobalArgs, members};
-use crate::client::{CallError, Client, Download, Problem};
-use crate::server::backup::{BackupFrame, FrameDecoder};
-use crate::server::http::Route;
-use crate::server::ledger::{LogIndex, UnixMs};
-use crate::server::routing::uuid_hex;
-use crate::server::runtime::{now, timeout};
+use crate::output::escape_controls;
+use crate::status::unknown_nodes::address_of;
+use crate::{CliError, GlobalArgs, members};
 
 /// The most bytes of a stream that wait in memory while the job is busy with a file.
 const READ_AHEAD_BYTES_MAX: usize = 256 << 20;
@@ -213,11 +213,11 @@ impl FrameStream {
 
 #[cfg(all(test, not(feature = "sim")))]
 mod tests {
+    use holdfast_client::ClientConfig;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::client::ClientConfig;
 
     /// The work ends only when the node has written more than any socket holds.
     #[tokio::test]

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser};
+use holdfast_server::offline::backup::{BackupKeys, BackupStore};
 use indicatif::ProgressBar;
 
 use super::bucket::{BucketUrl, S3Bucket};
-use crate::cli::json::read_input;
-use crate::cli::output::Console;
-use crate::cli::{CliError, paths};
-use crate::server::offline::backup::{BackupKeys, BackupStore};
+use crate::json::read_input;
+use crate::output::Console;
+use crate::{CliError, paths};
 
 #[derive(Debug, Clone)]
 pub(super) enum BackupPlace {
@@ -40,7 +40,7 @@ impl BackupPlace {
 
 /// A backup that a command reads.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct BackupSourceArgs {
+pub(crate) struct BackupSourceArgs {
     /// A directory or s3://BUCKET/PREFIX that `holdfast backup` has written, or one base.
     #[arg(value_name = "BACKUP", value_parser = BackupPlace::parser())]
     place: BackupPlace,
@@ -50,7 +50,7 @@ pub(in crate::cli) struct BackupSourceArgs {
 }
 
 impl BackupSourceArgs {
-    pub(in crate::cli) fn store(&self, console: Console) -> Result<BackupStore, CliError> {
+    pub(crate) fn store(&self, console: Console) -> Result<BackupStore, CliError> {
         let mut keys = BackupKeys::default();
         for file in &self.identity {
             if file.to_string_lossy().contains("AGE-SECRET-KEY") {

@@ -3,21 +3,21 @@
 use std::path::Path;
 
 use clap::Args;
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::UnixMs;
+use holdfast_server::backup::BackupMark;
+use holdfast_server::clock::WallClock;
+use holdfast_server::offline::backup::{
+    BackupDirectory, BackupFileError, BackupState, FileFault, ReplayOptions, WantedLogs,
+};
+use holdfast_server::offline::volumes::{OfflineVolumes, listed_in};
+use holdfast_server::routing::uuid_hex;
 use serde_json::json;
 
 use super::{BackupSourceArgs, coverage, require_volumes};
-use crate::api::Timestamp;
-use crate::cli::output::format::{counted, size, span};
-use crate::cli::output::{Console, progress};
-use crate::cli::{CliError, parse};
-use crate::server::backup::BackupMark;
-use crate::server::clock::WallClock;
-use crate::server::ledger::UnixMs;
-use crate::server::offline::backup::{
-    BackupDirectory, BackupFileError, BackupState, FileFault, ReplayOptions, WantedLogs,
-};
-use crate::server::offline::volumes::{OfflineVolumes, listed_in};
-use crate::server::routing::uuid_hex;
+use crate::output::format::{counted, size, span};
+use crate::output::{Console, progress};
+use crate::{CliError, parse};
 
 /// The most faults that are printed.
 const FAULTS_SHOWN: usize = 20;
@@ -31,7 +31,7 @@ const FAULTS_SHOWN: usize = 20;
 Checks every file, and rebuilds the newest state in memory, which needs about as much as a node has.
 Contacts no node and writes nothing.
 Exits 4 if the backup restores, but lacks a volume of history.")]
-pub(in crate::cli) struct VerifyArgs {
+pub(crate) struct VerifyArgs {
     #[command(flatten)]
     source: BackupSourceArgs,
     /// Of encrypted files, check only that none is missing or cut, and each base's checksum. This
@@ -45,7 +45,7 @@ pub(in crate::cli) struct VerifyArgs {
 }
 
 /// Replays a backup with a progress bar.
-pub(in crate::cli) fn replay(
+pub(crate) fn replay(
     files: &BackupDirectory,
     options: ReplayOptions,
     volumes: OfflineVolumes,

@@ -8,11 +8,11 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::ops::Range;
 use std::sync::Arc;
 
+use holdfast_server::tls::stream::MaybeTls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use self::ExchangeError::Unanswered;
-use crate::server::tls::stream::MaybeTls;
 
 /// The size limit of a response.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;

@@ -7,6 +7,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_client::{Client, NewHold, path_segment};
+use holdfast_server::runtime::{Instant, now, sleep};
 use memchr::memmem;
 use serde_json::json;
 
@@ -14,12 +16,10 @@ use super::report::per_second;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, run};
-use crate::cli::hold::placed;
-use crate::cli::latency::Latencies;
-use crate::cli::output::format::millis;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Client, NewHold, path_segment};
-use crate::server::runtime::{Instant, now, sleep};
+use crate::hold::placed;
+use crate::latency::Latencies;
+use crate::output::format::millis;
+use crate::{CliError, GlobalArgs};
 
 /// The pause between two marked placements.
 const PROBE_PAUSE: Duration = Duration::from_millis(7);

@@ -1,13 +1,13 @@
 //! The goods of a load (counted units, seats, carts or orders), and the halls that seats are in.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::Client;
 use http::Method;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::cli::CliError;
-use crate::cli::hall::section_path;
-use crate::client::Client;
+use crate::CliError;
+use crate::hall::section_path;
 
 pub(super) const CART_ITEMS: u64 = 3;
 pub(super) const ROW_SEATS: u64 = 100;

@@ -1,11 +1,11 @@
 //! The items of a run: their names, and requests for all of them at once.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::Client;
 use serde_json::{Value, json};
 
-use crate::cli::output::progress::bar;
-use crate::cli::{CliError, audit};
-use crate::client::Client;
+use crate::output::progress::bar;
+use crate::{CliError, audit};
 
 /// Concurrent requests during set-up and audit: enough to share log entries and quorum reads.
 const CONCURRENCY: usize = 256;

@@ -5,7 +5,7 @@ use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::server::runtime::{Instant, now};
+use holdfast_server::runtime::{Instant, now};
 
 /// Size of the probe file. Like a log segment, it is filled with zeros first.
 const PROBE_BYTES: usize = 4 << 20;

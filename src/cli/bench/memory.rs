@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use holdfast_client::{NewHold, Placing};
+use holdfast_server::runtime::{now, sleep};
 use serde_json::json;
 
 use super::machine::resident;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run};
-use crate::cli::output::format::millis;
-use crate::cli::output::progress::spinner;
-use crate::cli::request::availability_path;
-use crate::cli::{CliError, GlobalArgs, audit};
-use crate::client::{NewHold, Placing};
-use crate::server::runtime::{now, sleep};
+use crate::output::format::millis;
+use crate::output::progress::spinner;
+use crate::request::availability_path;
+use crate::{CliError, GlobalArgs, audit};
 
 /// How long a restart may take.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(120);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::GlobalArgs;
+use crate::GlobalArgs;
 
 /// Counter of log entries proposed.
 const ENTRIES: &str = "holdfast_entries_total";

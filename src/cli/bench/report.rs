@@ -12,8 +12,8 @@ use super::tally::LoadTally;
 use super::timeline::KillWindow;
 use super::verdict::BenchVerdict;
 use super::{Bench, Workload};
-use crate::cli::output::format::{duration, failover_text, grouped, millis};
-use crate::cli::output::table;
+use crate::output::format::{duration, failover_text, grouped, millis};
+use crate::output::table;
 
 /// A run is marked as disturbed if other processes use more than this many cores.
 pub(super) const OTHERS_MAX: f64 = 0.1;

@@ -2,10 +2,11 @@
 
 use std::io::Write;
 
+use holdfast_client::{Credentials, NewHold, Purchase, Selection, path_segment};
+
 use super::goods::{Goods, seat_id};
 use super::items::item_name;
 use super::tally::{KeyRange, LoadTally};
-use crate::client::{Credentials, NewHold, Purchase, Selection, path_segment};
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
 pub(super) const TTL_MS: u64 = 3_600_000;

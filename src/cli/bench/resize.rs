@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use comfy_table::Table;
 use futures_util::FutureExt;
+use holdfast_client::CallError;
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -17,14 +19,12 @@ use super::run::{drive, watch};
 use super::testbed::{Testbed, units_taken};
 use super::timeline::GrantGaps;
 use super::verdict::require_no_faults;
-use crate::cli::json::JsonFields;
-use crate::cli::output::format::{grouped, millis};
-use crate::cli::output::progress::spinner;
-use crate::cli::output::table;
-use crate::cli::request::{availability_path, leader_of_commit, send};
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::CallError;
-use crate::server::runtime::{now, sleep};
+use crate::json::JsonFields;
+use crate::output::format::{grouped, millis};
+use crate::output::progress::spinner;
+use crate::output::table;
+use crate::request::{availability_path, leader_of_commit, send};
+use crate::{CliError, GlobalArgs};
 
 /// The time limit of the load, which covers all phases.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1_800);

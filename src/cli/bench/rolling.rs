@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use comfy_table::Table;
+use holdfast_client::{Client, Placing};
+use holdfast_server::runtime::{Instant, now, sleep, spawn, timeout};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -17,14 +19,12 @@ use super::request::RequestWriter;
 use super::tally::{KeyRange, LoadTally};
 use super::testbed::Testbed;
 use super::timeline::GrantGaps;
-use crate::cli::json::JsonFields;
-use crate::cli::local_cluster::LocalCluster;
-use crate::cli::output::format::{grouped, millis};
-use crate::cli::output::progress::spinner;
-use crate::cli::output::table;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Client, Placing};
-use crate::server::runtime::{Instant, now, sleep, spawn, timeout};
+use crate::json::JsonFields;
+use crate::local_cluster::LocalCluster;
+use crate::output::format::{grouped, millis};
+use crate::output::progress::spinner;
+use crate::output::table;
+use crate::{CliError, GlobalArgs};
 
 /// How long a buyer tries to place one unit, including retries.
 const BUYER_TIMEOUT_MS: u64 = 10_000;

@@ -11,9 +11,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::request::RequestWriter;
 use super::testbed::Testbed;
-use crate::cli::CliError;
-use crate::cli::json::JsonFields;
-use crate::cli::request::item_path;
+use crate::CliError;
+use crate::json::JsonFields;
+use crate::request::item_path;
 
 /// The routes of one spread item, or of several plain ones.
 #[derive(Debug)]

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use holdfast_server::http;
+use holdfast_server::runtime::{now, sleep};
 use tokio::sync::oneshot::Receiver;
 
 use super::load::{self, LoadPlan, LoadState};
@@ -17,11 +19,9 @@ use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::timeline::SelloutTimer;
 use super::{Bench, Workload};
-use crate::cli::output::format::grouped;
-use crate::cli::output::progress::spinner;
-use crate::cli::{CliError, GlobalArgs};
-use crate::server::http;
-use crate::server::runtime::{now, sleep};
+use crate::output::format::grouped;
+use crate::output::progress::spinner;
+use crate::{CliError, GlobalArgs};
 
 /// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(250);
@@ -83,7 +83,7 @@ pub(super) async fn empty_only(bench: &Bench, global: &GlobalArgs) -> Result<(),
 /// Measures the node's HTTP stack without a ledger. The server lives as long as the process.
 async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let (address, runtime) = (listener.local_addr()?, crate::cli::event_loop()?);
+    let (address, runtime) = (listener.local_addr()?, crate::event_loop()?);
     std::thread::Builder::new().name("empty-handler".into()).spawn(move || {
         let (router, limits) = (http::empty_handler_router(), http::Limits::default());
         let (connections, never) = (http::Connections::default(), std::future::pending());

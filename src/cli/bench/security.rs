@@ -5,16 +5,16 @@ use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::PathBuf;
 
+use holdfast_client::{Client, Credentials, is_https};
+use holdfast_server::tls::authority::{self, CA_CERT, NODE_CERT, NODE_KEY};
 use http::Method;
 use serde_json::json;
 
 use super::{Bench, Workload};
-use crate::cli::credentials::CredentialArgs;
-use crate::cli::json::JsonFields;
-use crate::cli::tls::valid_for;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Client, Credentials, is_https};
-use crate::server::tls::authority::{self, CA_CERT, NODE_CERT, NODE_KEY};
+use crate::credentials::CredentialArgs;
+use crate::json::JsonFields;
+use crate::tls::valid_for;
+use crate::{CliError, GlobalArgs};
 
 /// A private temporary directory, removed on drop.
 pub(super) struct SecretsDir(PathBuf);

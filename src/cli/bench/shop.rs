@@ -20,8 +20,8 @@ use super::tally::{IDS_MAX, LoadTally};
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
 use super::{Bench, Workload, run};
-use crate::cli::output::format::{duration, grouped, millis};
-use crate::cli::{CliError, GlobalArgs};
+use crate::output::format::{duration, grouped, millis};
+use crate::{CliError, GlobalArgs};
 
 /// The time within which 99 in 100 orders must be confirmed.
 const ORDER_TIME_MAX: Duration = Duration::from_millis(50);

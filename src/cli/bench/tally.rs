@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::cli::latency::Latencies;
+use crate::latency::Latencies;
 
 /// The most hold ids kept for verification, over all connections.
 pub(super) const IDS_MAX: usize = 200_000;
@@ -129,7 +129,7 @@ impl LoadTally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::latency::TIME_US_MAX;
+    use crate::latency::TIME_US_MAX;
 
     #[test]
     fn quantiles_are_accurate_to_a_thousandth() {

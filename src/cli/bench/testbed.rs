@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_client::{Client, Credentials, NewHold};
 use serde_json::json;
 
 use super::connection::{LoadTls, authority_of, resolve};
@@ -14,13 +16,11 @@ use super::request::{RequestWriter, TTL_MS};
 use super::tally::LoadTally;
 use super::verdict::{BenchVerdict, require_no_faults};
 use super::{Bench, Workload, security};
-use crate::cli::hold::placed;
-use crate::cli::json::JsonFields;
-use crate::cli::local_cluster::{LocalCluster, LocalSpec};
-use crate::cli::request::{TrialItem, create_trial_item, item_path, send};
-use crate::cli::{CliError, GlobalArgs, audit};
-use crate::client::{Client, Credentials, NewHold};
-use crate::server::collect::CollectTree;
+use crate::hold::placed;
+use crate::json::JsonFields;
+use crate::local_cluster::{LocalCluster, LocalSpec};
+use crate::request::{TrialItem, create_trial_item, item_path, send};
+use crate::{CliError, GlobalArgs, audit};
 
 /// The cluster under test and the item that it sells.
 pub(super) struct Testbed<'a> {

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::server::runtime::{Instant, now};
+use holdfast_server::runtime::{Instant, now};
 
 /// Times the sale of the last 1% of an item's units.
 #[derive(Debug, Default)]

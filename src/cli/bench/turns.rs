@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Args, Command, FromArgMatches};
+use holdfast_server::runtime::{now, sleep, timeout};
 use serde_json::json;
 use tokio::sync::oneshot::Receiver;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
@@ -22,10 +23,9 @@ use super::report::{OTHERS_MAX, describe_run, per_second, rounded};
 use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run, security, shop};
-use crate::cli::error::usage_cause;
-use crate::cli::output::progress::bar;
-use crate::cli::{CliError, GlobalArgs};
-use crate::server::runtime::{now, sleep, timeout};
+use crate::error::usage_cause;
+use crate::output::progress::bar;
+use crate::{CliError, GlobalArgs};
 
 /// The time for which a load may start requests.
 const TURN: Duration = Duration::from_millis(250);

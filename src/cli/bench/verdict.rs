@@ -5,18 +5,18 @@
 
 use std::time::Duration;
 
+use holdfast_client::{CallError, Client, path_segment};
+use holdfast_server::runtime::sleep;
 use serde_json::Value;
 
 use super::Workload;
 use super::request::RequestWriter;
 use super::tally::LoadTally;
 use super::testbed::Testbed;
-use crate::cli::json::JsonFields;
-use crate::cli::output::progress::bar;
-use crate::cli::request::for_each_listed;
-use crate::cli::{CliError, audit};
-use crate::client::{CallError, Client, path_segment};
-use crate::server::runtime::sleep;
+use crate::json::JsonFields;
+use crate::output::progress::bar;
+use crate::request::for_each_listed;
+use crate::{CliError, audit};
 
 /// The most holds that are looked up one by one.
 const LOOKUPS_MAX: usize = 2_000;

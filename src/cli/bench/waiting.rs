@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
+use holdfast_client::{Client, NewHold};
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -12,14 +14,12 @@ use super::Bench;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
-use crate::cli::hold::placed;
-use crate::cli::json::JsonFields;
-use crate::cli::output::format::millis;
-use crate::cli::output::progress;
-use crate::cli::request::{availability_path, create_trial_item, item_path};
-use crate::cli::{CliError, GlobalArgs, audit};
-use crate::client::{Client, NewHold};
-use crate::server::runtime::{now, sleep};
+use crate::hold::placed;
+use crate::json::JsonFields;
+use crate::output::format::millis;
+use crate::output::progress;
+use crate::request::{availability_path, create_trial_item, item_path};
+use crate::{CliError, GlobalArgs, audit};
 
 /// The callers whose latency is measured. More would measure their own queue.
 const PROBES: usize = 4;

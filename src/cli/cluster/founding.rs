@@ -1,15 +1,16 @@
 //! The two choices of a founding that cannot change later: the shards, and the homes of items.
 
-use crate::cli::CliError;
-use crate::cli::status::view::NodeView;
-use crate::server::config::{ClusterSection, ItemHomes};
-use crate::server::ledger::{HomeRule, Homes};
+use holdfast_ledger::{HomeRule, Homes};
+use holdfast_server::config::{ClusterSection, ItemHomes};
+
+use crate::CliError;
+use crate::status::view::NodeView;
 
 /// The choices that a user has spelt out. Only these are compared with an existing cluster.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::cli) struct FoundingChoice {
-    pub(in crate::cli) shards: Option<u16>,
-    pub(in crate::cli) is_shop: bool,
+pub(crate) struct FoundingChoice {
+    pub(crate) shards: Option<u16>,
+    pub(crate) is_shop: bool,
 }
 
 impl FoundingChoice {
@@ -39,7 +40,7 @@ pub(super) fn require_rule(
 }
 
 /// Says what a shop lacks in a cluster with these homes, if anything. `remedy` gets it `--shop`.
-pub(in crate::cli) fn lacking(homes: Homes, remedy: &str) -> Option<String> {
+pub(crate) fn lacking(homes: Homes, remedy: &str) -> Option<String> {
     (!homes.keeps_tenants_whole()).then(|| {
         format!(
             "note: without --shop, orders cannot be edited or exchanged, and sell more slowly. \

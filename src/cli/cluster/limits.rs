@@ -2,19 +2,19 @@
 
 use clap::{ArgGroup, Args};
 use comfy_table::Table;
+use holdfast_ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX};
+use holdfast_ledger::history::HISTORY_MS_MAX;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::cli::json::without_nulls;
-use crate::cli::output::format::{bar, exact_span, grouped, listed};
-use crate::cli::output::{Console, prompt, table};
-use crate::cli::parse::any_span_ms;
-use crate::cli::request::send;
-use crate::cli::response::decode;
-use crate::cli::{CliError, GlobalArgs};
-use crate::server::ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX};
-use crate::server::ledger::history::HISTORY_MS_MAX;
+use crate::json::without_nulls;
+use crate::output::format::{bar, exact_span, grouped, listed};
+use crate::output::{Console, prompt, table};
+use crate::parse::any_span_ms;
+use crate::request::send;
+use crate::response::decode;
+use crate::{CliError, GlobalArgs};
 
 const LIMITS: &str = "/admin/v1/limits";
 const FORGOTTEN: &str =
@@ -27,7 +27,7 @@ const OWN_RETENTION: &str = "to prevent that, give such an item its own retentio
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("change").multiple(true))]
-pub(in crate::cli) struct LimitsArgs {
+pub(crate) struct LimitsArgs {
     /// The most items of each shard; with --shop, this times the number of shards. An item takes
     /// every node about 1.4 KB.
     #[arg(long, value_name = "N", group = "change",
@@ -234,7 +234,7 @@ fn table_of(limits: &LimitsView) -> Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::response::contract::assert_documented;
+    use crate::response::contract::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

@@ -16,6 +16,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use holdfast_client::api::{Adopted, Begin, ClusterSettings, Member};
+use holdfast_client::collect::CollectTree;
+use holdfast_client::{CallError, Client, Problem};
+use holdfast_ledger::{HomeRule, Homes};
+use holdfast_server::config::{ClusterSection, NodeConfig};
+use holdfast_server::http::AdoptBody;
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -26,13 +33,6 @@ use super::output::progress::spinner;
 use super::request::send;
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
-use crate::api::{Adopted, Begin, ClusterSettings, Member};
-use crate::client::{CallError, Client, Problem};
-use crate::server::collect::CollectTree;
-use crate::server::config::{ClusterSection, NodeConfig};
-use crate::server::http::AdoptBody;
-use crate::server::ledger::{HomeRule, Homes};
-use crate::server::runtime::{now, sleep};
 
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
 /// The interval between polls of a new cluster.
@@ -429,8 +429,9 @@ fn decode<T: serde::de::DeserializeOwned>(url: &str, body: Value) -> Result<T, C
 
 #[cfg(test)]
 mod tests {
+    use holdfast_client::api::{Node, Shard};
+
     use super::*;
-    use crate::api::{Node, Shard};
 
     fn some(id: &str) -> Option<String> {
         Some(id.to_owned())

@@ -3,13 +3,13 @@
 
 use std::path::Path;
 
+use holdfast_client::api::ClusterSettings;
+use holdfast_ledger::HomeRule;
+use holdfast_server::whole_file::write_whole;
 use serde::{Deserialize, Serialize};
 
-use crate::api::ClusterSettings;
-use crate::cli::CliError;
-use crate::cli::json::read_file;
-use crate::server::ledger::HomeRule;
-use crate::server::whole_file::write_whole;
+use crate::CliError;
+use crate::json::read_file;
 
 /// The identity and settings offered to the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,16 +52,21 @@ pub(super) fn load_or_create(
 
 #[cfg(test)]
 mod tests {
+    use holdfast_server::config::ClusterSection;
+
     use super::super::{existing_cluster, settings};
     use super::*;
-    use crate::server::config::ClusterSection;
 
     #[test]
     fn an_interrupted_init_goes_on_with_the_offer_that_it_made() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("plan.json");
         let nodes = ["http://a:1".to_owned()];
-        let of = |shards| settings(ClusterSection { shards, ..ClusterSection::default() });
+        let of = |shards| {
+            let mut cluster = ClusterSection::default();
+            cluster.shards = shards;
+            settings(cluster)
+        };
         let first = load_or_create(&file, &nodes, of(4), HomeRule::Item).expect("made");
         let again = load_or_create(&file, &nodes, of(4), HomeRule::Item).expect("read");
         assert_eq!(first, again);

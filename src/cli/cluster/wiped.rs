@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use crate::cli::status::unknown_nodes::{NodeReply, address_of, other_known_urls};
-use crate::cli::status::view::NodeView;
-use crate::cli::{CliError, GlobalArgs};
+use crate::status::unknown_nodes::{NodeReply, address_of, other_known_urls};
+use crate::status::view::NodeView;
+use crate::{CliError, GlobalArgs};
 
 /// Refuses empty nodes whose address another known cluster lists as a member.
 ///
@@ -53,8 +53,9 @@ fn lost(at: &str, node: u64, url: &str) -> CliError {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_client::api::Node;
+
     use super::*;
-    use crate::api::Node;
 
     #[test]
     fn empty_node_among_members_is_named_with_the_command_that_brings_it_back() {

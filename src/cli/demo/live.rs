@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use holdfast_client::{Client, NewHold, Placing};
+use holdfast_server::runtime::{now, sleep, spawn, timeout};
 use http::Method;
 use serde_json::json;
 
 use super::{Shop, step_of};
-use crate::cli::CliError;
-use crate::cli::local_cluster::LocalCluster;
-use crate::cli::request::{create_trial_item, item_path};
-use crate::client::{Client, NewHold, Placing};
-use crate::server::runtime::{now, sleep, spawn, timeout};
+use crate::CliError;
+use crate::local_cluster::LocalCluster;
+use crate::request::{create_trial_item, item_path};
 
 /// Each item's name, units and buyers a second. The items sell out one after the other.
 const ITEMS: [(&str, u32, u32); 4] = [

@@ -10,11 +10,11 @@ mod seats;
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_client::{Client, Step};
 use serde_json::json;
 
 use super::local_cluster::{LocalCluster, LocalSpec};
 use super::{CliError, GlobalArgs, audit, serve};
-use crate::client::{Client, Step};
 use sale::DemoSale;
 use seats::HallSale;
 

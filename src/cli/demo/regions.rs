@@ -5,21 +5,21 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::{Changed, Client, NewHold};
+use holdfast_ledger::link::round::Levelling;
+use holdfast_server::runtime::{now, sleep};
 use serde_json::{Value, json};
 
 use super::{Demo, PAY};
-use crate::cli::hold::placed;
-use crate::cli::json::JsonFields;
-use crate::cli::link::regions::LinkedRegions;
-use crate::cli::link::schedule;
-use crate::cli::link::survey::{self, LinkSurvey};
-use crate::cli::local_cluster::{HTTP_PORT_FIRST, LocalCluster, LocalSpec};
-use crate::cli::output::progress::spinner;
-use crate::cli::request::create_trial_item;
-use crate::cli::{CliError, GlobalArgs, audit, serve};
-use crate::client::{Changed, Client, NewHold};
-use crate::server::ledger::link::round::Levelling;
-use crate::server::runtime::{now, sleep};
+use crate::hold::placed;
+use crate::json::JsonFields;
+use crate::link::regions::LinkedRegions;
+use crate::link::schedule;
+use crate::link::survey::{self, LinkSurvey};
+use crate::local_cluster::{HTTP_PORT_FIRST, LocalCluster, LocalSpec};
+use crate::output::progress::spinner;
+use crate::request::create_trial_item;
+use crate::{CliError, GlobalArgs, audit, serve};
 
 const REGIONS: [&str; 2] = ["eu", "us"];
 /// The second cluster's ports are this far above the first one's.

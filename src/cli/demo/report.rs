@@ -4,9 +4,9 @@ use comfy_table::Table;
 use serde_json::Value;
 
 use super::sale::SaleReport;
-use crate::cli::audit;
-use crate::cli::output::format::{duration, failover_text, listed};
-use crate::cli::output::table;
+use crate::audit;
+use crate::output::format::{duration, failover_text, listed};
+use crate::output::table;
 
 /// Tabulates the buyers' results and the audit.
 pub(super) fn table_of(sale: &SaleReport, audited: &Value) -> Table {

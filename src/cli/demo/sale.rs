@@ -7,18 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use holdfast_client::{Changed, Hold, NewHold, Placing, Step};
+use holdfast_server::runtime::{Instant, now, sleep};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{PAY, Shop, step_of};
-use crate::cli::latency::Latencies;
-use crate::cli::local_cluster::LocalCluster;
-use crate::cli::output::format::millis;
-use crate::cli::output::progress::{bar, spinner};
-use crate::cli::request::{availability_path, create_trial_item};
-use crate::cli::{CliError, audit};
-use crate::client::{Changed, Hold, NewHold, Placing, Step};
-use crate::server::runtime::{Instant, now, sleep};
+use crate::latency::Latencies;
+use crate::local_cluster::LocalCluster;
+use crate::output::format::millis;
+use crate::output::progress::{bar, spinner};
+use crate::request::{availability_path, create_trial_item};
+use crate::{CliError, audit};
 
 /// Number of concurrent buyers.
 const CONCURRENCY: usize = 64;
@@ -260,7 +260,7 @@ mod tests {
 
     #[test]
     fn extra_buyers_are_reported_apart_from_the_requested_ones() {
-        let text = |sale| crate::cli::demo::report::table_of(sale, &json!({})).to_string();
+        let text = |sale| crate::demo::report::table_of(sale, &json!({})).to_string();
         let (plain, sale) = (outcome(3, 0), SaleReport { extra_buyers: 2, ..outcome(3, 0) });
         assert!(text(&sale).contains("10 buyers") && text(&sale).contains("2 (sent in"));
         assert!(!text(&plain).contains("extra buyers"));

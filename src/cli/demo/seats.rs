@@ -4,21 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::{Changed, HoldOrder, Selection};
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::{GIVE_BACK, PAY, Shop};
-use crate::cli::hall::{HallChart, SeatState, section_path};
-use crate::cli::hold::placed;
-use crate::cli::json::JsonFields;
-use crate::cli::local_cluster::LocalCluster;
-use crate::cli::output::progress::spinner;
-use crate::cli::output::{is_interactive, members};
-use crate::cli::request::create_trial_item;
-use crate::cli::{CliError, audit};
-use crate::client::{Changed, HoldOrder, Selection};
-use crate::server::runtime::{now, sleep};
+use crate::hall::{HallChart, SeatState, section_path};
+use crate::hold::placed;
+use crate::json::JsonFields;
+use crate::local_cluster::LocalCluster;
+use crate::output::progress::spinner;
+use crate::output::{is_interactive, members};
+use crate::request::create_trial_item;
+use crate::{CliError, audit};
 
 /// Number of concurrent buyers.
 const CONCURRENCY: usize = 16;

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use comfy_table::Table;
+use holdfast_client::Client;
+use holdfast_server::http::HistoryReport;
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -15,8 +17,6 @@ use super::output::{progress, prompt, table};
 use super::request::{fetch_as, send};
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
-use crate::client::Client;
-use crate::server::http::HistoryReport;
 
 const UNVERIFIED: &str = "\
 note: no file was verified now, so this shows only the damage that the nodes have found. Each node \

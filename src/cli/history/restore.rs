@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_server::backup::MissingVolumes;
+use holdfast_server::offline::backup::{BackupDirectory, WantedLogs};
+use holdfast_server::offline::history_repair::HistoryRepair;
 use serde_json::json;
 
-use crate::cli::backup::BackupSourceArgs;
-use crate::cli::output::format::counted;
-use crate::cli::output::progress;
-use crate::cli::{CliError, GlobalArgs};
-use crate::server::backup::MissingVolumes;
-use crate::server::offline::backup::{BackupDirectory, WantedLogs};
-use crate::server::offline::history_repair::HistoryRepair;
+use crate::backup::BackupSourceArgs;
+use crate::output::format::counted;
+use crate::output::progress;
+use crate::{CliError, GlobalArgs};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -25,7 +25,7 @@ if no base has one, or if the node has filed sales since its last checkpoint. A 
 memory as a node.
 
 Exits 4 if a volume is still missing.")]
-pub(in crate::cli) struct HistoryRestoreArgs {
+pub(crate) struct HistoryRestoreArgs {
     #[command(flatten)]
     source: BackupSourceArgs,
     /// The node's data directory (`node.data_dir`).
@@ -37,7 +37,7 @@ pub(in crate::cli) struct HistoryRestoreArgs {
 }
 
 impl HistoryRestoreArgs {
-    pub(in crate::cli) fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
+    pub(crate) fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (console, dir) = (global.console(), self.to.display());
         let store = self.source.store(console)?;
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);

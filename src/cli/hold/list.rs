@@ -2,21 +2,21 @@
 
 use clap::Args;
 use comfy_table::Table;
+use holdfast_client::api::LIST_LIMIT_MAX;
+use holdfast_client::{Client, Reservation};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::query;
-use crate::api::LIST_LIMIT_MAX;
-use crate::cli::CliError;
-use crate::cli::order::view::{as_order, as_row};
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::{Console, list_in, present, rows};
-use crate::cli::request::{PageArgs, next_cursor};
-use crate::cli::response::decode;
-use crate::client::{Client, Reservation};
+use crate::CliError;
+use crate::order::view::{as_order, as_row};
+use crate::output::advice::shell_quote;
+use crate::output::{Console, list_in, present, rows};
+use crate::request::{PageArgs, next_cursor};
+use crate::response::decode;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct HoldListArgs {
+pub(crate) struct HoldListArgs {
     /// The item's id. Without it, --buyer and --unshipped list holds of all items.
     #[arg(required_unless_present_any = ["item_named", "buyer", "unshipped"])]
     item: Option<String>,

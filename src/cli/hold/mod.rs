@@ -7,6 +7,10 @@ mod receipt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use holdfast_client::{
+    CallError, ChangeCall, Client, Hold, Placing, Problem, RawHold, Reservation, ReservationState,
+    ReturnOrder, Step, is_cart, is_exchanged, path_segment,
+};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -18,10 +22,6 @@ use super::parse::{quantity, total_units, whole_ms};
 use super::request::{KeyArg, repeatable, with_key};
 use super::response::{ResultOutline, decode};
 use super::{CliError, GlobalArgs};
-use crate::client::{
-    CallError, ChangeCall, Client, Hold, Placing, Problem, RawHold, Reservation, ReservationState,
-    ReturnOrder, Step, is_cart, is_exchanged, path_segment,
-};
 use receipt::ReceiptArgs;
 
 /// The note for a replay.

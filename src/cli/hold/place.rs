@@ -1,24 +1,24 @@
 //! `holdfast hold place`: counted units, seats, carts, waits and replacements.
 
 use clap::Args;
+use holdfast_client::{
+    Client, HoldOrder, OrderLine, PlaceCall, Reservation, ReservationState, Selection, SoldUnits,
+};
 use serde_json::{Value, json};
 
 use super::{placed, why_paid};
-use crate::cli::CliError;
-use crate::cli::json::without_nulls;
-use crate::cli::output::Console;
-use crate::cli::parse::{quantity, span_ms, whole_ms};
-use crate::cli::request::{KeyArg, with_key};
-use crate::cli::response::decode;
-use crate::client::{
-    Client, HoldOrder, OrderLine, PlaceCall, Reservation, ReservationState, Selection, SoldUnits,
-};
+use crate::CliError;
+use crate::json::without_nulls;
+use crate::output::Console;
+use crate::parse::{quantity, span_ms, whole_ms};
+use crate::request::{KeyArg, with_key};
+use crate::response::decode;
 
 /// The flags that exclude `--returns`. Beside one of them, clap would waive a `requires`.
 const NO_EXCHANGE: [&str; 3] = ["replaces", "wait", "lines"];
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct PlaceArgs {
+pub(crate) struct PlaceArgs {
     /// The item's id.
     item: String,
     /// Number of units. Default: 1, or the number of --unit flags, or the quantity of --returns.
@@ -81,10 +81,7 @@ pub(in crate::cli) struct PlaceArgs {
 }
 
 /// Parses `name=quantity` or `name=unit,unit`. Every unit's id has a dot.
-pub(in crate::cli) fn units_of<'a>(
-    text: &'a str,
-    example: &str,
-) -> Result<(&'a str, Selection), String> {
+pub(crate) fn units_of<'a>(text: &'a str, example: &str) -> Result<(&'a str, Selection), String> {
     let parts = text.rsplit_once('=').filter(|(name, _)| !name.is_empty());
     let (name, units) = parts.ok_or_else(|| format!("must look like {example}"))?;
     let selection = if units.contains('.') {
@@ -95,7 +92,7 @@ pub(in crate::cli) fn units_of<'a>(
     Ok((name, selection))
 }
 
-pub(in crate::cli) fn line(text: &str) -> Result<OrderLine, String> {
+pub(crate) fn line(text: &str) -> Result<OrderLine, String> {
     let (item, selection) = units_of(text, "parking=1 or late-show=104.12.8,104.12.9")?;
     Ok(OrderLine::new(item, selection))
 }
@@ -105,7 +102,7 @@ fn sold_units(text: &str) -> Result<SoldUnits, String> {
     Ok(sold_units_of(hold, selection))
 }
 
-pub(in crate::cli) fn sold_units_of(hold: &str, selection: Selection) -> SoldUnits {
+pub(crate) fn sold_units_of(hold: &str, selection: Selection) -> SoldUnits {
     match selection.units.is_empty() {
         true => SoldUnits::any(hold, selection.quantity),
         false => SoldUnits::named(hold, selection.units),

@@ -1,21 +1,21 @@
 //! `holdfast hold receipt` and `void`: the outcome of a placement's key.
 
 use clap::Args;
-
-use super::{CART_IS_PAID, RESTORED_IS_PAID, query, why_paid};
-use crate::api::ReceiptState;
-use crate::cli::CliError;
-use crate::cli::order::view::{as_order, print_hold};
-use crate::cli::output::{Console, cell};
-use crate::cli::response::decode;
-use crate::client::{
+use holdfast_client::api::ReceiptState;
+use holdfast_client::{
     Client, KeyReceipt, Reservation, ReservationState, is_cart, is_exchanged, is_restored_alone,
     path_segment,
 };
 
+use super::{CART_IS_PAID, RESTORED_IS_PAID, query, why_paid};
+use crate::CliError;
+use crate::order::view::{as_order, print_hold};
+use crate::output::{Console, cell};
+use crate::response::decode;
+
 /// A placement's idempotency key and its scope.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ReceiptArgs {
+pub(crate) struct ReceiptArgs {
     /// The placement's idempotency key.
     key: String,
     /// The item's id.
@@ -65,7 +65,7 @@ impl ReceiptArgs {
             .await?;
         let Some(hold) = voided else {
             console.object(&serde_json::json!({ "key": self.key, "state": "voided" }));
-            console.message(crate::api::VOIDED_MEANS);
+            console.message(holdfast_client::api::VOIDED_MEANS);
             return Ok(());
         };
         print_hold(console, &hold);

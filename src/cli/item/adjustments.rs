@@ -2,6 +2,9 @@
 //! the changes.
 
 use clap::{ArgGroup, Args};
+use holdfast_client::api::AdjustmentList;
+use holdfast_client::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
+use holdfast_client::{CallError, Client, Problem};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -9,23 +12,20 @@ use super::barcodes::note_barcode;
 use super::includes::unchanged_parts;
 use super::outline::{decode_item, find_item, parts_of};
 use super::sheet::print_note;
-use crate::api::AdjustmentList;
-use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX, UNITS_MAX};
-use crate::cli::CliError;
-use crate::cli::json::without_nulls;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::{Console, list_in, present, rows};
-use crate::cli::parse::{signed_units, total_units};
-use crate::cli::request::{KeyArg, invalid_field, item_path, next_cursor, with_key};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client, Problem};
+use crate::CliError;
+use crate::json::without_nulls;
+use crate::output::advice::shell_quote;
+use crate::output::{Console, list_in, present, rows};
+use crate::parse::{signed_units, total_units};
+use crate::request::{KeyArg, invalid_field, item_path, next_cursor, with_key};
+use crate::response::decode;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").required(true).multiple(true)
     .args(["delta", "set_total", "on_hand", "allowance"])))]
 #[command(group(ArgGroup::new("shelf").multiple(true).args(["on_hand", "shipped", "allowance"])
     .conflicts_with_all(["delta", "set_total", "region"])))]
-pub(in crate::cli) struct AdjustArgs {
+pub(crate) struct AdjustArgs {
     /// The item's id.
     item: String,
     /// Units to add, or to remove if negative.
@@ -66,7 +66,7 @@ pub(in crate::cli) struct AdjustArgs {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ShelfCountArgs {
+pub(crate) struct ShelfCountArgs {
     /// The item's id.
     item: String,
     /// The units counted on the shelf, including those that are held or sold but not shipped. A
@@ -213,7 +213,7 @@ fn with_quota_advice(problem: Problem, item: &str, has_region: bool) -> Problem 
 
 /// The page of adjustments to show.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ListAdjustments {
+pub(crate) struct ListAdjustments {
     /// The item's id.
     item: String,
     /// The most adjustments to show, 1 to 1000.

@@ -1,7 +1,7 @@
 //! Recognises a barcode that was scanned or pasted where a number of units belongs.
 
 use super::sheet::print_note;
-use crate::cli::output::Console;
+use crate::output::Console;
 
 /// The smallest barcode: an EAN-8 or UPC-E that has lost its leading zero.
 const BARCODE_MIN: u64 = 1_000_000;

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use holdfast_client::api::RegionSpec;
+use holdfast_client::{CallError, Client, ItemDefinition, ItemInfo};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -14,16 +16,14 @@ use super::includes::spelled;
 use super::outline::{ForcedPause, decode_item};
 use super::rules::RuleArgs;
 use super::{find, layout, mode};
-use crate::api::RegionSpec;
-use crate::cli::CliError;
-use crate::cli::link::regions::links_of;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::format::exact_span;
-use crate::cli::output::{Console, cell};
-use crate::cli::parse::total_units;
-use crate::cli::request::{item_path, repeatable};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client, ItemDefinition, ItemInfo};
+use crate::CliError;
+use crate::link::regions::links_of;
+use crate::output::advice::shell_quote;
+use crate::output::format::exact_span;
+use crate::output::{Console, cell};
+use crate::parse::total_units;
+use crate::request::{item_path, repeatable};
+use crate::response::decode;
 
 /// The JSON pointer of each rule in a definition, and its flag.
 const RULES: [(&str, &str); 10] = [
@@ -40,7 +40,7 @@ const RULES: [(&str, &str); 10] = [
 ];
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct CreateArgs {
+pub(crate) struct CreateArgs {
     /// The item's id.
     item: String,
     /// Total number of units.

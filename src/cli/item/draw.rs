@@ -1,19 +1,19 @@
 //! `holdfast item draw`: shows a draw, sets its value, or prints its key.
 
 use clap::Args;
+use holdfast_client::{Client, path_segment};
 use http::Method;
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
 use serde_json::json;
 
 use super::sheet::cells::excerpt;
-use crate::cli::CliError;
-use crate::cli::output::Console;
-use crate::cli::output::format::admitted_share;
-use crate::cli::output::stdout;
-use crate::cli::request::{item_path, send};
-use crate::cli::response::decode;
-use crate::client::{Client, path_segment};
+use crate::CliError;
+use crate::output::Console;
+use crate::output::format::admitted_share;
+use crate::output::stdout;
+use crate::request::{item_path, send};
+use crate::response::decode;
 
 /// The words that programs print for a missing value, in lower case.
 const PLACEHOLDERS: [&str; 13] = [
@@ -44,7 +44,7 @@ const ERROR_PHRASES: [&str; 8] = [
 ];
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct DrawArgs {
+pub(crate) struct DrawArgs {
     /// The item's id.
     item: String,
     /// Draw: set the value, exactly as the source published it. It cannot be changed afterwards.

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::api::LIST_LIMIT_MAX;
+use holdfast_client::{CallError, Client, ItemInfo, Reservation, path_segment};
 use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -12,15 +14,13 @@ use unicode_normalization::UnicodeNormalization;
 
 use super::mode;
 use super::outline::{ListedName, decode_item, parts_of, read_stock};
-use crate::api::LIST_LIMIT_MAX;
-use crate::cli::link::regions::links_of;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::format::{counted, listed};
-use crate::cli::output::{Console, escape_controls, prompt};
-use crate::cli::request::{for_each_listed, item_path, next_cursor, repeatable, send};
-use crate::cli::response::decode;
-use crate::cli::{CliError, GlobalArgs, with_wait_notice};
-use crate::client::{CallError, Client, ItemInfo, Reservation, path_segment};
+use crate::link::regions::links_of;
+use crate::output::advice::shell_quote;
+use crate::output::format::{counted, listed};
+use crate::output::{Console, escape_controls, prompt};
+use crate::request::{for_each_listed, item_path, next_cursor, repeatable, send};
+use crate::response::decode;
+use crate::{CliError, GlobalArgs, with_wait_notice};
 
 /// The most bundles and orders that a message names.
 const NAMED_MAX: usize = 10;

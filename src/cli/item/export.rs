@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
+use holdfast_client::api::{ItemState, LIST_LIMIT_MAX};
+use holdfast_client::{CallError, Client, ItemInfo, StockRow};
+use holdfast_server::whole_file::write_whole;
 use serde_json::{Map, Value};
 
 use super::outline::{buckets_of, decode_item, decode_stock};
@@ -16,19 +19,16 @@ use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets
 use super::sheet::guard::UserCell;
 use super::shelves::{self, ShelfReading};
 use super::{concurrency, find};
-use crate::api::{ItemState, LIST_LIMIT_MAX};
-use crate::cli::CliError;
-use crate::cli::output::format::counted;
-use crate::cli::output::{Console, progress};
-use crate::cli::request::{availability_path, for_each_listed};
-use crate::client::{CallError, Client, ItemInfo, StockRow};
-use crate::server::whole_file::write_whole;
+use crate::CliError;
+use crate::output::format::counted;
+use crate::output::{Console, progress};
+use crate::request::{availability_path, for_each_listed};
 
 /// The columns of a count sheet.
 const COUNT_HEADER: [&str; 4] = ["item", "on_hand", "shipped", "revision"];
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ExportArgs {
+pub(crate) struct ExportArgs {
     /// The file to write or replace, or - for stdout.
     #[arg(default_value = "-")]
     file: PathBuf,

@@ -1,13 +1,13 @@
 //! The flags for the parts of a bundle, and the warnings about them.
 
 use clap::Args;
+use holdfast_client::{BundlePart, Client};
 use serde_json::{Map, Value, json};
 
 use super::outline::{decode_item, find_item, parts_of};
-use crate::cli::output::Console;
-use crate::cli::output::format::listed;
-use crate::cli::parse::quantity;
-use crate::client::{BundlePart, Client};
+use crate::output::Console;
+use crate::output::format::listed;
+use crate::parse::quantity;
 
 #[derive(Debug, Default, Args)]
 pub(super) struct IncludesArgs {
@@ -43,7 +43,7 @@ impl IncludesArgs {
 }
 
 /// Returns the parts of an item as `--includes` takes them.
-pub(in crate::cli) fn spelled(parts: &[BundlePart]) -> Vec<String> {
+pub(crate) fn spelled(parts: &[BundlePart]) -> Vec<String> {
     parts.iter().map(|part| format!("{}={}", part.item, part.quantity)).collect()
 }
 

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use comfy_table::Table;
+use holdfast_client::Client;
+use holdfast_client::api::{BucketLevel, ItemLayout, ItemOperation, RegionStock};
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::{ItemArg, mode};
-use crate::api::{BucketLevel, ItemLayout, ItemOperation, RegionStock};
-use crate::cli::CliError;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::progress::spinner;
-use crate::cli::output::{Console, list_in, members, rows, table};
-use crate::cli::parse::quantity;
-use crate::cli::request::{fetch_as, item_path, repeatable, revision_of, with_key};
-use crate::cli::response::decode;
-use crate::client::Client;
-use crate::server::runtime::{now, sleep};
+use crate::CliError;
+use crate::output::advice::shell_quote;
+use crate::output::progress::spinner;
+use crate::output::{Console, list_in, members, rows, table};
+use crate::parse::quantity;
+use crate::request::{fetch_as, item_path, repeatable, revision_of, with_key};
+use crate::response::decode;
 
 /// The interval between polls of a change in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const BAR_WIDTH: u64 = 40;
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum LayoutVerb {
+pub(crate) enum LayoutVerb {
     /// Chart the sold, held and free units in each of an item's buckets.
     #[command(after_help = "Examples:
   holdfast item layout ticket-1
@@ -82,7 +82,7 @@ pub(in crate::cli) enum LayoutVerb {
 }
 
 /// Parses `NAME=QUOTA[:FLOOR[:BUCKETS]]`.
-pub(in crate::cli) fn region(text: &str) -> Result<(String, Value), String> {
+pub(crate) fn region(text: &str) -> Result<(String, Value), String> {
     let wrong = || "must look like eu=60, eu=60:10 or eu=60:10:2".to_owned();
     let (name, plan) =
         text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or_else(wrong)?;
@@ -111,11 +111,7 @@ pub(super) fn by_name(regions: Vec<(String, Value)>) -> Result<Map<String, Value
 }
 
 impl LayoutVerb {
-    pub(in crate::cli) async fn run(
-        self,
-        client: &Client,
-        console: Console,
-    ) -> Result<(), CliError> {
+    pub(crate) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         match self {
             LayoutVerb::Layout(ItemArg { item }) => {
                 let layout = read(client, &item).await?;

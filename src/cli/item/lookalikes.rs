@@ -5,18 +5,18 @@
 
 use std::collections::HashMap;
 
+use holdfast_client::Client;
+use holdfast_client::api::LIST_LIMIT_MAX;
 use serde_json::Value;
 use unicode_normalization::UnicodeNormalization;
 
-use crate::api::LIST_LIMIT_MAX;
-use crate::cli::CliError;
-use crate::cli::item::outline::ListedName;
-use crate::cli::item::sheet::cells::is_digits;
-use crate::cli::item::sheet::encoding::windows_1252_byte;
-use crate::cli::item::sheet::list::SheetRow;
-use crate::cli::request::for_each_listed;
-use crate::cli::response::decode;
-use crate::client::Client;
+use crate::CliError;
+use crate::item::outline::ListedName;
+use crate::item::sheet::cells::is_digits;
+use crate::item::sheet::encoding::windows_1252_byte;
+use crate::item::sheet::list::SheetRow;
+use crate::request::for_each_listed;
+use crate::response::decode;
 
 /// Cyrillic and Greek letters and some signs, and the Latin letters that they resemble in either
 /// case. The two texts have the same order.

@@ -25,6 +25,7 @@ mod stock;
 mod waiting;
 
 use clap::{Args, Subcommand};
+use holdfast_client::{Answered, Client};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -32,7 +33,6 @@ use super::output::advice::shell_quote;
 use super::request::{edit_answered, find, item_path};
 use super::tenant::TenantWithLimits;
 use super::{CliError, GlobalArgs};
-use crate::client::{Answered, Client};
 use ending::Ending;
 use rules::RuleArgs;
 

@@ -4,13 +4,13 @@
 
 use std::time::Duration;
 
+use holdfast_client::{Answered, Client};
+use holdfast_server::runtime::{now, sleep};
 use http::{Method, StatusCode};
 use serde_json::Value;
 
-use crate::cli::CliError;
-use crate::cli::request::{item_path, repeatable};
-use crate::client::{Answered, Client};
-use crate::server::runtime::{now, sleep};
+use crate::CliError;
+use crate::request::{item_path, repeatable};
 
 /// The pause before asking again whether all shards have a change.
 pub(super) const REPEAT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,23 +1,23 @@
 //! `holdfast item movements`: lists the changes of an item's stock, as a table or as CSV.
 
 use clap::Args;
+use holdfast_client::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
+use holdfast_client::{Client, Movement, MovementPage, path_segment};
 use serde_json::{Value, json};
 
 use super::sheet::cells::{Delimiter, quoted};
 use super::sheet::guard::UserCell;
-use crate::api::{LIST_LIMIT_DEFAULT, LIST_LIMIT_MAX};
-use crate::cli::CliError;
-use crate::cli::output::{Console, cell, escape_controls, list_in, lost_output, present, rows};
-use crate::cli::request::item_path;
-use crate::cli::response::decode;
-use crate::client::{Client, Movement, MovementPage, path_segment};
+use crate::CliError;
+use crate::output::{Console, cell, escape_controls, list_in, lost_output, present, rows};
+use crate::request::item_path;
+use crate::response::decode;
 
 /// The columns of the CSV. New ones go last, because spreadsheets refer to columns by position.
 const COLUMNS: &str = "at cause detail units after_shipment reason hold buyer reference replaces \
     region bucket available held sold shipped on_hand allowance short";
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct MovementsArgs {
+pub(crate) struct MovementsArgs {
     /// The item's id.
     item: String,
     /// The most movements, 1 to 1000000. Default: 100, and all with --csv.

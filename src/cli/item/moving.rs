@@ -1,17 +1,17 @@
 //! `holdfast item move`: takes free units from one item and gives them to another, in one entry.
 
 use clap::Args;
+use holdfast_client::{CallError, Client, JointAdjustment, Problem};
 use serde_json::json;
 
 use super::includes::unchanged_parts;
-use crate::cli::CliError;
-use crate::cli::output::{Console, list_in, rows};
-use crate::cli::parse::quantity;
-use crate::cli::request::{KeyArg, with_key};
-use crate::client::{CallError, Client, JointAdjustment, Problem};
+use crate::CliError;
+use crate::output::{Console, list_in, rows};
+use crate::parse::quantity;
+use crate::request::{KeyArg, with_key};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct MoveItemArgs {
+pub(crate) struct MoveItemArgs {
     /// The item that gives the units. They must be available and on its shelf.
     from: String,
     /// The item that gets them.

@@ -1,22 +1,19 @@
 //! Reads items and their stock into the client's types, also from an older or a newer node.
 
+use holdfast_client::api::{ItemState, SaleState};
+use holdfast_client::{CallError, Client, ItemInfo, StockRow};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::api::{ItemState, SaleState};
-use crate::cli::request::{availability_path, item_path};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client, ItemInfo, StockRow};
+use crate::request::{availability_path, item_path};
+use crate::response::decode;
 
-pub(in crate::cli) fn decode_item(body: &Value) -> Result<ItemInfo, CallError> {
+pub(crate) fn decode_item(body: &Value) -> Result<ItemInfo, CallError> {
     ItemInfo::read(with_known_state::<ItemState>(body))
 }
 
-pub(in crate::cli) async fn find_item(
-    client: &Client,
-    item: &str,
-) -> Result<Option<ItemInfo>, CallError> {
+pub(crate) async fn find_item(client: &Client, item: &str) -> Result<Option<ItemInfo>, CallError> {
     client.find(&item_path(item, "")).await?.as_ref().map(decode_item).transpose()
 }
 
@@ -31,7 +28,7 @@ pub(super) fn decode_stock(body: &Value) -> Result<StockRow, CallError> {
 }
 
 /// Reads the current figures. An item that does not exist has no units.
-pub(in crate::cli) async fn read_stock(client: &Client, item: &str) -> Result<StockRow, CallError> {
+pub(crate) async fn read_stock(client: &Client, item: &str) -> Result<StockRow, CallError> {
     let stock = client.find(&availability_path(item)).await?;
     stock.as_ref().map_or(Ok(StockRow::default()), decode_stock)
 }
@@ -57,8 +54,8 @@ pub(super) fn buckets_of(item: &ItemInfo) -> Option<usize> {
 
 /// An entry of any list of items.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(in crate::cli) struct ListedName {
-    pub(in crate::cli) item: String,
+pub(crate) struct ListedName {
+    pub(crate) item: String,
 }
 
 /// The causes of a pause that `item resume` cannot end.

@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::{CallError, Client, Problem};
+use holdfast_server::http::NameRule;
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde::Serialize;
 use serde_json::Value;
@@ -21,13 +24,10 @@ use super::outline::ForcedPause;
 use super::sheet::table::{TableFormat, TableRow, read_table};
 use super::sheet::{Sheet, SheetError};
 use super::{CALLS_AT_ONCE, concurrency_of};
-use crate::cli::output::format::counted;
-use crate::cli::output::{Console, advice, escape_controls, progress};
-use crate::cli::request::{item_path, repeatable};
-use crate::cli::{CliError, GlobalArgs, audit};
-use crate::client::{CallError, Client, Problem};
-use crate::server::http::NameRule;
-use crate::server::runtime::{now, sleep};
+use crate::output::format::counted;
+use crate::output::{Console, advice, escape_controls, progress};
+use crate::request::{item_path, repeatable};
+use crate::{CliError, GlobalArgs, audit};
 
 const FORMAT: TableFormat = TableFormat {
     required: &["item"],
@@ -37,7 +37,7 @@ const FORMAT: TableFormat = TableFormat {
 
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(in crate::cli) struct ResumeArgs {
+pub(crate) struct ResumeArgs {
     /// The item's id.
     item: Option<String>,
     /// A CSV file, or - for stdin, with the column `item` and optionally `tenant`: at most 128 MiB
@@ -117,14 +117,14 @@ impl ResumeArgs {
 }
 
 /// The distinct rows of a valid file, sorted by tenant.
-pub(in crate::cli) struct ResumeFile {
+pub(crate) struct ResumeFile {
     rows: Vec<ResumeRow>,
     skipped: usize,
     notes: Vec<String>,
 }
 
 impl ResumeFile {
-    pub(in crate::cli) fn read(file: &Path, global: &GlobalArgs) -> Result<ResumeFile, CliError> {
+    pub(crate) fn read(file: &Path, global: &GlobalArgs) -> Result<ResumeFile, CliError> {
         let chosen = global.tenant.as_deref();
         let Sheet { mut rows, notes, .. } =
             read_table(file, &FORMAT, global.console(), |row| ResumeRow::read(row, chosen))?;
@@ -141,12 +141,12 @@ impl ResumeFile {
     }
 
     /// Returns a hash of the chosen rows.
-    pub(in crate::cli) fn fingerprint(&self) -> u64 {
+    pub(crate) fn fingerprint(&self) -> u64 {
         xxhash_rust::xxh3::xxh3_64(&serde_json::to_vec(&self.rows).expect("all keys are strings"))
     }
 
     /// Audits every item. Fails if the units of one do not add up.
-    pub(in crate::cli) async fn audit(&self, global: &GlobalArgs) -> Result<(), CliError> {
+    pub(crate) async fn audit(&self, global: &GlobalArgs) -> Result<(), CliError> {
         let bar = progress::bar(self.rows.len() as u64, "audits");
         for rows in self.rows.chunk_by(|a, b| a.tenant == b.tenant) {
             let TenantCaller { client, permits } = &TenantCaller::connect(global, &rows[0]).await?;
@@ -158,7 +158,7 @@ impl ResumeFile {
         Ok(())
     }
 
-    pub(in crate::cli) async fn resume(self, global: &GlobalArgs) -> Result<(), CliError> {
+    pub(crate) async fn resume(self, global: &GlobalArgs) -> Result<(), CliError> {
         let (ResumeFile { rows, skipped, notes }, console) = (self, global.console());
         let (remaining, rows) = (rows.len(), Vec::from_iter(&rows));
         let mut report = ResumeReport { remaining, skipped, notes, ..ResumeReport::default() };

@@ -1,21 +1,21 @@
 //! The flags for an item's rules, shared by `item create` and `item set`.
 
 use clap::Args;
+use holdfast_client::Client;
+use holdfast_client::api::{HoldRules, Timestamp};
+use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
 use serde_json::{Map, Value, json};
 
 use super::includes::IncludesArgs;
 use super::waiting::WaitingArgs;
-use crate::api::{HoldRules, Timestamp};
-use crate::cli::output::Console;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::format::span;
-use crate::cli::parse::{any_span_ms, pair, quantity, whole_ms};
-use crate::client::Client;
-use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
+use crate::output::Console;
+use crate::output::advice::shell_quote;
+use crate::output::format::span;
+use crate::parse::{any_span_ms, pair, quantity, whole_ms};
 
 /// The rules of an item.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct RuleArgs {
+pub(crate) struct RuleArgs {
     /// Default lifetime of a single hold, in ms. Orders take theirs from `order rules`.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]
     ttl_ms: Option<u64>,
@@ -73,7 +73,7 @@ fn timestamp(text: &str) -> Result<Timestamp, String> {
     Timestamp::read(text).map_err(str::to_owned)
 }
 
-pub(in crate::cli) fn retention_ms(text: &str) -> Result<u64, String> {
+pub(crate) fn retention_ms(text: &str) -> Result<u64, String> {
     let ms = if text == "0" { Some(0) } else { any_span_ms(text) };
     let rule = "must be 0, or a time with its unit, like 400d, up to 3660d";
     ms.filter(|ms| *ms <= SOLD_RETENTION_MS_MAX).ok_or_else(|| rule.to_owned())
@@ -81,7 +81,7 @@ pub(in crate::cli) fn retention_ms(text: &str) -> Result<u64, String> {
 
 /// Returns the `given` rules, completed by the `old` ones. An old lifetime is shortened so that it
 /// fits under a new limit.
-pub(in crate::cli) fn completed(given: &HoldRules, old: &HoldRules) -> HoldRules {
+pub(crate) fn completed(given: &HoldRules, old: &HoldRules) -> HoldRules {
     let capped = |ms: Option<u64>, limit: Option<u64>| ms.map(|ms| ms.min(limit.unwrap_or(ms)));
     let max_ttl_ms = given.max_ttl_ms.or(capped(old.max_ttl_ms, given.max_lifetime_ms));
     HoldRules {

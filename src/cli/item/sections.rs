@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use holdfast_client::api::{Problem, ProblemKind};
+use holdfast_client::{CallError, Client, Section};
+use holdfast_server::http::HallDraft;
 use http::Method;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -13,23 +16,20 @@ use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
 use super::lookalikes::skeleton;
-use crate::api::{Problem, ProblemKind};
-use crate::cli::CliError;
-use crate::cli::hall::{ChartRow, section_path};
-use crate::cli::json::read_input;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::format::counted;
-use crate::cli::output::{Console, escape_controls, progress, rows};
-use crate::cli::request::{edit, item_path, send};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client, Section};
-use crate::server::http::HallDraft;
+use crate::CliError;
+use crate::hall::{ChartRow, section_path};
+use crate::json::read_input;
+use crate::output::advice::shell_quote;
+use crate::output::format::counted;
+use crate::output::{Console, escape_controls, progress, rows};
+use crate::request::{edit, item_path, send};
+use crate::response::decode;
 
 /// Checking stops after the section that reaches this many errors.
 const ERRORS_MAX: usize = 100;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct SectionsArgs {
+pub(crate) struct SectionsArgs {
     /// The item's id.
     item: String,
     /// A JSON file of at most 16 MiB with the sections to add or change, or `-` for stdin.

@@ -3,16 +3,16 @@
 use std::collections::HashMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::{Client, path_segment};
+use holdfast_server::http::NAMED_ITEMS_MAX;
 use serde_json::Value;
 
 use super::concurrency;
 use super::outline::decode_stock;
-use crate::cli::CliError;
-use crate::cli::output::progress;
-use crate::cli::request::availability_path;
-use crate::cli::response::decode;
-use crate::client::{Client, path_segment};
-use crate::server::http::NAMED_ITEMS_MAX;
+use crate::CliError;
+use crate::output::progress;
+use crate::request::availability_path;
+use crate::response::decode;
 
 /// A query takes no further name beyond this many bytes. Proxies commonly allow 8 KiB.
 const QUERY_BYTES_MAX: usize = 6 << 10;

@@ -1,15 +1,15 @@
 //! `holdfast item get` and `list`: definitions, with the shelf of tracked items.
 
+use holdfast_client::{CallError, Client, ItemInfo};
 use serde_json::{Value, json};
 
 use super::includes::spelled;
 use super::outline::{ListedName, decode_item};
-use crate::cli::CliError;
-use crate::cli::output::format::exact_span;
-use crate::cli::output::{Console, list_in, present, rows};
-use crate::cli::request::{item_path, next_cursor};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client, ItemInfo};
+use crate::CliError;
+use crate::output::format::exact_span;
+use crate::output::{Console, list_in, present, rows};
+use crate::request::{item_path, next_cursor};
+use crate::response::decode;
 
 /// Reads one item.
 pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError> {

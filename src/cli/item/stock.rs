@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use holdfast_client::api::LIST_LIMIT_MAX;
+use holdfast_client::{Client, path_segment};
 use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
 use super::outline::ListedName;
-use crate::api::LIST_LIMIT_MAX;
-use crate::cli::CliError;
-use crate::cli::output::{Console, present, rows};
-use crate::cli::request::for_each_listed;
-use crate::cli::response::decode;
-use crate::client::{Client, path_segment};
+use crate::CliError;
+use crate::output::{Console, present, rows};
+use crate::request::for_each_listed;
+use crate::response::decode;
 
 /// The names in one request. So many of the longest fit the 8 KiB that proxies allow a URL.
 const NAMES_AT_ONCE: usize = 20;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct StockArgs {
+pub(crate) struct StockArgs {
     /// The items' ids.
     #[arg(value_name = "ITEM", required_unless_present = "prefix")]
     items: Vec<String>,

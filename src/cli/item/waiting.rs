@@ -3,7 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use crate::cli::parse::whole_ms;
+use crate::parse::whole_ms;
 
 #[derive(Debug, Default, Args)]
 pub(super) struct WaitingArgs {

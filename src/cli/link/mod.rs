@@ -13,13 +13,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
+use holdfast_client::Client;
+use holdfast_ledger::link::round::Levelling;
 
 use self::regions::LinkedRegions;
 use self::survey::LinkSurvey;
 use super::parse::total_units;
 use super::{CliError, GlobalArgs, members, serve};
-use crate::client::Client;
-use crate::server::ledger::link::round::Levelling;
 
 /// The most items of one command. Each costs every region five reads a second.
 const LINKED_ITEMS_MAX: usize = 1_000;

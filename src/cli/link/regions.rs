@@ -6,22 +6,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_client::{CallError, Client};
+use holdfast_ledger::link::round::{LinkCall, LinkPurpose};
+use holdfast_ledger::link::{ItemLinks, LINKS_MAX, LinkCounter};
+use holdfast_server::clock::WallClock;
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::survey::failure_in;
-use crate::cli::credentials::CredentialArgs;
-use crate::cli::item::outline::decode_item;
-use crate::cli::json::read_input;
-use crate::cli::output::format::listed;
-use crate::cli::output::{Console, escape_controls};
-use crate::cli::request::item_path;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{CallError, Client};
-use crate::server::clock::WallClock;
-use crate::server::ledger::link::round::{LinkCall, LinkPurpose};
-use crate::server::ledger::link::{ItemLinks, LINKS_MAX, LinkCounter};
+use crate::credentials::CredentialArgs;
+use crate::item::outline::decode_item;
+use crate::json::read_input;
+use crate::output::format::listed;
+use crate::output::{Console, escape_controls};
+use crate::request::item_path;
+use crate::{CliError, GlobalArgs};
 
 /// How long a call retries a region whose ports are all closed.
 const CLOSED_PORTS_PATIENCE: Duration = Duration::from_millis(300);
@@ -42,7 +42,7 @@ enum RegionUrls {
     List(Vec<String>),
 }
 
-pub(in crate::cli) struct LinkedRegions(Vec<LinkedRegion>);
+pub(crate) struct LinkedRegions(Vec<LinkedRegion>);
 
 #[derive(Clone)]
 struct LinkedRegion {
@@ -70,7 +70,7 @@ enum FirstLink {
 
 impl LinkedRegions {
     /// Takes the name and the client of each region.
-    pub(in crate::cli) fn new(regions: Vec<(String, Client)>) -> LinkedRegions {
+    pub(crate) fn new(regions: Vec<(String, Client)>) -> LinkedRegions {
         let region = |(name, client)| LinkedRegion {
             name,
             client,
@@ -131,7 +131,7 @@ impl LinkedRegions {
         &self.0[region].name
     }
 
-    pub(in crate::cli) fn client(&self, region: usize) -> &Client {
+    pub(crate) fn client(&self, region: usize) -> &Client {
         &self.0[region].client
     }
 
@@ -251,10 +251,7 @@ impl LinkedRegions {
 }
 
 /// Returns an item's links in one cluster, if it has any.
-pub(in crate::cli) async fn links_of(
-    client: &Client,
-    item: &str,
-) -> Result<Option<ItemLinks>, CallError> {
+pub(crate) async fn links_of(client: &Client, item: &str) -> Result<Option<ItemLinks>, CallError> {
     match client.get(&item_path(item, "/links")).await {
         Ok(answer) => Ok(Some(parse(answer.body)?).filter(|own| !own.links.is_empty())),
         // The item cannot be linked, or the cluster is too old for links.

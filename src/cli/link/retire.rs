@@ -6,28 +6,28 @@
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
+use holdfast_client::CallError;
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::link::LinkState;
+use holdfast_server::clock::WallClock;
 use serde_json::{Value, json};
 
 use super::regions::LinkedRegions;
 use super::run::{ROUNDS_MAX, RoundReport};
 use super::survey::{self, LinkSurvey, failure_in};
 use super::{CONCURRENCY, LinkTarget};
-use crate::api::Timestamp;
-use crate::cli::item::definition_of;
-use crate::cli::item::outline::decode_item;
-use crate::cli::output::escape_controls;
-use crate::cli::output::format::counted;
-use crate::cli::request::{edit, item_path, repeatable};
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::CallError;
-use crate::server::clock::WallClock;
-use crate::server::ledger::link::LinkState;
+use crate::item::definition_of;
+use crate::item::outline::decode_item;
+use crate::output::escape_controls;
+use crate::output::format::counted;
+use crate::request::{edit, item_path, repeatable};
+use crate::{CliError, GlobalArgs};
 
 /// The sale ends this long ago, in ms, in case this machine's clock is ahead of the cluster's.
 const CLOCK_MARGIN_MS: u64 = 60_000;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct RetireArgs {
+pub(crate) struct RetireArgs {
     #[command(flatten)]
     target: LinkTarget,
     /// The region that stops selling.

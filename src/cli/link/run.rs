@@ -1,12 +1,13 @@
 //! The calls of one round, and `holdfast link run --once`.
 
+use holdfast_client::CallError;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::link::ItemLinks;
+use holdfast_ledger::link::round::{Levelling, LinkCall, LinkRound};
+use holdfast_server::http::OTHER_STOCK;
+
 use super::regions::LinkedRegions;
 use super::survey::LinkSurvey;
-use crate::api::ProblemKind;
-use crate::client::CallError;
-use crate::server::http::OTHER_STOCK;
-use crate::server::ledger::link::ItemLinks;
-use crate::server::ledger::link::round::{Levelling, LinkCall, LinkRound};
 
 /// The most rounds of a command that ends, while buyers take the units that it wants to send.
 pub(super) const ROUNDS_MAX: usize = 3;

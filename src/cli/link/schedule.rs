@@ -16,6 +16,12 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use holdfast_client::CallError;
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::link::ItemLinks;
+use holdfast_ledger::link::round::{Levelling, LinkCall, LinkPurpose};
+use holdfast_server::clock::WallClock;
+use holdfast_server::runtime::{Instant, now, sleep, sleep_until};
 use serde_json::json;
 use tokio::sync::Semaphore;
 
@@ -23,15 +29,9 @@ use super::CONCURRENCY;
 use super::regions::LinkedRegions;
 use super::run::RoundReport;
 use super::survey::{LinkSurvey, failure_in};
-use crate::api::Timestamp;
-use crate::cli::CliError;
-use crate::cli::output::format::counted;
-use crate::cli::output::{Console, escape_controls};
-use crate::client::CallError;
-use crate::server::clock::WallClock;
-use crate::server::ledger::link::ItemLinks;
-use crate::server::ledger::link::round::{Levelling, LinkCall, LinkPurpose};
-use crate::server::runtime::{Instant, now, sleep, sleep_until};
+use crate::CliError;
+use crate::output::format::counted;
+use crate::output::{Console, escape_controls};
 
 /// The pause between two rounds of an item, and the longest that a request delays the next round.
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -60,7 +60,7 @@ pub(super) async fn checked(
 
 /// Runs rounds until the future is dropped. Prints each transfer and each change of a region's
 /// health on `console`.
-pub(in crate::cli) async fn for_ever(
+pub(crate) async fn for_ever(
     regions: &LinkedRegions,
     items: &[String],
     levelling: Levelling,

@@ -1,21 +1,21 @@
 //! `holdfast link status`: one item's stock in every region, the units in transit, and the debts.
 
+use holdfast_client::CallError;
+use holdfast_ledger::link::{ItemLinks, LinkState};
 use serde_json::{Value, json};
 
 use super::regions::LinkedRegions;
 use super::run::RoundReport;
-use crate::cli::CliError;
-use crate::cli::json::without_nulls;
-use crate::cli::output::format::{bar, counted};
-use crate::cli::output::{Console, advice, cell, escape_controls, list_in, table, width};
-use crate::client::CallError;
-use crate::server::ledger::link::{ItemLinks, LinkState};
+use crate::CliError;
+use crate::json::without_nulls;
+use crate::output::format::{bar, counted};
+use crate::output::{Console, advice, cell, escape_controls, list_in, table, width};
 
 const FIGURES: [&str; 6] = ["free", "held", "sold", "total", "in_transit", "debt"];
 /// The width of the bar that shows a region's share of the free units.
 const BAR_COLUMNS: usize = 16;
 
-pub(in crate::cli) struct LinkSurvey<'a> {
+pub(crate) struct LinkSurvey<'a> {
     regions: &'a LinkedRegions,
     item: &'a str,
     answers: Vec<Result<ItemLinks, CallError>>,
@@ -26,7 +26,7 @@ pub(in crate::cli) struct LinkSurvey<'a> {
 }
 
 impl<'a> LinkSurvey<'a> {
-    pub(in crate::cli) async fn read(regions: &'a LinkedRegions, item: &'a str) -> LinkSurvey<'a> {
+    pub(crate) async fn read(regions: &'a LinkedRegions, item: &'a str) -> LinkSurvey<'a> {
         let mut answers = regions.read(item).await;
         let earlier: Vec<_> = answers.iter().flatten().cloned().collect();
         if earlier.iter().any(|own| earlier.iter().any(|peer| own.owed_to(peer) > 0)) {
@@ -178,7 +178,7 @@ impl<'a> LinkSurvey<'a> {
     }
 
     /// Returns each region's figures, and their sums over the regions that have answered.
-    pub(in crate::cli) fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let region = |(at, answer): (usize, &Result<ItemLinks, CallError>)| {
             let mut row = match answer {
                 Ok(own) => {
@@ -208,7 +208,7 @@ impl<'a> LinkSurvey<'a> {
 }
 
 /// Draws the JSON of a survey.
-pub(in crate::cli) fn draw(survey: &Value) -> String {
+pub(crate) fn draw(survey: &Value) -> String {
     let item = cell(&survey["item"]);
     let mut table = table(&[&[&item, "state"], &FIGURES[..], &["share of free"]].concat());
     for row in list_in(&survey["regions"]) {

@@ -3,21 +3,21 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_client::CallError;
+use holdfast_ledger::link::round::{LinkCall, LinkPurpose};
+use holdfast_ledger::link::{ItemLinks, LinkCounter, LinkState};
 
 use super::LOW_DEFAULT;
 use super::regions::LinkedRegions;
 use super::run::RoundReport;
 use super::survey::{self, LinkSurvey, failure_in};
-use crate::cli::output::Console;
-use crate::cli::output::format::counted;
-use crate::cli::parse::quantity;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::CallError;
-use crate::server::ledger::link::round::{LinkCall, LinkPurpose};
-use crate::server::ledger::link::{ItemLinks, LinkCounter, LinkState};
+use crate::output::Console;
+use crate::output::format::counted;
+use crate::parse::quantity;
+use crate::{CliError, GlobalArgs};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct MoveArgs {
+pub(crate) struct MoveArgs {
     /// The TOML file of the regions.
     #[arg(value_name = "FILE")]
     regions: PathBuf,

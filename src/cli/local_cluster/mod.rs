@@ -12,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use holdfast_server::runtime::{now, sleep};
+use holdfast_server::whole_file::write_whole;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +22,6 @@ use super::json::read_file;
 use super::output::Console;
 use super::output::progress::spinner;
 use super::{CliError, GlobalArgs, cluster};
-use crate::server::runtime::{now, sleep};
-use crate::server::whole_file::write_whole;
 use process::{NodeProcess, free_addresses, read_log};
 
 /// The default HTTP port of node 1. Further nodes count up.
@@ -370,7 +370,7 @@ mod tests {
         let ports = NodePorts { http: at(7301), peer: at(7302) };
         let text = node_config(&ports, Path::new("/d/\"quoted\" dir"), 2);
         let config =
-            crate::server::config::NodeConfig::from_parts(Some(&text), [], []).expect("valid");
+            holdfast_server::config::NodeConfig::from_parts(Some(&text), [], []).expect("valid");
         assert_eq!(config.http.listen, ports.http);
         assert_eq!(config.peer.listen, ports.peer);
         assert_eq!(config.cluster.shards, 2);

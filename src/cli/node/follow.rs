@@ -6,16 +6,16 @@
 use std::time::Duration;
 
 use comfy_table::Table;
+use holdfast_client::api::{NodeOperation, OperationStep};
+use holdfast_client::{CallError, Client, WAS_REMOVED};
+use holdfast_server::runtime::{now, sleep};
 use serde_json::{Value, json};
 
-use crate::api::{NodeOperation, OperationStep};
-use crate::cli::output::progress::spinner;
-use crate::cli::output::{Console, is_interactive, members, table};
-use crate::cli::response::decode;
-use crate::cli::status::view::NodeView;
-use crate::cli::{CliError, GlobalArgs, members};
-use crate::client::{CallError, Client, WAS_REMOVED};
-use crate::server::runtime::{now, sleep};
+use crate::output::progress::spinner;
+use crate::output::{Console, is_interactive, members, table};
+use crate::response::decode;
+use crate::status::view::NodeView;
+use crate::{CliError, GlobalArgs, members};
 
 /// The interval between polls of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -199,15 +199,16 @@ fn steps_table(response: &NodeOperation, steps: &[OperationStep]) -> Table {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::NodeId;
+
     use super::*;
-    use crate::cli::response::contract::completed;
-    use crate::server::ledger::NodeId;
+    use crate::response::contract::completed;
 
     #[test]
     fn removed_node_confirms_only_its_own_removal() {
         let why = format!(
             "this node takes no part: {}",
-            crate::server::membership::removal_message(NodeId(3))
+            holdfast_server::membership::removal_message(NodeId(3))
         );
         let says = |last: Value| confirms_removal(&why, &completed::<NodeOperation>(&last));
         assert!(says(json!({"kind": "remove", "node": 3})));

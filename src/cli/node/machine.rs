@@ -3,14 +3,14 @@
 //! The command carries the messages of `serve --join` in both directions. The node therefore never
 //! dials a URL from a request, and need not trust the certificates of the cluster's API.
 
+use holdfast_client::Client;
+use holdfast_client::api::JoinInvitation;
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::JoinInvitation;
-use crate::cli::request::send;
-use crate::cli::status::view::NodeView;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::Client;
+use crate::request::send;
+use crate::status::view::NodeView;
+use crate::{CliError, GlobalArgs};
 
 /// A running node that belongs to no cluster.
 pub(super) struct EmptyMachine {

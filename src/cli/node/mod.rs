@@ -10,6 +10,9 @@ mod machine;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use holdfast_client::api::{NodeChange, NodeList, NodeOperation, NodePlan};
+use holdfast_client::{CallError, Client, Problem};
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -20,9 +23,6 @@ use super::request::send;
 use super::response::decode;
 use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
-use crate::api::{NodeChange, NodeList, NodeOperation, NodePlan};
-use crate::client::{CallError, Client, Problem};
-use crate::server::runtime::{now, sleep};
 use follow::OperationWatcher;
 use machine::EmptyMachine;
 

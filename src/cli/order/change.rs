@@ -3,22 +3,22 @@
 //! The body depends only on the flags, so a repeat sends the same one.
 
 use clap::Args;
+use holdfast_client::{Client, LineReturn, OrderChange, OrderLine, PurchaseLine, Reservation};
+use holdfast_ledger::HoldId;
 use serde_json::json;
 
 use super::KeyedOrderArgs;
 use super::lookup::OrderStage;
 use super::place::choice;
 use super::view::print_hold;
-use crate::cli::CliError;
-use crate::cli::hold::ALREADY_DONE;
-use crate::cli::hold::place::{line, units_of};
-use crate::cli::output::Console;
-use crate::cli::request::with_key;
-use crate::client::{Client, LineReturn, OrderChange, OrderLine, PurchaseLine, Reservation};
-use crate::server::ledger::HoldId;
+use crate::CliError;
+use crate::hold::ALREADY_DONE;
+use crate::hold::place::{line, units_of};
+use crate::output::Console;
+use crate::request::with_key;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ChangeOrderArgs {
+pub(crate) struct ChangeOrderArgs {
     /// Units to take back, by item or by the line's id, like mug=1 or concert=104.12.8
     /// (repeatable). Append :after-shipment or :no-restock for that flag on this return alone.
     #[arg(long = "return", value_name = "ITEM=UNITS", value_parser = returned,

@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use comfy_table::Table;
+use holdfast_client::{Client, Purchase, Reservation, ReservationState};
+use holdfast_ledger::HoldId;
 
 use super::view::{line_table, order_table};
-use crate::cli::CliError;
-use crate::cli::output::width;
-use crate::client::{Client, Purchase, Reservation, ReservationState};
-use crate::server::ledger::HoldId;
+use crate::CliError;
+use crate::output::width;
 
 /// The most orders with one number that are read.
 const ORDERS_MAX: usize = 1_000;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct OrderArg {
+pub(crate) struct OrderArg {
     /// The order's id, or its number: the --reference of its placement or of its confirm.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     order: String,

@@ -8,12 +8,12 @@ mod ship;
 pub(super) mod view;
 
 use clap::{Args, Subcommand};
+use holdfast_client::{ReturnOrder, Step, path_segment};
 
 use super::hold::HoldArgs;
 use super::parse::whole_ms;
 use super::request::{KeyArg, PageArgs};
 use super::{CliError, GlobalArgs};
-use crate::client::{ReturnOrder, Step, path_segment};
 use lookup::{OrderArg, OrderStage};
 
 #[derive(Debug, Subcommand)]

@@ -1,21 +1,21 @@
 //! `holdfast order place`, `edit` and `exchange`: the three ways to a new order.
 
 use clap::Args;
+use holdfast_client::{
+    Client, OrderLine, PlaceCall, Problem, Purchase, PurchaseLine, Reservation, ReservationState,
+};
 use serde_json::Value;
 use unicode_normalization::UnicodeNormalization;
 
 use super::lookup::{OrderArg, OrderStage, earlier_choice, with_lines};
 use super::view::print_hold;
-use crate::cli::CliError;
-use crate::cli::hold::place::{line, sold_units_of, units_of};
-use crate::cli::hold::{placed, why_paid};
-use crate::cli::item::outline::find_item;
-use crate::cli::output::Console;
-use crate::cli::parse::whole_ms;
-use crate::cli::request::{KeyArg, with_key};
-use crate::client::{
-    Client, OrderLine, PlaceCall, Problem, Purchase, PurchaseLine, Reservation, ReservationState,
-};
+use crate::CliError;
+use crate::hold::place::{line, sold_units_of, units_of};
+use crate::hold::{placed, why_paid};
+use crate::item::outline::find_item;
+use crate::output::Console;
+use crate::parse::whole_ms;
+use crate::request::{KeyArg, with_key};
 
 /// The flags of every new order.
 #[derive(Debug, Args)]
@@ -36,7 +36,7 @@ struct NewOrderArgs {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct PlaceOrderArgs {
+pub(crate) struct PlaceOrderArgs {
     /// The buyer's id.
     #[arg(long)]
     buyer: String,
@@ -51,7 +51,7 @@ pub(in crate::cli) struct PlaceOrderArgs {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct EditOrderArgs {
+pub(crate) struct EditOrderArgs {
     #[command(flatten)]
     old: OrderArg,
     #[command(flatten)]
@@ -62,7 +62,7 @@ pub(in crate::cli) struct EditOrderArgs {
 }
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ExchangeArgs {
+pub(crate) struct ExchangeArgs {
     #[command(flatten)]
     old: OrderArg,
     /// The units that come back, like shirt/M=1 or concert=104.12.8. ORDER may also be the id of

@@ -1,19 +1,19 @@
 //! `holdfast order rules`: shows and changes the rules of a tenant's order book.
 
 use clap::Args;
+use holdfast_client::api::HoldRules;
+use holdfast_client::{Client, OrderRules};
+use holdfast_ledger::order::PAYMENT_MS_MAX;
 use serde_json::json;
 
-use crate::api::HoldRules;
-use crate::cli::CliError;
-use crate::cli::item::rules::{completed, retention_ms};
-use crate::cli::output::Console;
-use crate::cli::parse::whole_ms;
-use crate::cli::request::repeatable;
-use crate::client::{Client, OrderRules};
-use crate::server::ledger::order::PAYMENT_MS_MAX;
+use crate::CliError;
+use crate::item::rules::{completed, retention_ms};
+use crate::output::Console;
+use crate::parse::whole_ms;
+use crate::request::repeatable;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct OrderRuleArgs {
+pub(crate) struct OrderRuleArgs {
     /// Default lifetime of an order, in ms. Of an item's rules for holds, only its
     /// max_lifetime_ms binds an order.
     #[arg(long, value_name = "MS", value_parser = whole_ms)]

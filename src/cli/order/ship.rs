@@ -1,19 +1,19 @@
 //! `holdfast order list --unshipped` and `ship`: the pick list, and the report of a parcel.
 
 use clap::Args;
+use holdfast_client::{ChangeCall, Client, PAGE_ORDERS_MAX, Reservation, ReservationState};
 use serde_json::{Value, json};
 
 use super::lookup::{OrderArg, OrderStage, is_emptied};
 use super::view::{line_row, note_unshipped, print_with_exchanges};
-use crate::cli::CliError;
-use crate::cli::hold::{ALREADY_DONE, send_change};
-use crate::cli::output::{Console, present, rows};
-use crate::cli::request::{PageArgs, next_cursor, repeatable};
-use crate::cli::response::decode;
-use crate::client::{ChangeCall, Client, PAGE_ORDERS_MAX, Reservation, ReservationState};
+use crate::CliError;
+use crate::hold::{ALREADY_DONE, send_change};
+use crate::output::{Console, present, rows};
+use crate::request::{PageArgs, next_cursor, repeatable};
+use crate::response::decode;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ShipOrderArgs {
+pub(crate) struct ShipOrderArgs {
     #[command(flatten)]
     named: OrderArg,
     /// Ship only the first N lines of one order: its line_count when you packed it. An order that

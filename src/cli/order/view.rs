@@ -2,28 +2,28 @@
 //! them.
 
 use comfy_table::Table;
+use holdfast_client::{Reservation, ReservationState};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::cli::json::without_nulls;
-use crate::cli::output::format::{counted, listed};
-use crate::cli::output::{Console, members, present, rows};
-use crate::client::{Reservation, ReservationState};
+use crate::json::without_nulls;
+use crate::output::format::{counted, listed};
+use crate::output::{Console, members, present, rows};
 
 /// Stands in the place of an order's item.
-pub(in crate::cli) const ORDER_LABEL: &str = "(order)";
+pub(crate) const ORDER_LABEL: &str = "(order)";
 /// The members of a hold or an event that count the order itself.
 const OWN_FIGURES: [&str; 6] = ["quantity", "sold", "shipped", "came_back", "returned", "parcel"];
 /// The most lines that a list names for one order.
 const NAMED_LINES_MAX: usize = 3;
 
 /// Returns a hold if it is an order.
-pub(in crate::cli) fn as_order(hold: &Value) -> Option<Reservation> {
+pub(crate) fn as_order(hold: &Value) -> Option<Reservation> {
     Reservation::deserialize(hold).ok().filter(|hold| hold.order)
 }
 
 /// Returns a hold as a row among others.
-pub(in crate::cli) fn as_row(hold: &Value) -> Value {
+pub(crate) fn as_row(hold: &Value) -> Value {
     let mut row = hold.clone();
     if let Some(members) = row.as_object_mut().filter(|_| as_order(hold).is_some()) {
         members.retain(|name, _| !OWN_FIGURES.contains(&name.as_str()));
@@ -33,7 +33,7 @@ pub(in crate::cli) fn as_row(hold: &Value) -> Value {
 }
 
 /// Prints any hold as the node sent it. Without `--json`, an order has a table of its lines.
-pub(in crate::cli) fn print_hold(console: Console, hold: &Value) {
+pub(crate) fn print_hold(console: Console, hold: &Value) {
     let Some(order) = as_order(hold).filter(|_| !console.is_json()) else {
         return console.object(hold);
     };
@@ -61,7 +61,7 @@ pub(super) fn print_with_exchanges(console: Console, mut orders: Vec<Value>) {
 }
 
 /// Says so if an order's shipment has left units behind.
-pub(in crate::cli) fn note_unshipped(console: Console, order: &Reservation) {
+pub(crate) fn note_unshipped(console: Console, order: &Reservation) {
     if order.lines_not_shipped {
         console.message(&format!(
             "note: later lines or an exchange of {} have not shipped. `holdfast order list \

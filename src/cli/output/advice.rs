@@ -1,13 +1,13 @@
 //! Rewrites refusals to name verbs and flags where the API names paths and headers.
 
+use holdfast_client::{Problem, is_exchanged};
 use serde_json::Value;
 
-use crate::cli::order::view::as_order;
-use crate::cli::request::invalid_field;
-use crate::client::{Problem, is_exchanged};
+use crate::order::view::as_order;
+use crate::request::invalid_field;
 
 /// Describes a refusal and its remedy.
-pub(in crate::cli) fn describe(problem: &Problem) -> String {
+pub(crate) fn describe(problem: &Problem) -> String {
     let message = order_detail(problem).or_else(|| cli_detail(problem));
     let message = message.unwrap_or_else(|| problem.detail.clone());
     let message = message.trim_end();
@@ -15,7 +15,7 @@ pub(in crate::cli) fn describe(problem: &Problem) -> String {
 }
 
 /// Quotes a name for a command line that the user may paste into a shell.
-pub(in crate::cli) fn shell_quote(name: &str) -> String {
+pub(crate) fn shell_quote(name: &str) -> String {
     if name.chars().all(|c| c.is_alphanumeric() || "-_.,:/@+%".contains(c)) {
         return name.to_owned();
     }

@@ -15,7 +15,7 @@ use clap::{ArgMatches, Command, CommandFactory};
 use parking_lot::Mutex;
 
 use super::advice::shell_quote;
-use crate::cli::CommandLine;
+use crate::CommandLine;
 
 const PROGRAM: &str = "holdfast ";
 const ENDS: [&str; 9] = ["`", "\n", ";", ")", " (", ", ", ". ", ".\n", "  "];
@@ -29,7 +29,7 @@ static GRAMMAR: LazyLock<Command> = LazyLock::new(CommandLine::command);
 static FLAGS: Mutex<Vec<(&str, String)>> = Mutex::new(Vec::new());
 
 /// Remembers the flags of this command line that say how to reach the cluster.
-pub(in crate::cli) fn remember(matches: &ArgMatches) {
+pub(crate) fn remember(matches: &ArgMatches) {
     let is_connected = matches.subcommand_name().is_some_and(|verb| !UNCONNECTED.contains(&verb));
     let typed = |(id, flag)| {
         matches.value_source(id).filter(|it| is_connected && *it == ValueSource::CommandLine)?;
@@ -45,14 +45,14 @@ pub(in crate::cli) fn remember(matches: &ArgMatches) {
 }
 
 /// Directs all further advice to `url`, because the nodes of `--url` could not carry it out.
-pub(in crate::cli) fn direct_to(url: String) {
+pub(crate) fn direct_to(url: String) {
     let mut flags = FLAGS.lock();
     flags.retain(|(flag, _)| *flag != "--url");
     flags.insert(0, ("--url", url));
 }
 
 /// Adds the remembered flags to each command in a text that lacks them.
-pub(in crate::cli) fn complete(text: &str) -> String {
+pub(crate) fn complete(text: &str) -> String {
     with_flags(text, &FLAGS.lock())
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{commands, width};
 
 /// Draws a fraction in `width` columns: `████░░░░` is one half.
-pub(in crate::cli) fn bar(part: u64, whole: u64, width: usize) -> String {
+pub(crate) fn bar(part: u64, whole: u64, width: usize) -> String {
     let (part, whole) = (u128::from(part.min(whole)), u128::from(whole.max(1)));
     let filled = (part * width as u128).div_ceil(whole);
     let filled = usize::try_from(filled).unwrap_or(width).min(width);
@@ -13,7 +13,7 @@ pub(in crate::cli) fn bar(part: u64, whole: u64, width: usize) -> String {
 }
 
 /// Formats a byte count with a binary unit.
-pub(in crate::cli) fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     const UNITS: [(&str, u32); 4] = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match UNITS.into_iter().find(|(_, shift)| bytes >> shift > 0) {
         Some((unit, shift)) => {
@@ -25,7 +25,7 @@ pub(in crate::cli) fn size(bytes: u64) -> String {
 }
 
 /// Formats an age coarsely, from milliseconds to days.
-pub(in crate::cli) fn span(ms: u64) -> String {
+pub(crate) fn span(ms: u64) -> String {
     match ms {
         0..1_000 => format!("{ms} ms"),
         1_000..60_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
@@ -36,7 +36,7 @@ pub(in crate::cli) fn span(ms: u64) -> String {
 }
 
 /// Formats an alert or a finding in three lines: the problem, its consequence and the remedy.
-pub(in crate::cli) fn alert_text(mark: &str, what: &str, why: &str, act: &str) -> String {
+pub(crate) fn alert_text(mark: &str, what: &str, why: &str, act: &str) -> String {
     let (terminal, act) = (width::of_terminal(), commands::complete(act));
     let head = width::wrap(&format!("{mark} {what}"), 2, terminal);
     let advice = width::wrap(&format!("    why  {why}\n    do   {act}"), 9, terminal);
@@ -44,7 +44,7 @@ pub(in crate::cli) fn alert_text(mark: &str, what: &str, why: &str, act: &str) -
 }
 
 /// Formats a measured duration in µs, ms or s.
-pub(in crate::cli) fn duration(time: Duration) -> String {
+pub(crate) fn duration(time: Duration) -> String {
     let us = time.as_secs_f64() * 1e6;
     match us {
         us if us < 1_000.0 => format!("{us:.0} µs"),
@@ -55,7 +55,7 @@ pub(in crate::cli) fn duration(time: Duration) -> String {
 }
 
 /// Formats a count with thousands separators: `12,345`.
-pub(in crate::cli) fn grouped(count: f64) -> String {
+pub(crate) fn grouped(count: f64) -> String {
     let digits = format!("{count:.0}");
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
@@ -68,39 +68,39 @@ pub(in crate::cli) fn grouped(count: f64) -> String {
 }
 
 /// Converts a duration to fractional milliseconds, for JSON.
-pub(in crate::cli) fn millis(time: Duration) -> f64 {
+pub(crate) fn millis(time: Duration) -> f64 {
     time.as_nanos() as f64 / 1e6
 }
 
 /// Formats a count with its noun: `1 item`, `2 items`.
-pub(in crate::cli) fn counted(count: usize, noun: &str) -> String {
+pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Formats an optional value for a table.
-pub(in crate::cli) fn or_blank(value: Option<impl ToString>) -> String {
+pub(crate) fn or_blank(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 /// Joins values with commas.
-pub(in crate::cli) fn listed(values: impl IntoIterator<Item = impl ToString>) -> String {
+pub(crate) fn listed(values: impl IntoIterator<Item = impl ToString>) -> String {
     values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 /// Describes the time from a leader's kill to the next grant, if there was one.
-pub(in crate::cli) fn failover_text(gap: Option<Duration>) -> String {
+pub(crate) fn failover_text(gap: Option<Duration>) -> String {
     gap.map_or("no grant afterwards".into(), |gap| format!("next grant after {}", duration(gap)))
 }
 
 /// Formats a draw's mark as the percentage of buyers that it admits, to two significant digits.
-pub(in crate::cli) fn admitted_share(mark: u64) -> String {
-    let percent = 100.0 * mark as f64 / crate::server::ledger::draw::NUMBER_RANGE as f64;
+pub(crate) fn admitted_share(mark: u64) -> String {
+    let percent = 100.0 * mark as f64 / holdfast_ledger::draw::NUMBER_RANGE as f64;
     let decimals = (1.0 - (percent * 1.005).log10().floor()).clamp(0.0, 6.0) as usize;
     format!("{percent:.decimals$}%")
 }
 
 /// Formats a time in the largest unit that divides it, as the flag takes it.
-pub(in crate::cli) fn exact_span(ms: u64) -> String {
+pub(crate) fn exact_span(ms: u64) -> String {
     let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1_000, "s")];
     let (size, unit) = units.into_iter().find(|it| ms.is_multiple_of(it.0)).unwrap_or((1, "ms"));
     format!("{}{unit}", ms / size)

@@ -15,10 +15,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use comfy_table::{ContentArrangement, Table, presets};
+use holdfast_client::api::SchemaRange;
 use serde_json::{Value, json};
 
 use super::CliError;
-use crate::api::SchemaRange;
 
 /// Whether stdout has been written to. A failure after data adds no second JSON object.
 static HAS_PRINTED: AtomicBool = AtomicBool::new(false);
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn every_failure_has_one_shape_for_programs() {
-        let problem = crate::client::Problem::from_members(409, serde_json::Map::new(), None);
+        let problem = holdfast_client::Problem::from_members(409, serde_json::Map::new(), None);
         for (failure, code) in [
             (CliError::Refused(problem), 1),
             (CliError::Broken("b".into()), 1),

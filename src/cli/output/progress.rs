@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use holdfast_server::offline::volumes::VolumeProgress;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::is_interactive;
-use crate::server::offline::volumes::VolumeProgress;
 
 /// The interval between redraws of a spinner.
 const TICK: Duration = Duration::from_millis(120);
 
 /// Shows a spinner for work of unknown length.
-pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
+pub(crate) fn spinner(message: impl Into<String>) -> ProgressBar {
     let bar = styled(None, "{spinner:.cyan} {msg}", message.into());
     if is_interactive() {
         bar.enable_steady_tick(TICK);
@@ -20,7 +20,7 @@ pub(in crate::cli) fn spinner(message: impl Into<String>) -> ProgressBar {
 }
 
 /// Shows the passes over a history after a spinner's message, for as long as that spinner exists.
-pub(in crate::cli) fn volumes(spinner: &ProgressBar) -> VolumeProgress {
+pub(crate) fn volumes(spinner: &ProgressBar) -> VolumeProgress {
     let (message, spinner) = (spinner.message(), spinner.downgrade());
     VolumeProgress::new(move |pass| {
         if let Some(spinner) = spinner.upgrade() {
@@ -30,12 +30,12 @@ pub(in crate::cli) fn volumes(spinner: &ProgressBar) -> VolumeProgress {
 }
 
 /// Shows a bar for work of `length` steps.
-pub(in crate::cli) fn bar(length: u64, message: impl Into<String>) -> ProgressBar {
+pub(crate) fn bar(length: u64, message: impl Into<String>) -> ProgressBar {
     styled(Some(length), "{bar:32.cyan/dim} {pos}/{len}  {msg}", message.into())
 }
 
 /// Shows a bar for work on `length` bytes.
-pub(in crate::cli) fn bytes(length: u64, message: impl Into<String>) -> ProgressBar {
+pub(crate) fn bytes(length: u64, message: impl Into<String>) -> ProgressBar {
     styled(Some(length), "{bar:32.cyan/dim} {bytes}/{total_bytes}  {msg}", message.into())
 }
 

@@ -3,18 +3,18 @@
 use std::io::{BufRead, IsTerminal, Read, Write};
 
 use super::{Console, is_interactive};
-use crate::cli::CliError;
+use crate::CliError;
 
 /// The longest answer that is read, in bytes: a terminal's line.
 const ANSWER_BYTES_MAX: u64 = 4_096;
 
 /// Returns whether a person can answer: stdin and stderr are terminals, and the output is not JSON.
-pub(in crate::cli) fn can_prompt(console: Console) -> bool {
+pub(crate) fn can_prompt(console: Console) -> bool {
     !console.is_json() && std::io::stdin().is_terminal() && is_interactive()
 }
 
 /// As [`confirm`], for a loss to which a program must agree too, with `--yes`.
-pub(in crate::cli) fn require_yes(console: Console, loss: &str) -> Result<(), CliError> {
+pub(crate) fn require_yes(console: Console, loss: &str) -> Result<(), CliError> {
     if can_prompt(console) {
         return confirm(console, &format!("{loss}. Go on?"));
     }
@@ -26,7 +26,7 @@ pub(in crate::cli) fn require_yes(console: Console, loss: &str) -> Result<(), Cl
 /// # Errors
 ///
 /// [`CliError::Usage`] for any other answer, and for the end of the input.
-pub(in crate::cli) fn confirm(console: Console, question: &str) -> Result<(), CliError> {
+pub(crate) fn confirm(console: Console, question: &str) -> Result<(), CliError> {
     if !can_prompt(console) {
         return Ok(());
     }

@@ -14,14 +14,14 @@ fn metadata() -> Option<Metadata> {
 }
 
 /// Returns whether stdout is a device that drops all data. A closed stdout is one too.
-pub(in crate::cli) fn is_discarded() -> bool {
+pub(crate) fn is_discarded() -> bool {
     let Some(own) = metadata().filter(|own| own.file_type().is_char_device()) else { return false };
     ["/dev/null", "/dev/zero"].iter().flat_map(fs::metadata).any(|sink| sink.rdev() == own.rdev())
 }
 
 /// Warns if stdout, which has received `secret`, is a file that every user can read. The mode
 /// stays, because a service of another user may depend on it.
-pub(in crate::cli) fn warn_if_public(console: Console, secret: &str) {
+pub(crate) fn warn_if_public(console: Console, secret: &str) {
     if metadata().is_some_and(|own| own.is_file() && own.mode() & READ_BY_OTHERS != 0) {
         console.message(&format!(
             "warning: the output file has {secret}, and its mode lets every user read it. Run \

@@ -10,7 +10,7 @@ const UNWRAPPED_MAX: usize = 24;
 const PADDING: usize = 2;
 
 /// Returns the width from `COLUMNS`, else that of the terminal on stdout; `None` for a pipe.
-pub(in crate::cli) fn of_terminal() -> Option<usize> {
+pub(crate) fn of_terminal() -> Option<usize> {
     let given = std::env::var("COLUMNS").ok().and_then(|text| text.parse::<u16>().ok());
     given.or_else(|| Table::new().width()).filter(|width| *width > 0).map(usize::from)
 }
@@ -48,7 +48,7 @@ fn needed(columns: &[&TextColumn]) -> usize {
 
 /// Renders a table. Columns that do not fit the terminal continue in another table below, which
 /// repeats the first column.
-pub(in crate::cli) fn fit(mut whole: Table, terminal: Option<usize>) -> String {
+pub(crate) fn fit(mut whole: Table, terminal: Option<usize>) -> String {
     let count = whole.column_count();
     let columns: Vec<TextColumn> = (0..count).map(|index| TextColumn::of(&whole, index)).collect();
     let Some((key, rest)) = columns.split_first() else { return whole.to_string() };
@@ -88,7 +88,7 @@ fn render(columns: &[&TextColumn], has_header: bool, width: usize) -> String {
 }
 
 /// Wraps each line at spaces, and indents its continuation by `indent` columns.
-pub(in crate::cli) fn wrap(text: &str, indent: usize, terminal: Option<usize>) -> String {
+pub(crate) fn wrap(text: &str, indent: usize, terminal: Option<usize>) -> String {
     let width = terminal.unwrap_or(usize::MAX);
     let mut lines = Vec::new();
     for paragraph in escape_controls(text).lines() {

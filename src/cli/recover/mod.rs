@@ -9,6 +9,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_client::collect::CollectTree;
+use holdfast_server::offline::recover::{
+    ClusterRecovery, RecoverError, RecoverOverrides, RecoveryOptions, RecoveryPlan, Voters,
+};
 use serde_json::json;
 
 pub(super) use self::sales::SalesArg;
@@ -16,10 +20,6 @@ use self::survey::OldClusterSurvey;
 use super::output::format::{counted, listed};
 use super::output::{progress, prompt};
 use super::{CliError, GlobalArgs};
-use crate::server::collect::CollectTree;
-use crate::server::offline::recover::{
-    ClusterRecovery, RecoverError, RecoverOverrides, RecoveryOptions, RecoveryPlan, Voters,
-};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -76,7 +76,7 @@ pub(super) struct Recover {
 impl From<RecoverError> for CliError {
     fn from(error: RecoverError) -> CliError {
         match error {
-            RecoverError::Dir(crate::server::storage::DataDirError::InUse { .. }) => {
+            RecoverError::Dir(holdfast_server::storage::DataDirError::InUse { .. }) => {
                 CliError::Unavailable(format!("{error}. Stop that node first"))
             }
             RecoverError::Dir(_) | RecoverError::Words(_) => CliError::Usage(error.to_string()),

@@ -4,29 +4,29 @@ use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value, json};
-
-use crate::api::Timestamp;
-use crate::cli::item::sheet::guard::UserCell;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::format::{counted, size};
-use crate::cli::output::{escape_controls, progress};
-use crate::cli::sales::opening;
-use crate::cli::{CliError, GlobalArgs};
-use crate::server::backup::MissingVolumes;
-use crate::server::clock::WallClock;
-use crate::server::ledger::{ItemName, Ledger};
-use crate::server::offline::recover::{
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::{ItemName, Ledger};
+use holdfast_server::backup::MissingVolumes;
+use holdfast_server::clock::WallClock;
+use holdfast_server::offline::recover::{
     BOOKS_FILE, ClusterRecovery, ItemWarning, OperatorFile, RESUME_FILE, RecoverOverrides,
     RecoveredCluster, RecoveredShard, SalesReport, SalesWindow, UnfitSale,
 };
+use serde_json::{Value, json};
+
+use crate::item::sheet::guard::UserCell;
+use crate::output::advice::shell_quote;
+use crate::output::format::{counted, size};
+use crate::output::{escape_controls, progress};
+use crate::sales::opening;
+use crate::{CliError, GlobalArgs};
 
 /// The most rows of `--sales` that are printed as text. `--json` has all.
 const ROWS_SHOWN: usize = 100;
 
 /// The kind of cluster that a command writes. `has_sales` says that `--sales` was given.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::cli) enum NewCluster {
+pub(crate) enum NewCluster {
     /// It may have lost changes, and will sell again.
     Restored {
         has_sales: bool,
@@ -49,7 +49,7 @@ pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
 }
 
 /// Describes a restored state, the result of `--sales`, and the items in doubt.
-pub(in crate::cli) fn findings(recovery: &ClusterRecovery, kind: NewCluster) -> String {
+pub(crate) fn findings(recovery: &ClusterRecovery, kind: NewCluster) -> String {
     let left = recovery.left();
     let sum = |figure: fn(&RecoveredShard) -> u64| left.shards.iter().map(figure).sum::<u64>();
     let items = counted(left.shards.iter().map(|shard| shard.items).sum(), "item");
@@ -96,7 +96,7 @@ pub(super) fn history_lines(recovery: &ClusterRecovery) -> Vec<String> {
 }
 
 /// Ends the command with exit code 4 if the new directory lacks a part of its history.
-pub(in crate::cli) fn require_volumes(missing: &MissingVolumes, to: &Path) -> Result<(), CliError> {
+pub(crate) fn require_volumes(missing: &MissingVolumes, to: &Path) -> Result<(), CliError> {
     if missing.is_empty() {
         return Ok(());
     }
@@ -189,7 +189,7 @@ pub(super) fn doubt_lines(doubts: &[ItemWarning]) -> Vec<String> {
 }
 
 /// Ends the command with exit code 4 if rows of `--sales` are not recorded.
-pub(in crate::cli) fn require_recorded(unfit: usize) -> Result<(), CliError> {
+pub(crate) fn require_recorded(unfit: usize) -> Result<(), CliError> {
     if unfit == 0 {
         return Ok(());
     }
@@ -197,11 +197,7 @@ pub(in crate::cli) fn require_recorded(unfit: usize) -> Result<(), CliError> {
 }
 
 /// Adds the findings to the output for programs.
-pub(in crate::cli) fn add_findings(
-    report: &mut Value,
-    recovery: &ClusterRecovery,
-    has_sales: bool,
-) {
+pub(crate) fn add_findings(report: &mut Value, recovery: &ClusterRecovery, has_sales: bool) {
     report["left"] = json!(recovery.left());
     report["broken_carts"] = json!(recovery.broken_carts());
     let SalesWindow { since, forgotten_before } = recovery.sales_window();
@@ -217,7 +213,7 @@ pub(in crate::cli) fn add_findings(
 
 /// Writes the new directory, its resume file and its opening balance, and prints the next steps. A
 /// closed copy has neither file.
-pub(in crate::cli) async fn write(
+pub(crate) async fn write(
     global: &GlobalArgs,
     report: Value,
     recovery: ClusterRecovery,
@@ -236,7 +232,7 @@ pub(in crate::cli) async fn write(
     let spinner = progress::spinner("writing the new directory");
     let old_cluster = recovery.left().cluster_id.clone();
     let shown = progress::volumes(&spinner);
-    let (made, paths) = Box::pin(recovery.write_with(to, &wall, overrides, files, &shown)).await?;
+    let (made, paths) = recovery.write_with(to, &wall, overrides, files, &shown).await?;
     drop(spinner);
     access_notes(&made.dir).iter().for_each(|note| global.console().message(note));
     print_made(global, report, &old_cluster, (&made, kind), &paths);
@@ -267,7 +263,7 @@ fn flags_for_new_node(global: &GlobalArgs) -> String {
     let mut flags = String::new();
     if let Some(ca) = &global.credentials.ca {
         flags += &format!(" --url https://NEW_NODE --ca {}", shell_quote(&ca.to_string_lossy()));
-    } else if global.url != [crate::cli::DEFAULT_URL] {
+    } else if global.url != [crate::DEFAULT_URL] {
         flags += " --url http://NEW_NODE";
     }
     if global.credentials.token_file.is_some() {

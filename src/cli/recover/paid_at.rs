@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use holdfast_ledger::UnixMs;
+use holdfast_ledger::paid::PaidSale;
 use jiff::Timestamp;
 
-use crate::cli::item::sheet::cells::{excerpt, is_digits};
-use crate::server::ledger::UnixMs;
-use crate::server::ledger::paid::PaidSale;
+use crate::item::sheet::cells::{excerpt, is_digits};
 
 const DAY_S: i64 = 86_400;
 /// The offset of the easternmost zone, in seconds.
@@ -182,8 +182,9 @@ fn offset_of(zone: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{ItemName, KeyScope};
+
     use super::*;
-    use crate::server::ledger::{ItemName, KeyScope};
 
     /// Reads the cells of one purchase on 1 March 2027, and returns the time of the first.
     fn first_of(cells: &[&str]) -> Result<String, String> {
@@ -197,7 +198,8 @@ mod tests {
             });
         }
         times.resolve(&mut sales)?;
-        Ok(crate::api::Timestamp(sales[0].paid_at.expect("a time").0).to_string()[..16].to_owned())
+        Ok(holdfast_client::api::Timestamp(sales[0].paid_at.expect("a time").0).to_string()[..16]
+            .to_owned())
     }
 
     #[test]

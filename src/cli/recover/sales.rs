@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use holdfast_client::api::UNITS_MAX;
+use holdfast_ledger::order::ORDER_LINES_MAX;
+use holdfast_ledger::seats::HOLD_UNITS_MAX;
+use holdfast_ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, unquoted};
+use holdfast_server::clock::WallClock;
+use holdfast_server::http::NameRule;
+use holdfast_server::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
 
 use super::outcome::NewCluster;
 use super::paid_at::PaymentTimes;
-use crate::api::UNITS_MAX;
-use crate::cli::item::sheet::SheetError;
-use crate::cli::item::sheet::cells;
-use crate::cli::item::sheet::table::{TableFormat, TableRow, read_table};
-use crate::cli::output::Console;
-use crate::cli::output::format::{counted, listed};
-use crate::cli::{CliError, GlobalArgs};
-use crate::server::clock::WallClock;
-use crate::server::http::NameRule;
-use crate::server::ledger::order::ORDER_LINES_MAX;
-use crate::server::ledger::seats::HOLD_UNITS_MAX;
-use crate::server::ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, unquoted};
-use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
+use crate::item::sheet::SheetError;
+use crate::item::sheet::cells;
+use crate::item::sheet::table::{TableFormat, TableRow, read_table};
+use crate::output::Console;
+use crate::output::format::{counted, listed};
+use crate::{CliError, GlobalArgs};
 
 const FORMAT: TableFormat = TableFormat {
     required: &["item", "buyer", "key"],
@@ -43,7 +43,7 @@ const FORMAT: TableFormat = TableFormat {
 };
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct SalesArg {
+pub(crate) struct SalesArg {
     /// A CSV file of paid sales, which are recorded so that their units do not sell again. Columns:
     /// item, buyer and key as in the placement, quantity or seats, and optionally tenant,
     /// region, shipped, replaces, returns, as_order, order_reference, returns_item,
@@ -53,16 +53,16 @@ pub(in crate::cli) struct SalesArg {
 }
 
 impl SalesArg {
-    pub(in crate::cli) fn is_given(&self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.sales.is_some()
     }
 
-    pub(in crate::cli) fn new_cluster(&self) -> NewCluster {
+    pub(crate) fn new_cluster(&self) -> NewCluster {
         NewCluster::Restored { has_sales: self.is_given() }
     }
 
     /// Returns the advice that ends a run without `--to`, if nothing objects to a new cluster.
-    pub(in crate::cli) fn next_step(&self) -> String {
+    pub(crate) fn next_step(&self) -> String {
         let repeat = "repeat the command with --to NEW_DIR --accept-loss";
         if self.is_given() {
             return format!("To proceed, {repeat}");
@@ -74,7 +74,7 @@ impl SalesArg {
     }
 
     /// Adds to a refusal that the file had no effect: the run may repeat one that lacked it.
-    pub(in crate::cli) fn unrecorded(&self, mut refusal: CliError) -> CliError {
+    pub(crate) fn unrecorded(&self, mut refusal: CliError) -> CliError {
         if let CliError::Usage(text) = &mut refusal
             && self.is_given()
         {
@@ -89,7 +89,7 @@ impl SalesArg {
     }
 
     /// Reads the file, if there is one, and returns its sales with the clock that dates them.
-    pub(in crate::cli) fn read(
+    pub(crate) fn read(
         &self,
         global: &GlobalArgs,
     ) -> Result<Option<(Vec<PaidSale>, WallClock)>, CliError> {
@@ -101,7 +101,7 @@ impl SalesArg {
 }
 
 /// Reads a file of paid sales. `tenant` is that of the rows which name none.
-pub(in crate::cli) fn read_sales(
+pub(crate) fn read_sales(
     file: &Path,
     tenant: &str,
     console: Console,
@@ -201,7 +201,7 @@ fn warn_of_parcels(sales: &[PaidSale], console: Console) {
 }
 
 /// Warns that these rows have taken nothing back from the sales that they exchange.
-pub(in crate::cli) fn unknown_predecessors(rows: &[usize]) -> Option<String> {
+pub(crate) fn unknown_predecessors(rows: &[usize]) -> Option<String> {
     Some(format!(
         "`returns` took nothing back in {}, the first being row {}: no hold has the id in \
          `replaces`. If that order's own row includes the exchanged units, they now count twice: \
@@ -212,7 +212,7 @@ pub(in crate::cli) fn unknown_predecessors(rows: &[usize]) -> Option<String> {
 }
 
 /// Warns that these rows were recorded as new although they may be forgotten sales.
-pub(in crate::cli) fn undated(rows: &[usize]) -> Option<String> {
+pub(crate) fn undated(rows: &[usize]) -> Option<String> {
     Some(format!(
         "warning: {} without `checkout_paid_at` took units of items that have forgotten or filed \
          their oldest sales, the first being row {}. A sale that is forgotten, or filed in another \
@@ -223,7 +223,7 @@ pub(in crate::cli) fn undated(rows: &[usize]) -> Option<String> {
 }
 
 /// Warns that the new sales of a file may not have the keys and buyers of their callbacks.
-pub(in crate::cli) fn misspelt(rows: &[usize]) -> Option<String> {
+pub(crate) fn misspelt(rows: &[usize]) -> Option<String> {
     /// `--json` has all.
     const ROWS_SHOWN: usize = 30;
     let mut rows = Some(rows.to_vec()).filter(|rows| !rows.is_empty())?;

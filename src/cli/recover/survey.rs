@@ -7,20 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use holdfast_client::api::Shard;
+use holdfast_client::collect::CollectTree;
+use holdfast_client::{Outgoing, Problem, Tcp, Transport};
+use holdfast_ledger::NodeId;
+use holdfast_server::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
+use holdfast_server::runtime::now;
 use serde::Serialize;
 
-use crate::api::Shard;
-use crate::cli::output::escape_controls;
-use crate::cli::output::format::listed;
-use crate::cli::status::discovery;
-use crate::cli::status::unknown_nodes::address_of;
-use crate::cli::status::view::NodeView;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Outgoing, Problem, Tcp, Transport};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::NodeId;
-use crate::server::offline::recover::{ClusterRecovery, RecoverOverrides, RecoveryPlan};
-use crate::server::runtime::now;
+use crate::output::escape_controls;
+use crate::output::format::listed;
+use crate::status::discovery;
+use crate::status::unknown_nodes::address_of;
+use crate::status::view::NodeView;
+use crate::{CliError, GlobalArgs};
 
 /// How long a peer port may take to answer. A busy node must not pass for a lost one.
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The answers of the old cluster's addresses.
 #[derive(Debug, Default, Serialize)]
-pub(in crate::cli) struct OldClusterSurvey {
+pub(crate) struct OldClusterSurvey {
     /// A description of each address's response.
     answers: BTreeMap<String, String>,
     /// The old cluster's running nodes.
@@ -52,7 +52,7 @@ pub(in crate::cli) struct OldClusterSurvey {
 impl OldClusterSurvey {
     /// Asks both ports of every member on record, the nodes of `--url`, and the members that any
     /// node of the old cluster names.
-    pub(in crate::cli) async fn take(
+    pub(crate) async fn take(
         recovery: &ClusterRecovery,
         global: &GlobalArgs,
     ) -> Result<OldClusterSurvey, CliError> {
@@ -143,14 +143,14 @@ impl OldClusterSurvey {
     }
 
     /// Lists the responses as text.
-    pub(in crate::cli) fn report(&self) -> String {
+    pub(crate) fn report(&self) -> String {
         let line = |(at, answer)| format!("\n  {}", escape_controls(&format!("{at}: {answer}")));
         let lines: String = self.answers.iter().map(line).collect();
         format!("The old cluster's addresses:{}", if lines.is_empty() { " none" } else { &lines })
     }
 
     /// Returns the reason to refuse a regroup, if a node of the old cluster runs.
-    pub(in crate::cli) fn still_running(&self) -> Option<String> {
+    pub(crate) fn still_running(&self) -> Option<String> {
         let running = listed(self.running.iter().map(|node| node.0));
         (!running.is_empty()).then(|| {
             format!("These nodes still run: {running}. Stop them before you copy any directory")
@@ -158,7 +158,7 @@ impl OldClusterSurvey {
     }
 
     /// Returns the reason to refuse a recovery, if the responses give one.
-    pub(in crate::cli) fn objection(
+    pub(crate) fn objection(
         &self,
         left: &RecoveryPlan,
         consent: RecoverOverrides,
@@ -211,7 +211,7 @@ impl OldClusterSurvey {
     }
 
     /// States the condition that the operator has to check. `advice` concerns running nodes.
-    pub(in crate::cli) fn condition(&self, advice: &str) -> String {
+    pub(crate) fn condition(&self, advice: &str) -> String {
         let condition = "Go on only if all other nodes are gone for good. Silence does not prove \
                          it: nodes that are cut off, or come back later, would sell the same \
                          stock twice.";
@@ -254,8 +254,9 @@ async fn probe(transport: &Tcp, at: String, url: String) -> (String, Presence) {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_server::offline::recover::Voters;
+
     use super::*;
-    use crate::server::offline::recover::Voters;
 
     fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()

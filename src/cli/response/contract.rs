@@ -6,10 +6,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-static DOCUMENT: LazyLock<Value> = LazyLock::new(|| json!(crate::server::http::document()));
+static DOCUMENT: LazyLock<Value> = LazyLock::new(|| json!(holdfast_server::http::document()));
 
 /// Asserts that the named schema has every member of `T`, with a type that `T` accepts.
-pub(in crate::cli) fn assert_documented<T: Serialize + DeserializeOwned>(name: &str) {
+pub(crate) fn assert_documented<T: Serialize + DeserializeOwned>(name: &str) {
     let schema = json!({ "$ref": format!("#/components/schemas/{name}") });
     let read = |body: &Value| super::decode::<T>(body).unwrap_or_else(|e| panic!("{name}: {e}"));
     read(&sample(&schema, true));
@@ -18,7 +18,7 @@ pub(in crate::cli) fn assert_documented<T: Serialize + DeserializeOwned>(name: &
 }
 
 /// Adds the members of `T` that a test's body leaves out.
-pub(in crate::cli) fn completed<T: Default + Serialize>(body: &Value) -> Value {
+pub(crate) fn completed<T: Default + Serialize>(body: &Value) -> Value {
     let objects = [json!(T::default()), body.clone()].map(|it| it.as_object().cloned());
     Map::from_iter(objects.into_iter().flatten().flatten()).into()
 }

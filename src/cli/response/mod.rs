@@ -7,11 +7,10 @@
 #[cfg(test)]
 pub(super) mod contract;
 
+use holdfast_client::CallError;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-
-use crate::client::CallError;
 
 /// Reads a body, and leaves it intact for `--json`.
 pub(super) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, CallError> {

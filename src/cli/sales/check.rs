@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use holdfast_client::api::Timestamp;
+use holdfast_client::{CallError, Client};
+use holdfast_ledger::KeyScope;
+use holdfast_ledger::paid::{PaidSale, PredecessorName, SalePredecessor, key_family};
+use holdfast_server::http::{CheckResult, CheckWarning, SalesCheckBody};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::api::Timestamp;
-use crate::cli::CliError;
-use crate::cli::json::without_nulls;
-use crate::cli::response::decode;
-use crate::client::{CallError, Client};
-use crate::server::http::{CheckResult, CheckWarning, SalesCheckBody};
-use crate::server::ledger::KeyScope;
-use crate::server::ledger::paid::{PaidSale, PredecessorName, SalePredecessor, key_family};
+use crate::CliError;
+use crate::json::without_nulls;
+use crate::response::decode;
 
 /// Rows whose results may depend on each other.
 pub(super) type RowGroup<'a> = Vec<&'a PaidSale>;

@@ -13,11 +13,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use super::state::{SalesFile, SalesState};
-use crate::cli::CliError;
-use crate::server::storage::{
+use holdfast_server::storage::{
     Disk, JobLock, RealDisk, create_dir_durably, is_full, read_if_exists, write_durably,
 };
+
+use super::state::{SalesFile, SalesState};
+use crate::CliError;
 
 /// Hidden, so that `mv DIR/* …` leaves it in place.
 const STATE_FILE: &str = ".sales-state.json";

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_client::{CallError, Client, EventPage, Reservation, path_segment};
+use holdfast_ledger::events::{EventCursor, EventPosition};
+use holdfast_server::runtime;
+
 use super::row::SaleEvent;
-use crate::cli::CliError;
-use crate::cli::tenant::tenant_of;
-use crate::client::{CallError, Client, EventPage, Reservation, path_segment};
-use crate::server::ledger::events::{EventCursor, EventPosition};
-use crate::server::runtime;
+use crate::CliError;
+use crate::tenant::tenant_of;
 
 const EVENTS: &str = "/v1/events?type=hold.confirmed,hold.returned";
 /// The most events in a request. A page of 1 MiB has about as many.

@@ -17,15 +17,15 @@ mod state;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::events::EventCursor;
+use holdfast_server::clock::WallClock;
 use serde_json::json;
 
 use super::item::sheet::cells::Delimiter;
 use super::output::format::counted;
 use super::output::{Console, progress};
 use super::{CliError, GlobalArgs};
-use crate::api::Timestamp;
-use crate::server::clock::WallClock;
-use crate::server::ledger::events::EventCursor;
 use directory::{SalesDirectory, SalesDraft};
 use feed::{SalesFeed, SalesGap};
 use orders::SoldOrders;

@@ -4,14 +4,15 @@
 
 use std::io::{self, Write};
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::{BucketRef, Found, HoldView, Homes, ItemName, Ledger, Query};
+
 use super::row::{COLUMNS, header};
-use crate::api::Timestamp;
-use crate::cli::item::sheet::cells::{Delimiter, quoted};
-use crate::cli::item::sheet::guard::UserCell;
-use crate::server::ledger::{BucketRef, Found, HoldView, Homes, ItemName, Ledger, Query};
+use crate::item::sheet::cells::{Delimiter, quoted};
+use crate::item::sheet::guard::UserCell;
 
 /// Writes a row for each remembered sale, and one for the forgotten sales of each bucket.
-pub(in crate::cli) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Result<()> {
+pub(crate) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{},tenant", header(Delimiter::Comma).trim_end())?;
     let now = ledgers.iter().map(Ledger::now).max().unwrap_or_default().0;
     let (time, mut number) = (quoted(&Timestamp(now).to_string()), 0_u64);

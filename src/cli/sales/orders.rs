@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
+use holdfast_client::Reservation;
+use holdfast_ledger::{HoldId, ItemNumber, ShardId};
 
 use super::feed::SalesFeed;
 use super::row::SaleEvent;
-use crate::cli::CliError;
-use crate::client::Reservation;
-use crate::server::ledger::{HoldId, ItemNumber, ShardId};
+use crate::CliError;
 
 /// The most orders that are kept for later pages, which bounds the memory of a long run.
 const KEPT_ORDERS_MAX: usize = 50_000;

@@ -7,26 +7,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_client::api::UNITS_MAX;
+use holdfast_client::{Answered, Client};
+use holdfast_ledger::{ItemName, KeyScope};
+use holdfast_server::http::{CheckResult, CheckWarning};
+use holdfast_server::offline::recover::{PaidSale, UnfitSale};
 use http::Method;
 use serde::Serialize;
 use serde_json::json;
 
 use super::check::{check, check_failure};
 use super::recorder::{RowProgress, RowState, SalesRecorder, items_of};
-use crate::api::UNITS_MAX;
-use crate::cli::item::outline::read_stock;
-use crate::cli::json::without_nulls;
-use crate::cli::output::format::counted;
-use crate::cli::output::{Console, escape_controls};
-use crate::cli::recover::sales::{misspelt, read_sales, undated, unknown_predecessors};
-use crate::cli::request::{item_path, repeatable};
-use crate::cli::response::decode;
-use crate::cli::tenant::tenant_of;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Answered, Client};
-use crate::server::http::{CheckResult, CheckWarning};
-use crate::server::ledger::{ItemName, KeyScope};
-use crate::server::offline::recover::{PaidSale, UnfitSale};
+use crate::item::outline::read_stock;
+use crate::json::without_nulls;
+use crate::output::format::counted;
+use crate::output::{Console, escape_controls};
+use crate::recover::sales::{misspelt, read_sales, undated, unknown_predecessors};
+use crate::request::{item_path, repeatable};
+use crate::response::decode;
+use crate::tenant::tenant_of;
+use crate::{CliError, GlobalArgs};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -37,7 +37,7 @@ Pause the items first. A sale that the cluster knows changes nothing, so the com
 repeat. It needs the scope `configure`, and `sell` for the column `shipped`.
 Exits 1 if a sale is refused, 3 if the cluster does not answer, and 4 if a parcel was restocked
 for lack of the column `returns_restock`.")]
-pub(in crate::cli) struct RecordArgs {
+pub(crate) struct RecordArgs {
     /// The item of one sale.
     #[arg(required_unless_present = "from", requires_all = ["key", "amount"])]
     item: Option<String>,

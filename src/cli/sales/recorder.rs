@@ -5,17 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use futures_util::{StreamExt, stream};
+use holdfast_client::{Answered, CallError, Client, Problem, Reservation};
+use holdfast_ledger::paid::{CHECKED_ROWS_MAX, PaidSale, purchases};
+use holdfast_server::http::{CheckResult, CheckWarning, CheckedRowBody, SaleCallBody};
 use http::Method;
 
 use super::check::{RowGroup, check, check_failure, groups};
-use crate::cli::CliError;
-use crate::cli::item::concurrency_of;
-use crate::cli::output::{advice, progress};
-use crate::cli::request::invalid_field;
-use crate::cli::response::decode;
-use crate::client::{Answered, CallError, Client, Problem, Reservation};
-use crate::server::http::{CheckResult, CheckWarning, CheckedRowBody, SaleCallBody};
-use crate::server::ledger::paid::{CHECKED_ROWS_MAX, PaidSale, purchases};
+use crate::CliError;
+use crate::item::concurrency_of;
+use crate::output::{advice, progress};
+use crate::request::invalid_field;
+use crate::response::decode;
 
 const STILL_MISSING: &str = "the cluster still lacks some of its units. Settle the other rows of \
                              its key, and run the command again";

@@ -1,13 +1,13 @@
 //! A sale or return as a row of CSV. A cell that the event does not determine stays empty.
 
+use holdfast_client::api::Timestamp;
+use holdfast_client::{Event, Reservation};
+use holdfast_ledger::events::EventPosition;
 use serde::Deserialize;
 use serde::de::Error;
 
-use crate::api::Timestamp;
-use crate::cli::item::sheet::cells::{Delimiter, quoted};
-use crate::cli::item::sheet::guard::UserCell;
-use crate::client::{Event, Reservation};
-use crate::server::ledger::events::EventPosition;
+use crate::item::sheet::cells::{Delimiter, quoted};
+use crate::item::sheet::guard::UserCell;
 
 /// New columns go last, because spreadsheets refer to columns by position.
 pub(super) const COLUMNS: [&str; 16] = [

@@ -3,11 +3,10 @@
 //! The file is one line of JSON. It has a checksum, because a changed digit in a cursor would skip
 //! or repeat sales silently. Later builds must go on reading this format.
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::events::EventCursor;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-
-use crate::api::Timestamp;
-use crate::server::ledger::events::EventCursor;
 
 const FORMAT: u32 = 1;
 
@@ -119,10 +118,9 @@ impl SalesFileKind {
 
 /// Stores cursors as the text that the API uses.
 mod cursor_texts {
+    use holdfast_ledger::events::EventCursor;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
-
-    use crate::server::ledger::events::EventCursor;
 
     pub(super) fn serialize<S: Serializer>(all: &[EventCursor], to: S) -> Result<S::Ok, S::Error> {
         to.collect_seq(all.iter().map(EventCursor::to_string))

@@ -7,7 +7,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use crate::server::config::{NodeConfig, Switch};
+use holdfast_server::config::{NodeConfig, Switch};
 
 /// Enables 2 MiB pages.
 const HUGE_PAGES: &str = "MIMALLOC_ALLOW_LARGE_OS_PAGES";

@@ -9,16 +9,18 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_ledger::planted;
+use holdfast_server::config::NodeConfig;
+use holdfast_server::http;
+use holdfast_server::node::{Node, install_panic_hook};
+use holdfast_server::runtime;
 use serde_json::json;
 use socket2::Socket;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{StopSignals, init_logging};
-use crate::cli::credentials::CredentialArgs;
-use crate::cli::{CliError, GlobalArgs, block_on, cluster, help};
-use crate::server::config::NodeConfig;
-use crate::server::node::{Node, install_panic_hook};
-use crate::server::{http, planted, runtime};
+use crate::credentials::CredentialArgs;
+use crate::{CliError, GlobalArgs, block_on, cluster, help};
 
 /// The keys whose defaults differ from those of a real node. A small log starts quickly.
 const DEFAULTS: [(&str, &str); 9] = [
@@ -78,7 +80,7 @@ async fn serve(
     config.node.data_dir.clone_from(&data.0);
     let _ports = [reserve(&mut config.http.listen)?, reserve(&mut config.peer.listen)?];
     let url = local_url(config.http.listen);
-    let starting = Box::pin(Node::start_with(config.clone()));
+    let starting = Node::start_with(config.clone());
     let node = starting.await.map_err(|e| CliError::Unavailable(e.to_string()))?;
 
     let serving = async {
@@ -156,7 +158,7 @@ impl TemporaryData {
 impl Drop for TemporaryData {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.0) {
-            tracing::warn!(%error, "{} was not removed", self.0.display());
+            holdfast_server::warn!(%error, "{} was not removed", self.0.display());
         }
     }
 }

@@ -7,6 +7,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use holdfast_client::Credentials;
+use holdfast_server::config::{LogFormat, LogLevel, NodeConfig};
+use holdfast_server::node::Node;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt;
@@ -17,9 +20,6 @@ use super::credentials::CredentialArgs;
 use super::output::is_interactive;
 use super::parse::pair;
 use super::{CliError, GlobalArgs, paths};
-use crate::client::Credentials;
-use crate::server::config::{LogFormat, LogLevel, NodeConfig};
-use crate::server::node::Node;
 
 /// The longest `--stop-delay-ms`: ten minutes, as for `http.drain_ms`.
 const STOP_DELAY_MS_MAX: u64 = 600_000;
@@ -102,7 +102,7 @@ impl Serve {
         }
         allocator::configure(&config);
         init_logging(&config)?;
-        crate::server::node::install_panic_hook();
+        holdfast_server::node::install_panic_hook();
         let ca = global.credentials.ca.or_else(|| config.peer.tls_ca.clone());
         let mut join = None;
         if let Some(token) = self.token.filter(|_| !self.join.is_empty()) {
@@ -154,21 +154,21 @@ fn run_node(
     stop_delay: Duration,
 ) -> Result<(), CliError> {
     super::block_on(async {
-        if let Some(confession) = crate::server::planted::confession() {
+        if let Some(confession) = holdfast_ledger::planted::confession() {
             eprintln!("{confession}");
         }
         // An absolute path in the log reveals a start in the wrong working directory.
         config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
         let (version, data_dir) = (super::version(), config.node.data_dir.display());
-        tracing::info!("holdfast {version}, data in {data_dir}");
+        holdfast_server::info!("holdfast {version}, data in {data_dir}");
         let mut signals = StopSignals::listen()?;
-        let mut starting = Box::pin(Node::start_with(config));
+        let mut starting = Node::start_with(config);
         let node = tokio::select! {
             started = &mut starting => started.map_err(|e| CliError::Unavailable(e.to_string()))?,
             why = signals.next(false) => {
                 // Startup is safe to interrupt. Exiting here keeps the directory locked for as long
                 // as any thread writes to it.
-                tracing::info!(why, "stopped while loading");
+                holdfast_server::info!(why, "stopped while loading");
                 std::process::exit(0);
             }
         };
@@ -188,18 +188,18 @@ fn run_node(
             end = node.failed() => Err(end.why),
         };
         match &why {
-            Ok(why) => tracing::info!(why, "stopping"),
-            Err(why) => tracing::error!(why, "stopping: the node has failed"),
+            Ok(why) => holdfast_server::info!(why, "stopping"),
+            Err(why) => holdfast_server::error!(why, "stopping: the node has failed"),
         }
         let delay = if why == Ok(SIGTERM) { stop_delay } else { Duration::ZERO };
         tokio::select! {
             () = stop_after(delay, node) => {}
             again = signals.next(false) => {
-                tracing::warn!(again, "stopping at once");
+                holdfast_server::warn!(again, "stopping at once");
                 std::process::exit(FORCED_EXIT_CODE);
             }
         }
-        tracing::info!("stopped");
+        holdfast_server::info!("stopped");
         why.map(|_| ()).map_err(CliError::Unavailable)
     })
 }
@@ -208,9 +208,9 @@ fn run_node(
 async fn stop_after(delay: Duration, node: Node) {
     if !delay.is_zero() {
         node.announce_shutdown();
-        tracing::info!(?delay, "still serving while load balancers remove this node");
-        if let Ok(end) = crate::server::runtime::timeout(delay, node.failed()).await {
-            tracing::error!(why = end.why, "the node failed while it was stopping");
+        holdfast_server::info!(?delay, "still serving while load balancers remove this node");
+        if let Ok(end) = holdfast_server::runtime::timeout(delay, node.failed()).await {
+            holdfast_server::error!(why = end.why, "the node failed while it was stopping");
         }
     }
     node.shutdown().await;

@@ -1,14 +1,14 @@
 //! The alerts of `holdfast status`: those that nodes report, and its own in the same form.
 
+use holdfast_client::api::Node;
+use holdfast_server::http::AlertKind;
 use serde::{Deserialize, Serialize};
 
-use crate::api::Node;
-use crate::cli::output::format::alert_text;
-use crate::server::http::AlertKind;
+use crate::output::format::alert_text;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::cli) struct StatusAlert {
+pub(crate) struct StatusAlert {
     pub(super) severity: AlertLevel,
     pub(super) what: String,
     pub(super) why: String,
@@ -46,7 +46,7 @@ impl StatusAlert {
         self.severity == AlertLevel::Note
     }
 
-    pub(in crate::cli) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let mark = match self.severity {
             AlertLevel::Broken => "✗",
             AlertLevel::Note => "·",
@@ -55,7 +55,7 @@ impl StatusAlert {
         alert_text(mark, &self.what, &self.why, &self.act)
     }
 
-    pub(in crate::cli) fn is_about_history(&self) -> bool {
+    pub(crate) fn is_about_history(&self) -> bool {
         self.kind == Some(AlertKind::History)
     }
 

@@ -3,7 +3,7 @@
 
 use super::alert::{StatusAlert, as_note, warning};
 use super::view::NodeView;
-use crate::cli::output::format::span;
+use crate::output::format::span;
 
 /// A day, and two hours for the nightly job itself.
 const AGE_MS_MAX: u64 = 26 * 3_600_000;

@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast_client::CallError;
+use holdfast_client::collect::CollectTree;
+
 use super::unknown_nodes::{NodeReply, address_of};
 use super::view::NodeView;
-use crate::cli::GlobalArgs;
-use crate::cli::credentials::CredentialArgs;
-use crate::client::CallError;
-use crate::server::collect::CollectTree;
+use crate::GlobalArgs;
+use crate::credentials::CredentialArgs;
 
 /// The most addresses that one search asks: several times the largest cluster.
 const ADDRESSES_MAX: usize = 256;
@@ -35,15 +36,15 @@ pub(super) fn members_of(credentials: &CredentialArgs, view: &NodeView) -> Vec<S
 
 /// The outcome of asking a cluster's members.
 #[derive(Default)]
-pub(in crate::cli) struct MemberReplies {
-    pub(in crate::cli) answers: Vec<NodeReply>,
+pub(crate) struct MemberReplies {
+    pub(crate) answers: Vec<NodeReply>,
     /// Why each other node gave no view, by `host:port`.
-    pub(in crate::cli) failures: BTreeMap<String, CallError>,
+    pub(crate) failures: BTreeMap<String, CallError>,
 }
 
 /// Asks `urls`, then every further member that a node of this cluster names. Each address is asked
 /// once, and none of `skipped`. A closed port is retried for as long as `patience` lasts.
-pub(in crate::cli) async fn poll_members(
+pub(crate) async fn poll_members(
     global: &GlobalArgs,
     cluster_id: Option<&str>,
     mut urls: Vec<String>,

@@ -1,9 +1,10 @@
 //! The line of `holdfast status` about history, and its note on damage. Nodes send the alerts.
 
+use holdfast_server::http::HistoryReport;
+
 use super::alert::{StatusAlert, as_note, warning};
 use super::view::NodeView;
-use crate::cli::output::format::{counted, grouped, size};
-use crate::server::http::HistoryReport;
+use crate::output::format::{counted, grouped, size};
 
 fn sum(view: &NodeView, figure: fn(&HistoryReport) -> u64) -> u64 {
     view.history.iter().map(figure).sum()

@@ -1,7 +1,7 @@
 //! The line of `holdfast status` about memory.
 
 use super::view::NodeView;
-use crate::cli::output::format::size;
+use crate::output::format::size;
 
 /// Describes the node that is nearest to its memory limit. Older nodes report no figures.
 pub(super) fn fullest(views: &[NodeView]) -> Option<String> {

@@ -22,6 +22,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use holdfast_client::CallError;
+use holdfast_client::api::{Node, NodeDisk, Shard};
+use holdfast_server::offline::recover::members_in;
+use holdfast_server::runtime::sleep;
 use serde_json::{Value, json};
 
 use super::json::without_nulls;
@@ -29,10 +33,6 @@ use super::output::commands;
 use super::output::format::{listed, span};
 use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
-use crate::api::{Node, NodeDisk, Shard};
-use crate::client::CallError;
-use crate::server::offline::recover::members_in;
-use crate::server::runtime::sleep;
 use alert::{AlertLevel, StatusAlert, silence, warning};
 use poll::{ClusterPoll, is_stale, stale_alert};
 use unknown_nodes::address_of;

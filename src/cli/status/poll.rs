@@ -7,7 +7,7 @@ use super::discovery::{local_siblings, members_of, poll_members};
 use super::unknown_nodes::{self, NodeReply, address_of, other_known_urls};
 use super::view::NodeView;
 use super::{VIEW_TIMEOUT, all_alerts};
-use crate::cli::{CliError, GlobalArgs};
+use crate::{CliError, GlobalArgs};
 
 /// How long to retry when none of the given nodes accepts a connection.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);

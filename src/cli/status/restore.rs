@@ -3,7 +3,7 @@
 
 use super::alert::{AlertLevel, StatusAlert, as_note, warning};
 use super::view::NodeView;
-use crate::cli::output::format::listed;
+use crate::output::format::listed;
 
 /// The notes end a week after the restore, except that of paused order books.
 const AGE_MS_MAX: u64 = 7 * 86_400_000;

@@ -4,24 +4,24 @@
 //! next node. So a finding changes the exit code only if it stops the command's own tenant, or all.
 
 use futures_util::{StreamExt, stream};
+use holdfast_client::CallError;
+use holdfast_client::api::UNITS_MAX;
+use holdfast_server::http::TENANTS_SHOWN_MAX;
+use holdfast_server::runtime::sleep;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::alert::{StatusAlert, as_note, warning};
 use super::view::{NodeView, TenantView};
 use super::{SECOND_POLL_DELAY, VIEW_TIMEOUT, VIEW_TIMEOUT_MS};
-use crate::api::UNITS_MAX;
-use crate::cli::item::outline::ListedName;
-use crate::cli::members::serving_only;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::escape_controls;
-use crate::cli::output::format::{counted, listed};
-use crate::cli::response::decode;
-use crate::cli::tenant::TenantWithLimits;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::CallError;
-use crate::server::http::TENANTS_SHOWN_MAX;
-use crate::server::runtime::sleep;
+use crate::item::outline::ListedName;
+use crate::members::serving_only;
+use crate::output::advice::shell_quote;
+use crate::output::escape_controls;
+use crate::output::format::{counted, listed};
+use crate::response::decode;
+use crate::tenant::TenantWithLimits;
+use crate::{CliError, GlobalArgs};
 
 /// The most paused items that a finding names.
 const NAMED_MAX: usize = 5;
@@ -106,7 +106,7 @@ pub(super) async fn findings(
 }
 
 /// Describes the paused items of `--tenant`, or else of each tenant in a node's view.
-pub(in crate::cli) async fn paused_items(global: &GlobalArgs) -> Result<Vec<String>, CliError> {
+pub(crate) async fn paused_items(global: &GlobalArgs) -> Result<Vec<String>, CliError> {
     let tenants = match global.tenant.clone() {
         Some(tenant) => vec![TenantView { tenant, ..TenantView::default() }],
         None => NodeView::fetch(&global.client()?).await?.tenants,
@@ -227,7 +227,7 @@ impl TenantSale {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::response::contract::assert_documented;
+    use crate::response::contract::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

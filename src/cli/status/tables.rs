@@ -1,13 +1,13 @@
 //! The tables of `holdfast status`: one row for each node, and one for each shard.
 
 use comfy_table::Table;
+use holdfast_client::api::{Node, NodeDisk};
 
 use super::poll::is_stale;
 use super::view::{NodeView, outage};
 use super::{unknown_node_at, view_of};
-use crate::api::{Node, NodeDisk};
-use crate::cli::output::format::{bar, or_blank, size, span};
-use crate::cli::output::{schema_range, table};
+use crate::output::format::{bar, or_blank, size, span};
+use crate::output::{schema_range, table};
 
 /// The width of a bar, in columns.
 const BAR_WIDTH: usize = 8;

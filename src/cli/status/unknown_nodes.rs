@@ -8,29 +8,29 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Parser;
+use holdfast_client::CallError;
+use holdfast_client::api::Node;
+use holdfast_client::collect::CollectTree;
 
 use super::VIEW_TIMEOUT_MS;
 use super::alert::{AlertLevel, StatusAlert, warning};
 use super::discovery::local_siblings;
 use super::view::{NodeView, UnknownNode};
-use crate::api::Node;
-use crate::cli::{CommandLine, GlobalArgs};
-use crate::client::CallError;
-use crate::server::collect::CollectTree;
+use crate::{CommandLine, GlobalArgs};
 
 /// A node's response to `GET /admin/v1/cluster`.
 #[derive(Debug, Clone)]
-pub(in crate::cli) struct NodeReply {
+pub(crate) struct NodeReply {
     /// The address that was queried, as `host:port`.
-    pub(in crate::cli) at: String,
+    pub(crate) at: String,
     /// The node's view of its cluster.
-    pub(in crate::cli) view: NodeView,
+    pub(crate) view: NodeView,
 }
 
 impl NodeReply {
     /// Queries all URLs concurrently, retrying closed ports for as long as `patience`. Omits nodes
     /// that do not respond in time.
-    pub(in crate::cli) async fn fetch_all(
+    pub(crate) async fn fetch_all(
         global: &GlobalArgs,
         urls: &[String],
         patience: Duration,
@@ -54,17 +54,17 @@ impl NodeReply {
     }
 
     /// Returns a placeholder for a node that has not responded.
-    pub(in crate::cli) fn unasked(url: &str) -> NodeReply {
+    pub(crate) fn unasked(url: &str) -> NodeReply {
         NodeReply { at: address_of(url).to_owned(), view: NodeView::default() }
     }
 
     /// Returns whether the node has no cluster and has not stopped.
-    pub(in crate::cli) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.view.cluster_id.is_none() && self.view.stopped.is_none()
     }
 
     /// Returns the id of the cluster's member that has this node's address.
-    pub(in crate::cli) fn member_of(&self, cluster: &NodeView) -> Option<u64> {
+    pub(crate) fn member_of(&self, cluster: &NodeView) -> Option<u64> {
         let own = self.view.http_addr.as_str();
         // A remote node's loopback address does not identify it.
         let own = Some(own).filter(|own| is_local(&self.at) || !is_local(own));
@@ -77,17 +77,17 @@ impl NodeReply {
 }
 
 /// Returns the `host:port` of a base URL.
-pub(in crate::cli) fn address_of(url: &str) -> &str {
+pub(crate) fn address_of(url: &str) -> &str {
     url.trim_start_matches("http://").trim_start_matches("https://").trim_end_matches('/')
 }
 
-pub(in crate::cli) fn is_local(address: &str) -> bool {
+pub(crate) fn is_local(address: &str) -> bool {
     ["127.", "localhost:", "[::1]:"].iter().any(|local| address.starts_with(local))
 }
 
 /// Returns the URLs of `--url`, of its default and of the documented local cluster, without
 /// `excluded`.
-pub(in crate::cli) fn other_known_urls(global: &GlobalArgs, excluded: &[String]) -> Vec<String> {
+pub(crate) fn other_known_urls(global: &GlobalArgs, excluded: &[String]) -> Vec<String> {
     let defaults = CommandLine::try_parse_from(["holdfast", "status"]);
     let defaults = defaults.map(|line| line.global.url).unwrap_or_default();
     let mut others: Vec<String> = Vec::new();

@@ -4,80 +4,80 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::api::{Node, NodeClock, NodeDisk, Schema, Shard};
+use holdfast_client::{CallError, Client};
+use holdfast_ledger::HomeRule;
+use holdfast_server::http::HistoryReport;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::alert::StatusAlert;
-use crate::api::{Node, NodeClock, NodeDisk, Schema, Shard};
-use crate::cli::response::decode;
-use crate::client::{CallError, Client};
-use crate::server::http::HistoryReport;
-use crate::server::ledger::HomeRule;
+use crate::response::decode;
 
 /// The cluster as one node sees it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::cli) struct NodeView {
-    pub(in crate::cli) cluster_id: Option<String>,
-    pub(in crate::cli) lineage: Option<String>,
+pub(crate) struct NodeView {
+    pub(crate) cluster_id: Option<String>,
+    pub(crate) lineage: Option<String>,
     /// 0 if the node is empty.
-    pub(in crate::cli) node: u64,
-    pub(in crate::cli) name: String,
-    pub(in crate::cli) http_addr: String,
-    pub(in crate::cli) data_dir: Option<String>,
-    pub(in crate::cli) version: String,
-    pub(in crate::cli) stopped: Option<String>,
-    pub(in crate::cli) nodes: Vec<Node>,
-    pub(in crate::cli) shards: Vec<Shard>,
-    pub(in crate::cli) homes: HomeRule,
+    pub(crate) node: u64,
+    pub(crate) name: String,
+    pub(crate) http_addr: String,
+    pub(crate) data_dir: Option<String>,
+    pub(crate) version: String,
+    pub(crate) stopped: Option<String>,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) shards: Vec<Shard>,
+    pub(crate) homes: HomeRule,
     /// An older node reports none of these three.
-    pub(in crate::cli) schema: Option<Schema>,
-    pub(in crate::cli) disk: Option<NodeDisk>,
-    pub(in crate::cli) clock: Option<NodeClock>,
+    pub(crate) schema: Option<Schema>,
+    pub(crate) disk: Option<NodeDisk>,
+    pub(crate) clock: Option<NodeClock>,
     /// By name, so that the timers of newer nodes are compared too.
-    pub(in crate::cli) timers: BTreeMap<String, Value>,
-    pub(in crate::cli) troubles: Vec<StatusAlert>,
-    pub(in crate::cli) backup_age_ms: Option<u64>,
-    pub(in crate::cli) backup_overdue_ms: Option<u64>,
-    pub(in crate::cli) memory_resident_bytes: Option<u64>,
-    pub(in crate::cli) memory_limit_bytes: Option<u64>,
-    pub(in crate::cli) retained_records: Option<u64>,
-    pub(in crate::cli) history: Vec<HistoryReport>,
-    pub(in crate::cli) tenants: Vec<TenantView>,
-    pub(in crate::cli) restore: Option<RestoreView>,
-    pub(in crate::cli) open_on_public_address: bool,
+    pub(crate) timers: BTreeMap<String, Value>,
+    pub(crate) troubles: Vec<StatusAlert>,
+    pub(crate) backup_age_ms: Option<u64>,
+    pub(crate) backup_overdue_ms: Option<u64>,
+    pub(crate) memory_resident_bytes: Option<u64>,
+    pub(crate) memory_limit_bytes: Option<u64>,
+    pub(crate) retained_records: Option<u64>,
+    pub(crate) history: Vec<HistoryReport>,
+    pub(crate) tenants: Vec<TenantView>,
+    pub(crate) restore: Option<RestoreView>,
+    pub(crate) open_on_public_address: bool,
     /// The body as the node sent it.
     #[serde(skip)]
-    pub(in crate::cli) raw: Value,
+    pub(crate) raw: Value,
     /// No node reports these: a poll adds them to the view that it shows.
     #[serde(skip)]
-    pub(in crate::cli) unknown_nodes: Vec<UnknownNode>,
+    pub(crate) unknown_nodes: Vec<UnknownNode>,
 }
 
 impl NodeView {
-    pub(in crate::cli) async fn fetch(client: &Client) -> Result<NodeView, CallError> {
+    pub(crate) async fn fetch(client: &Client) -> Result<NodeView, CallError> {
         NodeView::read(client.get("/admin/v1/cluster").await?.body)
     }
 
-    pub(in crate::cli) fn read(raw: Value) -> Result<NodeView, CallError> {
+    pub(crate) fn read(raw: Value) -> Result<NodeView, CallError> {
         let view: NodeView = decode(&raw)?;
         Ok(NodeView { raw, ..view })
     }
 
-    pub(in crate::cli) fn active_schema(&self) -> u16 {
+    pub(crate) fn active_schema(&self) -> u16 {
         self.schema.map_or(1, |schema| schema.active)
     }
 
-    pub(in crate::cli) fn newest_schema(&self) -> u16 {
+    pub(crate) fn newest_schema(&self) -> u16 {
         self.schema.map_or(1, |schema| schema.reads.newest)
     }
 
-    pub(in crate::cli) fn takes_part(&self) -> bool {
+    pub(crate) fn takes_part(&self) -> bool {
         self.cluster_id.is_some() && self.stopped.is_none()
     }
 
     /// Describes each shard that cannot grant.
-    pub(in crate::cli) fn unavailable_shards(&self) -> Vec<String> {
+    pub(crate) fn unavailable_shards(&self) -> Vec<String> {
         let message = |it: &Shard| Some(format!("shard {} {}", it.shard, outage(it)?));
         self.shards.iter().filter_map(message).collect()
     }
@@ -93,43 +93,43 @@ pub(super) fn outage(shard: &Shard) -> Option<String> {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::cli) struct TenantView {
-    pub(in crate::cli) tenant: String,
-    pub(in crate::cli) lacks_seller: bool,
-    pub(in crate::cli) at_holds_limit: bool,
+pub(crate) struct TenantView {
+    pub(crate) tenant: String,
+    pub(crate) lacks_seller: bool,
+    pub(crate) at_holds_limit: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::cli) struct RestoreView {
-    pub(in crate::cli) age_ms: u64,
+pub(crate) struct RestoreView {
+    pub(crate) age_ms: u64,
     /// The webhooks whose cursor belongs to the lost cluster.
-    pub(in crate::cli) webhooks: Vec<TenantWebhook>,
+    pub(crate) webhooks: Vec<TenantWebhook>,
     /// The first tenants whose order books are paused.
-    pub(in crate::cli) order_books: Vec<String>,
+    pub(crate) order_books: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::cli) struct TenantWebhook {
-    pub(in crate::cli) tenant: String,
-    pub(in crate::cli) name: String,
-    pub(in crate::cli) undelivered_since: Option<String>,
+pub(crate) struct TenantWebhook {
+    pub(crate) tenant: String,
+    pub(crate) name: String,
+    pub(crate) undelivered_since: Option<String>,
 }
 
 /// A node that responds, but is empty or belongs to another cluster.
 #[derive(Debug, Clone, Serialize)]
-pub(in crate::cli) struct UnknownNode {
-    pub(in crate::cli) http_addr: String,
-    pub(in crate::cli) cluster_id: Option<String>,
-    pub(in crate::cli) data_dir: Option<String>,
+pub(crate) struct UnknownNode {
+    pub(crate) http_addr: String,
+    pub(crate) cluster_id: Option<String>,
+    pub(crate) data_dir: Option<String>,
     /// The member that has this address.
-    pub(in crate::cli) in_place_of: Option<u64>,
+    pub(crate) in_place_of: Option<u64>,
 }
 
 #[cfg(test)]
 pub(super) fn parsed(mut body: Value) -> NodeView {
-    use crate::cli::response::contract::completed;
+    use crate::response::contract::completed;
     let mut complete = |name: &str, whole: fn(&Value) -> Value| match body.get_mut(name) {
         Some(Value::Array(list)) => list.iter_mut().for_each(|entry| *entry = whole(entry)),
         Some(member) => *member = whole(member),
@@ -145,7 +145,7 @@ pub(super) fn parsed(mut body: Value) -> NodeView {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::response::contract::assert_documented;
+    use crate::response::contract::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

@@ -2,10 +2,9 @@
 
 use std::net::IpAddr;
 
+use holdfast_ledger::UnixMs;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use crate::server::ledger::UnixMs;
 
 /// The most callers that a node remembers. The least recent one makes room.
 const CALLERS_MAX: usize = 64;

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use holdfast_ledger::access::ActionRecord;
 use parking_lot::Mutex;
 
 use super::rate::RateLimiter;
-use crate::server::ledger::access::ActionRecord;
 
 /// The most waiting actions: as many as the ledger keeps.
 const WAITING_MAX: usize = 4_096;

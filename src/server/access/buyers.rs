@@ -9,10 +9,10 @@ use std::num::NonZeroU32;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use holdfast_ledger::{HoldId, LeaderId, NameRef};
 use parking_lot::Mutex;
 
-use super::throttled::{LimitPolicy, Throttled};
-use crate::server::ledger::{HoldId, LeaderId, NameRef};
+use super::throttled::{LimitPolicy, Throttled, throttled_for};
 
 /// The number of counters: 7 MiB, allocated on first use.
 const COUNTERS: usize = 1 << 17;
@@ -82,7 +82,7 @@ impl BuyerAttempts {
             return Ok(());
         }
         if counter.attempts >= quota {
-            return Err(Throttled::new(LimitPolicy::Buyer, quota.into(), counter.until - now));
+            return Err(throttled_for(LimitPolicy::Buyer, quota.into(), counter.until - now));
         }
         counter.attempts += u32::from(attempt != AttemptKind::Probe);
         if cart.is_some() {

@@ -5,6 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::UnixMs;
+use holdfast_ledger::access::{AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState};
+use holdfast_ledger::planted::{Fault, planted};
 use parking_lot::RwLock;
 
 use super::anonymous::AnonymousCallers;
@@ -14,14 +18,8 @@ use super::secret::{self, Entropy};
 use super::survey::{AccessReport, AccessSurvey};
 use super::tenant::{InFlightPermit, Priority, Tenant};
 use super::throttled::Throttled;
-use crate::server::clock::WallClock;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::UnixMs;
-use crate::server::ledger::access::{
-    AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState,
-};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{self, Instant, suspend};
+use crate::clock::WallClock;
+use crate::runtime::{self, Instant, suspend};
 
 /// How long after the start of a successful survey a node accepts changes by token. The promise is
 /// ten seconds; the rest allows for clocks that run at different speeds.

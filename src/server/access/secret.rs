@@ -11,7 +11,7 @@ pub(crate) const TOKEN_PREFIX: &str = "hft_";
 const OPERATOR_PREFIX: &str = "hfo_";
 /// The lengths of an operator token, in bytes.
 pub(crate) const OPERATOR_BYTES: std::ops::RangeInclusive<usize> = 32..=128;
-pub(crate) const ID_CHARS: usize = 10;
+pub const ID_CHARS: usize = 10;
 const SECRET_CHARS: usize = 52;
 /// Crockford's base 32.
 const ALPHABET: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
@@ -35,7 +35,7 @@ pub(crate) fn new_operator_token(random: &Entropy) -> String {
 }
 
 /// Splits a token into its id and its secret.
-pub(crate) fn split(token: &str) -> Option<(&str, &str)> {
+pub fn split(token: &str) -> Option<(&str, &str)> {
     let (id, rest) = token.strip_prefix(TOKEN_PREFIX)?.split_at_checked(ID_CHARS)?;
     Some((id, rest.strip_prefix('_')?))
 }

@@ -13,11 +13,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::{LeaderId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::anonymous::AnonymousCaller;
-use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::{LeaderId, LogIndex, NodeId};
 
 /// One node's access state. Part of the peer format.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

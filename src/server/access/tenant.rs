@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
+use holdfast_ledger::access::TenantLimits;
+
 use super::rate::RateLimiter;
-use super::throttled::{LimitPolicy, Throttled};
-use crate::server::ledger::access::TenantLimits;
+use super::throttled::{LimitPolicy, Throttled, throttled_for};
 
 /// Determines the part of a tenant's limits that a call may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +60,7 @@ impl Tenant {
         let permit = InFlightPermit { counter: Arc::clone(&self.in_flight), operations };
         let room = if priority == Priority::Urgent { share } else { share - share / 4 };
         if before > 0 && before.saturating_add(operations) > room {
-            return Err(Throttled::new(LimitPolicy::InFlight, share.into(), Duration::ZERO));
+            return Err(throttled_for(LimitPolicy::InFlight, share.into(), Duration::ZERO));
         }
         Ok(permit)
     }
@@ -77,7 +78,7 @@ impl Tenant {
             Priority::Ordinary => Err(wait),
             Priority::Urgent => self.reserve.admit(now, at_a_quarter).map_err(|own| own.min(wait)),
         });
-        admitted.map_err(|wait| Throttled::new(LimitPolicy::Tenant, rate.get().into(), wait))
+        admitted.map_err(|wait| throttled_for(LimitPolicy::Tenant, rate.get().into(), wait))
     }
 }
 

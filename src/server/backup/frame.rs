@@ -12,14 +12,14 @@
 //! format gets a new envelope version. `tests/formats` has samples.
 
 use bytes::{Buf, Bytes, BytesMut};
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::codec::{self, CodecError, ENVELOPE_HEADER_BYTES, MAGIC, RECORD_BYTES_MAX};
+use holdfast_ledger::{HomeRule, LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use super::MissingVolumes;
-use crate::server::codec::{self, CodecError, ENVELOPE_HEADER_BYTES, MAGIC, RECORD_BYTES_MAX};
-use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::{HomeRule, LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs};
-use crate::server::routing::MemberSpec;
-use crate::server::storage::LogPosition;
+use crate::routing::MemberSpec;
+use crate::storage::LogPosition;
 
 const FRAME_KIND: u16 = 0x0501;
 const FRAME_VERSION: u16 = 1;
@@ -108,12 +108,12 @@ pub struct BackupMark {
     pub unconfirmed: Vec<ShardId>,
     /// The cluster's schema version.
     pub schema: SchemaVersion,
-    pub(crate) access: AccessMark,
+    pub access: AccessMark,
     /// The state of each shard, in order.
     pub shards: Vec<ShardEnd>,
     /// At the end of a base, the volumes that it lacks.
     #[serde(skip)]
-    pub(crate) missing: MissingVolumes,
+    pub missing: MissingVolumes,
 }
 
 /// The last entry of a shard's state, and the digest of that state.

@@ -10,12 +10,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{LogIndex, Query, SchemaVersion, UnixMs};
 
 use super::{BackupError, BackupMark, BackupSource, ShardEnd};
-use crate::server::ledger::{LogIndex, Query, SchemaVersion, UnixMs};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Outcome, ShardHandle, Statement};
+use crate::runtime::{self, Instant};
+use crate::shard::{Consistency, Outcome, ShardHandle, Statement};
 
 /// The time for steps 2 and 3. It outlasts an election, and is below a client's timeout.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);

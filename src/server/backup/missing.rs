@@ -2,24 +2,23 @@
 
 use std::fmt;
 
+use holdfast_ledger::ShardId;
+use holdfast_ledger::history::VolumeName;
 use serde::{Deserialize, Serialize};
-
-use crate::server::ledger::ShardId;
-use crate::server::ledger::history::VolumeName;
 
 /// The most volumes that are named. A mark must fit the label of an encrypted file.
 const NAMED_MAX: usize = 10;
 
 /// The volumes that a base or a directory lacks. Part of the format of backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MissingVolumes {
-    pub(crate) count: u64,
+pub struct MissingVolumes {
+    pub count: u64,
     /// The shards and numbers of the first ones.
     first: Vec<(ShardId, u32)>,
 }
 
 impl MissingVolumes {
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 }

@@ -15,8 +15,8 @@ mod volumes;
 
 pub(crate) use frame::FRAME_TRAILER_BYTES;
 pub use frame::{BackupFrame, BackupHead, BackupMark, FrameDecoder, FrameFault, ShardEnd};
-pub(crate) use missing::MissingVolumes;
+pub use missing::MissingVolumes;
 pub(crate) use reported::{DUE_FILE, STORED_FILE};
-pub use source::BackupSource;
-pub(crate) use source::{BackupError, BackupParts, BackupRequest, EVERY_MS_MAX, EVERY_MS_MIN};
+pub(crate) use source::{BackupError, BackupParts, BackupRequest};
+pub use source::{BackupSource, EVERY_MS_MAX, EVERY_MS_MIN};
 pub(crate) use stream::{BackupStream, READER_PAUSE_MAX};

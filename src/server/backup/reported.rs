@@ -4,12 +4,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::UnixMs;
+use holdfast_ledger::codec;
 use parking_lot::Mutex;
 
 use super::{BackupParts, BackupSource};
-use crate::server::codec;
-use crate::server::ledger::UnixMs;
-use crate::server::storage::{read_if_exists, write_durably};
+use crate::storage::{read_if_exists, write_durably};
 
 /// The file in the data directory that has the time of the last stored backup.
 pub(crate) const STORED_FILE: &str = "backed-up";

@@ -5,22 +5,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{LogIndex, ShardId, UnixMs};
 use tokio::sync::Semaphore;
 
 use super::marks::MarkMaker;
 use super::reported::{DUE_FILE, ReportedTime, STORED_FILE};
 use super::{BackupHead, BackupStream};
-use crate::server::access::AccessControl;
-use crate::server::ledger::{LogIndex, ShardId, UnixMs};
-use crate::server::routing::Router;
-use crate::server::shard::ShardHandle;
-use crate::server::storage::{Disk, Identity, PageWorker};
+use crate::access::AccessControl;
+use crate::routing::Router;
+use crate::shard::ShardHandle;
+use crate::storage::{Disk, Identity, PageWorker};
 
 /// The most streams of one node. Each reads every entry of the log.
 const STREAMS_MAX: usize = 4;
 /// The shortest and the longest time between two files of a following job.
-pub(crate) const EVERY_MS_MIN: u64 = 1_000;
-pub(crate) const EVERY_MS_MAX: u64 = 3_600_000;
+pub const EVERY_MS_MIN: u64 = 1_000;
+pub const EVERY_MS_MAX: u64 = 3_600_000;
 /// A following job that is silent for a week counts as retired.
 const OVERDUE_MAX: Duration = Duration::from_secs(7 * 86_400);
 

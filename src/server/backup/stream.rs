@@ -8,15 +8,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{LogIndex, PageKey};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::marks::MarkMaker;
 use super::volumes::BaseVolumes;
 use super::{BackupError, BackupFrame, BackupHead, BackupMark, BackupSource, ShardEnd};
-use crate::server::ledger::{LogIndex, PageKey};
-use crate::server::raft::LogPin;
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::PinnedCheckpoint;
+use crate::raft::LogPin;
+use crate::runtime::{self, Instant};
+use crate::storage::PinnedCheckpoint;
 
 /// The longest time for which a reader may take nothing, or lag without gaining ground.
 pub(crate) const READER_PAUSE_MAX: Duration = Duration::from_secs(60);

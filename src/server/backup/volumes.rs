@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use holdfast_ledger::history::VolumeName;
+use holdfast_ledger::{PageKey, ShardId};
+
 use super::{BackupFrame, BackupSource, MissingVolumes};
-use crate::server::ledger::history::VolumeName;
-use crate::server::ledger::{PageKey, ShardId};
-use crate::server::runtime;
+use crate::runtime;
 
 /// The longest search for one volume among the members.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);

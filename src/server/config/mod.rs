@@ -16,7 +16,7 @@ mod error;
 pub mod keys;
 mod rule;
 
-use crate::server::collect::CollectTree;
+use holdfast_client::collect::CollectTree;
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};

@@ -9,16 +9,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::watch;
-
-use crate::server::ledger::cart::RecordAddress;
-use crate::server::ledger::order::ArchiveCursor;
-use crate::server::ledger::{
+use holdfast_ledger::cart::RecordAddress;
+use holdfast_ledger::order::ArchiveCursor;
+use holdfast_ledger::{
     ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Ledger, Precheck, ShardId, UnixMs,
 };
-use crate::server::routing::Router;
-use crate::server::runtime;
-use crate::server::shard::{Outcome, ShardHandle};
+use tokio::sync::watch;
+
+use crate::routing::Router;
+use crate::runtime;
+use crate::shard::{Outcome, ShardHandle};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::cart::{LineRef, RecordAddress, ReturnDelivery};
+use holdfast_ledger::{Answer, Command, HoldView, ShardId};
 use tokio::sync::watch;
 
-use crate::server::ledger::cart::{LineRef, RecordAddress, ReturnDelivery};
-use crate::server::ledger::{Answer, Command, HoldView, ShardId};
-use crate::server::routing::Router;
-use crate::server::runtime;
-use crate::server::shard::{Addressed, Consistency, Hop, Reply, ShardHandle};
+use crate::routing::Router;
+use crate::runtime;
+use crate::shard::{Addressed, Consistency, Hop, Reply, ShardHandle};
 
 /// The interval between rounds while carts owe their lines.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -14,12 +14,12 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::{NodeId, ShardId};
 use tokio::sync::watch;
 
 use super::config::MaintenanceConfig;
-use crate::server::ledger::{NodeId, ShardId};
-use crate::server::raft::Group;
-use crate::server::runtime::{self, Instant};
+use crate::raft::Group;
+use crate::runtime::{self, Instant};
 
 /// Interval between checks for a due checkpoint.
 const POLL_INTERVAL: Duration = runtime::IDLE_TICK;
@@ -131,12 +131,12 @@ impl CheckpointSchedule {
                 let (took, shard) = (now - began, self.group.shard());
                 self.due_at = now + self.config.checkpoint_every;
                 self.rested_at = if self.is_large() { now + took * REST_FACTOR } else { now };
-                tracing::debug!(%shard, index = %position.index, ?took, "checkpoint");
+                crate::debug!(%shard, index = %position.index, ?took, "checkpoint");
             }
             Err(_) if *self.stop.borrow() => {}
             Err(error) => {
                 self.retry_at = runtime::now() + RETRY_DELAY;
-                tracing::warn!(shard = %self.group.shard(), %error, "checkpoint failed");
+                crate::warn!(shard = %self.group.shard(), %error, "checkpoint failed");
             }
         }
     }
@@ -153,7 +153,7 @@ impl CheckpointSchedule {
         if let Err(why) = self.group.purge().await
             && !*self.stop.borrow()
         {
-            tracing::warn!(shard = %self.group.shard(), %why, "log purge failed");
+            crate::warn!(shard = %self.group.shard(), %why, "log purge failed");
         }
     }
 }
@@ -163,15 +163,15 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
+    use holdfast_ledger::Command;
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::server::ledger::Command;
-    use crate::server::raft::fixtures::{
+    use crate::raft::fixtures::{
         Alone, Site, define, eventually, item, member, network, options, position, run, until,
     };
-    use crate::server::raft::{PeerDirectory, start_group};
-    use crate::server::storage::{LogEntry, ShardLog};
+    use crate::raft::{PeerDirectory, start_group};
+    use crate::storage::{LogEntry, ShardLog};
 
     /// Writes entries of 100 KiB, which span several test segments, and purges them.
     async fn write_and_purge(log: &ShardLog, entries: u64) {

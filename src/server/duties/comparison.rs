@@ -13,16 +13,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
 use tokio::sync::watch;
 
 use super::config::MaintenanceConfig;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{Command, LeaderId, LogIndex, NodeId, PauseReason};
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::DigestMismatch;
-use crate::server::routing::Router;
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{FenceCause, Reply, ShardHandle};
+use crate::raft::DigestMismatch;
+use crate::routing::Router;
+use crate::runtime::{self, Instant};
+use crate::shard::{FenceCause, Reply, ShardHandle};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -186,7 +186,7 @@ impl Comparison {
     fn lift(&mut self, why: &str) {
         if self.undecided.take().is_some() {
             let shard = self.shard.shard();
-            tracing::warn!(%shard, why, "resuming after a digest comparison without a majority");
+            crate::warn!(%shard, why, "resuming after a digest comparison without a majority");
             self.shard.bar(FenceCause::Digest, None);
             self.shard.note_digests(|digests| digests.trouble = None);
         }
@@ -209,7 +209,7 @@ impl Comparison {
 
     /// Reports a mismatch and bars this node from answering, even if it still leads.
     fn stop_answering(&self, reason: PauseReason, message: String) {
-        tracing::error!(shard = %self.shard.shard(), "{message}");
+        crate::error!(shard = %self.shard.shard(), "{message}");
         self.shard.bar(FenceCause::Digest, Some(reason));
         self.shard.note_digests(|digests| {
             digests.mismatches += 1;
@@ -220,11 +220,11 @@ impl Comparison {
     async fn accuse(&mut self, node: NodeId, accusation: DigestMismatch) {
         let index = accusation.index;
         let shard = self.shard.shard();
-        tracing::error!(%shard, %node, %index, "a replica differs from a majority");
+        crate::error!(%shard, %node, %index, "a replica differs from a majority");
         self.shard.note_digests(|digests| digests.mismatches += 1);
         let deadline = runtime::now() + COLLECT_TIMEOUT;
         if let Err(why) = self.shard.group().accuse(node, accusation, deadline).await {
-            tracing::warn!(shard = %self.shard.shard(), %node, %why, "cannot notify the replica");
+            crate::warn!(shard = %self.shard.shard(), %node, %why, "cannot notify the replica");
         }
     }
 
@@ -238,7 +238,7 @@ impl Comparison {
             let right: BTreeSet<NodeId> = right.map(|(node, _)| node).collect_tree();
             self.rebuild(index, digest, &right).await;
         } else {
-            tracing::info!(%shard, %index, "this replica is not known to differ");
+            crate::info!(%shard, %index, "this replica is not known to differ");
         }
     }
 
@@ -251,23 +251,23 @@ impl Comparison {
         let group = self.shard.group().clone();
         while !*self.stop.borrow() {
             if let Err(why) = self.shard.hand_over(self.config.own, None).await {
-                tracing::warn!(%shard, %why, "the diverged leader could not hand over yet");
+                crate::warn!(%shard, %why, "the diverged leader could not hand over yet");
             }
             match group.rebuild(right).await {
                 Ok(()) if self.is_right(index, digest) => break,
-                Ok(()) => tracing::error!(
+                Ok(()) => crate::error!(
                     %shard, %index,
                     "this replica still differs after a rebuild from checkpoint and log: the \
                      ledger is not deterministic, and an operator must investigate"
                 ),
-                Err(error) => tracing::error!(%shard, %error, "cannot rebuild the replica"),
+                Err(error) => crate::error!(%shard, %error, "cannot rebuild the replica"),
             }
             runtime::sleep(REBUILD_RETRY_DELAY).await;
         }
         if *self.stop.borrow() {
             return;
         }
-        tracing::warn!(%shard, "the replica was rebuilt");
+        crate::warn!(%shard, "the replica was rebuilt");
         self.shard.note_digests(|digests| {
             digests.rebuilt += 1;
             digests.trouble = None;
@@ -286,7 +286,7 @@ impl Comparison {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::shard::{ShardLimits, open_shard};
+    use crate::shard::{ShardLimits, open_shard};
 
     fn reported(digests: &[u128]) -> BTreeMap<NodeId, u128> {
         digests.iter().zip(1..).map(|(digest, node)| (NodeId(node), *digest)).collect()
@@ -319,12 +319,8 @@ mod tests {
 
     /// Moves the leadership to the node at index `place`.
     #[cfg(not(feature = "sim"))]
-    async fn lead(
-        three: &crate::server::raft::fixtures::Three,
-        shards: &[ShardHandle],
-        place: usize,
-    ) {
-        use crate::server::raft::fixtures::until;
+    async fn lead(three: &crate::raft::fixtures::Three, shards: &[ShardHandle], place: usize) {
+        use crate::raft::fixtures::until;
         let at = three.led().await;
         let (from, to) = (three.seats[at].node, three.seats[place].node);
         until("a successor", || shards[at].could_lead(from, to)).await;
@@ -336,13 +332,13 @@ mod tests {
     #[cfg(not(feature = "sim"))]
     #[test]
     fn pause_without_a_majority_ends_with_the_leadership() {
-        use crate::server::ledger::UnixMs;
-        use crate::server::raft::fixtures::{Three, eventually, run, until};
+        use crate::raft::fixtures::{Three, eventually, run, until};
+        use holdfast_ledger::UnixMs;
         const LONG: Duration = Duration::from_secs(3_600);
         let limits = ShardLimits::for_tests();
         run(async {
             let three = Three::start().await;
-            let open = |seat: &crate::server::raft::fixtures::Seat| {
+            let open = |seat: &crate::raft::fixtures::Seat| {
                 open_shard(
                     seat.group.clone(),
                     limits,

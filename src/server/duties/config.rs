@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::server::ledger::NodeId;
+use holdfast_ledger::NodeId;
 
 /// The thresholds and intervals of a shard's background duties.
 #[derive(Debug, Clone, Copy)]

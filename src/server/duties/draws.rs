@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::draw::NUMBER_RANGE;
+use holdfast_ledger::{Command, ItemRef, SetMark};
 use tokio::sync::watch;
 
-use crate::server::ledger::draw::NUMBER_RANGE;
-use crate::server::ledger::{Command, ItemRef, SetMark};
-use crate::server::routing::Router;
-use crate::server::runtime;
-use crate::server::shard::ShardHandle;
+use crate::routing::Router;
+use crate::runtime;
+use crate::shard::ShardHandle;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
+use holdfast_ledger::history::{Volume, VolumeName};
 use tokio::sync::watch;
 
-use crate::server::ledger::history::{Volume, VolumeName};
-use crate::server::routing::{MemberSpec, Router};
-use crate::server::runtime::{self, REST_TICK};
-use crate::server::shard::ShardHandle;
-use crate::server::storage::history::{ShardHistory, UpkeepRequest};
+use crate::routing::{MemberSpec, Router};
+use crate::runtime::{self, REST_TICK};
+use crate::shard::ShardHandle;
+use crate::storage::history::{ShardHistory, UpkeepRequest};
 
 /// Each volume is verified in one minute of the week, which follows from its number. So a start
 /// reads none, and a node that restarts often still reads them all.
@@ -100,7 +100,7 @@ impl HistoryKeeper {
                 };
                 self.files.note_obtained(name);
                 if let Err(error) = self.files.receive(volume).await {
-                    tracing::debug!(%error, "cannot store a volume");
+                    crate::debug!(%error, "cannot store a volume");
                     break;
                 }
             }

@@ -5,15 +5,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{Answer, Command, LeaderId};
 use tokio::sync::watch;
 
 use super::checkpoints::CheckpointSchedule;
 use super::config::MaintenanceConfig;
-use crate::server::ledger::{Answer, Command, LeaderId};
-use crate::server::raft::AppliedState;
-use crate::server::routing::Router;
-use crate::server::runtime::{self, IDLE_TICK, Instant};
-use crate::server::shard::{Outcome, ShardHandle, backlog, millis};
+use crate::raft::AppliedState;
+use crate::routing::Router;
+use crate::runtime::{self, IDLE_TICK, Instant};
+use crate::shard::{Outcome, ShardHandle, backlog, millis};
 
 /// The interval between checks while a deadline is near.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -144,7 +144,7 @@ impl Maintenance {
         }
         self.tenure.since = runtime::now();
         if let Err(why) = self.shard.hand_over(own, Some(preferred)).await {
-            tracing::info!(shard = %self.shard.shard(), to = %preferred, %why, "handover failed");
+            crate::info!(shard = %self.shard.shard(), to = %preferred, %why, "handover failed");
             return;
         }
         self.shard.count_homecoming();
@@ -161,13 +161,14 @@ fn is_due_soon(state: &AppliedState) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::NodeId;
+
     use super::*;
-    use crate::server::ledger::NodeId;
 
     /// An operator's handover must not be undone at once just because the task has long been idle.
     #[test]
     fn leadership_that_has_just_come_stays_as_long_as_one_that_was_moved() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let (at, minute) = (runtime::now(), Duration::from_secs(60));
             let led = |term| Some(LeaderId { term, node: NodeId(1) });
             let mut tenure = Tenure { led: None, since: at };

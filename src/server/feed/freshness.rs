@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::ShardId;
 use parking_lot::Mutex;
 
 use super::peers::{FeedPeers, FeedRequest, FeedResponse};
-use crate::server::ledger::ShardId;
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::ShardHandle;
-use crate::server::storage::events::EventStore;
+use crate::runtime::{self, Instant};
+use crate::shard::ShardHandle;
+use crate::storage::events::EventStore;
 
 /// The time between two polls, and the timeout of each.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

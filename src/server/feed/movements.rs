@@ -10,12 +10,12 @@ use std::fmt::Write;
 use std::io;
 
 use bytes::Bytes;
+use holdfast_ledger::events::{MovementFinder, StockMovement, entry_time};
+use holdfast_ledger::{BucketId, ItemView, ShardId, UnixMs};
 
 use super::page::FeedError;
 use super::scan::EventScanner;
-use crate::server::ledger::events::{MovementFinder, StockMovement, entry_time};
-use crate::server::ledger::{BucketId, ItemView, ShardId, UnixMs};
-use crate::server::storage::events::ShardEvents;
+use crate::storage::events::ShardEvents;
 
 /// A page ends after this many bytes of notes.
 const READ_BYTES_MAX: usize = 16 << 20;
@@ -104,7 +104,7 @@ impl EventScanner {
         while !walk.is_done() {
             let turn = self.worker.run(move || walk.take_turn().map(|()| walk));
             walk = turn.await.flatten().map_err(|error| {
-                tracing::warn!(%error, "cannot read events");
+                crate::warn!(%error, "cannot read events");
                 FeedError::Unavailable("This node cannot read its event files.".to_owned())
             })?;
         }

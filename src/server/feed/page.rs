@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_ledger::events::{EventCursor, EventFilter, EventPosition};
+use holdfast_ledger::{ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
-
-use crate::server::ledger::events::{EventCursor, EventFilter, EventPosition};
-use crate::server::ledger::{ShardId, UnixMs};
 
 /// The most bytes of events in a page.
 pub(crate) const PAGE_BYTES_MAX: usize = 1 << 20;

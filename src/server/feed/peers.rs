@@ -8,17 +8,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::codec;
+use holdfast_ledger::{NodeId, ShardId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::page::FeedError;
 use super::scan::{ScanOutcome, ScanRequest};
-use crate::server::codec;
-use crate::server::ledger::{NodeId, ShardId};
-use crate::server::peer::PeerError;
-use crate::server::routing::{MemberSpec, Router};
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::events::EntrySpan;
+use crate::peer::PeerError;
+use crate::routing::{MemberSpec, Router};
+use crate::runtime::{self, Instant};
+use crate::storage::events::EntrySpan;
 
 /// The frame kind of a [`FeedRequest`]. Builds without events refuse it.
 pub(crate) const EVENTS_FRAME: u16 = 60;

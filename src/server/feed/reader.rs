@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_ledger::events::{EventCursor, EventPosition};
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{NodeId, ROSTER_SHARD, ShardId};
 use parking_lot::Mutex;
 use serde::Serialize;
 
@@ -16,13 +19,10 @@ use super::readers::ReaderLimit;
 use super::removal::RemovalDelay;
 use super::retention::{EventLoss, complete_after, kept_by_each, loss_warning};
 use super::scan::{EventEncoder, EventScanner, ScanOutcome, ScanRequest};
-use crate::server::ledger::events::{EventCursor, EventPosition};
-use crate::server::ledger::{NodeId, ROSTER_SHARD, ShardId};
-use crate::server::planted::{Fault, planted};
-use crate::server::routing::{HistoryReader, Router};
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::Identity;
-use crate::server::storage::events::{EventFigures, EventStore};
+use crate::routing::{HistoryReader, Router};
+use crate::runtime::{self, Instant};
+use crate::storage::Identity;
+use crate::storage::events::{EventFigures, EventStore};
 
 /// The least time between two scans of a waiting reader. Without it, a reader that keeps up would
 /// make a request for every log entry.
@@ -230,7 +230,7 @@ impl EventFeed {
             Ok(ScanOutcome::Missing) => Box::pin(self.peers.scan(request)).await,
             Ok(outcome) => Ok(outcome),
             Err(error) => {
-                tracing::warn!(shard = %request.shard, %error, "cannot read events");
+                crate::warn!(shard = %request.shard, %error, "cannot read events");
                 let failed = |_| unavailable("This node cannot read its event files.");
                 Box::pin(self.peers.scan(request)).await.map_err(failed)
             }

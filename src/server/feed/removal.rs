@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::{LeaderId, ROSTER_SHARD};
+
 use super::retention::EventLoss;
-use crate::server::ledger::{LeaderId, ROSTER_SHARD};
-use crate::server::routing::Router;
-use crate::server::runtime::{self, Instant};
+use crate::routing::Router;
+use crate::runtime::{self, Instant};
 
 /// The time for readers whose cursors the cluster does not know. A stream sends one every 2 s.
 const GRACE: Duration = Duration::from_secs(3);
@@ -54,12 +55,13 @@ impl RemovalDelay {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::NodeId;
+
     use super::*;
-    use crate::server::ledger::NodeId;
 
     #[test]
     fn delay_begins_again_when_leadership_returns() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let (start, mut last) = (runtime::now(), None);
             let at = |seconds| start + Duration::from_secs(seconds);
             for (now_s, operation, term, began_s) in

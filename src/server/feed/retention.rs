@@ -1,9 +1,10 @@
 //! Works out how far back the members' events reach together.
 
+use holdfast_ledger::NodeId;
+use holdfast_ledger::events::EventCursor;
+
 use super::peers::KeptSpans;
-use crate::server::ledger::NodeId;
-use crate::server::ledger::events::EventCursor;
-use crate::server::storage::events::EntrySpan;
+use crate::storage::events::EntrySpan;
 
 /// Returns the index after which the members have every event of a shard, up to the newest. Returns
 /// `None` if no member records events.

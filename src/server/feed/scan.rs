@@ -4,14 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::ShardId;
+use holdfast_ledger::events::{EntryEvents, EventFilter, EventPosition, LedgerEvent};
+use holdfast_ledger::planted::{Fault, planted};
 use serde::{Deserialize, Serialize};
 
 use super::page::{FeedEvent, PAGE_BYTES_MAX};
-use crate::server::ledger::ShardId;
-use crate::server::ledger::events::{EntryEvents, EventFilter, EventPosition, LedgerEvent};
-use crate::server::planted::{Fault, planted};
-use crate::server::storage::events::{EventStore, ShardEvents};
-use crate::server::storage::{Identity, PageWorker};
+use crate::storage::events::{EventStore, ShardEvents};
+use crate::storage::{Identity, PageWorker};
 
 /// A scan ends after this many bytes of notes, so that other readers get their turn.
 const SCAN_BYTES_MAX: usize = 512 << 10;

@@ -9,13 +9,13 @@ use axum::body::{Body, Bytes};
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
+use holdfast_client::api::ProblemKind;
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::problem::HttpError;
 use super::request::HttpCall;
-use crate::api::ProblemKind;
-use crate::server::runtime;
+use crate::runtime;
 
 /// RFC 1952: the magic number, deflate, no flags, no time, and an unknown system.
 const GZIP_HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
@@ -104,7 +104,7 @@ impl<T: Send + Sync> OnDemand<T> {
                 drop(turn);
             };
             if let Err(error) = runtime::blocking(build).await {
-                tracing::warn!(%error, "a page was not built");
+                crate::warn!(%error, "a page was not built");
             }
         }
         let detail = "The node could not build this page, and its log says why. Try again.";

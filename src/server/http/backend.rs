@@ -1,5 +1,8 @@
 //! The handlers' commands and queries, with their failures as problems.
 
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::{Answer, Command, Found, ItemName, ItemView, Query, ShardId};
+
 use super::carts;
 use super::health;
 use super::holds::{keys, sales};
@@ -7,12 +10,10 @@ use super::orders;
 use super::problem::{HttpError, Origin, map_answer, map_found, map_reply};
 use super::request::HttpCall;
 use super::state::HttpState;
-use crate::api::ProblemKind;
-use crate::server::ledger::{Answer, Command, Found, ItemName, ItemView, Query, ShardId};
-use crate::server::raft::PackedCommand;
-use crate::server::runtime::Instant;
-use crate::server::service::ItemSteps;
-use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
+use crate::raft::PackedCommand;
+use crate::runtime::Instant;
+use crate::service::ItemSteps;
+use crate::shard::{Consistency, Hop, Reply, Request, Statement};
 
 impl HttpState {
     /// Sends one statement with the request's deadline and redirect preference.

@@ -7,7 +7,7 @@
 //! routes), a handler in `holds`, `batch`, `items` or `admin`, and `backend` (calls to the node).
 //! `access` admits callers; `request` parses input; `response` and `problem` write output.
 //!
-//! Only `server` uses tokio's sockets. Everything else uses [`crate::server::runtime`], so the
+//! Only `server` uses tokio's sockets. Everything else uses [`crate::runtime`], so the
 //! [`router`] also runs in the simulator.
 
 mod access;
@@ -37,27 +37,27 @@ mod server;
 mod state;
 mod webhooks;
 
-pub(crate) use self::holds::sales_check::{
+pub use self::holds::sales_check::{
     CheckResult, CheckWarning, CheckedRowBody, SaleCallBody, SalesCheckBody,
 };
 pub(crate) use access::browser::host_name;
-pub(crate) use admin::bodies::AdoptBody;
+pub use admin::bodies::AdoptBody;
 pub(crate) use events::bodies::encode_event;
-pub(crate) use health::alerts::AlertKind;
-pub(crate) use health::history::HistoryReport;
+pub use health::alerts::AlertKind;
+pub use health::history::HistoryReport;
 pub(crate) use health::lifecycle::ServiceStage;
 pub(crate) use health::reasons as unready;
-pub(crate) use health::tenants::TENANTS_SHOWN_MAX;
-pub(crate) use items::links::OTHER_STOCK;
-pub(crate) use items::overview::NAMED_ITEMS_MAX;
-pub(crate) use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
+pub use health::tenants::TENANTS_SHOWN_MAX;
+pub use items::links::OTHER_STOCK;
+pub use items::overview::NAMED_ITEMS_MAX;
+pub use items::{EXTENDS_MAX, METADATA_BYTES_MAX};
 pub use openapi::{document, document_json};
 pub use problem::pages::page;
 pub(crate) use problem::refusals::describe_refusal;
-pub(crate) use request::names::NameRule;
-pub(crate) use response::without_nulls;
+pub use request::names::NameRule;
+pub use response::without_nulls;
 pub use route::Route;
-pub(crate) use seats::draft::HallDraft;
+pub use seats::draft::HallDraft;
 pub use server::connections::Connections;
 pub(crate) use server::dispatch::Dispatcher;
 pub use server::listen::{bind, listen};

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::SchemaVersion;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::state::HttpState;
 use super::{admin, response};
-use crate::server::ledger::SchemaVersion;
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// The longest wait for a member. A page must not stall because one is down.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(750);

@@ -5,6 +5,8 @@
 
 use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;
+use holdfast_ledger::access::{Scopes, TokenState};
+use holdfast_ledger::{Mode, OperationKind};
 
 use super::access::policy::Permission;
 use super::access::{self, tenants, tokens};
@@ -18,8 +20,6 @@ use super::response::HandlerResult;
 use super::seats::{map, sections};
 use super::state::HttpState;
 use super::{batch, catalog, dashboard, events, health, metrics, openapi, orders, webhooks};
-use crate::server::ledger::access::{Scopes, TokenState};
-use crate::server::ledger::{Mode, OperationKind};
 
 macro_rules! routes {
     ($(

@@ -2,13 +2,14 @@
 
 use std::sync::atomic::Ordering;
 
+use holdfast_client::api::ProblemKind;
+use holdfast_client::printable::is_printable;
+use holdfast_ledger::{Homes, SchemaVersion, ShardId};
+
 use super::problem::HttpError;
 use super::state::HttpState;
-use crate::api::ProblemKind;
-use crate::server::ledger::{Homes, SchemaVersion, ShardId};
-use crate::server::printable::is_printable;
-use crate::server::raft::PackedCommand;
-use crate::server::runtime::Instant;
+use crate::raft::PackedCommand;
+use crate::runtime::Instant;
 
 impl HttpState {
     /// Returns whether this node knows that the cluster stores wide names. Versions never go back.

@@ -10,6 +10,8 @@ use axum::response::Response;
 use axum::routing::{on, post};
 use axum::{Json, Router};
 use futures_util::future::BoxFuture;
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::planted::{Fault, planted};
 
 use super::access::guard::{Clearance, refuse_token_in_url};
 use super::catalog::census::Censuses;
@@ -23,15 +25,13 @@ use super::request::{HttpCall, explain};
 use super::response::HandlerResult;
 use super::route::Route;
 use super::{Limits, batch, events, holds};
-use crate::api::{self, ProblemKind};
-use crate::server::access::AccessControl;
-use crate::server::clock::WallClock;
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime;
-use crate::server::service::{Gateway, NodeApi};
-use crate::server::tls::port::NodeTls;
-use crate::server::trace::{Recorder, TraceParent, TracedCall, Tracer};
-use crate::server::webhook::NodeWebhooks;
+use crate::access::AccessControl;
+use crate::clock::WallClock;
+use crate::runtime;
+use crate::service::{Gateway, NodeApi};
+use crate::tls::port::NodeTls;
+use crate::trace::{Recorder, TraceParent, TracedCall, Tracer};
+use crate::webhook::NodeWebhooks;
 
 /// The state that all requests to one node share.
 // Released: its public shape is fixed.
@@ -146,7 +146,7 @@ impl HttpState {
     }
 
     /// Returns the connections of the node, which its HTTP threads share.
-    pub fn connections(&self) -> crate::server::http::Connections {
+    pub fn connections(&self) -> crate::http::Connections {
         self.counts.connections.clone()
     }
 
@@ -174,7 +174,7 @@ impl HttpState {
         tracer: &Tracer,
         parent: TraceParent,
     ) -> Response {
-        let began_unix_ns = crate::server::clock::unix_ns();
+        let began_unix_ns = crate::clock::unix_ns();
         let (response, timings) = Recorder::record(Box::pin(self.run(route, request))).await;
         let (method, route, status) = (route.method(), route.path(), response.status().as_u16());
         tracer.submit(TracedCall { parent, method, route, status, began_unix_ns, timings });

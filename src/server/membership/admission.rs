@@ -1,17 +1,18 @@
 //! Admits a new machine in exchange for a single-use token.
 
+use holdfast_ledger::{
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterNode,
+    RosterRole, SchemaRange, SchemaVersion, UnixMs,
+};
+
 use super::cluster_change::{ATTEMPTS_MAX, ClusterChangeError, RuleViolation, require, violation};
 use super::coordinator::Coordinator;
 use super::member_rpc::member_spec;
 use super::operation::cancel;
 use super::progress::enter_step;
 use super::token::{read_token, token_fingerprint};
-use crate::server::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterNode,
-    RosterRole, SchemaRange, SchemaVersion, UnixMs,
-};
-use crate::server::routing::MemberSpec;
-use crate::server::runtime::Instant;
+use crate::routing::MemberSpec;
+use crate::runtime::Instant;
 
 /// A new machine's request to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -185,8 +186,9 @@ impl Coordinator {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::Ticket;
+
     use super::*;
-    use crate::server::ledger::Ticket;
 
     const PRINT: u128 = 77;
     const FIRST: SchemaVersion = SchemaVersion::FIRST;

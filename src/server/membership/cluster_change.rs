@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::{NodeId, NodeOperation, OperationKind, ShardId};
+
 use super::report::ClusterView;
-use crate::server::ledger::{NodeId, NodeOperation, OperationKind, ShardId};
 
 /// The maximum number of attempts when concurrent roster changes conflict.
 pub(super) const ATTEMPTS_MAX: usize = 8;

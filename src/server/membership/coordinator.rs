@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{
+    Answer, Command, Found, Query, ROSTER_SHARD, Refusal, Roster, SchemaRange, SchemaVersion,
+    SetRoster, UnixMs,
+};
 use tokio::sync::watch;
 
 use super::cluster_change::ClusterChangeError;
 use super::operation::first_roster;
 use super::removal::{rejection_message, removal_message};
-use crate::server::ledger::{
-    Answer, Command, Found, Query, ROSTER_SHARD, Refusal, Roster, SchemaRange, SchemaVersion,
-    SetRoster, UnixMs,
-};
-use crate::server::peer::PeerId;
-use crate::server::routing::Router;
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Outcome, Statement};
+use crate::peer::PeerId;
+use crate::routing::Router;
+use crate::runtime::{self, Instant};
+use crate::shard::{Outcome, Statement};
 
 /// The polling interval while this node catches up with the leader's roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{NodeId, ShardId};
+
 use super::cluster_change::{
     ATTEMPTS_MAX, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan,
     StartedOperation,
@@ -14,9 +16,8 @@ use super::operation::{begin, cancel};
 use super::preflight::{may_lead, plan};
 use super::report::ClusterView;
 use super::token::token_of;
-use crate::server::ledger::{NodeId, ShardId};
-use crate::server::routing::MemberSpec;
-use crate::server::runtime::{self, Instant};
+use crate::routing::MemberSpec;
+use crate::runtime::{self, Instant};
 
 /// The polling interval while waiting for the new leader after a handover.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -9,13 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast_ledger::history::VolumeName;
+use holdfast_ledger::{NodeId, NodeOperation, OperationStep, ShardId};
+
 use super::member_rpc::member_spec;
 use super::progress::{leaver, removes_next};
 use super::report::{ClusterView, quorum};
-use crate::server::ledger::history::VolumeName;
-use crate::server::ledger::{NodeId, NodeOperation, OperationStep, ShardId};
-use crate::server::routing::{Router, VolumeHoldings};
-use crate::server::runtime::{self, Instant};
+use crate::routing::{Router, VolumeHoldings};
+use crate::runtime::{self, Instant};
 
 /// The pause between two checks. Each lists the files of every node, and may change the roster.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -146,7 +147,7 @@ pub(super) fn last_copy_warning(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::storage::history::IndexCoverage;
+    use crate::storage::history::IndexCoverage;
 
     fn name(number: u32) -> VolumeName {
         VolumeName { number, hash: 7 }

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{NodeId, Roster, RosterNode, RosterRole};
-use crate::server::raft::{Member, MemberChange, Membership};
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{NodeId, Roster, RosterNode, RosterRole};
+
+use crate::raft::{Member, MemberChange, Membership};
 
 /// Converts a roster entry to a Raft member.
 fn member(seat: &RosterNode) -> Member {
@@ -78,7 +79,7 @@ pub(super) fn hands_over_first(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::storage::LogPosition;
+    use crate::storage::LogPosition;
 
     fn seat(role: RosterRole) -> RosterNode {
         RosterNode { role, log_uuid: [1; 16], ..RosterNode::default() }

@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::codec;
+use holdfast_ledger::{NodeId, Roster, RosterNode, SchemaRange, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::coordinator::Coordinator;
 use super::removal::{MemberStatus, removal_message};
 use super::report::{ClusterView, NodeReport, ReplicaReport};
-use crate::server::codec;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{NodeId, Roster, RosterNode, SchemaRange, ShardId};
-use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::ShardHandle;
+use crate::routing::{MemberSpec, uuid_hex};
+use crate::runtime::{self, Instant};
+use crate::shard::ShardHandle;
 
 /// The frame kind of a [`MemberRequest`].
 pub(crate) const MEMBER_RPC_FRAME: u16 = 36;

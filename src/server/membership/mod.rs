@@ -36,8 +36,6 @@ pub use progress::{
 };
 pub use reconciler::Reconciler;
 pub(crate) use removal::rejection_message;
-#[cfg(test)]
-pub(crate) use removal::removal_message;
-pub use removal::{MemberStatus, member_status};
+pub use removal::{MemberStatus, member_status, removal_message};
 pub use report::{ClusterView, NodeReport, ReplicaReport, quorum};
 pub use token::token_of;

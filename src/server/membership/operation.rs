@@ -1,17 +1,18 @@
 //! Starts and cancels operations in a roster.
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterNode,
+    RosterRole, Ticket, UnixMs,
+};
+
 use super::cluster_change::{ClusterChange, ClusterChangeError};
 use super::preemption::preempt;
 use super::progress::{enter_step, steps_of};
 use super::report::ClusterView;
 use super::token::token_fingerprint;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterNode,
-    RosterRole, Ticket, UnixMs,
-};
-use crate::server::routing::{MemberSpec, uuid_bytes};
-use crate::server::shard::millis;
+use crate::routing::{MemberSpec, uuid_bytes};
+use crate::shard::millis;
 
 /// Makes the roster of a cluster whose membership was never changed.
 pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {

@@ -8,12 +8,13 @@
 //! This module changes only the roster. Before a shard's leader changes its Raft group, it checks
 //! that a quorum of the new voters is alive.
 
+use holdfast_ledger::{
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterRole, UnixMs,
+};
+
 use super::cluster_change::{ClusterChange, RuleViolation, require};
 use super::progress::{enter_step, votes};
 use super::report::{ClusterView, quorum};
-use crate::server::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterRole, UnixMs,
-};
 
 impl ClusterChange {
     /// Returns whether this change preempts the running operation. It does if it removes the node
@@ -162,11 +163,12 @@ pub(crate) fn may_be_replaced(node: NodeId, view: &ClusterView) -> Result<(), Ru
 mod tests {
     use std::collections::BTreeSet;
 
+    use holdfast_ledger::{LeaderId, RosterNode, ShardId};
+
     use super::*;
-    use crate::server::ledger::{LeaderId, RosterNode, ShardId};
-    use crate::server::membership::operation::begin;
-    use crate::server::membership::preflight::plan;
-    use crate::server::membership::report::{NodeReport, ReplicaReport};
+    use crate::membership::operation::begin;
+    use crate::membership::preflight::plan;
+    use crate::membership::report::{NodeReport, ReplicaReport};
 
     const RUNNING: u64 = 4;
 

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_ledger::{
+    NodeId, NodeOperation, OperationKind, OperationState, RosterRole, SchemaVersion,
+};
+
 use super::cluster_change::{ClusterChange, ClusterChangePlan, RuleViolation, require, violation};
 use super::preemption::{after_preemption, collateral_removal, may_be_replaced};
 use super::progress::{describe_step, steps_of};
 use super::report::{ClusterView, quorum};
-use crate::server::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, RosterRole, SchemaVersion,
-};
 
 /// The smallest number of voters that survives one failure.
 const VOTERS_MIN: usize = 3;
@@ -301,9 +302,10 @@ fn replace(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Rule
 mod tests {
     use std::time::Duration;
 
+    use holdfast_ledger::{LeaderId, Roster, RosterNode, ShardId, UnixMs};
+
     use super::*;
-    use crate::server::ledger::{LeaderId, Roster, RosterNode, ShardId, UnixMs};
-    use crate::server::membership::report::{NodeReport, ReplicaReport};
+    use crate::membership::report::{NodeReport, ReplicaReport};
 
     fn seat(role: RosterRole) -> RosterNode {
         RosterNode { role, log_uuid: [1; 16], since: UnixMs(1), ..RosterNode::default() }
@@ -470,7 +472,7 @@ mod tests {
             node: NodeId(5),
             replaces: None,
             state: OperationState::Running,
-            step: crate::server::ledger::OperationStep::CatchUp,
+            step: holdfast_ledger::OperationStep::CatchUp,
             note: String::new(),
             ticket: None,
             begun_at: UnixMs(1),

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use super::report::{ClusterView, ReplicaReport};
-use crate::server::ledger::{
+use holdfast_ledger::{
     NodeId, NodeOperation, OperationKind, OperationState, OperationStep, Roster, RosterRole,
     ShardId, UnixMs,
 };
+
+use super::report::{ClusterView, ReplicaReport};
 
 /// The maximum lag, in entries, of a node that counts as caught up. Each leader repeats the check
 /// exactly before it promotes the node.

@@ -14,6 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use holdfast_ledger::{
+    LeaderId, LogIndex, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, UnixMs,
+};
 use tokio::sync::watch;
 
 use super::admission::{drop_stale_replacement, expire_invitations};
@@ -25,12 +28,9 @@ use super::preflight::check_queued;
 use super::progress::{enter_step, leaver, next_step, removes_next, step_status};
 use super::replication_targets::ReplicationTargets;
 use super::report::{ClusterView, quorum};
-use crate::server::ledger::{
-    LeaderId, LogIndex, NodeId, OperationState, OperationStep, ROSTER_SHARD, Roster, UnixMs,
-};
-use crate::server::raft::{MemberChange, Membership};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{ShardHandle, millis};
+use crate::raft::{MemberChange, Membership};
+use crate::runtime::{self, Instant};
+use crate::shard::{ShardHandle, millis};
 
 /// The interval between comparisons of the membership with the roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -124,7 +124,7 @@ impl Reconciler {
 
     fn log_once(&mut self, message: String) {
         if self.last_logged != message {
-            tracing::info!(shard = %self.shard.shard(), "{message}");
+            crate::info!(shard = %self.shard.shard(), "{message}");
             self.last_logged = message;
         }
     }
@@ -194,7 +194,7 @@ impl Reconciler {
 
     async fn change(&mut self, change: MemberChange, leader: LeaderId, membership: &Membership) {
         let shard = self.shard.shard();
-        tracing::info!(%shard, ?change, "changing the members");
+        crate::info!(%shard, ?change, "changing the members");
         let group = self.shard.group().clone();
         match group.change_members(change, leader, membership.at, CHANGE_TIMEOUT).await {
             Ok(()) => self.last_logged.clear(),
@@ -333,7 +333,7 @@ impl Reconciler {
             return Some(roster);
         }
         let step = next_step(operation.kind, operation.step);
-        tracing::info!(operation = id, kind = ?operation.kind, ?step, "operation advanced");
+        crate::info!(operation = id, kind = ?operation.kind, ?step, "operation advanced");
         enter_step(&mut roster, id, step, "", now);
         Some(roster)
     }
@@ -367,7 +367,7 @@ impl Reconciler {
             None => String::new(),
         };
         enter_step(&mut roster, id, OperationStep::End, &note, now);
-        tracing::info!(operation = id, note, "operation completed");
+        crate::info!(operation = id, note, "operation completed");
         roster
     }
 }

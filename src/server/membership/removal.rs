@@ -1,10 +1,10 @@
 //! Decides whether a peer is still a member, and explains why not.
 
+use holdfast_client::WAS_REMOVED;
+use holdfast_ledger::{NodeId, Roster, RosterRole};
 use serde::{Deserialize, Serialize};
 
-use crate::client::WAS_REMOVED;
-use crate::server::ledger::{NodeId, Roster, RosterRole};
-use crate::server::peer::PeerId;
+use crate::peer::PeerId;
 
 /// A node's membership, as another node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub fn member_status(roster: &Roster, peer: &PeerId) -> MemberStatus {
 }
 
 /// Returns the message for a removed node. Clients recognise it by [`WAS_REMOVED`].
-pub(crate) fn removal_message(node: NodeId) -> String {
+pub fn removal_message(node: NodeId) -> String {
     format!(
         "node {node} {WAS_REMOVED}, and its id is never used again. To bring this machine back: \
          run `holdfast node add` on another node, empty this one's data directory, and start it \

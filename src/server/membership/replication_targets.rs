@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::server::ledger::{LeaderId, NodeId};
-use crate::server::raft::Member;
-use crate::server::runtime::Instant;
+use holdfast_ledger::{LeaderId, NodeId};
+
+use crate::raft::Member;
+use crate::runtime::Instant;
 
 /// The addresses that a leadership replicates to. openraft keeps a member's first address until the
 /// leadership ends.
@@ -39,7 +40,7 @@ impl ReplicationTargets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::member;
+    use crate::raft::fixtures::member;
 
     /// A failed handover must be retried, or the member receives nothing until the next election.
     #[test]

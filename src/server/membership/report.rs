@@ -2,12 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Serialize};
-
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{
     LeaderId, LogIndex, NodeId, Roster, RosterRole, SchemaRange, SchemaVersion, ShardId,
 };
+use serde::{Deserialize, Serialize};
 
 /// One node's report on its replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use std::hash::Hasher;
 
 use siphasher::sip128::{Hasher128, SipHasher24};
 
-use crate::server::routing::{uuid_bytes, uuid_hex};
+use crate::routing::{uuid_bytes, uuid_hex};
 
 /// Returns a token's fingerprint, keyed with the cluster's secret.
 pub(crate) fn token_fingerprint(secret: &[u8; 16], operation: u64, token: &[u8; 16]) -> u128 {

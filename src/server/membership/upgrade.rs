@@ -5,6 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{Command, NodeId, SchemaVersion, SetRoster, SetSchema};
+
 use super::cluster_change::{
     ATTEMPTS_MAX, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, RuleViolation,
     violation,
@@ -12,9 +15,7 @@ use super::cluster_change::{
 use super::coordinator::Coordinator;
 use super::preflight::every_shard_is_led;
 use super::report::ClusterView;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{Command, NodeId, SchemaVersion, SetRoster, SetSchema};
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// Returns the next schema version, or `None` if no node reads a newer one.
 ///
@@ -113,9 +114,10 @@ impl Coordinator {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{LeaderId, Roster, RosterNode, RosterRole, SchemaRange, ShardId};
+
     use super::*;
-    use crate::server::ledger::{LeaderId, Roster, RosterNode, RosterRole, SchemaRange, ShardId};
-    use crate::server::membership::report::{NodeReport, ReplicaReport};
+    use crate::membership::report::{NodeReport, ReplicaReport};
 
     const TWO: SchemaVersion = SchemaVersion(2);
 

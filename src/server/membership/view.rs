@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::join;
+use holdfast_ledger::{Answer, Command, ROSTER_SHARD, UnixMs};
 
 use super::cluster_change::{ClusterChangeError, RuleViolation};
 use super::coordinator::{Coordinator, describe};
 use super::member_rpc::REPORT_TIMEOUT;
 use super::report::ClusterView;
-use crate::server::ledger::{Answer, Command, ROSTER_SHARD, UnixMs};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Outcome, Statement, time_between};
+use crate::runtime::{self, Instant};
+use crate::shard::{Outcome, Statement, time_between};
 
 /// The time for which a transient violation is retried. It exceeds an election with default timers.
 const TRANSIENT_WAIT_MAX: Duration = Duration::from_secs(2);

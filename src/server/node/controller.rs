@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_ledger::{HomeRule, Homes, SchemaVersion, ShardId};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -20,19 +21,16 @@ use super::limits;
 use super::parts::Parts;
 use super::running::RunningNode;
 use super::startup::NodeStartup;
-use crate::server::access::AccessControl;
-use crate::server::config::NodeConfig;
-use crate::server::ledger::{HomeRule, Homes, SchemaVersion, ShardId};
-use crate::server::membership::ClusterChangeError;
-use crate::server::peer::Spawner;
-use crate::server::routing::MemberSpec;
-use crate::server::runtime::{self, Instant};
-use crate::server::service::LogStatus;
-use crate::server::service::ReportHook;
-use crate::server::shard::{Outcome, Reply};
-use crate::server::storage::{
-    Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably,
-};
+use crate::access::AccessControl;
+use crate::config::NodeConfig;
+use crate::membership::ClusterChangeError;
+use crate::peer::Spawner;
+use crate::routing::MemberSpec;
+use crate::runtime::{self, Instant};
+use crate::service::LogStatus;
+use crate::service::ReportHook;
+use crate::shard::{Outcome, Reply};
+use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, create_dir_durably};
 
 /// How long a failed node stays up, so that `/readyz` and the metrics can show the reason.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
@@ -115,7 +113,7 @@ fn check_schema(config: &NodeConfig, disk: &dyn Disk, rule: HomeRule) -> Result<
         return Err(NodeError::Schema { active, reads });
     }
     if reads.newest < SchemaVersion::NEWEST {
-        tracing::warn!(
+        crate::warn!(
             "`node.schema_max` keeps the cluster at schema version {} or below, and this build \
              reads up to {}: remove the key before `holdfast cluster upgrade`",
             reads.newest,
@@ -172,7 +170,7 @@ impl NodeController {
             .map_err(|error| NodeError::io("the removal of this node", error))?;
         let phase = match (removed, phase) {
             (Some(why), NodePhase::Adopted { identity, .. }) => {
-                tracing::error!(%why, "this node takes no part in the cluster any more");
+                crate::error!(%why, "this node takes no part in the cluster any more");
                 let identity = Some(identity);
                 let end = StoppedNode { why, removed: true, identity, ..StoppedNode::default() };
                 NodePhase::Stopped(Box::new(end))
@@ -342,7 +340,7 @@ impl NodeController {
             }));
             running
         };
-        tracing::error!(%why, "this node takes no part in the cluster any more");
+        crate::error!(%why, "this node takes no part in the cluster any more");
         running.stop_shards().await;
         // The log stays open until the process exits: closing a failed log would only repeat its
         // error.
@@ -353,7 +351,7 @@ impl NodeController {
     /// Records the node's removal durably and stops it.
     pub(super) async fn leave_cluster(&self, why: String) {
         if let Err(error) = self.store(files::REMOVAL, why.clone()).await {
-            tracing::error!(%error, "the removal could not be stored");
+            crate::error!(%error, "the removal could not be stored");
         }
         self.halt(why, false, true).await;
     }
@@ -388,7 +386,7 @@ impl NodeController {
             }
             NodePhase::Adopted { log: Some(log), .. } => {
                 if let Err(error) = log.close().await {
-                    tracing::error!(%error, "the log did not close cleanly");
+                    crate::error!(%error, "the log did not close cleanly");
                 }
             }
             NodePhase::Adopted { log: None, .. } | NodePhase::Empty | NodePhase::Stopped(_) => {}
@@ -400,7 +398,7 @@ impl NodeController {
     pub fn corrupt_for_test(
         &self,
         shard: usize,
-        change: impl FnOnce(&mut crate::server::ledger::Ledger),
+        change: impl FnOnce(&mut holdfast_ledger::Ledger),
     ) {
         if let Some(running) = self.running() {
             running.shards[shard].replica().corrupt_for_test(change);
@@ -444,6 +442,6 @@ async fn into_exclusive(mut running: Arc<RunningNode>) -> Option<RunningNode> {
         }
         runtime::sleep(PAUSE).await;
     }
-    tracing::error!("requests are still in flight: the node stops without waiting for them");
+    crate::error!("requests are still in flight: the node stops without waiting for them");
     None
 }

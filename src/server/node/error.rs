@@ -1,6 +1,6 @@
 //! The errors that keep a node from starting, with their remedies.
 
-use crate::server::storage::is_full;
+use crate::storage::is_full;
 
 /// Advice appended to an error caused by a full disk.
 const FULL_DISK_ADVICE: &str = ". The disk is full: free space and start again; nothing is lost";
@@ -11,23 +11,23 @@ const FULL_DISK_ADVICE: &str = ". The disk is full: free space and start again; 
 pub enum NodeError {
     /// The data directory cannot be used.
     #[error(transparent)]
-    DataDir(#[from] crate::server::storage::DataDirError),
+    DataDir(#[from] crate::storage::DataDirError),
     /// The identity cannot be used.
     #[error(transparent)]
-    Identity(#[from] crate::server::storage::IdentityError),
+    Identity(#[from] crate::storage::IdentityError),
     /// The log cannot be used: this node does not vote.
     #[error("{error}{}", log_advice(.error))]
     Log {
         /// The underlying error.
         #[from]
-        error: crate::server::storage::LogError,
+        error: crate::storage::LogError,
     },
     /// The page databases cannot be used.
     #[error("{error}{}", pages_advice(.error))]
     Pages {
         /// The underlying error.
         #[from]
-        error: crate::server::storage::CheckpointError,
+        error: crate::storage::CheckpointError,
     },
     /// The node has taken part in a cluster, but its `members` file is missing.
     #[error(
@@ -47,7 +47,7 @@ pub enum NodeError {
          it again would sell the same stock twice. To join that cluster, start this node on an \
          empty directory",
         dir.display(),
-        crate::server::storage::read_only::RETIRED_FILE
+        crate::storage::read_only::RETIRED_FILE
     )]
     Retired {
         /// The data directory.
@@ -62,13 +62,13 @@ pub enum NodeError {
     )]
     Twin {
         /// The id that both processes use.
-        node: crate::server::ledger::NodeId,
+        node: holdfast_ledger::NodeId,
         /// The peer address of the other process.
         addr: String,
     },
     /// A shard failed to start.
     #[error(transparent)]
-    Shard(#[from] crate::server::raft::StartError),
+    Shard(#[from] crate::raft::StartError),
     /// A listener, a thread or a file failed.
     #[error("{what}: {error}")]
     Io {
@@ -81,9 +81,9 @@ pub enum NodeError {
     #[error("{}", reads.beyond(*active))]
     Schema {
         /// The cluster's schema version.
-        active: crate::server::ledger::SchemaVersion,
+        active: holdfast_ledger::SchemaVersion,
         /// The versions that this node supports.
-        reads: crate::server::ledger::SchemaRange,
+        reads: holdfast_ledger::SchemaRange,
     },
     /// The configuration or the build does not match the node's state.
     #[error("{0}")]
@@ -91,8 +91,8 @@ pub enum NodeError {
 }
 
 /// Returns the operator's remedy for a log error, if any.
-fn log_advice(error: &crate::server::storage::LogError) -> &'static str {
-    use crate::server::storage::LogError;
+fn log_advice(error: &crate::storage::LogError) -> &'static str {
+    use crate::storage::LogError;
     match error {
         LogError::Lost { .. } | LogError::Foreign { .. } | LogError::Damaged { .. } => {
             ". This node has lost votes or entries that it acknowledged, so it must not vote \
@@ -106,8 +106,8 @@ fn log_advice(error: &crate::server::storage::LogError) -> &'static str {
 }
 
 /// Returns the operator's remedy for a page database error, if any.
-fn pages_advice(error: &crate::server::storage::CheckpointError) -> &'static str {
-    use crate::server::storage::CheckpointError;
+fn pages_advice(error: &crate::storage::CheckpointError) -> &'static str {
+    use crate::storage::CheckpointError;
     match error {
         CheckpointError::Foreign { .. } => {
             ". Somebody mixed up data directories: give this node its own again"

@@ -6,30 +6,30 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use holdfast_client::api;
+use holdfast_ledger::{
+    CommitPoint, HomeRule, Homes, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs,
+};
 
 use super::controller::{NodeController, NodePhase};
 use super::health::full_disk::floor_bytes;
 use super::health::log_status::{log_status, sync_seconds};
 use super::limits;
 use super::running::run_on;
-use crate::api;
-use crate::server::access::{AccessControl, AccessSurvey};
-use crate::server::backup::BackupSource;
-use crate::server::feed::EventFeed;
-use crate::server::ledger::{
-    CommitPoint, HomeRule, Homes, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs,
-};
-use crate::server::membership::{
+use crate::access::{AccessControl, AccessSurvey};
+use crate::backup::BackupSource;
+use crate::feed::EventFeed;
+use crate::membership::{
     ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
 };
-use crate::server::raft::AppliedIndex;
-use crate::server::routing::{HistoryReader, MemberSpec, uuid_hex};
-use crate::server::runtime::{self, Instant};
-use crate::server::service::{
+use crate::raft::AppliedIndex;
+use crate::routing::{HistoryReader, MemberSpec, uuid_hex};
+use crate::runtime::{self, Instant};
+use crate::service::{
     Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, ReportWriter, SchemaStatus,
     Service, Timers, ask_members,
 };
-use crate::server::shard::{Histogram, Reply, Request};
+use crate::shard::{Histogram, Reply, Request};
 
 /// The interval at which a wait for a replica asks the leader for its held append again. One
 /// request frees one append, which may lack the entry, and is lost if the leader changes.

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use crate::server::config::NodeConfig;
-use crate::server::duties::MaintenanceConfig;
-use crate::server::http;
-use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion};
-use crate::server::peer::{LaneBytes, PeerLimits};
-use crate::server::shard::ShardLimits;
-use crate::server::storage::LogOptions;
-use crate::server::transfer::TransferLimits;
+use holdfast_ledger::{NodeId, SchemaRange, SchemaVersion};
+
+use crate::config::NodeConfig;
+use crate::duties::MaintenanceConfig;
+use crate::http;
+use crate::peer::{LaneBytes, PeerLimits};
+use crate::shard::ShardLimits;
+use crate::storage::LogOptions;
+use crate::transfer::TransferLimits;
 
 /// Time between replica comparisons while the state changes.
 const COMPARE_EVERY: Duration = Duration::from_secs(5);

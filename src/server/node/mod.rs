@@ -23,6 +23,6 @@ pub use error::NodeError;
 
 pub use controller::{NodeController, StopReason};
 pub use handle::NodeHandle;
-pub(crate) use health::supervision::install_panic_hook;
+pub use health::supervision::install_panic_hook;
 pub use parts::{NetworkOf, PagesOf, Parts, PlaceOf, Random, sled_pages};
 pub use process::threads::Node;

@@ -4,11 +4,12 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::server::clock::WallClock;
-use crate::server::ledger::ShardId;
-use crate::server::peer::{LocalIdentity, Network, Spawner};
-use crate::server::storage::pages::{PageStore, SledPages};
-use crate::server::storage::{Disk, PageWorker};
+use holdfast_ledger::ShardId;
+
+use crate::clock::WallClock;
+use crate::peer::{LocalIdentity, Network, Spawner};
+use crate::storage::pages::{PageStore, SledPages};
+use crate::storage::{Disk, PageWorker};
 
 /// Returns the spawner for a shard's tasks.
 // Released: its public shape is fixed.

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::planted::{Fault, planted};
+
 use super::health::clocks::{Clocks, NodeConversation};
-use crate::server::peer::{
-    AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, Spawner,
-};
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::{Group, PeerDirectory, RaftConversation, SnapshotConversation};
-use crate::server::routing::HistoryConversation;
-use crate::server::service::{ForwardConversation, Lobby, Service};
-use crate::server::storage::PageWorker;
+use crate::peer::{AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, Spawner};
+use crate::raft::{Group, PeerDirectory, RaftConversation, SnapshotConversation};
+use crate::routing::HistoryConversation;
+use crate::service::{ForwardConversation, Lobby, Service};
+use crate::storage::PageWorker;
 
 /// Admits members and dispatches their connections by lane.
 pub(super) struct PeerService {

@@ -5,21 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::health::clocks::Clocks;
-use crate::server::backup::BackupSource;
-use crate::server::collect::CollectTree;
-use crate::server::feed::EventFeed;
-use crate::server::ledger::NodeId;
-use crate::server::peer::{Listener, Network, Spawner};
-use crate::server::raft::{Group, Member, PeerDirectory};
-use crate::server::routing::{LeaderPreference, MemberSpec, uuid_bytes};
-use crate::server::runtime;
-use crate::server::service::{Abstention, Service};
-use crate::server::shard::{FenceCause, ShardHandle};
-use crate::server::storage::{Ballast, Identity, NodeLog, PageWorker};
+use crate::backup::BackupSource;
+use crate::feed::EventFeed;
+use crate::peer::{Listener, Network, Spawner};
+use crate::raft::{Group, Member, PeerDirectory};
+use crate::routing::{LeaderPreference, MemberSpec, uuid_bytes};
+use crate::runtime;
+use crate::service::{Abstention, Service};
+use crate::shard::{FenceCause, ShardHandle};
+use crate::storage::{Ballast, Identity, NodeLog, PageWorker};
 
 /// The log, shards and peer listener of a running node.
 pub(crate) struct RunningNode {
@@ -105,10 +105,10 @@ impl RunningNode {
         }
         match reason.as_ref().map(Abstention::message) {
             Some(why) if self.stopping.load(Ordering::Acquire) => {
-                tracing::debug!(%why, "no election")
+                crate::debug!(%why, "no election")
             }
-            Some(why) => tracing::warn!(%why, "this node does not stand for election"),
-            None => tracing::warn!("this node stands for election again"),
+            Some(why) => crate::warn!(%why, "this node does not stand for election"),
+            None => crate::warn!("this node stands for election again"),
         }
         for shard in &self.shards {
             shard.stand(FenceCause::Node, reason.is_none());
@@ -154,10 +154,10 @@ impl RunningNode {
                 Ok(()) => {}
                 // Expected on the last node of a cluster that is shutting down.
                 Err(why) if self.stopping.load(Ordering::Acquire) => {
-                    tracing::info!(shard = %shard.shard(), %why, "leadership was not handed over");
+                    crate::info!(shard = %shard.shard(), %why, "leadership was not handed over");
                 }
                 Err(why) => {
-                    tracing::warn!(shard = %shard.shard(), %why, "leadership was not handed over");
+                    crate::warn!(shard = %shard.shard(), %why, "leadership was not handed over");
                 }
             }
         });
@@ -169,8 +169,8 @@ impl RunningNode {
         self.stop_shards().await;
         match runtime::timeout(STOP_TIMEOUT, self.log.close()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "the log did not close cleanly"),
-            Err(_) => tracing::error!("the log did not close in time: its disk hangs"),
+            Ok(Err(error)) => crate::error!(%error, "the log did not close cleanly"),
+            Err(_) => crate::error!("the log did not close in time: its disk hangs"),
         }
     }
 
@@ -185,9 +185,9 @@ impl RunningNode {
             match runtime::timeout(STOP_TIMEOUT, ended).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {
-                    tracing::warn!(shard = %shard.shard(), %error, "a shard did not stop cleanly");
+                    crate::warn!(shard = %shard.shard(), %error, "a shard did not stop cleanly");
                 }
-                Err(_) => tracing::warn!(shard = %shard.shard(), "a shard did not stop in time"),
+                Err(_) => crate::warn!(shard = %shard.shard(), "a shard did not stop in time"),
             }
         });
         futures_util::future::join_all(ends).await;

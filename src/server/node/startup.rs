@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::ShardId;
+use holdfast_ledger::planted::{Fault, planted};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -15,22 +18,19 @@ use super::health::full_disk;
 use super::limits::{self, ms};
 use super::peer_port::PeerService;
 use super::running::{RunningNode, member_of, run_on};
-use crate::server::backup::{BackupParts, BackupSource};
-use crate::server::collect::CollectTree;
-use crate::server::feed::EventFeed;
-use crate::server::http::encode_event;
-use crate::server::ledger::ShardId;
-use crate::server::peer::{LocalIdentity, Network, PeerId, Spawner};
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
-use crate::server::routing::MemberSpec;
-use crate::server::runtime;
-use crate::server::service::{SURVEY_TIMEOUT, Service};
-use crate::server::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
-use crate::server::storage::events::{EVENTS_DIR, EventStore, EventStoreOptions};
-use crate::server::storage::history::HistoryStore;
-use crate::server::storage::{Checkpoints, Identity, NodeLog};
-use crate::server::transfer::SalesRatePolicy;
+use crate::backup::{BackupParts, BackupSource};
+use crate::feed::EventFeed;
+use crate::http::encode_event;
+use crate::peer::{LocalIdentity, Network, PeerId, Spawner};
+use crate::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
+use crate::routing::MemberSpec;
+use crate::runtime;
+use crate::service::{SURVEY_TIMEOUT, Service};
+use crate::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
+use crate::storage::events::{EVENTS_DIR, EventStore, EventStoreOptions};
+use crate::storage::history::HistoryStore;
+use crate::storage::{Checkpoints, Identity, NodeLog};
+use crate::transfer::SalesRatePolicy;
 
 /// How long a start without a checkpoint asks the members for one.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(20);

@@ -7,23 +7,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_client::Credentials;
+use holdfast_ledger::events::EventCursor;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::webhooks::WebhookId;
+use holdfast_ledger::{Command, ROSTER_SHARD, UnixMs, WebhookReached};
 use parking_lot::Mutex;
 
 use super::NodeError;
 use super::controller::NodeController;
 use super::running::RunningNode;
-use crate::client::Credentials;
-use crate::server::clock::WallClock;
-use crate::server::config::EventsSection;
-use crate::server::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart};
-use crate::server::ledger::events::EventCursor;
-use crate::server::ledger::webhooks::WebhookId;
-use crate::server::ledger::{Command, ROSTER_SHARD, UnixMs, WebhookReached};
-use crate::server::planted::{Fault, planted};
-use crate::server::routing::Router;
-use crate::server::runtime::{self, Instant, JoinHandle};
-use crate::server::shard::ShardHandle;
-use crate::server::webhook::{
+use crate::clock::WallClock;
+use crate::config::EventsSection;
+use crate::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart};
+use crate::routing::Router;
+use crate::runtime::{self, Instant, JoinHandle};
+use crate::shard::ShardHandle;
+use crate::webhook::{
     AllowedOrigins, Assignment, NO_AUTHORITIES, NodeWebhooks, POLL_INTERVAL, PostOutcome,
     SenderHost, WebhookSender, WebhookTransport,
 };
@@ -55,7 +55,7 @@ impl WebhookDuty {
             lacks_authorities = !Credentials::system_has_authorities();
         }
         if lacks_authorities {
-            tracing::warn!("https webhooks will fail. {NO_AUTHORITIES}");
+            crate::warn!("https webhooks will fail. {NO_AUTHORITIES}");
         }
         Ok(WebhookDuty {
             webhooks: Arc::new(NodeWebhooks { origins, lacks_authorities, ..Default::default() }),
@@ -113,9 +113,9 @@ impl NodeController {
     #[doc(hidden)]
     pub fn simulate_webhooks(
         self: &Arc<Self>,
-        state: &crate::server::http::HttpState,
+        state: &crate::http::HttpState,
         origin: &str,
-        receiver: crate::server::webhook::SimReceiver,
+        receiver: crate::webhook::SimReceiver,
     ) -> Result<BoxFuture<'static, ()>, NodeError> {
         let mut events = self.config.events.clone();
         events.webhook_origins = Some(origin.to_owned());

@@ -9,27 +9,28 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::ShardId;
+use holdfast_ledger::history::Volume;
+
 use super::recover::{Ownership, last_volumes};
 use super::volumes::{OfflineVolumes, ShardVolume, VolumeProgress};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::ShardId;
-use crate::server::ledger::history::Volume;
-use crate::server::storage::history::VolumeFiles;
-use crate::server::storage::{Identity, ReadOnlyDisk, RealDisk, create_dir_durably};
+use crate::storage::history::VolumeFiles;
+use crate::storage::{Identity, ReadOnlyDisk, RealDisk, create_dir_durably};
 
 /// The history in one node's data directory.
 #[derive(Debug)]
-pub(crate) struct HistoryRepair {
+pub struct HistoryRepair {
     dir: PathBuf,
     ownership: Ownership,
     volumes: OfflineVolumes,
     /// The volumes at the end of the node's log.
-    pub(crate) listed: Vec<ShardVolume>,
+    pub listed: Vec<ShardVolume>,
 }
 
 impl HistoryRepair {
     /// Reads the lists, and writes only temporary copies in `scratch`.
-    pub(crate) fn open(dir: &Path, scratch: &Path) -> io::Result<HistoryRepair> {
+    pub fn open(dir: &Path, scratch: &Path) -> io::Result<HistoryRepair> {
         let dir = std::path::absolute(dir)?;
         Identity::read(&ReadOnlyDisk, &dir).map_err(|error| {
             io::Error::other(format!("{error}. Name the node's `node.data_dir`"))
@@ -46,14 +47,14 @@ impl HistoryRepair {
     }
 
     /// Returns the volumes that have no good file, and that the node's log does not make again.
-    pub(crate) fn missing(&self, progress: &VolumeProgress) -> BTreeSet<ShardVolume> {
+    pub fn missing(&self, progress: &VolumeProgress) -> BTreeSet<ShardVolume> {
         let listed = progress.pass("verifying", self.listed.clone());
         listed.filter(|volume| !self.volumes.has(*volume)).collect_tree()
     }
 
     /// Writes the other volumes without a good file, and returns their number. A node makes those
     /// again only at its start.
-    pub(crate) fn write_replayed(&self) -> io::Result<usize> {
+    pub fn write_replayed(&self) -> io::Result<usize> {
         let replayed = Vec::from_iter(self.listed.iter().filter(|it| self.volumes.is_added(**it)));
         for &&(shard, name) in &replayed {
             let unread = || io::Error::other("a copy in --scratch is damaged: repeat the command");
@@ -62,7 +63,7 @@ impl HistoryRepair {
         Ok(replayed.len())
     }
 
-    pub(crate) fn write(&self, shard: ShardId, volume: &Volume) -> io::Result<()> {
+    pub fn write(&self, shard: ShardId, volume: &Volume) -> io::Result<()> {
         let files = VolumeFiles::new(Arc::new(RealDisk), &self.dir, shard);
         let path = files.path(volume.name());
         let write = || {

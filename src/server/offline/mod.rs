@@ -3,7 +3,7 @@
 
 pub mod backup;
 pub mod doctor;
-pub(crate) mod history_repair;
+pub mod history_repair;
 mod pages;
 pub mod recover;
-pub(crate) mod volumes;
+pub mod volumes;

@@ -1,9 +1,10 @@
 //! Reads a page database from a private copy.
 
-use crate::server::ledger::history::VolumeName;
-use crate::server::ledger::{Ledger, LoadError, PageLoader, ShardId, Turn};
-use crate::server::storage::pages::{AtRest, PageError, PageStore, SledPages};
-use crate::server::storage::{CheckpointHeader, Identity};
+use holdfast_ledger::history::VolumeName;
+use holdfast_ledger::{Ledger, LoadError, PageLoader, ShardId, Turn};
+
+use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
+use crate::storage::{CheckpointHeader, Identity};
 
 /// Bytes read in one step.
 const CHUNK_BYTES: usize = 4 << 20;

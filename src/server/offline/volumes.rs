@@ -11,13 +11,14 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::{Ledger, ShardId};
+
 use super::backup::spool_directory;
 use super::recover::Ownership;
-use crate::server::backup::MissingVolumes;
-use crate::server::ledger::history::{Volume, VolumeName};
-use crate::server::ledger::{Ledger, ShardId};
-use crate::server::storage::history::VolumeFiles;
-use crate::server::storage::{Disk, ReadOnlyDisk, RealDisk};
+use crate::backup::MissingVolumes;
+use crate::storage::history::VolumeFiles;
+use crate::storage::{Disk, ReadOnlyDisk, RealDisk};
 
 /// Identifies a volume within its cluster.
 pub(crate) type ShardVolume = (ShardId, VolumeName);
@@ -33,7 +34,7 @@ impl std::fmt::Debug for VolumeProgress {
 }
 
 impl VolumeProgress {
-    pub(crate) fn new(show: impl Fn(String) + Send + Sync + 'static) -> VolumeProgress {
+    pub fn new(show: impl Fn(String) + Send + Sync + 'static) -> VolumeProgress {
         VolumeProgress(Some(Box::new(show)))
     }
 
@@ -49,7 +50,7 @@ impl VolumeProgress {
 
 /// The default has no spool: it notes which volumes exist, and drops their bytes.
 #[derive(Debug, Default)]
-pub(crate) struct OfflineVolumes {
+pub struct OfflineVolumes {
     data_dirs: Vec<PathBuf>,
     /// The directory of the spool, and the advice for a failure to write there.
     place: Option<(PathBuf, &'static str)>,
@@ -61,7 +62,7 @@ pub(crate) struct OfflineVolumes {
 }
 
 /// Iterates over the volumes that the ledgers list.
-pub(crate) fn listed_in(ledgers: &[Ledger]) -> impl Iterator<Item = ShardVolume> {
+pub fn listed_in(ledgers: &[Ledger]) -> impl Iterator<Item = ShardVolume> {
     ledgers
         .iter()
         .map(Ledger::history)
@@ -89,7 +90,7 @@ impl OfflineVolumes {
     }
 
     /// Uses a spool on the disk of the new data directory, if there is one, or else in `TMPDIR`.
-    pub(crate) fn bound_for(to: Option<&Path>) -> Self {
+    pub fn bound_for(to: Option<&Path>) -> Self {
         let to = to.and_then(|to| std::path::absolute(to).ok()).unwrap_or_default();
         let nearest = to.ancestors().find(|dir| dir.is_symlink() || dir.exists());
         match nearest.filter(|dir| tempfile::tempfile_in(dir).is_ok()) {
@@ -141,7 +142,7 @@ impl OfflineVolumes {
     }
 
     /// Looks for a good copy of every listed volume.
-    pub(crate) fn missing(&self, ledgers: &[Ledger], progress: &VolumeProgress) -> MissingVolumes {
+    pub fn missing(&self, ledgers: &[Ledger], progress: &VolumeProgress) -> MissingVolumes {
         progress
             .pass("verifying", listed_in(ledgers).collect())
             .filter(|volume| !self.has(*volume))

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// The reason that a call has no answer. The variant shows whether the peer may have acted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

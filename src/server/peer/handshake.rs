@@ -15,7 +15,7 @@ use super::hello::{
 use super::link::LinkShared;
 use super::transport::Socket;
 use super::{NetworkShared, transport};
-use crate::server::tls;
+use crate::tls;
 
 /// The first four bytes of the HTTP methods and of the HTTP/2 preface.
 const HTTP_PREFIXES: [&[u8]; 8] =

@@ -6,11 +6,10 @@
 
 use std::fmt;
 
+use holdfast_ledger::codec;
+use holdfast_ledger::{NodeId, ShardId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-
-use crate::server::codec;
-use crate::server::ledger::{NodeId, ShardId};
 
 /// The version of the peer protocol that this build speaks.
 pub const HELLO_VERSION: u16 = 1;

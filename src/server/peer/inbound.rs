@@ -17,7 +17,7 @@ use super::outbox::Outbox;
 use super::service::{Conversation, ReplyQueue, ReplyTo};
 use super::timer::DeadlineTimer;
 use super::transport::Socket;
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// One accepted connection.
 pub(super) struct InboundConnection {
@@ -67,10 +67,10 @@ impl InboundConnection {
             Ok(()) => (),
             Err(error) if error.is_bad_input() => {
                 add(&self.network.counters.bad_frames, 1);
-                tracing::warn!(peer = %from.node, ?shard, ?lane, %error, "invalid peer frame");
+                crate::warn!(peer = %from.node, ?shard, ?lane, %error, "invalid peer frame");
             }
             Err(error) => {
-                tracing::debug!(peer = %from.node, ?shard, ?lane, %error, "a connection ended");
+                crate::debug!(peer = %from.node, ?shard, ?lane, %error, "a connection ended");
             }
         }
     }

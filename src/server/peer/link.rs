@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
+use holdfast_ledger::ShardId;
 use parking_lot::Mutex;
 
 use super::NetworkShared;
@@ -24,8 +25,7 @@ use super::hello::{Address, Lane};
 use super::outbound::OutboundConnection;
 use super::timer::{DeadlineTimer, earlier};
 use super::transport::Socket;
-use crate::server::ledger::ShardId;
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// The calling side of one (peer, shard, lane). Clones share one connection; when the last is
 /// dropped, the link closes.
@@ -292,14 +292,14 @@ impl LinkDriver {
         let error = match error {
             DialError::Failed(reason) => {
                 add(&network.counters.dial_failures, 1);
-                tracing::debug!(peer = %to.node, ?shard, ?lane, %reason, "a dial failed");
+                crate::debug!(peer = %to.node, ?shard, ?lane, %reason, "a dial failed");
                 PeerError::NotSent(reason)
             }
             DialError::Refused(reason) => {
                 add(&network.counters.dial_refusals, 1);
                 if self.refused.as_ref() != Some(&reason) {
                     let peer = to.node;
-                    tracing::warn!(%peer, ?shard, ?lane, %reason, "a peer refused this node");
+                    crate::warn!(%peer, ?shard, ?lane, %reason, "a peer refused this node");
                     self.refused = Some(reason.clone());
                 }
                 PeerError::Refused(reason)

@@ -20,7 +20,7 @@ use super::hello::Hello;
 use super::inbound::InboundConnection;
 use super::service::{AcceptedConnection, ConnectionHandler, ReplyQueue, Spawner};
 use super::transport::{self, Acceptor, RawSocket, Socket};
-use crate::server::runtime;
+use crate::runtime;
 
 /// The pause after a failed accept, for instance when the process has no more descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -123,7 +123,7 @@ async fn accept(shared: Arc<ListenerShared>, acceptor: Acceptor, bound: watch::R
                 }));
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                crate::warn!(%error, "a connection could not be accepted");
                 runtime::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -186,7 +186,7 @@ async fn shake_hands(shared: &Arc<ListenerShared>, number: u64, socket: RawSocke
     let mut socket = match runtime::timeout_at(deadline, negotiation).await {
         Ok(Ok(socket)) => socket,
         Ok(Err(error)) => {
-            return match crate::server::tls::rejection(&error) {
+            return match crate::tls::rejection(&error) {
                 Some(cause) => report_refusal(shared, &format!("TLS failed: {cause}")),
                 None => report_bad_hello(network, &error.into()),
             };
@@ -231,18 +231,18 @@ fn report_refusal(shared: &ListenerShared, reason: &str) {
     add(&shared.network.counters.refused, 1);
     let previous = shared.refused.lock().replace(reason.to_owned());
     if previous.as_deref() == Some(reason) {
-        tracing::debug!(%reason, "a connection was refused");
+        crate::debug!(%reason, "a connection was refused");
     } else {
-        tracing::warn!(%reason, "connections are refused");
+        crate::warn!(%reason, "connections are refused");
     }
 }
 
 fn report_bad_hello(network: &NetworkShared, error: &FrameError) {
     if error.is_bad_input() {
         add(&network.counters.bad_frames, 1);
-        tracing::warn!(%error, "closing a connection that does not speak the peer protocol");
+        crate::warn!(%error, "closing a connection that does not speak the peer protocol");
     } else {
-        tracing::debug!(%error, "a connection closed before its hello");
+        crate::debug!(%error, "a connection closed before its hello");
     }
 }
 
@@ -252,9 +252,9 @@ fn hand_over(connection: InboundConnection, socket: Socket, spawner: &Spawner) {
         Ok(detached) => spawner(Box::pin(async move {
             match transport::attach(detached) {
                 Ok(socket) => connection.run(socket).await,
-                Err(error) => tracing::warn!(%error, "cannot attach a socket to its runtime"),
+                Err(error) => crate::warn!(%error, "cannot attach a socket to its runtime"),
             }
         })),
-        Err(error) => tracing::warn!(%error, "cannot detach a socket from its runtime"),
+        Err(error) => crate::warn!(%error, "cannot detach a socket from its runtime"),
     }
 }

@@ -47,7 +47,8 @@ pub use service::{AcceptedConnection, ConnectionHandler, Conversation, ReplyTo, 
 #[cfg(feature = "sim")]
 pub use sim::{SimCounters, SimDefaults, SimNetwork};
 
-use crate::server::ledger::ShardId;
+use holdfast_ledger::ShardId;
+
 use counters::Counters;
 
 /// One node's network endpoint. Clones share their counters.
@@ -77,7 +78,7 @@ impl Network {
     pub(crate) fn tcp_with(
         local: LocalIdentity,
         limits: PeerLimits,
-        tls: Option<Arc<crate::server::tls::port::PortTls>>,
+        tls: Option<Arc<crate::tls::port::PortTls>>,
     ) -> Network {
         Network::new(tcp::PeerTransport::new(&limits, tls), local, limits)
     }

@@ -9,6 +9,7 @@ use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use holdfast_ledger::planted::{Fault, planted};
 use tokio::sync::oneshot;
 
 use super::call::{Call, CallResult, PeerError};
@@ -19,8 +20,7 @@ use super::link::LinkShared;
 use super::outbox::Outbox;
 use super::timer::{DeadlineTimer, earlier};
 use super::transport::Socket;
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// How long an outdated connection waits for an idle moment before it holds new calls back.
 const RENEWAL_PATIENCE: Duration = Duration::from_secs(1);
@@ -102,16 +102,16 @@ impl<'a> OutboundConnection<'a> {
             CloseCause::Closed => "the link was closed".to_owned(),
             CloseCause::Unresponsive => {
                 add(&network.counters.given_up, 1);
-                tracing::debug!(peer = %to.node, ?shard, ?lane, "closing a silent connection");
+                crate::debug!(peer = %to.node, ?shard, ?lane, "closing a silent connection");
                 "the peer has gone silent".to_owned()
             }
             CloseCause::Broken(error) if error.is_bad_input() => {
                 add(&network.counters.bad_frames, 1);
-                tracing::warn!(peer = %to.node, ?shard, ?lane, %error, "invalid peer frame");
+                crate::warn!(peer = %to.node, ?shard, ?lane, %error, "invalid peer frame");
                 format!("a bad frame: {error}")
             }
             CloseCause::Broken(error) => {
-                tracing::debug!(peer = %to.node, ?shard, ?lane, %error, "a connection broke");
+                crate::debug!(peer = %to.node, ?shard, ?lane, %error, "a connection broke");
                 format!("the connection broke: {error}")
             }
         };

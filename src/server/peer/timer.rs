@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 #[derive(Default)]
 pub(super) struct DeadlineTimer {

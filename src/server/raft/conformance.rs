@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::NodeId;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 
@@ -10,8 +11,7 @@ use super::entry::TypeConfig;
 use super::fixtures::{self, Site};
 use super::log::store::LogStore;
 use super::replica::state_machine::StateMachine;
-use crate::server::ledger::NodeId;
-use crate::server::storage::NodeLog;
+use crate::storage::NodeLog;
 
 struct Builder;
 

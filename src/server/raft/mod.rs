@@ -16,10 +16,12 @@ mod recovery;
 mod replica;
 mod stored;
 
+pub use holdfast_ledger::payload::{
+    EntryBuilder, PackedCommand, PackedPlace, PackedPlaces, Packer, Payload, packed,
+};
+
 pub(crate) use checkpoint::throttle::LogPin;
-pub use entry::encode::EntryBuilder;
-pub use entry::packed::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed};
-pub use entry::{Applied, Member, Payload};
+pub use entry::{Applied, Member};
 pub use group::membership::{MemberChange, Membership};
 pub(crate) use group::start::start_group_with;
 pub use group::start::{StartError, StartOptions, start_group};

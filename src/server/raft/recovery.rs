@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use holdfast_ledger::codec;
+use holdfast_ledger::{Command, Commands, Ledger, NodeId, Settings, ShardId};
 use openraft::type_config::alias::{StoredMembershipOf, VoteOf};
 use openraft::{EntryPayload, Membership};
 
 use super::checkpoint::make_checkpoint;
 use super::entry::{Member, TypeConfig, from_log, log_id_of};
 use super::replica::Replica;
-use crate::server::codec;
-use crate::server::ledger::{Command, Commands, Ledger, NodeId, Settings, ShardId};
-use crate::server::storage::{Checkpoints, LogEntry, LogPosition, ShardLog};
+use crate::storage::{Checkpoints, LogEntry, LogPosition, ShardLog};
 
 /// Pages encoded per slice.
 const CUT_PAGES: usize = 1024;

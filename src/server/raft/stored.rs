@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::{LeaderId, NodeId};
 use openraft::type_config::alias::VoteOf;
 use serde::Serialize;
 
 use super::checkpoint::snapshot::membership_of;
 use super::entry::{Member, TypeConfig, leader_of};
-use crate::server::codec::{self, CodecError};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{LeaderId, NodeId};
-use crate::server::storage::CheckpointHeader;
+use crate::storage::CheckpointHeader;
 
 /// A vote stored in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

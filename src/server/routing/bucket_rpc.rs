@@ -5,15 +5,15 @@
 //!
 //! The order of fields and variants is part of the wire format.
 
+use holdfast_ledger::codec;
+use holdfast_ledger::{
+    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs, frozen,
+};
 use serde::{Deserialize, Serialize};
 
 use super::forward::ShardEnvelope;
 use super::router::Router;
-use crate::server::codec;
-use crate::server::ledger::{
-    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs, frozen,
-};
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// The frame kind of a [`BucketRequest`].
 pub(crate) const BUCKET_RPC_FRAME: u16 = 34;

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use holdfast_ledger::cart::{PlainCart, PlainCartView};
+use holdfast_ledger::{Answer, CommitPoint, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::cart::{PlainCart, PlainCartView};
-use crate::server::ledger::{Answer, CommitPoint, NodeId};
-use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::shard::{Outcome, Reply, Statement};
+use crate::raft::{PackedCommand, PackedPlace};
+use crate::shard::{Outcome, Reply, Statement};
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CompactStatement<'a> {

@@ -10,12 +10,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::RwLock;
-
-use crate::server::ledger::{
+use holdfast_ledger::{
     BucketId, BucketPlacement, BucketRef, ItemRef, ItemView, NameRef, RegionOrdinal, ScopeRef,
     ShardId,
 };
+use parking_lot::RwLock;
 
 /// Beyond this number of cached layouts, those of deleted items are evicted.
 const LAYOUTS_MAX: usize = 65_536;
@@ -215,8 +214,9 @@ pub(crate) fn item_of(bucket: BucketRef) -> ItemRef {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{ItemName, ItemNumber};
+
     use super::*;
-    use crate::server::ledger::{ItemName, ItemNumber};
 
     fn item(number: u64) -> ItemRef {
         ItemRef { home: ShardId(0), item: ItemNumber(number) }

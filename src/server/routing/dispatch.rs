@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use holdfast_ledger::{Command, PauseReason, ShardId};
 
 use super::forward::{forward, forward_traced};
 use super::replies::{
     PartialReplies, Routed, is_dry, is_misrouted, is_moving, no_such_shard, select,
 };
 use super::router::Router;
-use crate::server::ledger::{Command, PauseReason, ShardId};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Addressed, Consistency, Hop, Outcome, Reply, Statement};
-use crate::server::trace::Recorder;
+use crate::runtime::{self, Instant};
+use crate::shard::{Addressed, Consistency, Hop, Outcome, Reply, Statement};
+use crate::trace::Recorder;
 
 /// The period after startup in which requests wait for a leader. The last leader's lease must
 /// end, and elections follow.

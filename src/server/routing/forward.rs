@@ -6,15 +6,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_ledger::codec;
+use holdfast_ledger::{PauseReason, SchemaVersion, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::compact::{CompactReply, CompactStatement};
-use crate::server::codec;
-use crate::server::ledger::{PauseReason, SchemaVersion, ShardId};
-use crate::server::peer::{Link, PeerError};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Outcome, Reply, Statement, millis, time_between};
-use crate::server::trace::SpanTimings;
+use crate::peer::{Link, PeerError};
+use crate::runtime::{self, Instant};
+use crate::shard::{Consistency, Outcome, Reply, Statement, millis, time_between};
+use crate::trace::SpanTimings;
 
 /// The frame kind of forwarded statements.
 pub const FORWARD_FRAME: u16 = 32;
@@ -101,7 +101,7 @@ async fn exchange(
 ) -> Result<Bytes, Outcome> {
     let body = ShardEnvelope::encode(shard, statements, deadline).ok_or(Outcome::Overloaded)?;
     link.send(kind, body, deadline).await.map_err(|error| {
-        tracing::debug!(%error, "a forwarded question was not answered");
+        crate::debug!(%error, "a forwarded question was not answered");
         failure_outcome(&error)
     })
 }

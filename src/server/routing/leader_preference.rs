@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{NodeId, ShardId};
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{NodeId, ShardId};
 
 /// The voters, and which of them may lead.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -6,18 +6,18 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{
+    Answer, BucketRef, Found, ItemName, ItemRef, NameRef, PauseReason, Query, Scope, ShardId,
+};
 
 use super::bucket_rpc::{BucketRequest, BucketResponse};
 use super::directory::item_of;
 use super::replies::{PartialReplies, Positioned, ShardGroups, no_such_shard};
 use super::router::Router;
 use super::target::{LastRoute, item_of_key_lookup, item_routed_by_buyer, unlocated_bucket};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{
-    Answer, BucketRef, Found, ItemName, ItemRef, NameRef, PauseReason, Query, Scope, ShardId,
-};
-use crate::server::runtime::Instant;
-use crate::server::shard::{
+use crate::runtime::Instant;
+use crate::shard::{
     Addressed, Consistency, Outcome, Reply, Request, Statement, is_expired, late_or_paused,
 };
 

@@ -1,8 +1,7 @@
 //! The identity and addresses of a cluster member.
 
+use holdfast_ledger::NodeId;
 use serde::{Deserialize, Serialize};
-
-use crate::server::ledger::NodeId;
 
 /// A member of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::server::ledger::{Answer, Found, PauseReason, Refusal, ShardId};
-use crate::server::shard::{Addressed, Outcome, Reply};
+use holdfast_ledger::{Answer, Found, PauseReason, Refusal, ShardId};
+
+use crate::shard::{Addressed, Outcome, Reply};
 
 /// Returns whether a reply may come from the wrong shard. Such a shard reports a receipt as not
 /// found, as it does for an unknown item.

@@ -6,17 +6,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{Homes, NodeId, ShardId};
 use parking_lot::{Mutex, RwLock};
 
 use super::directory::Directory;
 use super::leader_preference::LeaderPreference;
 use super::member::{MemberSpec, uuid_bytes};
 use super::target::shard_of;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{Homes, NodeId, ShardId};
-use crate::server::peer::{Address, Lane, Link, Network};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Addressed, PendingCalls, Reply, ShardHandle, Statement};
+use crate::peer::{Address, Lane, Link, Network};
+use crate::runtime::{self, Instant};
+use crate::shard::{Addressed, PendingCalls, Reply, ShardHandle, Statement};
 
 /// The router of one node. Shared by all threads, each of which has its own [`PendingCalls`].
 pub(crate) struct Router {

@@ -1,11 +1,12 @@
 //! Maps a statement to its shard.
 
-use super::directory::Directory;
-use crate::server::ledger::{
+use holdfast_ledger::{
     BucketId, BucketRef, Destination, Homes, NameRef, Query, ROSTER_SHARD, ShardId,
 };
-use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::shard::Statement;
+
+use super::directory::Directory;
+use crate::raft::{PackedCommand, PackedPlace};
+use crate::shard::Statement;
 
 fn named(statement: &Statement) -> Destination<'_> {
     match statement {

@@ -15,7 +15,7 @@ pub(crate) mod vital;
 /// Runs blocking work on a thread of its own, or inline in the simulator. The thread is detached:
 /// tokio's pool would make the process wait for a hung disk at its exit. Fails if the thread cannot
 /// start, or panics.
-pub(crate) async fn blocking<T: Send + 'static>(
+pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> std::io::Result<T> {
     if cfg!(feature = "sim") {

@@ -92,7 +92,7 @@ impl Suspensions {
         detected.push_back((now, length));
         self.total_ns.fetch_add(growth, Ordering::Release);
         drop(detected);
-        tracing::warn!(?length, "this machine was suspended; the time counts for holds and leases");
+        crate::warn!(?length, "this machine was suspended; the time counts for holds and leases");
     }
 
     fn gap_ns(&self, boot_ns: i64, now: Instant) -> i64 {

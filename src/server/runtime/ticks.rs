@@ -53,8 +53,8 @@ fn since_origin(now: Instant) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::run;
-    use crate::server::runtime;
+    use crate::raft::fixtures::run;
+    use crate::runtime;
 
     #[test]
     fn tasks_that_begin_apart_wake_together() {

@@ -6,16 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::ROSTER_SHARD;
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::codec;
 use serde::{Deserialize, Serialize};
 
 use super::entrance::Service;
-use crate::server::access::{AccessControl, AccessReport, AccessSurvey};
-use crate::server::codec;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::ROSTER_SHARD;
-use crate::server::ledger::access::AccessMark;
-use crate::server::routing::MemberSpec;
-use crate::server::runtime::{Instant, suspend};
+use crate::access::{AccessControl, AccessReport, AccessSurvey};
+use crate::routing::MemberSpec;
+use crate::runtime::{Instant, suspend};
 
 /// The frame kind of a [`SurveyRequest`]. Builds without access control refuse it.
 pub(super) const ACCESS_FRAME: u16 = 56;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::access::SURVEY_TIMEOUT;
 use super::gateway::Gateway;
-use crate::server::access::AccessSurvey;
-use crate::server::runtime::{self, Instant};
+use crate::access::AccessSurvey;
+use crate::runtime::{self, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// The wait for all nodes, after which a quorum is enough.

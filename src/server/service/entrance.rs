@@ -6,26 +6,26 @@
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::{BoxFuture, join_all};
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{Command, NodeId, ShardId};
 use tokio::sync::watch;
 
 use super::reports::ReportHook;
-use crate::server::access::AccessControl;
-use crate::server::duties::{
+use crate::access::AccessControl;
+use crate::duties::{
     Archiver, CartSettlement, Comparison, HistoryKeeper, Maintenance, MaintenanceConfig,
     raise_marks,
 };
-use crate::server::feed::EventFeed;
-use crate::server::ledger::{Command, NodeId, ShardId};
-use crate::server::membership::{Coordinator, Reconciler};
-use crate::server::peer::Network;
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::PackedCommand;
-use crate::server::routing::{
+use crate::feed::EventFeed;
+use crate::membership::{Coordinator, Reconciler};
+use crate::peer::Network;
+use crate::raft::PackedCommand;
+use crate::routing::{
     MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, no_such_shard,
 };
-use crate::server::runtime::Instant;
-use crate::server::shard::{Addressed, Consistency, Hop, Reply, Request, ShardHandle, Statement};
-use crate::server::transfer::{Balancer, Delivery, StockExchange, StockPolicy, TransferLimits};
+use crate::runtime::Instant;
+use crate::shard::{Addressed, Consistency, Hop, Reply, Request, ShardHandle, Statement};
+use crate::transfer::{Balancer, Delivery, StockExchange, StockPolicy, TransferLimits};
 
 /// The entrance for all requests to a running node. Shared by all threads.
 #[derive(Debug)]

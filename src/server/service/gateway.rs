@@ -6,13 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::node_api::NodeApi;
-use crate::server::access::AccessControl;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Answer, CommitPoint, Found, KeyScope, Ledger, NameRef, NodeId, Query, ShardId,
 };
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
+
+use super::node_api::NodeApi;
+use crate::access::AccessControl;
+use crate::runtime::{self, Instant};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// The longest wait for the local replica. Beyond it, another node would respond sooner.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);

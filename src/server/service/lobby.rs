@@ -5,14 +5,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::codec;
 
 use super::entrance::Service;
 use super::peers::respond;
-use crate::server::codec;
-use crate::server::membership::{
+use crate::membership::{
     MEMBER_RPC_FRAME, MemberRequest, MemberResponse, member_status, rejection_message,
 };
-use crate::server::peer::{Conversation, PeerId, ReplyTo};
+use crate::peer::{Conversation, PeerId, ReplyTo};
 
 /// Starts a member's conversation, or returns `None` while the peer is not a member.
 type LetIn = Box<dyn Fn() -> Option<Box<dyn Conversation>> + Send>;

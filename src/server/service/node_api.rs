@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use holdfast_client::api;
+use holdfast_ledger::{
+    CommitPoint, HomeRule, Homes, Ledger, LogIndex, NodeId, SchemaVersion, ShardId,
+};
 use serde::{Deserialize, Serialize};
 
 use super::reports::ReportWriter;
 use super::status::{Abstention, NodeStatus};
-use crate::api;
-use crate::server::access::{AccessControl, AccessSurvey};
-use crate::server::backup::BackupSource;
-use crate::server::feed::EventFeed;
-use crate::server::ledger::{
-    CommitPoint, HomeRule, Homes, Ledger, LogIndex, NodeId, SchemaVersion, ShardId,
-};
-use crate::server::membership::{
+use crate::access::{AccessControl, AccessSurvey};
+use crate::backup::BackupSource;
+use crate::feed::EventFeed;
+use crate::membership::{
     Admission, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
 };
-use crate::server::routing::{HistoryReader, MemberSpec};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Histogram, Reply, Request};
+use crate::routing::{HistoryReader, MemberSpec};
+use crate::runtime::{self, Instant};
+use crate::shard::{Histogram, Reply, Request};
 
 /// The interval at which a lagging replica is polled, on a node that cannot watch it.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -215,7 +215,7 @@ pub struct JoinGrant {
     /// The cluster.
     pub cluster_id: [u8; 16],
     /// The settings that all replicas share.
-    pub settings: crate::server::ledger::Settings,
+    pub settings: holdfast_ledger::Settings,
     /// The node's id and the members.
     pub admission: Admission,
 }
@@ -229,7 +229,7 @@ pub struct Adopt {
     /// The node's new id.
     pub node: NodeId,
     /// The settings that all replicas share.
-    pub settings: crate::server::ledger::Settings,
+    pub settings: holdfast_ledger::Settings,
 }
 
 /// An empty node's response to [`Adopt`].

@@ -1,15 +1,15 @@
 //! Opens, resumes and searches order books. `carts` places the orders.
 
 use futures_util::future::try_join_all;
-
-use super::gateway::{FailedReply, Gateway, Origin};
-use crate::server::ledger::order::{FoundOrders, OrderPosition};
-use crate::server::ledger::{
+use holdfast_ledger::order::{FoundOrders, OrderPosition};
+use holdfast_ledger::{
     Answer, BucketRef, Command, HoldId, HoldView, Ledger, Mode, OrderBook, Refusal, SetMode,
     SetOrderBook,
 };
-use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Outcome};
+
+use super::gateway::{FailedReply, Gateway, Origin};
+use crate::runtime::Instant;
+use crate::shard::{Consistency, Outcome};
 
 impl Gateway {
     /// Returns whether this node's replica has a tenant's book. A book is never deleted.

@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::codec::{self, CodecError};
 use serde::Serialize;
 
 use super::access::ACCESS_FRAME;
 use super::entrance::Service;
 use super::reports::REPORT_FRAME;
-use crate::server::codec::{self, CodecError};
-use crate::server::feed::{EVENTS_FRAME, UNKNOWN_FRAME};
-use crate::server::membership::MEMBER_RPC_FRAME;
-use crate::server::peer::{Conversation, ReplyTo};
-use crate::server::routing::{
+use crate::feed::{EVENTS_FRAME, UNKNOWN_FRAME};
+use crate::membership::MEMBER_RPC_FRAME;
+use crate::peer::{Conversation, ReplyTo};
+use crate::routing::{
     BUCKET_RPC_FRAME, BucketRequest, BucketResponse, COMPACT_FORWARD_FRAME, CompactReply,
     CompactStatement, FORWARD_FRAME, ShardEnvelope, TRACED_FORWARD_FRAME,
 };
-use crate::server::runtime;
-use crate::server::shard::{Consistency, Statement};
-use crate::server::trace::Recorder;
+use crate::runtime;
+use crate::shard::{Consistency, Statement};
+use crate::trace::Recorder;
 
 /// The maximum number of statements in one frame.
 const STATEMENTS_MAX: usize = 1024;
@@ -136,6 +136,6 @@ fn serve_events(service: &Service, body: &Bytes, reply_to: ReplyTo) {
 pub(super) fn respond(reply_to: ReplyTo, response: &impl Serialize) {
     match codec::encode_in_one_pass(response) {
         Ok(bytes) => reply_to.send(Bytes::from(bytes)),
-        Err(error) => tracing::error!(%error, "cannot encode a response to a peer"),
+        Err(error) => crate::error!(%error, "cannot encode a response to a peer"),
     }
 }

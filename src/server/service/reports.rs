@@ -8,8 +8,8 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::server::routing::Router;
-use crate::server::runtime::Instant;
+use crate::routing::Router;
+use crate::runtime::Instant;
 
 /// The frame kind of a request for a report. Builds before schema version 6 refuse it.
 pub(super) const REPORT_FRAME: u16 = 61;

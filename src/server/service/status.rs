@@ -1,11 +1,11 @@
 //! The status of a node, for `/readyz`, `/metrics`, `/admin/v1/cluster` and `holdfast status`.
 
+use holdfast_ledger::{NodeId, SchemaRange, SchemaVersion, UnixMs};
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion, UnixMs};
-use crate::server::routing::MemberSpec;
-use crate::server::shard::ShardStatus;
-use crate::server::transfer::StockTraffic;
+use crate::routing::MemberSpec;
+use crate::shard::ShardStatus;
+use crate::transfer::StockTraffic;
 
 /// One node, as it sees itself and its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

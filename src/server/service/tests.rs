@@ -6,24 +6,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::entrance::Service;
-use super::peers::ForwardConversation;
-use crate::server::ledger::draw::DrawRules;
-use crate::server::ledger::{
+use holdfast_ledger::draw::DrawRules;
+use holdfast_ledger::{
     Answer, Command, Confirm, Found, HoldId, KeyScope, PauseReason, Place, Query, Receipt, Refusal,
     ShardId, UnixMs,
 };
-use crate::server::raft::fixtures::{
+
+use super::entrance::Service;
+use super::peers::ForwardConversation;
+use crate::raft::fixtures::{
     PATIENCE as LONG, Three, apply_on, define, eventually, item, run, until, uuid, within,
 };
-use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::runtime;
-use crate::server::runtime::suspend::tests::suspend_for_an_hour;
-use crate::server::shard::{
+use crate::routing::{MemberSpec, uuid_hex};
+use crate::runtime;
+use crate::runtime::suspend::tests::suspend_for_an_hour;
+use crate::shard::{
     Addressed, Consistency, Hop, Outcome, Reply, Request, ShardHandle, ShardLimits, Statement,
     open_shard,
 };
-use crate::server::transfer::{NoTransfers, TransferLimits};
+use crate::transfer::{NoTransfers, TransferLimits};
 
 /// Three nodes with one shard and one item.
 struct Cluster {

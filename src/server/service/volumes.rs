@@ -1,11 +1,12 @@
 //! The operator's view of the volumes of history, and the check before one is given up.
 
+use holdfast_ledger::history::HistoryFigures;
+use holdfast_ledger::{Ledger, ShardId};
+
 use super::gateway::{FailedReply, Gateway};
-use crate::server::ledger::history::HistoryFigures;
-use crate::server::ledger::{Ledger, ShardId};
-use crate::server::routing::{LocalHistory, PossibleCopy};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Outcome, Reply};
+use crate::routing::{LocalHistory, PossibleCopy};
+use crate::runtime::{self, Instant};
+use crate::shard::{Outcome, Reply};
 
 /// The state of one volume in the whole cluster.
 #[derive(Debug, Clone, Copy)]

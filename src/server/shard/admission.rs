@@ -8,17 +8,17 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
-
-use super::quotas::refuses_new_attempt;
-use crate::server::ledger::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
-use crate::server::ledger::{
+use holdfast_ledger::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{
     Answer, Confirm, Found, HoldState, HoldView, ItemRef, Ledger, NameRef, NotAdmitted, Precheck,
     Query, Refusal, RestoredShard, ShardId,
 };
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::{AppliedState, PackedCommand, Replica};
-use crate::server::runtime::{self, Instant};
+use parking_lot::{Mutex, MutexGuard};
+
+use super::quotas::refuses_new_attempt;
+use crate::raft::{AppliedState, PackedCommand, Replica};
+use crate::runtime::{self, Instant};
 
 /// The longest time for which refusals reuse the stock of a spread item.
 const STOCK_AGE_MAX: Duration = Duration::from_millis(100);

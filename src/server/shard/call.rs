@@ -7,13 +7,13 @@
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use holdfast_ledger::{PlaceRef, Query, ShardId};
 use tokio::sync::mpsc;
 
 use super::request::{Consistency, Reply, Statement};
-use crate::server::ledger::{PlaceRef, Query, ShardId};
-use crate::server::raft::PackedCommand;
-use crate::server::runtime::{self, Instant};
-use crate::server::trace::{Recorder, SpanStage};
+use crate::raft::PackedCommand;
+use crate::runtime::{self, Instant};
+use crate::trace::{Recorder, SpanStage};
 
 /// The progress of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -307,7 +307,7 @@ impl Inbox {
         // The channel has room for one message per slot, so sending fails only if the thread has
         // ended.
         if self.sender.try_send(answers).is_err() {
-            tracing::debug!("dropping replies for a thread that has ended");
+            crate::debug!("dropping replies for a thread that has ended");
         }
     }
 }

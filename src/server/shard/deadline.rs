@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::PauseReason;
+
 use super::request::{Outcome, Reply};
-use crate::server::ledger::PauseReason;
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// Returns the time from `start` to `end`, or zero if `end` is earlier.
-pub(crate) fn time_between(start: Instant, end: Instant) -> Duration {
+pub fn time_between(start: Instant, end: Instant) -> Duration {
     if end > start { end - start } else { Duration::ZERO }
 }
 

@@ -1,5 +1,8 @@
 //! Answers statements from a replica's memory on the caller's thread, without a thread hop.
 
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{PauseReason, Precheck, Query};
+
 use super::admission::Exclusion;
 use super::call::Addressed;
 use super::deadline::{is_expired, late_or_paused};
@@ -8,9 +11,7 @@ use super::handle::ShardHandle;
 use super::history::{needs_lookup, outcome_of};
 use super::quotas::{AttemptedItems, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
-use crate::server::ledger::{PauseReason, Precheck, Query};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 impl ShardHandle {
     /// Answers a local read, or a placement that applied state refuses or replays. Never grants a
@@ -109,7 +110,7 @@ impl ShardHandle {
             && !planted(Fault::NoReadIndex)
             && let Err(why) = self.group.read_index(deadline).await
         {
-            tracing::debug!(%why, "no read index");
+            crate::debug!(%why, "no read index");
             let is_late = is_expired(deadline) && self.fence.may_propose().is_ok();
             return Some(late_or_paused(is_late, PauseReason::QuorumLost));
         }

@@ -16,13 +16,13 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{LeaderId, PauseReason};
 use parking_lot::Mutex;
 
-use crate::server::ledger::{LeaderId, PauseReason};
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::{Group, Leadership};
-use crate::server::runtime::{self, Instant, suspend};
-use crate::server::storage::LogPosition;
+use crate::raft::{Group, Leadership};
+use crate::runtime::{self, Instant, suspend};
+use crate::storage::LogPosition;
 
 /// One shard's fence.
 #[derive(Debug)]
@@ -214,8 +214,9 @@ impl Fence {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::NodeId;
+
     use super::*;
-    use crate::server::ledger::NodeId;
 
     const OWN: LeaderId = LeaderId { term: 3, node: NodeId(1) };
     const NEXT: LeaderId = LeaderId { term: 4, node: NodeId(1) };
@@ -226,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_pause_ends_with_the_second_fresh_acknowledgement() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let at = runtime::now();
             let mut pause = Pause { leadership: OWN, seen: at, fresh: 0 };
             assert!(!pause.is_over(OWN, at), "the one that grew old");
@@ -240,7 +241,7 @@ mod tests {
 
     #[test]
     fn gate_needs_a_later_acknowledgement_after_a_failed_transfer() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let at = runtime::now();
             let leads = |id, acked| Leadership { id, acked: Some(acked) };
             let mut closed = Closed { leadership: OWN, opens_after: None };

@@ -12,6 +12,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{
+    Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
+    Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
+};
 use smallvec::SmallVec;
 
 use super::admission::{GateAdmission, may_gain_draw};
@@ -24,13 +29,8 @@ use super::meter::Meter;
 use super::quotas::{HoldEstimates, Quotas, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
 use super::unit_claims::{NamedUnits, UnitClaims};
-use crate::server::ledger::{
-    Answer, CommitPoint, Demand, Found, LeaderId, Ledger, PREFETCH_MAX, PauseReason, Precheck,
-    Prefetched, Query, Receipt, Refusal, SchemaVersion, Scope, ShardId,
-};
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::{AppliedState, Group, PackedCommand, Replica};
-use crate::server::storage::LogPosition;
+use crate::raft::{AppliedState, Group, PackedCommand, Replica};
+use crate::storage::LogPosition;
 
 /// A command that was admitted and waits for its entry.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_ledger::{LogIndex, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
@@ -20,9 +21,8 @@ use super::meter::{LaneLimits, Meter};
 use super::pending_calls::ShardSender;
 use super::quotas::Quotas;
 use super::status::{DigestStatus, ShardStatus};
-use crate::server::ledger::{LogIndex, NodeId, PauseReason, SchemaVersion, ShardId, UnixMs};
-use crate::server::raft::{Group, Replica};
-use crate::server::runtime::{self, Instant};
+use crate::raft::{Group, Replica};
+use crate::runtime::{self, Instant};
 
 /// The longest time for which the status reuses the size of the page databases.
 const SIZE_AGE_MAX: Duration = Duration::from_millis(250);

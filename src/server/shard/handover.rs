@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::{LeaderId, NodeId};
+
 use super::deadline::millis;
 use super::fence::Fence;
 use super::handle::ShardHandle;
-use crate::server::ledger::{LeaderId, NodeId};
-use crate::server::runtime;
+use crate::runtime;
 
 /// The time after which an unfinished transfer makes the leader step down.
 const TRANSFER_MAX: Duration = Duration::from_secs(1);
@@ -79,13 +80,13 @@ impl ShardHandle {
         let deadline = runtime::now() + self.step_max(TRANSFER_MAX);
         while transfer.is_ok() && runtime::now() < deadline {
             if self.fence.leadership().map(|leadership| leadership.id) != Some(closed) {
-                tracing::info!(shard = %self.sender.shard, %to, "leadership was handed over");
+                crate::info!(shard = %self.sender.shard, %to, "leadership was handed over");
                 return Ok(());
             }
             runtime::sleep(POLL_INTERVAL).await;
         }
         transfer?;
-        tracing::warn!(shard = %self.sender.shard, %to, "handover timed out: stepping down");
+        crate::warn!(shard = %self.sender.shard, %to, "handover timed out: stepping down");
         self.group.step_down(closed.term, to).await?;
         Err(format!("node {to} did not take the leadership"))
     }

@@ -10,11 +10,12 @@
 //! overtake a queued placement, and is refused while one names such a record. So no record leaves
 //! between the admission of a command and its entry.
 
+use holdfast_ledger::history::{FiledHit, HistoryUse};
+use holdfast_ledger::{Answer, Command, Found, Ledger, Query, Receipt, Refusal};
+
 use super::in_flight::FlightKey;
 use super::request::{Outcome, Reply, Statement};
-use crate::server::ledger::history::{FiledHit, HistoryUse};
-use crate::server::ledger::{Answer, Command, Found, Ledger, Query, Receipt, Refusal};
-use crate::server::raft::{PackedCommand, Replica};
+use crate::raft::{PackedCommand, Replica};
 
 pub(super) const MAY_BE_FILED: Outcome = Outcome::Answered(Answer::Refused(Refusal::MayBeFiled));
 

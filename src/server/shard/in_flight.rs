@@ -8,13 +8,13 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use holdfast_ledger::{
+    BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyHasher, NameRef, Prefetched, Scope, ShardId,
+};
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::call::QueuedStatement;
-use crate::server::ledger::{
-    BucketId, BucketRef, Demand, HoldId, ItemNumber, KeyHasher, NameRef, Prefetched, Scope, ShardId,
-};
 
 /// The hash of a command's idempotency scope. Only one command per hash may be in flight. Another
 /// waits for its outcome and is then checked on its own, so collisions are harmless.

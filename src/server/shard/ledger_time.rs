@@ -11,9 +11,10 @@
 
 use std::time::Duration;
 
-use crate::server::ledger::{LeaderId, UnixMs};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{Instant, suspend};
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{LeaderId, UnixMs};
+
+use crate::runtime::{Instant, suspend};
 
 /// The maximum slew is the elapsed time divided by this.
 const SLEW_PART: u64 = 100;
@@ -106,10 +107,11 @@ fn slewed(anchor: Anchor, now: Instant, wall: Option<UnixMs>) -> Anchor {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::NodeId;
+
     use super::*;
-    use crate::server::ledger::NodeId;
-    use crate::server::raft::fixtures::run;
-    use crate::server::runtime;
+    use crate::raft::fixtures::run;
+    use crate::runtime;
 
     const OWN: LeaderId = LeaderId { term: 3, node: NodeId(1) };
     const NEXT: LeaderId = LeaderId { term: 4, node: NodeId(1) };
@@ -202,7 +204,7 @@ mod tests {
     /// Losing commit durations or fractions of a millisecond would let expired holds be confirmed.
     #[test]
     fn time_passes_under_load_as_it_does_without() {
-        let start = crate::server::runtime::now();
+        let start = crate::runtime::now();
         let mut source = StampSource::default();
         let mut applied = (at(0), start);
         let step = Duration::from_micros(700);
@@ -227,7 +229,7 @@ mod tests {
     #[test]
     fn without_a_majority_of_clocks_time_goes_on_by_the_monotonic_clock_alone() {
         let mut source = StampSource::default();
-        let begun = crate::server::runtime::now();
+        let begun = crate::runtime::now();
         for step in (0..10_000).step_by(500) {
             let stamp =
                 source.stamp(leader(1), later(begun, step), at(0), Some((at(0), begun)), None);
@@ -239,7 +241,7 @@ mod tests {
     #[test]
     fn a_new_leader_continues_ledger_time_where_the_old_one_was() {
         let (mut old, mut new) = (StampSource::default(), StampSource::default());
-        let begun = crate::server::runtime::now();
+        let begun = crate::runtime::now();
         let stamped = Some((at(0), begun));
         let stamp = old.stamp(leader(1), later(begun, 9_000), at(0), stamped, None);
         assert_eq!(stamp, Some(at(9_000)));
@@ -251,7 +253,7 @@ mod tests {
     #[test]
     fn after_a_stop_of_the_whole_cluster_time_follows_the_agreed_wall_clock_at_once() {
         let mut source = StampSource::default();
-        let now = crate::server::runtime::now();
+        let now = crate::runtime::now();
         let hour = 3_600_000;
         assert_eq!(source.stamp(leader(1), now, at(0), None, Some(at(hour))), Some(at(hour)));
         // A slow wall clock does not move time back.
@@ -262,7 +264,7 @@ mod tests {
     #[test]
     fn a_leader_without_base_and_agreement_waits_and_then_goes_on_from_applied_time() {
         let mut source = StampSource::default();
-        let begun = crate::server::runtime::now();
+        let begun = crate::runtime::now();
         assert_eq!(source.stamp(leader(1), begun, at(0), None, None), None);
         assert_eq!(source.stamp(leader(1), later(begun, 2_999), at(0), None, None), None);
         let adrift = source.stamp(leader(1), later(begun, 3_000), at(0), None, None);
@@ -280,7 +282,7 @@ mod tests {
     #[test]
     fn a_new_ledger_takes_its_first_time_from_a_majority_of_clocks_only() {
         let mut source = StampSource::default();
-        let begun = crate::server::runtime::now();
+        let begun = crate::runtime::now();
         for step in [0, 10_000, 1_000_000] {
             let now = later(begun, step);
             assert_eq!(source.stamp(leader(1), now, UnixMs(0), None, None), None);
@@ -291,7 +293,7 @@ mod tests {
     #[test]
     fn a_second_entry_in_flight_is_never_stamped_before_the_first() {
         let mut source = StampSource::default();
-        let now = crate::server::runtime::now();
+        let now = crate::runtime::now();
         assert_eq!(source.stamp(leader(1), now, at(0), None, Some(at(500))), Some(at(500)));
         assert_eq!(source.stamp(leader(1), now, at(0), None, Some(at(400))), Some(at(500)));
         assert_eq!(source.stamp(leader(2), now, at(0), None, Some(at(300))), Some(at(500)));

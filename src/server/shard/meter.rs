@@ -3,10 +3,11 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_ledger::{Answer, Refusal};
+
 use super::call::GateLane;
 use super::request::Outcome;
 use super::status::{Histogram, Traffic};
-use crate::server::ledger::{Answer, Refusal};
 
 /// Histogram bounds for durations, in seconds.
 const SECONDS: [f64; 14] = [

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{NodeId, PauseReason, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -19,10 +21,8 @@ use super::call::{
 use super::deadline::time_between;
 use super::meter::{LaneLimits, Meter};
 use super::request::{Outcome, Reply};
-use crate::server::ledger::{NodeId, PauseReason, ShardId};
-use crate::server::peer::Link;
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{self, Instant};
+use crate::peer::Link;
+use crate::runtime::{self, Instant};
 
 /// The longest time for which the watchdog overlooks a timeout or a lost quorum.
 pub(crate) const WATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -414,9 +414,10 @@ fn abandon(stages: &StatementStages, position: usize, late: bool, stale: bool) -
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::Command;
+
     use super::*;
-    use crate::server::ledger::Command;
-    use crate::server::shard::request::{Consistency, Statement};
+    use crate::shard::request::{Consistency, Statement};
 
     #[test]
     fn a_queued_statement_that_is_given_up_can_never_be_proposed() {
@@ -459,7 +460,7 @@ mod tests {
 
     #[test]
     fn watchdog_rests_without_calls_and_wakes_for_an_earlier_deadline_or_a_lost_quorum() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let (hour, soon) = (Duration::from_secs(3_600), 5 * WATCH_INTERVAL);
             let lost = Outcome::Paused(PauseReason::QuorumLost);
             for (fresh, limit, outcome) in [(hour, soon, Outcome::Late), (soon, hour, lost)] {
@@ -491,7 +492,7 @@ mod tests {
 
     #[test]
     fn thousands_of_waiting_slots_cost_nothing_until_one_is_late_or_a_quorum_is_lost() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let now = runtime::now();
             let mut slots = CallSlots::default();
             assert!(!slots.needs_scan(now, &[true]), "nobody waits");

@@ -6,15 +6,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::fence::Fence;
-use super::request::{Outcome, Reply};
-use crate::server::access::{AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled};
-use crate::server::ledger::cart::{CartRole, LinePart, WholeLine, is_line_key};
-use crate::server::ledger::{
+use holdfast_ledger::cart::{CartRole, LinePart, WholeLine, is_line_key};
+use holdfast_ledger::{
     Answer, ChangeOrder, Command, LeaderId, Ledger, NameRef, PlaceRef, Precheck, Refusal,
 };
-use crate::server::raft::PackedCommand;
-use crate::server::runtime::{self, Instant};
+
+use super::fence::Fence;
+use super::request::{Outcome, Reply};
+use crate::access::{
+    AccessControl, AttemptKind, AttemptScope, LimitPolicy, Throttled, throttled_for,
+};
+use crate::raft::PackedCommand;
+use crate::runtime::{self, Instant};
 
 /// The least time between two counts of a tenant's holds. A count misses those in flight.
 const RECOUNT_AFTER: Duration = Duration::from_secs(1);
@@ -222,7 +225,7 @@ impl HoldEstimates {
             *holds += wanted;
             return None;
         }
-        let throttled = Throttled::new(LimitPolicy::Holds, quota, HOLDS_WAIT);
+        let throttled = throttled_for(LimitPolicy::Holds, quota, HOLDS_WAIT);
         let first_line_over = quota
             .checked_sub(*holds + own)
             .map(|line| line as usize)

@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::{Answer, Command, CommitPoint, Found, NodeId, PauseReason, Query, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::{
-    Answer, Command, CommitPoint, Found, NodeId, PauseReason, Query, ShardId,
-};
-use crate::server::raft::{PackedCommand, packed};
-use crate::server::runtime::Instant;
+use crate::raft::{PackedCommand, packed};
+use crate::runtime::Instant;
 
 /// A statement with its deadline and options.
 #[derive(Debug, Clone)]

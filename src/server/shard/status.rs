@@ -1,10 +1,9 @@
 //! The status and metrics of one shard.
 
+use holdfast_ledger::{Figures, LeaderId, LogIndex, NodeId, PauseReason, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::{Figures, LeaderId, LogIndex, NodeId, PauseReason, ShardId, UnixMs};
-
-pub use crate::server::raft::Role;
+pub use crate::raft::Role;
 
 /// One shard on this node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -6,12 +6,12 @@
 
 use std::collections::{HashMap, HashSet};
 
+use holdfast_ledger::seats::UnitChoice;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::in_flight::{FlightKey, InFlightClaim, PassThrough};
-use crate::server::ledger::seats::UnitChoice;
-use crate::server::raft::PackedCommand;
+use crate::raft::PackedCommand;
 
 type UnitHashes = SmallVec<[u64; 2]>;
 

@@ -18,8 +18,9 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use holdfast_ledger::ShardId;
+
 pub use super::ballast::Ballast;
-use crate::server::ledger::ShardId;
 
 /// The default size of the ballast, in bytes.
 pub const BALLAST_BYTES_DEFAULT: u64 = 64 << 20;
@@ -99,7 +100,7 @@ impl DataDir {
         // The process id is only informative, so a full disk must not prevent the start.
         if let Err(error) = lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id()))
         {
-            tracing::warn!(%error, "cannot write the process id to the lock file");
+            crate::warn!(%error, "cannot write the process id to the lock file");
         }
         Ok(DataDir { path, _lock: lock })
     }

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::server::runtime;
+use crate::runtime;
 
 /// A real or simulated file system. Methods return the file system's errors unchanged.
 // Released: its public shape is fixed.

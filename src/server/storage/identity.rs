@@ -10,14 +10,14 @@
 use std::io;
 use std::path::Path;
 
+use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::{HomeRule, Homes, Ledger, NodeId, Settings, ShardId, UnixMs};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use super::checkpoint::CheckpointOrigin;
 use super::disk::if_exists;
 use super::{Disk, read_if_exists, write_durably};
-use crate::server::codec::{self, CodecError};
-use crate::server::ledger::{HomeRule, Homes, Ledger, NodeId, Settings, ShardId, UnixMs};
 
 /// The name of the identity file within the data directory.
 pub const IDENTITY_FILE: &str = "identity";

@@ -28,7 +28,7 @@ pub use disk::{
     write_durably,
 };
 pub use identity::{Identity, IdentityError};
-pub(crate) use job_lock::JobLock;
+pub use job_lock::JobLock;
 pub use log::{
     LogEntry, LogError, LogHealth, LogOptions, LogPosition, NodeLog, ReadOnlyLog, ShardLog,
     ShardLogState,

@@ -12,20 +12,20 @@ use super::pem::PemFile;
 use super::port::verifier_for;
 use super::x509::{Validity, names_of};
 use super::{DAY_S, NODE_NAME, TlsError};
-use crate::server::whole_file::write_whole;
+use crate::whole_file::write_whole;
 
 /// The CA's certificate, in the CA's directory and in each node's.
-pub(crate) const CA_CERT: &str = "ca.pem";
+pub const CA_CERT: &str = "ca.pem";
 /// The CA's private key.
-pub(crate) const CA_KEY: &str = "ca.key";
+pub const CA_KEY: &str = "ca.key";
 /// A node's certificate.
-pub(crate) const NODE_CERT: &str = "node.pem";
+pub const NODE_CERT: &str = "node.pem";
 /// A node's private key.
-pub(crate) const NODE_KEY: &str = "node.key";
+pub const NODE_KEY: &str = "node.key";
 
 impl Validity {
     /// Returns a period that ends in `days` days. It begins a day ago, to allow for slow clocks.
-    pub(crate) fn days_from(now_s: u64, days: u16) -> Validity {
+    pub fn days_from(now_s: u64, days: u16) -> Validity {
         Validity { from_s: now_s.saturating_sub(DAY_S), until_s: now_s + u64::from(days) * DAY_S }
     }
 
@@ -37,7 +37,7 @@ impl Validity {
 }
 
 /// Creates a CA in `dir`. Refuses to replace an existing one.
-pub(crate) fn create(dir: &Path, validity: Validity) -> Result<(), TlsError> {
+pub fn create(dir: &Path, validity: Validity) -> Result<(), TlsError> {
     if dir.join(CA_KEY).exists() || dir.join(CA_CERT).exists() {
         return Err(TlsError::in_file(dir, "a CA exists here already: use another directory"));
     }
@@ -51,7 +51,7 @@ pub(crate) fn create(dir: &Path, validity: Validity) -> Result<(), TlsError> {
 /// Writes a new key and a certificate for `hosts` into `to`, for use on both ports. An existing
 /// `ca.pem` there is kept, because it may be a bundle. Returns the validity, which ends no later
 /// than the CA's.
-pub(crate) fn issue(
+pub fn issue(
     ca_dir: &Path,
     hosts: &[String],
     mut validity: Validity,
@@ -95,7 +95,7 @@ pub(crate) fn issue(
 }
 
 /// Returns the hosts of the node's certificate in `dir`, if it can be read and has any.
-pub(crate) fn hosts_in(dir: &Path) -> Option<Vec<String>> {
+pub fn hosts_in(dir: &Path) -> Option<Vec<String>> {
     let certificates = PemFile::read(&dir.join(NODE_CERT)).ok()?.certificates().ok()?;
     let mut hosts = names_of(certificates.first()?)?;
     hosts.retain(|host| host != NODE_NAME);

@@ -5,16 +5,18 @@
 
 #![cfg_attr(feature = "sim", allow(dead_code, reason = "simulated peers have no TLS"))]
 
-pub(crate) mod authority;
+pub mod authority;
 pub(crate) mod port;
 #[cfg(test)]
 pub(crate) mod tests;
 mod verifier;
-pub(crate) mod x509;
+pub mod x509;
 
+pub use holdfast_client::tls::TlsError;
 use holdfast_client::tls::causes::{self, describe};
-pub(crate) use holdfast_client::tls::{TlsError, pem, rejection, stream};
+pub use holdfast_client::tls::stream;
 use holdfast_client::tls::{algorithm, provider};
+pub(crate) use holdfast_client::tls::{pem, rejection};
 
 /// The length of a day in seconds.
 pub(crate) const DAY_S: u64 = 86_400;

@@ -149,7 +149,7 @@ impl PortTls {
         warn_of_refusal(&new.files.cert);
         *self.active.write() = new;
         self.generation.fetch_add(1, Ordering::Release);
-        tracing::info!("reloaded the {} certificate", self.name());
+        crate::info!("reloaded the {} certificate", self.name());
         Ok(())
     }
 
@@ -233,7 +233,7 @@ fn certified_key(
 /// Other clients may accept an API certificate that this crate's client refuses, so it is no error.
 fn warn_of_refusal(cert: &PemFile) {
     if let Some(cause) = cert.certificates().ok().and_then(|chain| refusal_by_own_client(&chain)) {
-        tracing::warn!("`holdfast` commands and the Rust client will refuse {}", cert.error(cause));
+        crate::warn!("`holdfast` commands and the Rust client will refuse {}", cert.error(cause));
     }
 }
 

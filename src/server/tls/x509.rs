@@ -24,9 +24,9 @@ const ALT_NAMES: [u8; 5] = [0x06, 0x03, 0x55, 0x1d, 0x11];
 
 /// The period in which a certificate is valid, in seconds since 1970, both ends included.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Validity {
-    pub(crate) from_s: u64,
-    pub(crate) until_s: u64,
+pub struct Validity {
+    pub from_s: u64,
+    pub until_s: u64,
 }
 
 impl Validity {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_client::{Credentials, Outgoing, Tcp, Transport};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method, Uri};
 use parking_lot::Mutex;
@@ -13,8 +14,7 @@ use tokio::sync::mpsc;
 
 use super::context::TraceParent;
 use super::otlp::{self, TracedCall};
-use crate::client::{Credentials, Outgoing, Tcp, Transport};
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// The most requests that a node traces in a second.
 const PER_SECOND_MAX: u32 = 100;
@@ -60,7 +60,7 @@ impl Tracer {
                 .to_owned());
         }
         if endpoint.starts_with("https:") && !Credentials::system_has_authorities() {
-            tracing::warn!(
+            crate::warn!(
                 "traces will not be exported: this node has no certificate authorities. Install \
                  the package `ca-certificates`, and restart the node"
             );
@@ -117,7 +117,7 @@ async fn export(
             Err(failure) => Some(failure.to_string()),
         };
         if let Some(error) = error.as_ref().filter(|_| !is_failing) {
-            tracing::warn!(%url, %error, "dropping traces: check the collector's OTLP/HTTP port");
+            crate::warn!(%url, %error, "dropping traces: check the collector's OTLP/HTTP port");
         }
         is_failing = error.is_some();
         let counter = if is_failing { &counters.export_failed } else { &counters.exported };

@@ -6,11 +6,11 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use holdfast_ledger::{CommitPoint, NodeId, ShardId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::{CommitPoint, NodeId, ShardId};
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// The most spans below one call. Batches and polling calls could otherwise make thousands.
 const SPANS_MAX: usize = 64;

@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::server::ledger::BucketRef;
-use crate::server::runtime::Instant;
+use holdfast_ledger::BucketRef;
+
+use crate::runtime::Instant;
 
 /// A bucket counts as recently changed for this long. A follower remembers it meanwhile, in case
 /// it becomes the leader.
@@ -130,10 +131,11 @@ impl Agenda {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::ItemNumber;
+
     use super::*;
-    use crate::server::ledger::ItemNumber;
-    use crate::server::raft::fixtures::run;
-    use crate::server::runtime;
+    use crate::raft::fixtures::run;
+    use crate::runtime;
 
     const NONE: WorkLeft = WorkLeft { is_busy: false, lacks: false };
     const BUSY: WorkLeft = WorkLeft { is_busy: true, lacks: false };

@@ -10,16 +10,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{BucketId, BucketRef, ItemCursor, LeaderId, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::agenda::{Agenda, BucketVisit, WorkLeft};
 use super::exchange::StockExchange;
 use super::spreading::Spreading;
-use crate::server::ledger::{BucketId, BucketRef, ItemCursor, LeaderId, ShardId};
-use crate::server::routing::item_of;
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::ShardHandle;
+use crate::routing::item_of;
+use crate::runtime::{self, Instant};
+use crate::shard::ShardHandle;
 
 /// The interval at which a leader checks its agenda.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

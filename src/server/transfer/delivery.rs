@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::{
+    AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
+    ItemRef, Refusal, SettleStock, ShardId,
+};
 use tokio::sync::watch;
 
 use super::exchange::StockExchange;
 use super::layout_upkeep::LayoutUpkeep;
 use super::lowering::advance_lowering;
-use crate::server::ledger::{
-    AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
-    ItemRef, Refusal, SettleStock, ShardId,
-};
-use crate::server::raft::AppliedState;
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::ShardHandle;
+use crate::raft::AppliedState;
+use crate::runtime::{self, Instant};
+use crate::shard::ShardHandle;
 
 /// The interval between polls while the shard has duties.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -225,8 +225,9 @@ async fn end_deletion(exchange: &StockExchange, home: ShardId, delete: Delete, h
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::ItemNumber;
+
     use super::*;
-    use crate::server::ledger::ItemNumber;
 
     /// If the retry state were dropped between polls, the initial delay would restart for ever.
     #[test]

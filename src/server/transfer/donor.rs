@@ -1,11 +1,12 @@
 //! The sending side of a transfer.
 
+use holdfast_ledger::{Answer, Command, Level, SendStock, ShardId};
+
 use super::exchange::StockExchange;
 use super::levels::{level_in, pair_of};
 use super::policy::Donor;
-use crate::server::ledger::{Answer, Command, Level, SendStock, ShardId};
-use crate::server::routing::{BucketResponse, Pull, item_of};
-use crate::server::runtime::Instant;
+use crate::routing::{BucketResponse, Pull, item_of};
+use crate::runtime::Instant;
 
 impl StockExchange {
     /// Serves `BucketRequest::Pull`: sends as much as the policy allows, and responds once that

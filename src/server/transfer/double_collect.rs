@@ -11,9 +11,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::server::ledger::BucketId;
-use crate::server::planted::{Fault, planted};
-use crate::server::routing::StockFinding;
+use holdfast_ledger::BucketId;
+use holdfast_ledger::planted::{Fault, planted};
+
+use crate::routing::StockFinding;
 
 /// One bucket's figures at one applied entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

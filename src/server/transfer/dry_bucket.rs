@@ -6,15 +6,15 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{Answer, BucketRef, NameRef, PlaceRef, Refusal, ShardId};
 
 use super::exchange::StockExchange;
 use super::waiters::WaiterNotice;
-use crate::server::ledger::{Answer, BucketRef, NameRef, PlaceRef, Refusal, ShardId};
-use crate::server::planted::{Fault, planted};
-use crate::server::routing::{Routed, is_dry};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Addressed, Outcome, Reply, Statement, time_between};
-use crate::server::trace::{Recorder, SpanStage};
+use crate::routing::{Routed, is_dry};
+use crate::runtime::{self, Instant};
+use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
+use crate::trace::{Recorder, SpanStage};
 
 impl StockExchange {
     /// Replaces the refusals of dry buckets with the results of waiting for stock.

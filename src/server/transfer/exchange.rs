@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use holdfast_ledger::{Answer, Command, Duty, Found, Query, ShardId, UnixMs};
+
 use super::meter::{StockMeter, StockTraffic};
 use super::policy::StockPolicy;
 use super::verdict_cache::VerdictCache;
 use super::waiters::{StockWaiters, TransferLimits};
-use crate::server::ledger::{Answer, Command, Duty, Found, Query, ShardId, UnixMs};
-use crate::server::routing::{Router, item_of};
-use crate::server::runtime::{self, Instant};
+use crate::routing::{Router, item_of};
+use crate::runtime::{self, Instant};
 
 /// The maximum number of duties examined for the in-transit metric.
 const DUTIES_MAX: u32 = 1_000;

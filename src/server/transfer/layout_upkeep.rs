@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::server::ledger::ItemRef;
-use crate::server::routing::Router;
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::ShardHandle;
+use holdfast_ledger::ItemRef;
+
+use crate::routing::Router;
+use crate::runtime::{self, Instant};
+use crate::shard::ShardHandle;
 
 /// The most layouts that one poll caches or examines: about a millisecond of work.
 const LAYOUTS_PER_POLL: usize = 512;

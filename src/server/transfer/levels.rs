@@ -1,14 +1,14 @@
 //! Reads the stock levels of an item's buckets from their leaders.
 
 use futures_util::future::join_all;
-
-use super::exchange::StockExchange;
-use crate::server::ledger::{
+use holdfast_ledger::{
     BucketId, BucketRef, Found, ItemRef, Level, Levels, PairLevel, Query, RegionOrdinal, ShardId,
 };
-use crate::server::routing::{BucketRequest, BucketResponse, SpreadLayout, WaitingUnits, item_of};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::time_between;
+
+use super::exchange::StockExchange;
+use crate::routing::{BucketRequest, BucketResponse, SpreadLayout, WaitingUnits, item_of};
+use crate::runtime::{self, Instant};
+use crate::shard::time_between;
 
 impl StockExchange {
     /// Reads an item's levels on one shard. Returns `None` unless this node may answer as leader.

@@ -1,10 +1,11 @@
 //! Lowers the total of a spread item. Ordinary transfers gather the units in bucket 0, and one
 //! entry writes them off. If too few arrive, they go back on sale.
 
-use super::exchange::StockExchange;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Answer, BucketId, BucketRef, Command, ItemRef, LowerBegin, LowerEnd, ShardId, UnixMs,
 };
+
+use super::exchange::StockExchange;
 
 /// Performs the next step of a lowering and returns whether it made progress.
 pub(crate) async fn advance_lowering(

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use holdfast_ledger::BucketRef;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::BucketRef;
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// The minimum period over which a rate is measured.
 const RATE_WINDOW: Duration = Duration::from_millis(100);
@@ -148,8 +148,8 @@ pub struct StockTraffic {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::run;
-    use crate::server::runtime;
+    use crate::raft::fixtures::run;
+    use crate::runtime;
 
     #[test]
     fn first_sale_of_an_idle_bucket_gives_a_rate_that_decays_and_is_dropped() {

@@ -3,7 +3,7 @@
 //! A policy decides how much stock moves. It affects only performance, because the ledgers check
 //! every transfer.
 
-use crate::server::routing::{Rank, TransferRequest};
+use crate::routing::{Rank, TransferRequest};
 
 /// A bucket that may need stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

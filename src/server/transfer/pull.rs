@@ -8,15 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{AcceptStock, Answer, BucketRef, Command, Level, SettleStock, ShardId};
 
 use super::exchange::StockExchange;
 use super::levels::{LevelSurvey, free_for, pair_of};
 use super::policy::Supply;
 use super::waiters::{QueueSummary, StockWaiters};
-use crate::server::ledger::{AcceptStock, Answer, BucketRef, Command, Level, SettleStock, ShardId};
-use crate::server::planted::{Fault, planted};
-use crate::server::routing::{BucketRequest, BucketResponse, Pull, SpreadLayout, TransferRequest};
-use crate::server::runtime::{self, Instant};
+use crate::routing::{BucketRequest, BucketResponse, Pull, SpreadLayout, TransferRequest};
+use crate::runtime::{self, Instant};
 
 /// The initial and maximum delay after an empty pull.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(25));

@@ -5,7 +5,7 @@
 //! stable during a wait, so two buckets never pass a unit back and forth for ever.
 
 use super::policy::{Donor, StockPolicy, Supply};
-use crate::server::routing::TransferRequest;
+use crate::routing::TransferRequest;
 
 /// A refill covers this many ms of sales.
 const AHEAD_MS: u64 = 2_000;
@@ -60,9 +60,10 @@ impl StockPolicy for SalesRatePolicy {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{BucketId, UnixMs};
+
     use super::*;
-    use crate::server::ledger::{BucketId, UnixMs};
-    use crate::server::routing::Rank;
+    use crate::routing::Rank;
 
     fn rank(since: u64, bucket: u16) -> Option<Rank> {
         Some(Rank { since: UnixMs(since), bucket: BucketId(bucket) })

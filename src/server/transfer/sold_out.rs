@@ -7,14 +7,15 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::{BucketId, BucketRef, ItemRef, ItemView, RegionOrdinal, ShardId};
+
 use super::double_collect::{Reading, Round, check_round, compare_rounds};
 use super::exchange::StockExchange;
 use super::levels::free_for;
 use super::verdict_cache::CachedVerdict;
 use super::waiters::SoldOutVerdict;
-use crate::server::ledger::{BucketId, BucketRef, ItemRef, ItemView, RegionOrdinal, ShardId};
-use crate::server::routing::{BucketRequest, BucketResponse, StockFinding, item_of};
-use crate::server::runtime::{self, Instant};
+use crate::routing::{BucketRequest, BucketResponse, StockFinding, item_of};
+use crate::runtime::{self, Instant};
 
 impl StockExchange {
     /// Serves [`BucketRequest::SoldOut`] on the leader of the item's home shard.

@@ -4,15 +4,16 @@
 
 use std::sync::Arc;
 
-use super::exchange::StockExchange;
-use super::levels::{level_in, pair_of};
-use super::policy::Supply;
-use crate::server::ledger::{
+use holdfast_ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Level, SendStock, SettleStock, ShardId,
     UnixMs,
 };
-use crate::server::routing::{Rank, SpreadLayout, TransferRequest, item_of};
-use crate::server::runtime::{self, Instant};
+
+use super::exchange::StockExchange;
+use super::levels::{level_in, pair_of};
+use super::policy::Supply;
+use crate::routing::{Rank, SpreadLayout, TransferRequest, item_of};
+use crate::runtime::{self, Instant};
 
 /// The maximum number of transfers before a distribution yields to other work.
 const SENDS_PER_TURN: usize = 32;

@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::{BucketId, ItemRef, RegionOrdinal};
 use parking_lot::Mutex;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::waiters::TransferLimits;
-use crate::server::ledger::{BucketId, ItemRef, RegionOrdinal};
-use crate::server::routing::{BucketResponse, StockFinding};
-use crate::server::runtime::{Instant, suspend};
-use crate::server::shard::time_between;
+use crate::routing::{BucketResponse, StockFinding};
+use crate::runtime::{Instant, suspend};
+use crate::shard::time_between;
 
 /// The cache is cleared when it exceeds this many entries.
 const ITEMS_MAX: usize = 4_096;

@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{BucketRef, UnixMs};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::server::ledger::{BucketRef, UnixMs};
-use crate::server::planted::{Fault, planted};
-use crate::server::routing::Rank;
-use crate::server::runtime::{Instant, suspend};
-use crate::server::shard::time_between;
+use crate::routing::Rank;
+use crate::runtime::{Instant, suspend};
+use crate::shard::time_between;
 
 /// Limits on waiting for stock, sold-out verdicts and units in transit.
 #[derive(Debug, Clone, Copy)]
@@ -304,9 +304,10 @@ impl StockWaiters {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{BucketId, ItemNumber, ShardId};
+
     use super::*;
-    use crate::server::ledger::{BucketId, ItemNumber, ShardId};
-    use crate::server::runtime;
+    use crate::runtime;
 
     const BUCKET: BucketRef =
         BucketRef { home: ShardId(0), item: ItemNumber(1), bucket: BucketId(2) };
@@ -325,7 +326,7 @@ mod tests {
 
     #[test]
     fn waiters_are_served_in_order_while_stock_lasts() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let waiters = waiters(9);
             let (mut one, mut two, mut three) =
                 (wait(&waiters, 1, 10), wait(&waiters, 3, 11), wait(&waiters, 1, 12));
@@ -342,7 +343,7 @@ mod tests {
 
     #[test]
     fn waiting_is_bounded_and_a_wait_that_is_dropped_gives_its_place_back() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let waiters = waiters(1);
             let first = wait(&waiters, 1, 10);
             assert!(waiters.wait(BUCKET, 1, UnixMs(11), runtime::now()).is_none());
@@ -357,7 +358,7 @@ mod tests {
     /// A stale verdict proves nothing for a request that arrived after it.
     #[test]
     fn verdict_answers_later_callers_only_while_fresh() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let waiters = waiters(9);
             let came = runtime::now();
             let ms = Duration::from_millis;
@@ -380,7 +381,7 @@ mod tests {
 
     #[test]
     fn only_waiters_that_need_too_much_are_refused() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let waiters = waiters(9);
             let (mut large, mut small) = (wait(&waiters, 5, 10), wait(&waiters, 2, 11));
             waiters.notify_too_little(BUCKET, 3);

@@ -3,16 +3,16 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use holdfast_ledger::UnixMs;
+use holdfast_ledger::events::EventCursor;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::webhooks::WebhookRecord;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{Request, Uri};
 use ring::digest::{Context, SHA256};
 
 use super::WebhookSecret;
-use crate::server::feed::EventPage;
-use crate::server::ledger::UnixMs;
-use crate::server::ledger::events::EventCursor;
-use crate::server::ledger::webhooks::WebhookRecord;
-use crate::server::planted::{Fault, planted};
+use crate::feed::EventPage;
 
 /// The most events in a delivery.
 pub(super) const EVENTS_MAX: usize = 100;

@@ -15,12 +15,13 @@ mod tests;
 mod transport;
 
 pub(crate) use origins::AllowedOrigins;
-pub(crate) use sender::{Assignment, POLL_INTERVAL, SenderHost, WebhookSender};
+pub(crate) use sender::{Assignment, POLL_INTERVAL, SenderHost, WebhookSender, delivery_query};
 pub(crate) use signature::WebhookSecret;
-pub(crate) use state::{NO_AUTHORITIES, WebhookState};
+pub(crate) use state::{NO_AUTHORITIES, WebhookState, describe_failure};
 #[cfg(feature = "sim")]
 pub(crate) use transport::SimReceiver;
-pub(crate) use transport::{PostOutcome, WebhookTransport, retry_after};
+pub use transport::retry_after;
+pub(crate) use transport::{PostOutcome, WebhookTransport};
 
 use std::sync::atomic::AtomicU64;
 

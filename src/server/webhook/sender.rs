@@ -8,19 +8,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use holdfast_ledger::events::{EventCursor, EventFilter, EventKinds, EventPosition};
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::webhooks::{WebhookFailure, WebhookProgress, WebhookRecord, WebhookSpec};
+use holdfast_ledger::{LogIndex, UnixMs, WebhookReached};
 use http::{Request, StatusCode};
 
 use super::delivery::{BODY_BYTES_MAX, BodyLimit, EVENTS_MAX, WebhookDelivery};
-use super::{NodeWebhooks, PostOutcome};
-use crate::server::feed::{EventPage, FeedError, FeedQuery};
-use crate::server::ledger::events::{EventCursor, EventFilter, EventKinds, EventPosition};
-use crate::server::ledger::webhooks::{
-    WebhookFailure, WebhookProgress, WebhookRecord, WebhookSpec,
-};
-use crate::server::ledger::{LogIndex, UnixMs, WebhookReached};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::Instant;
-use crate::server::runtime::random::SplitMix64;
+use super::{NodeWebhooks, PostOutcome, describe_failure};
+use crate::feed::{EventPage, FeedError, FeedQuery};
+use crate::runtime::Instant;
+use crate::runtime::random::SplitMix64;
 
 /// The longest pause between two steps.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -154,7 +152,8 @@ impl WebhookSender {
         hook: &WebhookRecord,
     ) -> Result<(), WebhookFailure> {
         // During an upgrade, a newer node may have accepted a type that this one does not know.
-        let query = hook.spec.query(REPORT_INTERVAL).ok_or(WebhookFailure::EventsUnavailable)?;
+        let query =
+            delivery_query(&hook.spec, REPORT_INTERVAL).ok_or(WebhookFailure::EventsUnavailable)?;
         let query = FeedQuery { bytes_max: self.limit.bytes.saturating_sub(BRACKETS), ..query };
         let page = host.read(self.progress.cursor.clone(), query).await.map_err(failure_of)?;
         self.progress.pending_since = page.events.iter().map(|event| event.time).min();
@@ -176,7 +175,7 @@ impl WebhookSender {
         let (status, retry_after) = match host.post(request).await {
             PostOutcome::Response { status, retry_after } => (status, retry_after),
             PostOutcome::Failed { failure, cause } => {
-                tracing::info!(tenant = spec.tenant, webhook = spec.name, cause, "no response");
+                crate::info!(tenant = spec.tenant, webhook = spec.name, cause, "no response");
                 return Err(failure);
             }
         };
@@ -197,16 +196,16 @@ impl WebhookSender {
     fn reach(&mut self, cursor: EventCursor, spec: &WebhookSpec) {
         (self.progress.cursor, self.progress.failures) = (cursor, 0);
         if self.progress.failure.take().is_some() {
-            tracing::info!(tenant = spec.tenant, webhook = spec.name, "the webhook works again");
+            crate::info!(tenant = spec.tenant, webhook = spec.name, "the webhook works again");
         }
     }
 
     /// Schedules the next try. A stopped webhook tries too: a node with its events may come back.
     fn back_off(&mut self, host: &dyn SenderHost, failure: WebhookFailure, spec: &WebhookSpec) {
         if self.progress.failure.replace(failure) != Some(failure)
-            && let Some((reason, detail)) = self.progress.describe(host.webhooks())
+            && let Some((reason, detail)) = describe_failure(&self.progress, host.webhooks())
         {
-            tracing::warn!(tenant = spec.tenant, webhook = spec.name, reason, "{detail}");
+            crate::warn!(tenant = spec.tenant, webhook = spec.name, reason, "{detail}");
         }
         let (now, mut pause) = (host.now(), RETRY_MIN);
         // An election is no reason to spare the receiver.
@@ -220,13 +219,11 @@ impl WebhookSender {
     }
 }
 
-impl WebhookSpec {
-    /// Returns the query for one delivery, or `None` if the types are invalid.
-    pub(crate) fn query(&self, wait: Duration) -> Option<FeedQuery> {
-        let kinds = self.types.as_deref().map_or(Some(EventKinds::ALL), EventKinds::parse)?;
-        let filter = EventFilter { tenant: self.tenant.clone(), item: self.item.clone(), kinds };
-        Some(FeedQuery { filter, limit: EVENTS_MAX, bytes_max: BODY_BYTES_MAX - BRACKETS, wait })
-    }
+/// Returns the query for one delivery, or `None` if the types are invalid.
+pub(crate) fn delivery_query(spec: &WebhookSpec, wait: Duration) -> Option<FeedQuery> {
+    let kinds = spec.types.as_deref().map_or(Some(EventKinds::ALL), EventKinds::parse)?;
+    let filter = EventFilter { tenant: spec.tenant.clone(), item: spec.item.clone(), kinds };
+    Some(FeedQuery { filter, limit: EVENTS_MAX, bytes_max: BODY_BYTES_MAX - BRACKETS, wait })
 }
 
 fn failure_of(error: FeedError) -> WebhookFailure {

@@ -2,9 +2,8 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use holdfast_ledger::webhooks::WebhookRecord;
 use ring::hmac::{self, HMAC_SHA256};
-
-use crate::server::ledger::webhooks::WebhookRecord;
 
 /// A signing key. It has no `Debug`, so that it cannot reach a log.
 pub(crate) struct WebhookSecret(Vec<u8>);

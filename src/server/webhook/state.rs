@@ -1,11 +1,11 @@
 //! Names and explains the condition of a webhook.
 
+use holdfast_ledger::webhooks::{WebhookFailure, WebhookProgress};
 use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::NodeWebhooks;
-use crate::server::ledger::webhooks::{WebhookFailure, WebhookProgress};
 
 /// Explains why every `https` delivery of a node fails.
 pub(crate) const NO_AUTHORITIES: &str = "This node has no certificate authorities, so it trusts no \
@@ -36,33 +36,34 @@ impl WebhookState {
     }
 }
 
-impl WebhookProgress {
-    /// Returns the `reason` and the `detail` that the API shows, unless the webhook is active.
-    pub(crate) fn describe(&self, node: &NodeWebhooks) -> Option<(&'static str, &'static str)> {
-        use WebhookFailure::*;
-        let is_too_large = self.last_status == Some(StatusCode::PAYLOAD_TOO_LARGE.into());
-        Some(match self.failure? {
-            BadStatus if is_too_large => ("bad-status", EVENT_TOO_LARGE),
-            BadStatus => ("bad-status", "The receiver's status was not 2xx."),
-            Redirect => ("redirect", "Redirects are not followed. Set the final URL."),
-            NoConnection => ("no-connection", "The receiver's name or port cannot be reached."),
-            Tls if node.lacks_authorities => ("tls", NO_AUTHORITIES),
-            Tls => (
-                "tls",
-                "TLS failed. Check the receiver's certificate, and the authorities on the leader \
+/// Returns the `reason` and the `detail` that the API shows, unless the webhook is active.
+pub(crate) fn describe_failure(
+    progress: &WebhookProgress,
+    node: &NodeWebhooks,
+) -> Option<(&'static str, &'static str)> {
+    use WebhookFailure::*;
+    let is_too_large = progress.last_status == Some(StatusCode::PAYLOAD_TOO_LARGE.into());
+    Some(match progress.failure? {
+        BadStatus if is_too_large => ("bad-status", EVENT_TOO_LARGE),
+        BadStatus => ("bad-status", "The receiver's status was not 2xx."),
+        Redirect => ("redirect", "Redirects are not followed. Set the final URL."),
+        NoConnection => ("no-connection", "The receiver's name or port cannot be reached."),
+        Tls if node.lacks_authorities => ("tls", NO_AUTHORITIES),
+        Tls => (
+            "tls",
+            "TLS failed. Check the receiver's certificate, and the authorities on the leader \
                  of shard 0: `events.webhook_ca`, or else the system's. Its log names the cause.",
-            ),
-            NoResponse => ("no-response", "The receiver sent no HTTP response in time."),
-            EventsUnavailable => ("events-unavailable", "The sending node cannot read events now."),
-            EventsOff => ("events-off", "The leader of shard 0 has `events.bytes_max = 0`."),
-            OriginNotAllowed => (
-                "origin-not-allowed",
-                "The origin is not in `events.webhook_origins` on the leader of shard 0.",
-            ),
-            TooOld => ("too-old", "The next events are gone. Take a snapshot and set `after`."),
-            OtherCluster => {
-                ("other-cluster", "The cluster was recovered. Take a snapshot and set `after`.")
-            }
-        })
-    }
+        ),
+        NoResponse => ("no-response", "The receiver sent no HTTP response in time."),
+        EventsUnavailable => ("events-unavailable", "The sending node cannot read events now."),
+        EventsOff => ("events-off", "The leader of shard 0 has `events.bytes_max = 0`."),
+        OriginNotAllowed => (
+            "origin-not-allowed",
+            "The origin is not in `events.webhook_origins` on the leader of shard 0.",
+        ),
+        TooOld => ("too-old", "The next events are gone. Take a snapshot and set `after`."),
+        OtherCluster => {
+            ("other-cluster", "The cluster was recovered. Take a snapshot and set `after`.")
+        }
+    })
 }

@@ -6,16 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_ledger::events::EventCursor;
+use holdfast_ledger::webhooks::{WebhookFailure, WebhookRecord};
+use holdfast_ledger::{LogIndex, ShardId, UnixMs, WebhookReached};
 use http::{HeaderMap, Request, StatusCode};
 use parking_lot::Mutex;
 
 use super::*;
-use crate::server::feed::{EventPage, FeedError, FeedEvent, FeedQuery};
-use crate::server::ledger::events::EventCursor;
-use crate::server::ledger::tests::webhooks::{cursor, new_webhook};
-use crate::server::ledger::webhooks::{WebhookFailure, WebhookRecord};
-use crate::server::ledger::{LogIndex, ShardId, UnixMs, WebhookReached};
-use crate::server::runtime::{self, Instant};
+use crate::feed::{EventPage, FeedError, FeedEvent, FeedQuery};
+use crate::runtime::{self, Instant};
+use crate::samples::{cursor, new_webhook};
 
 const EVENT_BYTES: usize = 1_000;
 
@@ -247,7 +247,8 @@ fn single_event_that_is_too_large_is_repeated_and_never_skipped() {
     host.script.lock().body_bytes_max = Some(100);
     host.run(&mut sender, 10);
     assert_eq!(host.script.lock().lengths, [3_004, 1_002, 1_002, 1_002, 1_002]);
-    let (reason, detail) = host.hook.lock().progress.describe(&host.node).expect("a failure");
+    let (reason, detail) =
+        describe_failure(&host.hook.lock().progress, &host.node).expect("a failure");
     assert!(reason == "bad-status" && detail.contains("single event"), "{detail}");
     host.script.lock().body_bytes_max = None;
     host.run(&mut sender, 10);

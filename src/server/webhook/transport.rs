@@ -4,16 +4,16 @@ use std::error::Error;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
+use holdfast_client::Credentials;
+use holdfast_client::connector::{Connector, Pool, TlsRejection};
+use holdfast_ledger::UnixMs;
+use holdfast_ledger::webhooks::WebhookFailure;
 use http::header::{DATE, RETRY_AFTER};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy;
 
-use crate::client::Credentials;
-use crate::client::connector::{Connector, Pool, TlsRejection};
-use crate::server::ledger::UnixMs;
-use crate::server::ledger::webhooks::WebhookFailure;
-use crate::server::runtime;
+use crate::runtime;
 
 /// The time for a whole attempt. Standard Webhooks recommend 15 to 30 s.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -103,7 +103,7 @@ async fn post_to_model(model: &SimReceiver, request: Request<Bytes>, now: UnixMs
 
 /// Reads `Retry-After`, in seconds or as a date (RFC 9110 §10.2.3). A date counts from the
 /// response's `Date` if it has one, because the receiver's clock may differ from ours.
-pub(crate) fn retry_after(headers: &HeaderMap, now: UnixMs) -> Option<Duration> {
+pub fn retry_after(headers: &HeaderMap, now: UnixMs) -> Option<Duration> {
     let text = |name| headers.get(name)?.to_str().ok();
     let date = |name| httpdate::parse_http_date(text(name)?).ok()?.duration_since(UNIX_EPOCH).ok();
     if let Ok(seconds) = text(RETRY_AFTER)?.parse::<f64>() {

@@ -14,8 +14,8 @@ from rustdoc import Json
 IDS = {"id", "items", "impls", "implementations", "fields", "variants", "tuple"}
 
 
-def merged(documents: dict[str, Json]) -> Json:
-    """Returns one document for these crates, by name. Its `roots` has the root module of each."""
+def merged(documents: dict[str, Json], offered: tuple[str, ...]) -> Json:
+    """Returns one document for these crates, by name. Its `roots` has those of `offered`."""
     numbers: dict[object, int] = {}
     index: Json = {}
     paths: Json = {}
@@ -28,7 +28,8 @@ def merged(documents: dict[str, Json]) -> Json:
             key = (summary["kind"], *summary["path"]) if is_ours else (name, old)
             return numbers.setdefault(key, len(numbers))
 
-        roots[name] = new(document["root"])
+        if name in offered:
+            roots[name] = new(document["root"])
         for old, item in document["index"].items():
             number = str(new(int(old)))
             if item["crate_id"] == 0 or number not in index:

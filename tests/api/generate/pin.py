@@ -19,7 +19,14 @@ from uses import Use, all_uses
 
 FEATURES = ("planted", "sim")
 # The libraries that define the public items, each with a file that only its releases have.
-LIBRARIES = {"holdfast": "Cargo.toml", "holdfast_client": "clients/rust/Cargo.toml"}
+LIBRARIES = {
+    "holdfast": "Cargo.toml",
+    "holdfast_client": "clients/rust/Cargo.toml",
+    "holdfast_ledger": "src/ledger/Cargo.toml",
+    "holdfast_server": "src/server/Cargo.toml",
+}
+# Programs name only these. An item of another library counts if one of these exports it.
+OFFERED = ("holdfast", "holdfast_client")
 HERE = Path(__file__).resolve().parent
 
 
@@ -43,7 +50,7 @@ def describe(source: Path, feature: str) -> Crate:
         raise SystemExit(done.stderr)
     folder = source.parent / "build/doc"
     documents = {name: json.loads((folder / f"{name}.json").read_text()) for name in names}
-    return Crate(merged(documents))
+    return Crate(merged(documents, OFFERED))
 
 
 def line(use: Use) -> str:

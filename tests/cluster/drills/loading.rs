@@ -1,5 +1,5 @@
 //! A cluster that restarts from its checkpoints answers as before, with every feature, on every
-//! node and every bucket. `src/server/ledger/tests/twins/mod.rs` compares the ledger alone, in more
+//! node and every bucket. `src/ledger/tests/unit/twins/mod.rs` compares the ledger alone, in more
 //! states.
 
 use std::collections::BTreeSet;

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 const CLIENTS: usize = 1_000;
 /// The clients that never pause. With more, unoptimised nodes miss the operator's deadlines.
-const RESTLESS: usize = if cfg!(dev_profile) { 24 } else { CLIENTS };
+const RESTLESS: usize = if holdfast_ledger::IS_DEV_PROFILE { 24 } else { CLIENTS };
 const WAITING: usize = 100;
 /// The last holds want one unit each. While one of them waits, the rule leaves newcomers nothing.
 const SINGLES: usize = 40;

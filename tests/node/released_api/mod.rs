@@ -1,7 +1,8 @@
 //! A program that uses only the released paths gets correct results from today's engine.
 //!
 //! `tests/api` checks only that such a program compiles. More wrappers are called by
-//! `tests/ledger/{version_4.rs, recorded}`, `tests/http/routes.rs`, `config.rs` and `embedded.rs`.
+//! `src/ledger/tests/ledger/{version_4.rs, recorded}`, `tests/http/routes.rs`, `config.rs` and
+//! `embedded.rs`.
 
 #![cfg(not(feature = "sim"))]
 

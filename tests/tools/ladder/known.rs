@@ -49,7 +49,7 @@ pub(crate) fn sample(bugs: &[Bug], tests: &[KnownTest], count: usize, seed: u64)
         .copied()
         .filter(|fault| fault.patch.is_none())
         .filter_map(|fault| tests.iter().find(|test| test.fault == fault))
-        .filter(|test| matches!(test.suite.build, Build::Units(_) | Build::Test(_)))
+        .filter(|test| matches!(test.suite.build, Build::Units(_) | Build::Test(..)))
         .collect();
     first.shuffle(&mut StdRng::seed_from_u64(seed));
     let alike = first.iter().filter(|test| test.suite.build == first[0].suite.build);

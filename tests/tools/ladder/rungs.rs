@@ -5,10 +5,10 @@
 /// The way a suite is built and run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Build {
-    /// The unit tests of the library of this name.
+    /// The unit tests of the package of this name.
     Units(&'static str),
-    /// The integration test of this name.
-    Test(&'static str),
+    /// An integration test, by the names of its package and its own.
+    Test(&'static str, &'static str),
     /// The simulator's tests.
     Simulated,
     /// The partition suite, against the planted binary.
@@ -33,7 +33,15 @@ impl Suite {
 }
 
 const fn test(rung: u8, name: &'static str) -> Suite {
-    Suite { rung, name, build: Build::Test(name), args: "" }
+    Suite { rung, name, build: Build::Test("holdfast", name), args: "" }
+}
+
+const fn units(name: &'static str, package: &'static str) -> Suite {
+    Suite { rung: 1, name, build: Build::Units(package), args: "" }
+}
+
+const fn ledger(rung: u8, name: &'static str, args: &'static str) -> Suite {
+    Suite { rung, name, build: Build::Test("holdfast-ledger", "ledger"), args }
 }
 
 const fn partition(name: &'static str, args: &'static str) -> Suite {
@@ -42,10 +50,12 @@ const fn partition(name: &'static str, args: &'static str) -> Suite {
 
 /// Every test binary except `tidy`, which runs no product code.
 pub(crate) const SUITES: &[Suite] = &[
-    Suite { args: "--skip escrow::", ..test(1, "ledger") },
-    Suite { build: Build::Units("holdfast"), ..test(1, "unit") },
-    Suite { build: Build::Units("holdfast_client"), ..test(1, "client") },
-    Suite { name: "escrow", args: "escrow::", ..test(2, "ledger") },
+    ledger(1, "ledger", "--skip escrow::"),
+    units("ledger-unit", "holdfast-ledger"),
+    units("server-unit", "holdfast-server"),
+    units("cli-unit", "holdfast-cli"),
+    units("client", "holdfast-client"),
+    ledger(2, "escrow", "escrow::"),
     test(3, "storage"),
     test(3, "node"),
     test(3, "fuzz"),

@@ -60,15 +60,17 @@ impl Runner {
             return Ok(path.clone());
         }
         tree.prepare()?;
-        let test = "test --no-run --package holdfast --features planted";
+        let test = "test --no-run --features planted --package";
         let path = match build {
-            Build::Units(name) => {
-                cargo(tree, &format!("{test} --package holdfast-client --lib"), name)
+            Build::Units(package) => {
+                cargo(tree, &format!("{test} {package} --lib"), &package.replace('-', "_"))
             }
-            Build::Test(name) => cargo(tree, &format!("{test} --test {name}"), name),
+            Build::Test(package, name) => {
+                cargo(tree, &format!("{test} {package} --test {name}"), name)
+            }
             Build::Simulated => {
-                let profile = "--config tests/simulation/profile.toml";
-                cargo(tree, &format!("{test},sim --test simulation {profile}"), "simulation")
+                let simulated = "--features sim --config tests/simulation/profile.toml";
+                cargo(tree, &format!("{test} holdfast {simulated} --test simulation"), "simulation")
             }
             Build::Partition | Build::Mixed => {
                 cargo(tree, "build --package holdfast-jepsen", "holdfast-jepsen")

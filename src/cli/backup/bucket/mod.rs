@@ -10,14 +10,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use holdfast_server::offline::backup::{FileFault, ObjectContent, RemoteFiles};
 use indicatif::ProgressBar;
 use rusty_s3::actions::ListObjectsV2;
 
 pub(super) use self::settings::BucketUrl;
 use self::transport::{S3Transport, signed};
-use crate::cli::CliError;
-use crate::cli::output::Console;
-use crate::server::offline::backup::{FileFault, ObjectContent, RemoteFiles};
+use crate::CliError;
+use crate::output::Console;
 
 #[derive(Debug)]
 pub(super) struct S3Bucket {

@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 
 use rusty_s3::{Credentials, UrlStyle};
 
-use crate::cli::json::read_input;
+use crate::json::read_input;
 
 /// The longest prefix, in bytes. A whole key may have 1,024.
 const PREFIX_BYTES_MAX: usize = 900;
 
 /// A URL `s3://BUCKET/PREFIX`.
 #[derive(Debug, Clone)]
-pub(in crate::cli) struct BucketUrl {
+pub(crate) struct BucketUrl {
     name: String,
     prefix: String,
 }
 
 impl BucketUrl {
     /// Reads the text after `s3://`.
-    pub(in crate::cli) fn read(text: &str) -> Result<BucketUrl, &'static str> {
+    pub(crate) fn read(text: &str) -> Result<BucketUrl, &'static str> {
         let (name, prefix) = text.split_once('/').unwrap_or((text, ""));
         let is_allowed = |it: u8| it.is_ascii_alphanumeric() || b".-_".contains(&it);
         if !(3..=255).contains(&name.len()) || !name.bytes().all(is_allowed) {
@@ -38,7 +38,7 @@ impl BucketUrl {
         Ok(BucketUrl { name: name.to_owned(), prefix: parts.join("/") })
     }
 
-    pub(in crate::cli) fn path(&self) -> PathBuf {
+    pub(crate) fn path(&self) -> PathBuf {
         format!("s3://{}/{}", self.name, self.prefix).into()
     }
 

@@ -8,6 +8,12 @@ use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_client::Credentials;
+use holdfast_client::connector::{Connector, Pool, TlsRejection};
+use holdfast_server::clock::WallClock;
+use holdfast_server::offline::backup::FileFault;
+use holdfast_server::runtime::{now, timeout};
+use holdfast_server::webhook::retry_after;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full, Limited};
 use indicatif::ProgressBar;
@@ -16,13 +22,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::settings::{credentials, has_fixed_credentials, variable};
 use super::xml::in_s3_namespace;
-use crate::cli::output::{Console, escape_controls};
-use crate::client::Credentials;
-use crate::client::connector::{Connector, Pool, TlsRejection};
-use crate::server::clock::WallClock;
-use crate::server::offline::backup::FileFault;
-use crate::server::runtime::{now, timeout};
-use crate::server::webhook::retry_after;
+use crate::output::{Console, escape_controls};
 
 /// The time for all attempts of a request. It is shorter until the service has answered once.
 const PATIENCE: Duration = Duration::from_secs(60);

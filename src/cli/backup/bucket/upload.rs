@@ -9,13 +9,13 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
+use holdfast_server::offline::backup::{FileFault, ObjectContent, RemoteFiles};
 use md5::{Digest, Md5};
 use rusty_s3::actions::CreateMultipartUpload;
 
 use super::transport::{S3Response, signed};
 use super::{S3Bucket, key_of};
-use crate::cli::output::format::size;
-use crate::server::offline::backup::{FileFault, ObjectContent, RemoteFiles};
+use crate::output::format::size;
 
 /// S3 takes up to 10,000 parts of at least 5 MiB. Some services need them all of one size.
 const PART_BYTES_MIN: u64 = 8 << 20;

@@ -7,6 +7,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::UnixMs;
+use holdfast_server::backup::{BackupFrame, BackupMark};
+use holdfast_server::clock::WallClock;
+use holdfast_server::offline::backup::{
+    BackupFileError, BackupJob, BackupKeys, BackupStore, BackupWriter, FileFault, StoredFile,
+};
+use holdfast_server::routing::uuid_hex;
+use holdfast_server::runtime::{self, Instant, now, sleep};
 use indicatif::ProgressBar;
 use parking_lot::Mutex;
 use rustix::fs::fsync;
@@ -15,19 +24,10 @@ use serde_json::json;
 
 use super::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
 use super::{coverage, require_volumes};
-use crate::api::Timestamp;
-use crate::cli::output::format::{counted, listed, size};
-use crate::cli::output::{Console, progress, stdout};
-use crate::cli::serve::stop_signal;
-use crate::cli::{CliError, GlobalArgs};
-use crate::server::backup::{BackupFrame, BackupMark};
-use crate::server::clock::WallClock;
-use crate::server::ledger::UnixMs;
-use crate::server::offline::backup::{
-    BackupFileError, BackupJob, BackupKeys, BackupStore, BackupWriter, FileFault, StoredFile,
-};
-use crate::server::routing::uuid_hex;
-use crate::server::runtime::{self, Instant, now, sleep};
+use crate::output::format::{counted, listed, size};
+use crate::output::{Console, progress, stdout};
+use crate::serve::stop_signal;
+use crate::{CliError, GlobalArgs};
 
 /// The pause before a following job asks the nodes again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -9,6 +9,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::api::Timestamp;
+use holdfast_server::backup::BackupFrame;
+use holdfast_server::offline::backup::{
+    BackupDirectory, BackupFileError, BackupJob, BackupKeys, BackupStore, BackupWriter, CutFile,
+    FileCutter, FileFault, WantedLogs, spool_error, spool_file,
+};
+use holdfast_server::runtime::sleep;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
@@ -16,19 +23,12 @@ use super::{
     BackupRun, CHAIN_LOST, DELETION_INTERVAL, LOG_GONE, LeaderWatch, RETRY_PAUSE, SharedWriter,
     on_thread, other_cluster,
 };
-use crate::api::Timestamp;
-use crate::cli::CliError;
-use crate::cli::backup::bucket::{BucketUrl, S3Bucket};
-use crate::cli::backup::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
-use crate::cli::output::format::size;
-use crate::cli::output::progress;
-use crate::cli::serve::stop_signal;
-use crate::server::backup::BackupFrame;
-use crate::server::offline::backup::{
-    BackupDirectory, BackupFileError, BackupJob, BackupKeys, BackupStore, BackupWriter, CutFile,
-    FileCutter, FileFault, WantedLogs, spool_error, spool_file,
-};
-use crate::server::runtime::sleep;
+use crate::CliError;
+use crate::backup::bucket::{BucketUrl, S3Bucket};
+use crate::backup::nodes::{BackupNodes, FrameStream, StreamQuery, is_too_old};
+use crate::output::format::size;
+use crate::output::progress;
+use crate::serve::stop_signal;
 
 /// The most files that wait. Each broken stream adds one.
 const WAITING_MAX: usize = 256;

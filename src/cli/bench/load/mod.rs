@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_client::Client;
+use holdfast_server::runtime::{Instant, now, spawn};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
 use tokio::sync::oneshot::error::RecvError;
@@ -21,9 +23,7 @@ use super::routes::BuyerRoutes;
 use super::tally::{IDS_MAX, LoadTally};
 use super::timeline::{SelloutTimer, Timeline};
 use super::{Bench, Workload, on_thread};
-use crate::cli::CliError;
-use crate::client::Client;
-use crate::server::runtime::{Instant, now, spawn};
+use crate::CliError;
 use worker::Worker;
 
 /// The parameters of a load.

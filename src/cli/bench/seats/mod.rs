@@ -7,6 +7,8 @@ mod race;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use holdfast_client::{Changed, Client, HoldOrder, NewHold, Selection, Step, path_segment};
+use holdfast_server::runtime::{now, sleep};
 use serde_json::{Value, json};
 
 use super::goods::{CART_ITEMS, Goods, HALL_SEATS_MAX, ROW_SEATS};
@@ -18,14 +20,12 @@ use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
 use super::{Bench, Workload, run, turns};
-use crate::cli::hold::placed;
-use crate::cli::json::JsonFields;
-use crate::cli::latency::Latencies;
-use crate::cli::output::format::millis;
-use crate::cli::request::item_path;
-use crate::cli::{CliError, GlobalArgs};
-use crate::client::{Changed, Client, HoldOrder, NewHold, Selection, Step, path_segment};
-use crate::server::runtime::{now, sleep};
+use crate::hold::placed;
+use crate::json::JsonFields;
+use crate::latency::Latencies;
+use crate::output::format::millis;
+use crate::request::item_path;
+use crate::{CliError, GlobalArgs};
 
 /// The seats of a hall whose map or memory is measured.
 const ARENA_SEATS: u64 = 50_000;

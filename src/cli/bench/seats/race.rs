@@ -7,20 +7,20 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use holdfast_client::{HoldOrder, Selection};
+use holdfast_server::runtime::{now, sleep};
 use serde_json::{Value, json};
 
 use super::{confirm, variant};
-use crate::cli::bench::goods::{Goods, seat_id};
-use crate::cli::bench::items::{audit_all, for_each, item_name};
-use crate::cli::bench::testbed::Testbed;
-use crate::cli::bench::verdict::require_no_faults;
-use crate::cli::bench::{Bench, Workload};
-use crate::cli::hold::placed;
-use crate::cli::json::JsonFields;
-use crate::cli::output::format::millis;
-use crate::cli::{CliError, GlobalArgs, audit};
-use crate::client::{HoldOrder, Selection};
-use crate::server::runtime::{now, sleep};
+use crate::bench::goods::{Goods, seat_id};
+use crate::bench::items::{audit_all, for_each, item_name};
+use crate::bench::testbed::Testbed;
+use crate::bench::verdict::require_no_faults;
+use crate::bench::{Bench, Workload};
+use crate::hold::placed;
+use crate::json::JsonFields;
+use crate::output::format::millis;
+use crate::{CliError, GlobalArgs, audit};
 
 const BUYERS: u64 = 10_000;
 const SEATS: u64 = 100;

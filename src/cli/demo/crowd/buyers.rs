@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use holdfast_client::Client;
+use holdfast_ledger::draw::Numbering;
+use holdfast_server::runtime::{Instant, now};
 use serde_json::{Value, json};
 
 use super::post;
-use crate::cli::CliError;
-use crate::cli::json::JsonFields;
-use crate::cli::request::for_each_listed;
-use crate::client::Client;
-use crate::server::ledger::draw::Numbering;
-use crate::server::runtime::{Instant, now};
+use crate::CliError;
+use crate::json::JsonFields;
+use crate::request::for_each_listed;
 
 /// The lifetime of a hold: short, so that abandoned holds expire during the demo.
 pub(super) const TTL_MS: u64 = 6_000;

@@ -4,23 +4,23 @@ mod buyers;
 
 use std::time::Duration;
 
+use holdfast_client::Client;
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::draw::Numbering;
+use holdfast_server::clock::WallClock;
+use holdfast_server::runtime::{now, sleep};
+use holdfast_server::shard::time_between;
 use http::Method;
 use serde_json::{Value, json};
 
 use self::buyers::{Crowd, TTL_MS};
 use super::Shop;
-use crate::api::Timestamp;
-use crate::cli::json::JsonFields;
-use crate::cli::local_cluster::LocalCluster;
-use crate::cli::output::format::{admitted_share, duration, grouped};
-use crate::cli::output::table;
-use crate::cli::request::{availability_path, create_trial_item, item_path, leader_of_commit};
-use crate::cli::{CliError, audit};
-use crate::client::Client;
-use crate::server::clock::WallClock;
-use crate::server::ledger::draw::Numbering;
-use crate::server::runtime::{now, sleep};
-use crate::server::shard::time_between;
+use crate::json::JsonFields;
+use crate::local_cluster::LocalCluster;
+use crate::output::format::{admitted_share, duration, grouped};
+use crate::output::table;
+use crate::request::{availability_path, create_trial_item, item_path, leader_of_commit};
+use crate::{CliError, audit};
 
 /// The time from the announcement to the opening, in which to open the dashboard.
 const OPENS_AFTER_MS: u64 = 5_000;

@@ -1,18 +1,18 @@
 //! Compares a delivery note with the adjustments that have its number as their reason.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX, Timestamp};
+use holdfast_client::{CallError, Client, path_segment};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::api::{AdjustmentList, LIST_LIMIT_MAX, Timestamp};
-use crate::cli::CliError;
-use crate::cli::item::concurrency;
-use crate::cli::item::includes::unchanged_parts;
-use crate::cli::item::outline::{find_item, parts_of};
-use crate::cli::item::sheet::delivery::DeliveryRow;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::progress;
-use crate::cli::request::{fetch_as, find_as, item_path};
-use crate::client::{CallError, Client, path_segment};
+use crate::CliError;
+use crate::item::concurrency;
+use crate::item::includes::unchanged_parts;
+use crate::item::outline::{find_item, parts_of};
+use crate::item::sheet::delivery::DeliveryRow;
+use crate::output::advice::shell_quote;
+use crate::output::progress;
+use crate::request::{fetch_as, find_as, item_path};
 
 /// The adjustments of an item that outlive their keys even without history.
 const KEPT_MIN: usize = 1_000;

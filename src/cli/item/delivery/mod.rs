@@ -9,6 +9,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_client::api::Timestamp;
+use holdfast_client::{CallError, Client, ItemDelta, JointAdjustment, Problem};
+use holdfast_ledger::JOINT_ITEMS_MAX;
 use serde::Serialize;
 use serde_json::json;
 use unicode_normalization::UnicodeNormalization;
@@ -17,13 +20,10 @@ use self::history::DeliveryHistory;
 use super::moving::joint_failure;
 use super::sheet::delivery::{DeliveryColumns, DeliveryRow};
 use super::sheet::{Sheet, SkippedRow, print_note};
-use crate::api::Timestamp;
-use crate::cli::CliError;
-use crate::cli::output::format::counted;
-use crate::cli::output::{Console, escape_controls, rows};
-use crate::cli::request::repeatable;
-use crate::client::{CallError, Client, ItemDelta, JointAdjustment, Problem};
-use crate::server::ledger::JOINT_ITEMS_MAX;
+use crate::CliError;
+use crate::output::format::counted;
+use crate::output::{Console, escape_controls, rows};
+use crate::request::repeatable;
 
 /// The longest number of a note, in bytes: that of an order's.
 const NUMBER_BYTES_MAX: usize = 128;
@@ -31,7 +31,7 @@ const NUMBER_BYTES_MAX: usize = 128;
 const INSTEAD: &str = "add each row with `holdfast item adjust --delta`, and a --key for the note";
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ReceiveArgs {
+pub(crate) struct ReceiveArgs {
     /// The CSV file, or - for stdin, with up to 250 different items.
     file: PathBuf,
     /// The note's own number, like acme-4711. Each item records the reason `delivery NUMBER`.

@@ -3,14 +3,15 @@
 //! Only `total` is imported. Each note names a row whose total is probably not the one meant, as a
 //! sentence without its subject.
 
-use crate::api::{AdjustmentList, LIST_LIMIT_MAX};
-use crate::cli::item::outline::read_stock;
-use crate::cli::item::sheet::cells::excerpt;
-use crate::cli::item::sheet::columns::STOCK_COLUMNS;
-use crate::cli::item::sheet::list::SheetRow;
-use crate::cli::output::format::counted;
-use crate::cli::request::{find_as, item_path};
-use crate::client::{CallError, Client, ItemInfo, StockRow};
+use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX};
+use holdfast_client::{CallError, Client, ItemInfo, StockRow};
+
+use crate::item::outline::read_stock;
+use crate::item::sheet::cells::excerpt;
+use crate::item::sheet::columns::STOCK_COLUMNS;
+use crate::item::sheet::list::SheetRow;
+use crate::output::format::counted;
+use crate::request::{find_as, item_path};
 
 /// Returns the notes for a row whose item does not exist.
 pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use serde::Serialize;
 
-use crate::cli::output::{Console, escape_controls};
+use crate::output::{Console, escape_controls};
 
 /// The number of changes that are kept.
 const CHANGES_MAX: usize = 5;

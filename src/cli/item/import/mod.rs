@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
+use holdfast_client::Client;
 use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::OnceCell;
@@ -23,17 +24,16 @@ use super::outline::decode_item;
 use super::sheet::list::{SheetRow, read_list};
 use super::sheet::mapping::MappingArgs;
 use super::sheet::{SkippedRow, print_note};
-use crate::cli::CliError;
-use crate::cli::output::format::counted;
-use crate::cli::output::{Console, escape_controls, progress};
-use crate::cli::request::repeatable;
-use crate::client::Client;
+use crate::CliError;
+use crate::output::format::counted;
+use crate::output::{Console, escape_controls, progress};
+use crate::request::repeatable;
 use count::CountArgs;
 use largest::LargestChanges;
 use row::{FieldChange, RowOutcome};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// The CSV file, or - for stdin: at most 128 MiB and 1,000,000 rows.
     file: PathBuf,
     /// Check the file, compare it with the cluster and show the largest changes. Change nothing.

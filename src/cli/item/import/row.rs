@@ -3,21 +3,21 @@
 //! An update is conditional on the revision that was compared, so it never undoes a concurrent
 //! change of a rule that the file does not name.
 
+use holdfast_client::{CallError, Client, ItemInfo, StockRow};
+use holdfast_ledger::planted::{Fault, planted};
 use http::Method;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::ImportRun;
-use crate::cli::CliError;
-use crate::cli::item::outline::{ForcedPause, buckets_of, decode_item, read_stock};
-use crate::cli::item::sheet::columns;
-use crate::cli::item::sheet::list::SheetRow;
-use crate::cli::item::{definition_of, find};
-use crate::cli::json::without_nulls;
-use crate::cli::link::regions::links_of;
-use crate::cli::request::{item_path, revision_of};
-use crate::client::{CallError, Client, ItemInfo, StockRow};
-use crate::server::planted::{Fault, planted};
+use crate::CliError;
+use crate::item::outline::{ForcedPause, buckets_of, decode_item, read_stock};
+use crate::item::sheet::columns;
+use crate::item::sheet::list::SheetRow;
+use crate::item::{definition_of, find};
+use crate::json::without_nulls;
+use crate::link::regions::links_of;
+use crate::request::{item_path, revision_of};
 
 /// The most attempts at a row whose item changes concurrently or whose write gets no response.
 const ATTEMPTS_MAX: usize = 3;

@@ -1,11 +1,10 @@
 //! The spelling of names and numbers in a stock list. Errors are sentences without their subject.
 
 use clap::ValueEnum;
-
-use crate::api::UNITS_MAX;
-use crate::server::http::NameRule;
-pub(in crate::cli) use crate::server::ledger::paid::is_digits;
-use crate::server::ledger::paid::is_scientific;
+use holdfast_client::api::UNITS_MAX;
+pub(crate) use holdfast_ledger::paid::is_digits;
+use holdfast_ledger::paid::is_scientific;
+use holdfast_server::http::NameRule;
 
 /// Spreadsheets evaluate a cell that begins with one of these.
 pub(super) const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
@@ -33,7 +32,7 @@ const EXCERPT_CHARS_MAX: usize = 60;
 
 /// The separator of the cells in an exported file.
 #[derive(Debug, Clone, Copy, ValueEnum)]
-pub(in crate::cli) enum Delimiter {
+pub(crate) enum Delimiter {
     #[value(alias = ",")]
     Comma,
     #[value(alias = ";")]
@@ -42,7 +41,7 @@ pub(in crate::cli) enum Delimiter {
 }
 
 impl Delimiter {
-    pub(in crate::cli) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Delimiter::Comma => ",",
             Delimiter::Semicolon => ";",
@@ -52,12 +51,12 @@ impl Delimiter {
 }
 
 /// Writes text as a cell in double quotes.
-pub(in crate::cli) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
 /// Quotes the start of a cell for a message, with control characters escaped.
-pub(in crate::cli) fn excerpt(text: &str) -> String {
+pub(crate) fn excerpt(text: &str) -> String {
     match text.char_indices().nth(EXCERPT_CHARS_MAX) {
         Some((end, _)) => format!("{:?}…", &text[..end]),
         None => format!("{text:?}"),
@@ -115,7 +114,7 @@ pub(super) fn name(text: &str, rule: NameRule) -> Result<String, &'static str> {
 }
 
 /// Reads a whole number in any spelling that has the same value in every locale.
-pub(in crate::cli) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
+pub(crate) fn number(text: &str, least: u64, most: u64) -> Result<u64, String> {
     let value = whole_number(text)?.filter(|value| (least..=most).contains(value));
     value.ok_or_else(|| format!("must be a whole number from {least} to {most}"))
 }
@@ -180,7 +179,7 @@ pub(super) fn is_group(text: &str) -> bool {
 }
 
 /// Reads a truth value. Spreadsheets translate `true` and `false` when they save.
-pub(in crate::cli) fn flag(text: &str) -> Result<bool, &'static str> {
+pub(crate) fn flag(text: &str) -> Result<bool, &'static str> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "y" | "1" | "wahr" | "vrai" | "verdadero" => Ok(true),
         "false" | "no" | "n" | "0" | "falsch" | "faux" | "falso" => Ok(false),

@@ -2,28 +2,28 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::ItemInfo;
+use holdfast_client::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
+use holdfast_ledger::HoldRules;
+use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
+use holdfast_server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
 use serde_json::{Value, json};
 
 use super::cells;
 use super::table::TableRow;
-use crate::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
-use crate::cli::item::outline::buckets_of;
-use crate::client::ItemInfo;
-use crate::server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
-use crate::server::ledger::HoldRules;
-use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
+use crate::item::outline::buckets_of;
 
 /// The columns that an export adds. An import only compares them.
-pub(in crate::cli) const STOCK_COLUMNS: [&str; 3] = ["available", "held", "sold"];
+pub(crate) const STOCK_COLUMNS: [&str; 3] = ["available", "held", "sold"];
 /// The columns that an export ends with if they explain some item's `available`. An import compares
 /// the first three.
-pub(in crate::cli) const DETAIL_COLUMNS: [&str; 5] =
+pub(crate) const DETAIL_COLUMNS: [&str; 5] =
     ["on_hand", "allowance", "shipped", "earmarked", "limited_by"];
 /// The most shards of a cluster, and therefore the most buckets of a region.
 const BUCKETS_MAX: u64 = 64;
 
 /// Every column that an import reads besides `item`, in the order of an export.
-pub(in crate::cli) static COLUMNS: [SheetColumn; 13] = [
+pub(crate) static COLUMNS: [SheetColumn; 13] = [
     column(None, "total", CellKind::Number(0, UNITS_MAX)),
     column(None, "limit_per_buyer", CellKind::Number(1, UNITS_MAX)),
     column(None, "buyer_required", CellKind::Flag),
@@ -40,10 +40,10 @@ pub(in crate::cli) static COLUMNS: [SheetColumn; 13] = [
 ];
 
 #[derive(Debug)]
-pub(in crate::cli) struct SheetColumn {
+pub(crate) struct SheetColumn {
     /// The object of the item's JSON that has this field, unless it is at the top.
     parent: Option<&'static str>,
-    pub(in crate::cli) name: &'static str,
+    pub(crate) name: &'static str,
     kind: CellKind,
 }
 
@@ -92,7 +92,7 @@ impl SheetColumn {
     }
 
     /// Returns the field of an item, with one spelling for a rule that is not set.
-    pub(in crate::cli) fn read(&self, item: &Value) -> Value {
+    pub(crate) fn read(&self, item: &Value) -> Value {
         let value = &self.parent.map_or(item, |parent| &item[parent])[self.member()];
         match self.kind {
             CellKind::Flag => (*value == true).into(),
@@ -106,7 +106,7 @@ impl SheetColumn {
     }
 
     /// Sets the field of an item, or removes it for `null`.
-    pub(in crate::cli) fn write(&self, item: &mut Value, value: &Value) {
+    pub(crate) fn write(&self, item: &mut Value, value: &Value) {
         let parent = match self.parent {
             Some(parent) => &mut item[parent],
             None => item,
@@ -134,7 +134,7 @@ fn metadata(text: &str) -> Result<Value, String> {
 }
 
 /// Adds the field `buckets` to an item from the server, unless the item has several regions.
-pub(in crate::cli::item) fn with_buckets(mut item: Value, info: &ItemInfo) -> Value {
+pub(in crate::item) fn with_buckets(mut item: Value, info: &ItemInfo) -> Value {
     if let Some(buckets) = buckets_of(info) {
         item["buckets"] = buckets.into();
     }
@@ -147,7 +147,7 @@ pub(in crate::cli::item) fn with_buckets(mut item: Value, info: &ItemInfo) -> Va
 /// # Errors
 ///
 /// A column and its rule, if the resulting rules contradict each other.
-pub(in crate::cli) fn overlay(
+pub(crate) fn overlay(
     mut item: Value,
     cells: &[(&'static SheetColumn, Value)],
 ) -> Result<Value, (&'static str, String)> {

@@ -3,15 +3,16 @@
 use std::collections::HashMap;
 use std::path::Path;
 
+use holdfast_client::api::UNITS_MAX;
+
 use super::cells;
 use super::entries::{QuantityRow, StockEntry, read_entries};
 use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::table::{TableFormat, TableRow, read_table};
 use super::{Sheet, SheetError, SheetKind, read_sheet, rivals};
-use crate::api::UNITS_MAX;
-use crate::cli::CliError;
-use crate::cli::output::Console;
+use crate::CliError;
+use crate::output::Console;
 
 const EARLIER_SHEET: TableFormat = TableFormat {
     required: &["item", "shipped", "revision"],
@@ -26,15 +27,15 @@ const NO_FIGURES: &str = "a count needs each item's `shipped` and `revision` fro
     add --figures-from before.csv
   - If no unit has been shipped, delivered or written off since the count, add --nothing-moved";
 
-pub(in crate::cli) struct CountRow {
+pub(crate) struct CountRow {
     /// The row's number in a spreadsheet, from 1.
-    pub(in crate::cli) number: usize,
-    pub(in crate::cli) item: String,
-    pub(in crate::cli) on_hand: i64,
+    pub(crate) number: usize,
+    pub(crate) item: String,
+    pub(crate) on_hand: i64,
     /// `None` keeps the item's allowance.
-    pub(in crate::cli) allowance: Option<i64>,
+    pub(crate) allowance: Option<i64>,
     /// `None` if the file lacks these columns.
-    pub(in crate::cli) basis: Option<CountBasis>,
+    pub(crate) basis: Option<CountBasis>,
 }
 
 impl QuantityRow for CountRow {
@@ -45,9 +46,9 @@ impl QuantityRow for CountRow {
 
 /// An item's figures from before the stock-take.
 #[derive(Clone, Copy)]
-pub(in crate::cli) struct CountBasis {
-    pub(in crate::cli) shipped: u64,
-    pub(in crate::cli) revision: u64,
+pub(crate) struct CountBasis {
+    pub(crate) shipped: u64,
+    pub(crate) revision: u64,
 }
 
 impl CountBasis {
@@ -68,7 +69,7 @@ impl CountBasis {
 /// # Errors
 ///
 /// The file cannot be read or has mistakes. Each mistake is printed with its row and column.
-pub(in crate::cli) fn read_count(
+pub(crate) fn read_count(
     file: &Path,
     options: &MappingArgs,
     basis_flag: Option<&str>,
@@ -115,7 +116,7 @@ fn check_basis(header: &SheetHeader<'_>, basis_flag: Option<&str>) -> Result<(),
 }
 
 /// Gives the rows of a count the figures of a sheet that was exported before it.
-pub(in crate::cli) fn add_figures(
+pub(crate) fn add_figures(
     count: &mut Sheet<CountRow>,
     earlier: &Path,
     console: Console,

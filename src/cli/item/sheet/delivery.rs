@@ -13,10 +13,10 @@ use super::entries::{QuantityRow, read_entries};
 use super::header::SheetHeader;
 use super::mapping::{ColumnFlag, MappingArgs, RepeatedNames};
 use super::{CsvRecord, Sheet, SheetError, SheetKind, is_named, read_sheet, rivals, shell_word};
-use crate::cli::CliError;
-use crate::cli::item::barcodes::is_like_barcode;
-use crate::cli::output::Console;
-use crate::cli::output::format::listed;
+use crate::CliError;
+use crate::item::barcodes::is_like_barcode;
+use crate::output::Console;
+use crate::output::format::listed;
 
 /// The usual headers of the column `item`, without their dots.
 const ITEM_HEADERS: &[&str] = &[
@@ -59,7 +59,7 @@ const QUANTITY_WORDS: &[&str] = &[
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "A supplier's own file")]
-pub(in crate::cli) struct DeliveryColumns {
+pub(crate) struct DeliveryColumns {
     /// Read `item` or `quantity` from the column HEADER. Up to 8 columns for `item` are joined with
     /// `/`, as in shirt/M.
     #[arg(long = "column", value_name = "FIELD=HEADER", value_parser = column)]
@@ -83,11 +83,11 @@ pub(in crate::cli) struct DeliveryColumns {
 }
 
 /// The sum of the rows with one name.
-pub(in crate::cli) struct DeliveryRow {
+pub(crate) struct DeliveryRow {
     /// The first row's number in a spreadsheet, from 1.
-    pub(in crate::cli) number: usize,
-    pub(in crate::cli) item: String,
-    pub(in crate::cli) units: i64,
+    pub(crate) number: usize,
+    pub(crate) item: String,
+    pub(crate) units: i64,
 }
 
 impl QuantityRow for DeliveryRow {
@@ -119,7 +119,7 @@ impl DeliveryColumns {
     /// # Errors
     ///
     /// The file cannot be read or has mistakes. Each mistake is printed with its row and column.
-    pub(in crate::cli) fn read(
+    pub(crate) fn read(
         self,
         file: &Path,
         console: Console,

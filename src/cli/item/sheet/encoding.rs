@@ -51,7 +51,7 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
 }
 
 /// Returns a character's byte in Windows-1252, if it has one.
-pub(in crate::cli) fn windows_1252_byte(c: char) -> Option<u8> {
+pub(crate) fn windows_1252_byte(c: char) -> Option<u8> {
     if let Ok(byte @ (..0x80 | 0xA0..)) = u8::try_from(c) {
         return Some(byte);
     }

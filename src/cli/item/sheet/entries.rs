@@ -5,6 +5,9 @@
 
 use std::collections::HashMap;
 
+use holdfast_client::api::UNITS_MAX;
+use holdfast_server::http::NameRule;
+
 use super::cells::{self, excerpt};
 use super::header::SheetHeader;
 use super::mapping::{MappingArgs, RepeatedNames};
@@ -14,10 +17,8 @@ use super::shops::InventoryStates;
 use super::signs::{OffSale, Placeholders};
 use super::table::{TableRow, read_rows};
 use super::{ParsedRows, SheetError, SheetKind, SkippedRow, delivery, letters};
-use crate::api::UNITS_MAX;
-use crate::cli::item::barcodes::is_like_barcode;
-use crate::cli::output::format::counted;
-use crate::server::http::NameRule;
+use crate::item::barcodes::is_like_barcode;
+use crate::output::format::counted;
 
 /// The start of a row. It is incomplete if the row has errors.
 pub(super) struct StockEntry {

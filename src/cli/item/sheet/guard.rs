@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::cells::{FORMULA_STARTS, needs_apostrophe, quoted};
-use crate::cli::output::escape_controls;
+use crate::output::escape_controls;
 
 /// Spreadsheets read these as truth values.
 const TRUTHS: [&str; 9] =
@@ -25,7 +25,7 @@ const NUMBER_WORDS: [&str; 15] =
 
 /// Users' content for a CSV cell. Its reader determines which escapes it may have.
 #[derive(Clone, Copy)]
-pub(in crate::cli) enum UserCell<'a> {
+pub(crate) enum UserCell<'a> {
     /// A name that a command reads back. It has only the apostrophe that
     /// [`super::cells::unescape`] removes.
     Name(&'a str),
@@ -37,7 +37,7 @@ pub(in crate::cli) enum UserCell<'a> {
 
 impl UserCell<'_> {
     /// Returns the cell, escaped and quoted.
-    pub(in crate::cli) fn guarded(self) -> String {
+    pub(crate) fn guarded(self) -> String {
         match self {
             UserCell::Name(name) if needs_apostrophe(name) => quoted(&format!("'{name}")),
             UserCell::Name(name) => quoted(name),

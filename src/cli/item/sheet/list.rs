@@ -11,20 +11,20 @@ use super::header::SheetHeader;
 use super::mapping::MappingArgs;
 use super::table::TableRow;
 use super::{CsvRecord, Sheet, SheetError, SheetKind, letters, money, read_sheet, rivals};
-use crate::cli::CliError;
-use crate::cli::output::Console;
+use crate::CliError;
+use crate::output::Console;
 
 #[derive(Debug)]
-pub(in crate::cli) struct SheetRow {
+pub(crate) struct SheetRow {
     /// The row's number in a spreadsheet, from 1.
-    pub(in crate::cli) number: usize,
-    pub(in crate::cli) item: String,
+    pub(crate) number: usize,
+    pub(crate) item: String,
     /// One value for each column that the file has; `null` for an empty cell.
-    pub(in crate::cli) cells: Vec<(&'static SheetColumn, Value)>,
+    pub(crate) cells: Vec<(&'static SheetColumn, Value)>,
     /// The figures of [`STOCK_COLUMNS`] that the row has. They are compared, never imported.
-    pub(in crate::cli) stock: [Option<u64>; 3],
+    pub(crate) stock: [Option<u64>; 3],
     /// An export's `on_hand`, `allowance` and `shipped`. They are compared, never imported.
-    pub(in crate::cli) shelf: [Option<i64>; 3],
+    pub(crate) shelf: [Option<i64>; 3],
 }
 
 impl QuantityRow for SheetRow {
@@ -37,7 +37,7 @@ impl QuantityRow for SheetRow {
 
 impl SheetRow {
     /// Returns the total, if the file has that column.
-    pub(in crate::cli) fn total(&self) -> Option<u64> {
+    pub(crate) fn total(&self) -> Option<u64> {
         self.cells.iter().find(|(column, _)| column.name == "total")?.1.as_u64()
     }
 }
@@ -47,7 +47,7 @@ impl SheetRow {
 /// # Errors
 ///
 /// The file cannot be read or has mistakes. Each mistake is printed with its row and column.
-pub(in crate::cli) fn read_list(
+pub(crate) fn read_list(
     file: &Path,
     options: &MappingArgs,
     console: Console,

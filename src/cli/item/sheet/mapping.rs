@@ -11,8 +11,8 @@ use super::decimals::DecimalMark;
 use super::header::SheetHeader;
 use super::quantity::{PREFERRED, SUBTRACTED, SUBTRACTED_MAX};
 use super::{CsvRecord, SheetError, SheetKind, is_named, letters, money, shops};
-use crate::cli::CliError;
-use crate::cli::output::format::listed;
+use crate::CliError;
+use crate::output::format::listed;
 
 /// The most columns that are joined into a name.
 const NAME_PARTS_MAX: usize = 8;
@@ -21,7 +21,7 @@ const LISTED_COLUMNS_MAX: usize = 100;
 
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "A shop's own file")]
-pub(in crate::cli) struct MappingArgs {
+pub(crate) struct MappingArgs {
     /// Read FIELD from the column HEADER. Repeat it for each field: other columns are not read. Up
     /// to 8 columns for `item` are joined with `/`, as in mug/berlin.
     #[arg(long = "column", value_name = "FIELD=HEADER", value_parser = ColumnFlag::parse)]

@@ -1,14 +1,14 @@
 //! Reads CSV files as spreadsheets and shops save them, and checks every cell.
 //! `docs/reference/csv.md` describes the formats.
 
-pub(in crate::cli) mod cells;
+pub(crate) mod cells;
 pub(super) mod columns;
 pub(super) mod count;
 mod decimals;
 pub(super) mod delivery;
 pub(super) mod encoding;
 mod entries;
-pub(in crate::cli) mod guard;
+pub(crate) mod guard;
 mod header;
 pub(super) mod list;
 pub(super) mod mapping;
@@ -18,7 +18,7 @@ mod remarks;
 mod rivals;
 mod shops;
 mod signs;
-pub(in crate::cli) mod table;
+pub(crate) mod table;
 
 use std::fmt;
 use std::path::Path;
@@ -27,10 +27,10 @@ use csv::StringRecord;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::CliError;
-use crate::cli::json::read_bounded;
-use crate::cli::output::advice::shell_quote;
-use crate::cli::output::{Console, escape_controls, progress};
+use crate::CliError;
+use crate::json::read_bounded;
+use crate::output::advice::shell_quote;
+use crate::output::{Console, escape_controls, progress};
 
 /// The largest file, in bytes.
 const FILE_BYTES_MAX: usize = 128 << 20;
@@ -42,12 +42,12 @@ const ROWS_MAX: usize = 1_000_000;
 const ERRORS_MAX: usize = 1_000;
 
 /// A file without errors.
-pub(in crate::cli) struct Sheet<T> {
-    pub(in crate::cli) rows: Vec<T>,
+pub(crate) struct Sheet<T> {
+    pub(crate) rows: Vec<T>,
     /// The rows that `--skip-invalid` left out.
     pub(super) skipped: Vec<SkippedRow>,
     /// The assumptions made while reading. They are already printed on stderr.
-    pub(in crate::cli) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 /// A row without a name or a usable quantity.
@@ -125,7 +125,7 @@ pub(super) fn print_note(note: &str, console: Console) {
 
 /// A mistake in a cell, a row or the whole file.
 #[derive(Debug, Serialize)]
-pub(in crate::cli) struct SheetError {
+pub(crate) struct SheetError {
     row: Option<usize>,
     /// The column's letters in a spreadsheet.
     column: Option<String>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::cells::excerpt;
-use crate::cli::output::format::{counted, listed};
+use crate::output::format::{counted, listed};
 
 /// The most rows that one note names.
 pub(super) const NAMED_ROWS_MAX: usize = 20;

@@ -13,7 +13,7 @@ use super::quantity::{
 use super::remarks::NAMED_ROWS_MAX;
 use super::signs::{OffSale, Placeholders};
 use super::{CsvRecord, SheetKind, is_named, money, shell_word};
-use crate::cli::output::format::{counted, listed};
+use crate::output::format::{counted, listed};
 
 /// The most columns of locations that get a line of flags. Each costs a pass over the file.
 const LOCATIONS_MAX: usize = 100;

@@ -3,24 +3,25 @@
 use std::borrow::Cow;
 use std::path::Path;
 
+use holdfast_server::http::NameRule;
+
 use super::cells::{self, excerpt};
 use super::header::SheetHeader;
 use super::{CsvRecord, ERRORS_MAX, ROWS_MAX, Sheet, SheetError, is_named, read_sheet};
-use crate::cli::CliError;
-use crate::cli::output::Console;
-use crate::cli::output::format::listed;
-use crate::server::http::NameRule;
+use crate::CliError;
+use crate::output::Console;
+use crate::output::format::listed;
 
 /// The columns of one kind of file. Their order and letter case do not matter.
-pub(in crate::cli) struct TableFormat {
-    pub(in crate::cli) required: &'static [&'static str],
-    pub(in crate::cli) optional: &'static [&'static str],
+pub(crate) struct TableFormat {
+    pub(crate) required: &'static [&'static str],
+    pub(crate) optional: &'static [&'static str],
     /// Completes the message for a file with errors, as in "nothing was resumed".
-    pub(in crate::cli) effect_of_errors: &'static str,
+    pub(crate) effect_of_errors: &'static str,
 }
 
 /// A row below the header that is not empty.
-pub(in crate::cli) struct TableRow<'a> {
+pub(crate) struct TableRow<'a> {
     header: &'a SheetHeader<'a>,
     pub(super) record: CsvRecord<'a>,
 }
@@ -30,7 +31,7 @@ pub(in crate::cli) struct TableRow<'a> {
 /// # Errors
 ///
 /// The file cannot be read or has mistakes. Each mistake is printed with its row and column.
-pub(in crate::cli) fn read_table<T>(
+pub(crate) fn read_table<T>(
     file: &Path,
     format: &TableFormat,
     console: Console,
@@ -110,32 +111,28 @@ fn resembles(cell: &str, name: &str) -> bool {
 
 impl TableRow<'_> {
     /// Returns the row's number in a spreadsheet, from 1.
-    pub(in crate::cli) fn number(&self) -> usize {
+    pub(crate) fn number(&self) -> usize {
         self.record.number
     }
 
     /// Returns a cell without its padding and escape, or `None` if the file lacks the column.
-    pub(in crate::cli) fn text(&self, column: &str) -> Option<&str> {
+    pub(crate) fn text(&self, column: &str) -> Option<&str> {
         self.cell(column).map(cells::unescape)
     }
 
     /// Reads the column `item` as the server would store the name.
-    pub(in crate::cli) fn item(&self) -> Result<String, SheetError> {
+    pub(crate) fn item(&self) -> Result<String, SheetError> {
         cells::item(self.cell("item").unwrap_or_default()).map_err(|rule| self.error("item", rule))
     }
 
     /// Reads a name of any kind as the server would store it.
-    pub(in crate::cli) fn name(
-        &self,
-        column: &'static str,
-        rule: NameRule,
-    ) -> Result<String, SheetError> {
+    pub(crate) fn name(&self, column: &'static str, rule: NameRule) -> Result<String, SheetError> {
         let cell = self.cell(column).unwrap_or_default();
         cells::name(cell, rule).map_err(|rule| self.error(column, rule))
     }
 
     /// Describes a mistake in a cell. `rule` is a sentence without its subject.
-    pub(in crate::cli) fn error(&self, column: &'static str, rule: &str) -> SheetError {
+    pub(crate) fn error(&self, column: &'static str, rule: &str) -> SheetError {
         let text = self.cell(column).filter(|text| !text.is_empty());
         let message = format!("{} {rule}", text.map_or_else(|| "the cell".to_owned(), excerpt));
         match self.header.position(column) {

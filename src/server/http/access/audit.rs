@@ -1,19 +1,19 @@
 //! The audit log: a line in the node's log at once, and a record in shard 0 soon after.
 
 use axum::response::Response;
+use holdfast_ledger::NodeId;
+use holdfast_ledger::access::{ACTION_TEXT_BYTES_MAX, ActionRecord};
 
 use super::access_read_doc;
 use super::bodies::{ActionBody, ActionList};
 use super::policy::Permission;
-use crate::server::access::AccessControl;
-use crate::server::http::openapi::parameter::{cursor, limit};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::request::{HttpCall, digits};
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::route::Route;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::NodeId;
-use crate::server::ledger::access::{ACTION_TEXT_BYTES_MAX, ActionRecord};
+use crate::access::AccessControl;
+use crate::http::openapi::parameter::{cursor, limit};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::request::{HttpCall, digits};
+use crate::http::response::{self, HandlerResult};
+use crate::http::route::Route;
+use crate::http::state::HttpState;
 
 /// A response extension: a handler's description of its change. Bodies are never recorded,
 /// because some contain secrets.

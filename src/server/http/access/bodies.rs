@@ -2,16 +2,14 @@
 
 use std::num::NonZero;
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::Homes;
+use holdfast_ledger::UnixMs;
+use holdfast_ledger::access::{AccessMark, ActionRecord, TenantLimits, TokenRecord, TokenState};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::Timestamp;
-use crate::server::http::response::time;
-use crate::server::ledger::Homes;
-use crate::server::ledger::UnixMs;
-use crate::server::ledger::access::{
-    AccessMark, ActionRecord, TenantLimits, TokenRecord, TokenState,
-};
+use crate::http::response::time;
 
 /// A token to create. Give either `tenant` or `all_tenants`.
 #[derive(ToSchema)]

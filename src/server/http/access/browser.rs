@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use axum::http::{HeaderMap, HeaderName, header};
 
 use super::problems::{FORBIDDEN, UNKNOWN_HOST};
-use crate::server::http::problem::HttpError;
+use crate::http::problem::HttpError;
 
 static FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 

@@ -6,19 +6,19 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use holdfast_ledger::access::Scopes;
 
 use super::policy::Permission;
 use super::positions::Positions;
 use super::problems::{FORBIDDEN, MISSING, OTHER_TENANT, SCOPE, UNAUTHENTICATED};
 use super::{audit, browser};
-use crate::server::access::{Denial, InFlightPermit, Principal, Priority, Tenant, secret};
-use crate::server::http::problem::{COMMIT, HttpError};
-use crate::server::http::request::HttpCall;
-use crate::server::http::route::Route;
-use crate::server::http::server::visitor::Visitor;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::access::Scopes;
-use crate::server::runtime;
+use crate::access::{Denial, InFlightPermit, Principal, Priority, Tenant, secret};
+use crate::http::problem::{COMMIT, HttpError};
+use crate::http::request::HttpCall;
+use crate::http::route::Route;
+use crate::http::server::visitor::Visitor;
+use crate::http::state::HttpState;
+use crate::runtime;
 
 /// A token is checked again if its body takes longer, because the lease may have ended.
 const CLEARANCE_AGE_MAX: Duration = Duration::from_millis(100);

@@ -1,16 +1,16 @@
 //! `/admin/v1/access`: the cluster's access mode, and each node's state.
 
+use holdfast_ledger::SetAccess;
 use utoipa::openapi::Required;
 
 use super::bodies::{AccessStatus, AnonymousBody, ModeBody, ModeName, NodeAccess};
 use super::problems::{MISSING, UNAUTHENTICATED};
 use super::{access_change_doc, access_read_doc};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::SetAccess;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
 
 /// `GET /admin/v1/access`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {

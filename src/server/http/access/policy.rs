@@ -1,8 +1,9 @@
 //! Checks a route's permission, and classifies routes for the audit log and for limits.
 
-use crate::server::access::{Principal, Priority};
-use crate::server::http::route::Route;
-use crate::server::ledger::access::Scopes;
+use holdfast_ledger::access::Scopes;
+
+use crate::access::{Principal, Priority};
+use crate::http::route::Route;
 
 /// The permission that a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

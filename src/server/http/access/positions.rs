@@ -4,9 +4,8 @@
 //! `tests/http/bodies.rs` lists the members that are positions, and fails for a new one.
 //! `HttpState::conclude` removes `Holdfast-Commit` on every route.
 
+use holdfast_ledger::CommitPoint;
 use serde::{Serialize, Serializer};
-
-use crate::server::ledger::CommitPoint;
 
 /// Whether a caller sees log positions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! The problems of access control, and their headers.
 
 use axum::http::{HeaderMap, HeaderValue, header};
+use holdfast_client::api::ProblemKind;
 
-use crate::api::ProblemKind;
-use crate::server::access::{Denial, LimitPolicy, Throttled};
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::problem::catalog::ProblemType;
+use crate::access::{Denial, LimitPolicy, Throttled};
+use crate::http::problem::HttpError;
+use crate::http::problem::body::ProblemBody;
+use crate::http::problem::catalog::ProblemType;
 
 pub(crate) const UNAUTHENTICATED: ProblemType = ProblemType {
     uri: "/problems/unauthenticated",

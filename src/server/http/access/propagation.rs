@@ -1,16 +1,16 @@
 //! Changes the access state, and reports which nodes enforce the change.
 
 use axum::http::StatusCode;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::access::{TENANTS_MAX, TOKENS_MAX};
+use holdfast_ledger::{AccessReply, Answer, Command, SetAccess};
 
 use super::audit::AuditDetail;
 use super::bodies::AccessChange;
-use crate::api::ProblemKind;
-use crate::server::http::problem::{HttpError, Origin};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::access::{TENANTS_MAX, TOKENS_MAX};
-use crate::server::ledger::{AccessReply, Answer, Command, SetAccess};
+use crate::http::problem::{HttpError, Origin};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
 
 impl HttpState {
     /// Commits a change and waits for the nodes. The flag is whether a quorum has confirmed it.

@@ -2,16 +2,16 @@
 
 use std::num::NonZero;
 
+use holdfast_ledger::SetAccess;
+use holdfast_ledger::access::{TenantLimits, TenantRecord};
 use utoipa::openapi::Required;
 
 use super::bodies::{LimitsBody, TenantBody, TenantList};
 use super::{access_change_doc, access_read_doc};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::SetAccess;
-use crate::server::ledger::access::{TenantLimits, TenantRecord};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
 
 /// The highest rate that can be set.
 const RATE_MAX: u32 = 10_000_000;

@@ -1,19 +1,19 @@
 //! Token routes: create, list, revoke, resume, and a caller's view of itself.
 
 use axum::http::StatusCode;
+use holdfast_ledger::access::{Scopes, TokenRecord, TokenState};
+use holdfast_ledger::{SetAccess, UnixMs};
 use utoipa::openapi::Required;
 
 use super::audit::AuditDetail;
 use super::bodies::{CallerBody, CreatedToken, TokenBody, TokenList, TokenRequest};
 use super::{access_change_doc, access_read_doc};
-use crate::server::access::secret;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, Origin};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::access::{Scopes, TokenRecord, TokenState};
-use crate::server::ledger::{SetAccess, UnixMs};
+use crate::access::secret;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, Origin};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
 
 const NAME_BYTES_MAX: usize = 128;
 /// The longest finite lifetime: 3,660 days.

@@ -7,27 +7,27 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::header::{self, HeaderValue};
 use futures_util::{StreamExt, stream};
+use holdfast_client::api::{ProblemKind, Timestamp};
+use holdfast_ledger::LogIndex;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
-use crate::api::{ProblemKind, Timestamp};
-use crate::server::backup::{
+use crate::backup::{
     BackupError, BackupFrame, BackupRequest, BackupStream, EVERY_MS_MAX, EVERY_MS_MIN,
     READER_PAUSE_MAX,
 };
-use crate::server::http::openapi::parameter::{one_of, query, text};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::catalog::ProblemType;
-use crate::server::http::request::{HttpCall, digits};
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::route::Route;
-use crate::server::http::server::WriteTimeout;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::LogIndex;
-use crate::server::routing::uuid_bytes;
-use crate::server::runtime;
+use crate::http::openapi::parameter::{one_of, query, text};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::problem::catalog::ProblemType;
+use crate::http::request::{HttpCall, digits};
+use crate::http::response::{self, HandlerResult};
+use crate::http::route::Route;
+use crate::http::server::WriteTimeout;
+use crate::http::state::HttpState;
+use crate::routing::uuid_bytes;
+use crate::runtime;
 
 /// The media type of a backup.
 pub(crate) const BACKUP_TYPE: &str = "application/octet-stream";

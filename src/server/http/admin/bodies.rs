@@ -1,15 +1,15 @@
 //! The responses that show the cluster to an operator or to a new node.
 
+use holdfast_client::api;
+use holdfast_ledger::HomeRule;
+use holdfast_ledger::access::AccessMark;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api;
-use crate::server::http::health::alerts::NodeAlert;
-use crate::server::http::health::history::HistoryReport;
-use crate::server::http::health::restore::RestoreHealth;
-use crate::server::http::health::tenants::TenantHealth;
-use crate::server::ledger::HomeRule;
-use crate::server::ledger::access::AccessMark;
+use crate::http::health::alerts::NodeAlert;
+use crate::http::health::history::HistoryReport;
+use crate::http::health::restore::RestoreHealth;
+use crate::http::health::tenants::TenantHealth;
 
 /// The cluster as one node sees it (`GET /admin/v1/cluster`).
 #[derive(Serialize, ToSchema)]
@@ -121,7 +121,7 @@ pub(crate) struct ClusterViews {
 #[derive(Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = Adopt)]
-pub(crate) struct AdoptBody {
+pub struct AdoptBody {
     /// The cluster id: 16 random bytes in hex.
     #[schema(min_length = 32, max_length = 32)]
     pub cluster_id: String,

@@ -2,22 +2,22 @@
 
 use std::borrow::Cow;
 
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{HomeRule, NodeId, SchemaRange, SchemaVersion, Settings};
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use super::bodies::{AdoptBody, JoinedBody};
-use crate::api::{self, ProblemKind};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::request::json::Json;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{HomeRule, NodeId, SchemaRange, SchemaVersion, Settings};
-use crate::server::membership::JoinClaim;
-use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::service::Adopt;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::request::json::Json;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::membership::JoinClaim;
+use crate::routing::{MemberSpec, uuid_hex};
+use crate::service::Adopt;
 
 /// The most members that `begin` accepts.
 const MEMBERS_MAX: usize = 64;

@@ -1,20 +1,20 @@
 //! The files of history: their state on this node, and the end of one that is lost.
 
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::{Command, GiveUpVolume, ShardId};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::ProblemKind;
-use crate::server::http::health::history::{self, HistoryReport};
-use crate::server::http::holds::search::catch_up;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, not_found};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{Command, GiveUpVolume, ShardId};
-use crate::server::routing::PossibleCopy;
-use crate::server::service::VolumeFate;
-use crate::server::shard::Consistency;
+use crate::http::health::history::{self, HistoryReport};
+use crate::http::holds::search::catch_up;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, not_found};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::routing::PossibleCopy;
+use crate::service::VolumeFate;
+use crate::shard::Consistency;
 
 /// The history of every shard, as one node has it.
 #[derive(Debug, Serialize, ToSchema)]

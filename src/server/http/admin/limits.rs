@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity};
+use holdfast_ledger::history::HISTORY_MS_MAX;
+use holdfast_ledger::{Command, ItemName, LimitChange, SchemaVersion, SetLimits, ShardId};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
-use crate::api::ProblemKind;
-use crate::server::http::access::audit::AuditDetail;
-use crate::server::http::openapi::parameter::dry_run;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, Origin, map_answer};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity};
-use crate::server::ledger::history::HISTORY_MS_MAX;
-use crate::server::ledger::{Command, ItemName, LimitChange, SchemaVersion, SetLimits, ShardId};
-use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request};
+use crate::http::access::audit::AuditDetail;
+use crate::http::openapi::parameter::dry_run;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, Origin, map_answer};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request};
 
 /// The most items that a response names for one effect.
 const NAMED_MAX: usize = 20;

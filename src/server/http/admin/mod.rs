@@ -7,6 +7,9 @@ pub(super) mod history;
 pub(super) mod limits;
 pub(super) mod nodes;
 
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{NodeId, SchemaRange};
+
 use self::bodies::{ClusterBody, ClusterViews};
 use super::health::memory::MemoryUse;
 use super::health::{self, alerts};
@@ -16,11 +19,9 @@ use super::reports::ReportRequest;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
-use crate::api::{self, ProblemKind};
-use crate::server::ledger::{NodeId, SchemaRange};
-use crate::server::routing::MemberSpec;
-use crate::server::service::{LogStatus, NodeStatus};
-use crate::server::shard::{Role, ShardStatus};
+use crate::routing::MemberSpec;
+use crate::service::{LogStatus, NodeStatus};
+use crate::shard::{Role, ShardStatus};
 
 /// `GET /admin/v1/cluster`
 pub(crate) async fn cluster(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -83,7 +84,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
     let memory = MemoryUse::read();
     ClusterBody {
         cluster_id: status.cluster_id.clone(),
-        lineage: state.node.backups().map(|it| crate::server::routing::uuid_hex(&it.lineage())),
+        lineage: state.node.backups().map(|it| crate::routing::uuid_hex(&it.lineage())),
         node: status.node.0,
         name: status.name.clone(),
         http_addr: status.http_addr.clone(),

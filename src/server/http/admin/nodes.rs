@@ -5,28 +5,28 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use holdfast_client::api::{self, ProblemKind as K};
+use holdfast_ledger::{
+    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, RosterNode, RosterRole,
+    ShardId,
+};
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 use utoipa::openapi::path::Parameter;
 
-use crate::api::{self, ProblemKind as K};
-use crate::server::http::admin;
-use crate::server::http::openapi::parameter::{dry_run, one_of, query};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, Origin, not_found};
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    NodeId, NodeOperation, OperationKind, OperationState, OperationStep, RosterNode, RosterRole,
-    ShardId,
-};
-use crate::server::membership::{
+use crate::http::admin;
+use crate::http::openapi::parameter::{dry_run, one_of, query};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, Origin, not_found};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::membership::{
     ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, ClusterView,
     describe_step, progress,
 };
-use crate::server::runtime;
+use crate::runtime;
 
 impl From<ClusterChangeError> for HttpError {
     fn from(rejected: ClusterChangeError) -> HttpError {
@@ -363,7 +363,7 @@ fn operation_of(id: u64, operation: &NodeOperation, cluster: &ClusterView) -> ap
     });
     api::NodeOperation {
         id,
-        kind: crate::server::membership::operation_name(operation.kind).to_owned(),
+        kind: crate::membership::operation_name(operation.kind).to_owned(),
         node: operation.node.0,
         replaces: operation.replaces.map(|node| node.0),
         state: state.to_owned(),

@@ -1,14 +1,14 @@
 //! The response to a batch. `grant_writer` writes the results that are grants.
 
+use holdfast_ledger::HoldView;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::server::http::access::positions::Positions;
-use crate::server::http::holds::HoldResult;
-use crate::server::http::holds::bodies::HoldBody;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::problem::{HttpError, Origin};
-use crate::server::ledger::HoldView;
+use crate::http::access::positions::Positions;
+use crate::http::holds::HoldResult;
+use crate::http::holds::bodies::HoldBody;
+use crate::http::problem::body::ProblemBody;
+use crate::http::problem::{HttpError, Origin};
 
 /// The results of a batch, one for each operation, in order.
 #[derive(Serialize, ToSchema)]

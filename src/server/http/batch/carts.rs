@@ -3,17 +3,17 @@
 //! They and the paid sales run after the batch's other operations, several at a time.
 
 use futures_util::{StreamExt, stream};
+use holdfast_ledger::cart::CartOrder;
 
 use super::PendingResult;
-use crate::server::http::carts;
-use crate::server::http::holds::HoldAction;
-use crate::server::http::problem::HttpError;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::raft::PackedPlaces;
-use crate::server::runtime::Instant;
-use crate::server::service::needs_parts;
-use crate::server::shard::Reply;
+use crate::http::carts;
+use crate::http::holds::HoldAction;
+use crate::http::problem::HttpError;
+use crate::http::state::HttpState;
+use crate::raft::PackedPlaces;
+use crate::runtime::Instant;
+use crate::service::needs_parts;
+use crate::shard::Reply;
 
 /// The carts that are placed at once. With 32 lines each they still fit a shard's queue.
 const CARTS_AT_ONCE: usize = 128;

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use crate::server::http::access::positions::Positions;
-use crate::server::http::holds::{HoldAction, HoldResult};
-use crate::server::http::response::raw_json::{number, text, time};
-use crate::server::ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
+use holdfast_ledger::{CommitPoint, HoldTerms, PlaceRef, Placed};
+
+use crate::http::access::positions::Positions;
+use crate::http::holds::{HoldAction, HoldResult};
+use crate::http::response::raw_json::{number, text, time};
 
 /// Serialises grants and caches the fragments that consecutive grants share.
 #[derive(Debug)]
@@ -131,10 +132,11 @@ impl GrantWriter {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::PlaceOptions;
+    use holdfast_ledger::{HoldId, LeaderId, LogIndex, NameRef, NodeId, ShardId, UnixMs};
+
     use super::*;
-    use crate::server::http::holds::bodies::HoldBody;
-    use crate::server::ledger::PlaceOptions;
-    use crate::server::ledger::{HoldId, LeaderId, LogIndex, NameRef, NodeId, ShardId, UnixMs};
+    use crate::http::holds::bodies::HoldBody;
 
     #[test]
     fn a_grant_is_written_as_its_result_serialises() {

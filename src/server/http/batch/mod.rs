@@ -12,6 +12,10 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use futures_util::future::join_all;
+use holdfast_client::api::{BATCH_OPERATIONS_MAX, ProblemKind};
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::{Answer, Command, NameRef, PlaceRef};
 use utoipa::openapi::Required;
 
 use self::bodies::{BatchBody, ResultBody};
@@ -33,15 +37,11 @@ use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
 use super::route::Route;
 use super::state::HttpState;
-use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind};
-use crate::server::access::{InFlightPermit, Priority};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{Answer, Command, NameRef, PlaceRef};
-use crate::server::raft::{PackedCommand, PackedPlaces, Packer, packed};
-use crate::server::runtime::Instant;
-use crate::server::service::{StockRequest, needs_parts};
-use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
+use crate::access::{InFlightPermit, Priority};
+use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
+use crate::runtime::Instant;
+use crate::service::{StockRequest, needs_parts};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// `POST /v1/holds:batch`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {

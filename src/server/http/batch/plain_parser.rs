@@ -3,13 +3,14 @@
 //! This parser packs placements in one pass and builds no tree. It never refuses a request: any
 //! other body goes to the general parser. A test checks that both give the same placements.
 
-use crate::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
-use crate::server::http::holds::NOTE_BYTES_MAX;
-use crate::server::http::request::fields::is_text;
-use crate::server::ledger::{NameRef, PlaceOptions, PlaceRef};
-use crate::server::planted::{Fault, planted};
-use crate::server::printable::{below, equal};
-use crate::server::raft::Packer;
+use holdfast_client::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
+use holdfast_client::printable::{below, equal};
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{NameRef, PlaceOptions, PlaceRef};
+
+use crate::http::holds::NOTE_BYTES_MAX;
+use crate::http::request::fields::is_text;
+use crate::raft::Packer;
 
 /// Parses a batch. Returns `None` if it needs the general parser.
 pub(crate) fn read(body: &[u8], tenant: &str) -> Option<Packer> {
@@ -233,8 +234,8 @@ mod tests {
     use proptest::sample::Index;
 
     use super::*;
-    use crate::server::http::batch::read_all;
-    use crate::server::http::request::json;
+    use crate::http::batch::read_all;
+    use crate::http::request::json;
 
     /// Runs the general parser. Returns `None` unless every operation is a valid placement.
     fn parse_generally(body: &[u8]) -> Option<Packer> {

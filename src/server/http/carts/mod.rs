@@ -3,6 +3,9 @@
 pub(super) mod order;
 pub(super) mod refusal;
 
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::{Answer, Refusal, SchemaVersion};
+
 use super::holds::transitions::Conclusion;
 use super::holds::{HoldAction, respond, sales};
 use super::orders;
@@ -10,10 +13,8 @@ use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::state::HttpState;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{Answer, Refusal, SchemaVersion};
-use crate::server::runtime::Instant;
-use crate::server::service::{CartDecision, CartError};
+use crate::runtime::Instant;
+use crate::service::{CartDecision, CartError};
 
 /// `POST /v1/items/{item}/holds` with `lines` or on a bundle, and `POST /v1/orders`
 pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {

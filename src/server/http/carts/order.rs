@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::server::http::holds::{PlaceFields, replacements};
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::request::json::Json;
-use crate::server::ledger::cart::{CartOrder, LINES_MAX};
-use crate::server::ledger::seats::UnitChoice;
-use crate::server::ledger::{NameRef, Place};
+use holdfast_ledger::cart::{CartOrder, LINES_MAX};
+use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::{NameRef, Place};
+
+use crate::http::holds::{PlaceFields, replacements};
+use crate::http::problem::HttpError;
+use crate::http::request::fields::Fields;
+use crate::http::request::json::Json;
 
 /// Reads a placement with the given, non-empty `lines`. The caller finishes `fields`, and passes
 /// the order to [`checked`].

@@ -1,14 +1,15 @@
 //! Turns the refusal of a cart, or of one of its lines, into a problem.
 
-use crate::server::http::holds::replacements::not_editable;
-use crate::server::http::holds::shortage::{self, StockOutlook};
-use crate::server::http::problem::refusals::without_retry_advice;
-use crate::server::http::problem::{HttpError, Origin};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{Place, Refusal};
-use crate::server::runtime::Instant;
-use crate::server::service::{CartObstacle, PausedLine, RefusedLine, StockRequest};
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::{Place, Refusal};
+
+use crate::http::holds::replacements::not_editable;
+use crate::http::holds::shortage::{self, StockOutlook};
+use crate::http::problem::refusals::without_retry_advice;
+use crate::http::problem::{HttpError, Origin};
+use crate::http::state::HttpState;
+use crate::runtime::Instant;
+use crate::service::{CartObstacle, PausedLine, RefusedLine, StockRequest};
 
 /// Returns the failure of a cart that its own item refused.
 pub(super) async fn of_cart(

@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::api::SaleState;
+use holdfast_ledger::recent_sales::SalesRate;
+use holdfast_ledger::{CatalogFigures, NameRef, ShardId, UnixMs};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{BundleOverlap, CatalogFilter, CatalogOrder, CatalogTotals, LISTED_MAX};
-use crate::api::SaleState;
-use crate::server::http::items::bundles::LocalParts;
-use crate::server::http::problem::HttpError;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::recent_sales::SalesRate;
-use crate::server::ledger::{CatalogFigures, NameRef, ShardId, UnixMs};
-use crate::server::runtime::{self, Instant};
+use crate::http::items::bundles::LocalParts;
+use crate::http::problem::HttpError;
+use crate::http::state::HttpState;
+use crate::runtime::{self, Instant};
 
 /// A census is reused for this many times the work that it took.
 const REUSE_FACTOR: u32 = 100;

@@ -7,22 +7,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::api::{ProblemKind, Timestamp};
+use holdfast_ledger::recent_sales::start_of_hour;
+use holdfast_ledger::{NameRef, UnixMs};
 use parking_lot::Mutex;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::{ProblemKind, Timestamp};
-use crate::server::http::openapi::parameter::{query, unicode_name};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, not_found};
-use crate::server::http::reports::ReportRequest;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::recent_sales::start_of_hour;
-use crate::server::ledger::{NameRef, UnixMs};
-use crate::server::runtime::{self, Instant};
-use crate::server::service::SalesHistory;
+use crate::http::openapi::parameter::{query, unicode_name};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, not_found};
+use crate::http::reports::ReportRequest;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::runtime::{self, Instant};
+use crate::service::SalesHistory;
 
 /// How long the other members' histories are reused. Only their past is needed.
 const BORROWED_FOR: Duration = Duration::from_secs(10);

@@ -8,6 +8,8 @@ pub(super) mod history;
 
 use std::time::Duration;
 
+use holdfast_client::api::UNITS_MAX;
+use holdfast_ledger::CatalogFigures;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -19,9 +21,7 @@ use super::openapi::route_doc::RouteDoc;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
-use crate::api::UNITS_MAX;
-use crate::server::ledger::CatalogFigures;
-use crate::server::runtime;
+use crate::runtime;
 
 /// The most items of a list. A longer one is narrowed by `prefix`.
 pub(super) const LISTED_MAX: usize = 1000;

@@ -1,6 +1,7 @@
 //! The dashboard: one HTML page whose script reads the ordinary API.
 
 use axum::http::header::{self, HeaderMap, HeaderValue};
+use holdfast_client::api;
 
 use super::asset::{Asset, OnDemand};
 use super::html::{self, sha256};
@@ -9,7 +10,6 @@ use super::problem::pages;
 use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::state::HttpState;
-use crate::api;
 
 /// The modules of the script, each after those it imports. They are joined into one scope without
 /// their `import` lines, so an import must fit on one line and top-level names must be unique.

@@ -1,17 +1,17 @@
 //! Events as JSON, in the format of CloudEvents 1.0.
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::events::{
+    EventCursor, EventData, HoldMovement, LedgerEvent, MovementKind, StockFigures,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::Timestamp;
-use crate::server::feed::EventSource;
-use crate::server::http::access::positions::Positions;
-use crate::server::http::holds::bodies::HoldBody;
-use crate::server::http::items::bodies::ItemBody;
-use crate::server::http::response;
-use crate::server::ledger::events::{
-    EventCursor, EventData, HoldMovement, LedgerEvent, MovementKind, StockFigures,
-};
+use crate::feed::EventSource;
+use crate::http::access::positions::Positions;
+use crate::http::holds::bodies::HoldBody;
+use crate::http::items::bodies::ItemBody;
+use crate::http::response;
 
 /// A page of events.
 #[derive(Serialize, ToSchema)]

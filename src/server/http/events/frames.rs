@@ -7,9 +7,10 @@
 use std::io::Write;
 use std::time::Duration;
 
+use holdfast_ledger::events::EventCursor;
+
 use super::bodies::position_event;
-use crate::server::feed::EventPage;
-use crate::server::ledger::events::EventCursor;
+use crate::feed::EventPage;
 
 const INFALLIBLE: &str = "writing to a Vec cannot fail";
 

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderName, StatusCode};
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::NameRef;
+use holdfast_ledger::events::{EventFilter, EventKinds};
 use utoipa::openapi::path::ParameterIn;
 
 use self::bodies::EventList;
@@ -21,12 +24,7 @@ use super::request::{HttpCall, Parameters, explain};
 use super::response::{self, HandlerResult};
 use super::route::Route;
 use super::state::HttpState;
-use crate::api::ProblemKind;
-use crate::server::feed::{
-    EventFeed, FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX, ReaderPermit,
-};
-use crate::server::ledger::NameRef;
-use crate::server::ledger::events::{EventFilter, EventKinds};
+use crate::feed::{EventFeed, FeedError, FeedQuery, FeedStart, PAGE_BYTES_MAX, ReaderPermit};
 
 pub(super) const LIMIT_MAX: u32 = 10_000;
 const LIMIT_DEFAULT: u32 = 500;

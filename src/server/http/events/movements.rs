@@ -1,20 +1,20 @@
 //! `GET /v1/items/{item}/movements`: the changes of an item's stock, from this node's events.
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::Query;
+use holdfast_ledger::events::{MovementKind, StockMovement};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::{CauseBody, ShelfMembers};
 use super::{admit_reader, refuse_hidden_positions};
-use crate::api::Timestamp;
-use crate::server::feed::{MovementQuery, MovementsEnd};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::Query;
-use crate::server::ledger::events::{MovementKind, StockMovement};
-use crate::server::service::shards_of;
-use crate::server::shard::Consistency;
+use crate::feed::{MovementQuery, MovementsEnd};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::service::shards_of;
+use crate::shard::Consistency;
 
 /// A page of an item's movements.
 #[derive(Serialize, ToSchema)]

@@ -9,16 +9,16 @@ use axum::http::StatusCode;
 use axum::http::header;
 use axum::response::Response;
 use futures_util::{StreamExt, stream};
+use holdfast_ledger::events::EventCursor;
 
 use super::frames::StreamText;
 use super::{EVENT_STREAM, authorize_again, parameters_of, start_of};
-use crate::server::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart, ReaderPermit};
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::route::Route;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::events::EventCursor;
+use crate::feed::{EventFeed, EventPage, FeedError, FeedQuery, FeedStart, ReaderPermit};
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::route::Route;
+use crate::http::state::HttpState;
 
 /// The longest silence. Only a write reveals that the client has left.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);

@@ -2,18 +2,18 @@
 //!
 //! `/readyz?verbose`, `/admin/v1/cluster` and `holdfast status` all show these alerts.
 
+use holdfast_client::api::Severity;
+use holdfast_ledger::PauseReason;
+use holdfast_ledger::webhooks::WebhookProgress;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::BEHIND_ENTRIES_MAX;
-use crate::api::Severity;
-use crate::server::http::health;
-use crate::server::ledger::PauseReason;
-use crate::server::ledger::webhooks::WebhookProgress;
-use crate::server::routing::MemberSpec;
-use crate::server::service::{Abstention, NodeStatus};
-use crate::server::shard::{Role, ShardStatus};
-use crate::server::webhook::WebhookState;
+use crate::http::health;
+use crate::routing::MemberSpec;
+use crate::service::{Abstention, NodeStatus};
+use crate::shard::{Role, ShardStatus};
+use crate::webhook::WebhookState;
 
 /// The command that shows a node's recent log output.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
@@ -42,7 +42,7 @@ pub(crate) struct NodeAlert {
 /// The faults that `holdfast status` compares with what other nodes see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum AlertKind {
+pub enum AlertKind {
     /// Shards have no quorum or no leader.
     NoQuorum,
     SilentNode,

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use holdfast_client::api::Severity;
+
 use super::alerts::{AlertKind, NodeAlert};
-use crate::api::Severity;
-use crate::server::http::state::HttpState;
-use crate::server::service::NodeStatus;
-use crate::server::tls::port::{NodeTls, PortTls};
-use crate::server::tls::x509::Validity;
+use crate::http::state::HttpState;
+use crate::service::NodeStatus;
+use crate::tls::port::{NodeTls, PortTls};
+use crate::tls::x509::Validity;
 
 /// Returns the validity of each port's certificate.
 pub(crate) fn validities(state: &HttpState) -> Vec<(&'static str, Validity)> {

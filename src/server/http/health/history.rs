@@ -1,12 +1,12 @@
 //! The state of this node's files of history, and its alerts. Neither affects readiness.
 
+use holdfast_client::api::Severity;
+use holdfast_ledger::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::alerts::{AlertKind, NodeAlert, warning};
-use crate::api::Severity;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{NodeId, ShardId};
+use crate::http::state::HttpState;
 
 /// The index may lack this many volumes while filing goes on. A lookup searches them directly.
 const UNINDEXED_MAX: u64 = 8;
@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 10;
 
 /// A shard's history on one node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
-pub(crate) struct HistoryReport {
+pub struct HistoryReport {
     /// The shard.
     pub shard: u16,
     /// Its filed rows. A row is an order with its lines, a single hold, or some adjustments.

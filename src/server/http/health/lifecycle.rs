@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
+use holdfast_client::api::{ProblemKind, REASON_LOADING};
 use tokio::sync::watch;
 
-use crate::api::{ProblemKind, REASON_LOADING};
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response;
-use crate::server::http::route::Route;
-use crate::server::runtime;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response;
+use crate::http::route::Route;
+use crate::runtime;
 
 /// Older command lines recognise a loading node by this phrase, so it must not change.
 const LOADING: &str = "is loading its data";

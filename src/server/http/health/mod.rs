@@ -14,6 +14,7 @@ pub(super) mod tokens;
 use std::fmt::Write;
 
 use axum::http::{HeaderName, HeaderValue, StatusCode};
+use holdfast_client::api::Severity;
 
 use super::admin::role_name;
 use super::openapi::parameter::{one_of, query, text};
@@ -21,9 +22,8 @@ use super::openapi::route_doc::RouteDoc;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
-use crate::api::Severity;
-use crate::server::service::NodeStatus;
-use crate::server::shard::{Role, ShardStatus};
+use crate::service::NodeStatus;
+use crate::shard::{Role, ShardStatus};
 
 /// Explains why a node serves no shards: it has stopped, or it has not joined a cluster.
 pub(crate) fn not_serving_detail(status: &NodeStatus) -> String {
@@ -93,7 +93,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
     for reason in &reasons {
         let _ = writeln!(text, "- {reason}");
     }
-    let confession = crate::server::planted::confession();
+    let confession = holdfast_ledger::planted::confession();
     if verbose {
         if let Some(confession) = &confession {
             let _ = writeln!(text, "{confession}");
@@ -114,7 +114,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
     }
     let mut response = response::text(code, text);
     if confession.is_some() {
-        let fault = crate::server::planted::carried().map_or("none", |fault| fault.name());
+        let fault = holdfast_ledger::planted::carried().map_or("none", |fault| fault.name());
         response.headers_mut().insert(HEADER_PLANTED, HeaderValue::from_static(fault));
     }
     Ok(response)

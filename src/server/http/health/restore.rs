@@ -1,10 +1,10 @@
 //! Tells `holdfast status` and `holdfast reopen` what a restore has left open.
 
+use holdfast_client::api::Timestamp;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::Timestamp;
-use crate::server::http::{HttpState, response};
+use crate::http::{HttpState, response};
 
 /// The most paused order books in a node's view.
 const ORDER_BOOKS_SHOWN_MAX: usize = 100;

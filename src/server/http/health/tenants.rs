@@ -1,14 +1,14 @@
 //! Summarises for `holdfast status` whether access control lets each tenant sell.
 
+use holdfast_ledger::access::Scopes;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::tokens::TokenHealth;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::access::Scopes;
+use crate::http::state::HttpState;
 
 /// The most tenants in a node's view. `holdfast status` counts the items of each.
-pub(crate) const TENANTS_SHOWN_MAX: usize = 32;
+pub const TENANTS_SHOWN_MAX: usize = 32;
 
 /// A tenant that has items.
 #[derive(Serialize, ToSchema)]

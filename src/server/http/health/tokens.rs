@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::UnixMs;
+use holdfast_ledger::access::{TokenRecord, TokenState};
+
 use super::alerts::{NodeAlert, warning};
-use crate::server::access::AccessControl;
-use crate::server::collect::CollectTree;
-use crate::server::http::response::time;
-use crate::server::ledger::UnixMs;
-use crate::server::ledger::access::{TokenRecord, TokenState};
+use crate::access::AccessControl;
+use crate::http::response::time;
 
 /// A token is expiring in the last sixth of its lifetime, and at most for these 14 days, in ms.
 const WARNING_MS_MAX: u64 = 14 * 86_400_000;
@@ -119,8 +120,9 @@ pub(crate) fn alerts(access: &AccessControl) -> Vec<NodeAlert> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::access::Scopes;
+
     use super::*;
-    use crate::server::ledger::access::Scopes;
 
     #[test]
     fn token_is_expiring_in_its_last_sixth_and_for_14_days_at_most() {

@@ -1,13 +1,13 @@
 //! The responses that show holds.
 
+use holdfast_client::api::{ReceiptState, Timestamp};
+use holdfast_ledger::{HoldFacts, HoldState, HoldView};
 use serde::ser::Error as _;
 use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
-use crate::api::{ReceiptState, Timestamp};
-use crate::server::http::access::positions::{Position, Positions};
-use crate::server::http::response::time;
-use crate::server::ledger::{HoldFacts, HoldState, HoldView};
+use crate::http::access::positions::{Position, Positions};
+use crate::http::response::time;
 
 /// The state of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -210,7 +210,7 @@ impl HoldBody {
     }
 
     /// Returns the short form of a hold inside a problem. A waiting hold is `held` there, so that
-    /// every problem decodes as [`crate::api::Problem`].
+    /// every problem decodes as [`holdfast_client::api::Problem`].
     pub(crate) fn in_problem(mut view: HoldView) -> HoldBody {
         let facts = view.facts.take();
         let mut body = HoldBody::basic(view, facts.as_deref(), Positions::Hidden);

@@ -3,12 +3,13 @@
 //! That spares each line a view and a [`HoldBody`]. A debug build checks that both ways give the
 //! same bytes, so every test that sells an order compares them.
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::cart::PlainHoldView;
+use holdfast_ledger::{HoldState, HoldView, UnixMs};
+
 use super::bodies::HoldBody;
-use crate::api::Timestamp;
-use crate::server::http::access::positions::Positions;
-use crate::server::http::response::raw_json::{number, quoted, text, time};
-use crate::server::ledger::cart::PlainHoldView;
-use crate::server::ledger::{HoldState, HoldView, UnixMs};
+use crate::http::access::positions::Positions;
+use crate::http::response::raw_json::{number, quoted, text, time};
 
 /// The approximate size of a serialised cart or line.
 const HOLD_BYTES: usize = 448;
@@ -63,7 +64,7 @@ impl<'a> CartWriter<'a> {
             self.write_lines(after(br#","lines":"#, out));
         }
         out.push(b'}');
-        if cfg!(dev_profile) {
+        if holdfast_ledger::IS_DEV_PROFILE {
             let lines = cart.attached_lines().filter(|_| shows_lines);
             let body = HoldBody::with_lines(cart.clone(), lines, self.positions);
             let expected = serde_json::to_string(&body).expect("our own types serialise");

@@ -6,17 +6,17 @@
 //! in their buckets; from version 4 on such a key is stored without quotes.
 
 use futures_util::future::join;
-
-use crate::api::ProblemKind;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::problem::{HttpError, Origin, map_reply};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::{
     Answer, Command, Found, KeyScope, KeyUse, PlaceRef, Receipt, Scope, Void, respelled, unquoted,
 };
-use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Outcome, Reply, Statement};
+
+use crate::http::problem::body::ProblemBody;
+use crate::http::problem::{HttpError, Origin, map_reply};
+use crate::http::state::HttpState;
+use crate::raft::{PackedCommand, PackedPlace};
+use crate::runtime::Instant;
+use crate::shard::{Consistency, Outcome, Reply, Statement};
 
 /// The result of a receipt lookup. Of two results for one key, the greater counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -15,6 +15,13 @@ pub(super) mod transitions;
 use std::borrow::Cow;
 
 use axum::http::StatusCode;
+use holdfast_client::api::{self, ProblemKind, UNITS_MAX};
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::order::ORDER_LINES_MAX;
+use holdfast_ledger::{
+    Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
+    PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,
+};
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -40,17 +47,10 @@ use super::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 use super::seats::{self, choice};
 use super::state::HttpState;
 use super::{carts, orders};
-use crate::api::{self, ProblemKind, UNITS_MAX};
-use crate::server::http::access::positions::Positions;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::order::ORDER_LINES_MAX;
-use crate::server::ledger::{
-    Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
-    PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,
-};
-use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::service::{StockRequest, needs_parts};
-use crate::server::shard::{Consistency, Statement};
+use crate::http::access::positions::Positions;
+use crate::raft::{PackedCommand, PackedPlace};
+use crate::service::{StockRequest, needs_parts};
+use crate::shard::{Consistency, Statement};
 
 /// The longest `reference` and `reason` of a hold, in bytes.
 pub(super) const NOTE_BYTES_MAX: usize = 128;

@@ -2,6 +2,11 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use holdfast_client::api::{self, ProblemKind, ReceiptState};
+use holdfast_ledger::{
+    Answer, Command, Found, HoldView, ItemName, KeyScope, OrderBook, Query, Receipt, RecordRefund,
+    SchemaVersion, Void, unquoted,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -10,21 +15,16 @@ use super::bodies::{HoldBody, ReceiptBody};
 use super::keys::{self, KeyStatus};
 use super::requests::VoidRequest;
 use super::{HoldAction, classify};
-use crate::api::{self, ProblemKind, ReceiptState};
-use crate::server::http::openapi::parameter::{id, one_of, query, unicode_name};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::orders;
-use crate::server::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
-use crate::server::http::request::fields::Fields;
-use crate::server::http::request::{HttpCall, Parameters};
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    Answer, Command, Found, HoldView, ItemName, KeyScope, OrderBook, Query, Receipt, RecordRefund,
-    SchemaVersion, Void, unquoted,
-};
-use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
+use crate::http::openapi::parameter::{id, one_of, query, unicode_name};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::orders;
+use crate::http::problem::{HttpError, Origin, Success, map_answer, map_reply};
+use crate::http::request::fields::Fields;
+use crate::http::request::{HttpCall, Parameters};
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::runtime::Instant;
+use crate::shard::{Consistency, Hop, Reply, Request, Statement};
 
 fn respond(
     call: &HttpCall,

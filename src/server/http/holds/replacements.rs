@@ -1,11 +1,12 @@
 //! Reads `replaces` and `returns` of a placement, and words `not-replaceable`.
 
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::problem::catalog::ProblemType;
-use crate::server::http::problem::{BrokenRule, HttpError};
-use crate::server::http::request::fields::Fields;
-use crate::server::http::seats::choice;
-use crate::server::ledger::{HoldId, PlaceOptions, ReplaceObstacle, ReturnedUnits};
+use holdfast_ledger::{HoldId, PlaceOptions, ReplaceObstacle, ReturnedUnits};
+
+use crate::http::problem::body::ProblemBody;
+use crate::http::problem::catalog::ProblemType;
+use crate::http::problem::{BrokenRule, HttpError};
+use crate::http::request::fields::Fields;
+use crate::http::seats::choice;
 
 pub(crate) const NOT_REPLACEABLE: ProblemType = ProblemType {
     uri: "/problems/not-replaceable",

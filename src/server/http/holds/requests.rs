@@ -1,16 +1,16 @@
 //! The request bodies of holds and batches, for the OpenAPI document. The handlers read them with
 //! `Fields`, which reports every broken rule.
 
+use holdfast_client::api;
+use holdfast_ledger::cart::LINES_MAX;
+use holdfast_ledger::seats::HOLD_UNITS_MAX;
 use serde::Serialize;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ArrayBuilder, Schema};
 use utoipa::{PartialSchema, ToSchema};
 
-use crate::api;
-use crate::server::http::openapi::nullable;
-use crate::server::http::openapi::parameter::unicode_name;
-use crate::server::ledger::cart::LINES_MAX;
-use crate::server::ledger::seats::HOLD_UNITS_MAX;
+use crate::http::openapi::nullable;
+use crate::http::openapi::parameter::unicode_name;
 
 // `#[schema]` takes only literals. The responses repeat these limits too.
 const _: () = assert!(HOLD_UNITS_MAX == 64 && LINES_MAX == 32 && api::TTL_MS_MAX == 31_622_400_000);

@@ -1,5 +1,8 @@
 //! Records a paid sale that the cluster has lost. `service/carts/sales.rs` does the work.
 
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::{Command, NameRef, SchemaVersion, Scope, Void};
 use utoipa::openapi::Required;
 
 use super::bodies::HoldBody;
@@ -7,21 +10,18 @@ use super::replacements::NOT_REPLACEABLE;
 use super::requests::{OrderRequest, PlaceRequest};
 use super::transitions::Conclusion;
 use super::{HoldAction, PlaceFields, respond};
-use crate::api::ProblemKind;
-use crate::server::http::carts::{self, order};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::orders;
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::holds::{HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, PART_OF_CART};
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::response::HandlerResult;
-use crate::server::http::seats::problems::UNITS_TAKEN;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{Command, NameRef, SchemaVersion, Scope, Void};
-use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::runtime::Instant;
+use crate::http::carts::{self, order};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::orders;
+use crate::http::problem::HttpError;
+use crate::http::problem::holds::{HOLD_GATHERING, HOLD_SHIPPED, NO_STOCK, PART_OF_CART};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::HandlerResult;
+use crate::http::seats::problems::UNITS_TAKEN;
+use crate::http::state::HttpState;
+use crate::raft::{PackedCommand, PackedPlace};
+use crate::runtime::Instant;
 
 /// `POST /v1/items/{item}/sales`
 pub(crate) async fn record(state: &HttpState, call: &HttpCall) -> HandlerResult {

@@ -4,16 +4,16 @@
 //! up with its leader. A cursor consists of the tenant's own names and numbers only.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use holdfast_ledger::{BucketId, HoldSearch, ItemName, Query, SearchPoint, ShardId};
 
 use super::bodies::{HoldBody, HoldPage};
 use super::{LIST_PARAMETERS, state_of};
-use crate::server::http::items::spread;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::{HttpCall, Parameters};
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{BucketId, HoldSearch, ItemName, Query, SearchPoint, ShardId};
-use crate::server::shard::Consistency;
+use crate::http::items::spread;
+use crate::http::problem::HttpError;
+use crate::http::request::{HttpCall, Parameters};
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::shard::Consistency;
 
 /// The meaning of a raw `+` in the buyer. It is a plus if that finds any hold, which may take
 /// several pages to decide.

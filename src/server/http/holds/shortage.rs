@@ -4,15 +4,16 @@
 
 use std::time::Duration;
 
-use crate::api::ProblemKind;
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::request::HttpCall;
-use crate::server::http::seats::problems::ON_REQUEST;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::PlaceRef;
-use crate::server::runtime::{self, Instant};
-use crate::server::service::{StockEstimate, StockRequest};
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::PlaceRef;
+
+use crate::http::problem::HttpError;
+use crate::http::problem::body::ProblemBody;
+use crate::http::request::HttpCall;
+use crate::http::seats::problems::ON_REQUEST;
+use crate::http::state::HttpState;
+use crate::runtime::{self, Instant};
+use crate::service::{StockEstimate, StockRequest};
 
 /// The longest that a response waits for the local replica to reach the state that refused it.
 const CATCH_UP_MAX: Duration = Duration::from_millis(200);

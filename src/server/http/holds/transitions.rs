@@ -2,17 +2,18 @@
 //!
 //! The answers to logged entries never change, so the ledger's misleading ones are corrected here.
 
-use super::shortage;
-use super::{HoldAction, HoldResult};
-use crate::server::http::problem::{HttpError, Origin, holds, map_answer};
-use crate::server::http::request::fields::Fields;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Answer, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return, SchemaVersion, Ship,
 };
-use crate::server::runtime::Instant;
-use crate::server::service::{ShipReach, StockRequest};
-use crate::server::shard::{Consistency, Outcome, Reply};
+
+use super::shortage;
+use super::{HoldAction, HoldResult};
+use crate::http::problem::{HttpError, Origin, holds, map_answer};
+use crate::http::request::fields::Fields;
+use crate::http::state::HttpState;
+use crate::runtime::Instant;
+use crate::service::{ShipReach, StockRequest};
+use crate::shard::{Consistency, Outcome, Reply};
 
 /// The part of an operation that is needed after the ledger's reply.
 #[derive(Debug)]

@@ -4,6 +4,8 @@
 //! read and completed by the code of the single call; only their commands travel together.
 
 use futures_util::future::join_all;
+use holdfast_client::api::{BATCH_OPERATIONS_MAX, ProblemKind, UNITS_MAX};
+use holdfast_ledger::{Command, ItemName};
 use serde::Serialize;
 use utoipa::openapi::schema::{ArrayBuilder, Schema};
 use utoipa::openapi::{RefOr, Required};
@@ -12,22 +14,20 @@ use utoipa::{PartialSchema, ToSchema};
 use super::ITEMS_AT_ONCE;
 use super::adjustments::{AdjustRequest, ParsedAdjustment, RevisionAdvice, complete};
 use super::bodies::ItemBody;
-use crate::api::{BATCH_OPERATIONS_MAX, ProblemKind, UNITS_MAX};
-use crate::server::access::Priority;
-use crate::server::http::access::audit::AuditDetail;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::explain::BatchExplainer;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::request::json::Json;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{Command, ItemName};
-use crate::server::runtime::Instant;
-use crate::server::service::Adjusted;
-use crate::server::shard::{Consistency, Hop, Reply, Request, Statement};
+use crate::access::Priority;
+use crate::http::access::audit::AuditDetail;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::problem::body::ProblemBody;
+use crate::http::request::HttpCall;
+use crate::http::request::explain::BatchExplainer;
+use crate::http::request::fields::Fields;
+use crate::http::request::json::Json;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::runtime::Instant;
+use crate::service::Adjusted;
+use crate::shard::{Consistency, Hop, Reply, Request, Statement};
 
 const IN_BODY: RevisionAdvice = RevisionAdvice {
     beside_delta: "`delta` is relative and takes no `revision`. Omit it, or use `set_total`.",

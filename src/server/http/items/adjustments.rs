@@ -1,6 +1,11 @@
 //! Adjustment routes: change an item's total, count it, and list past changes.
 
 use axum::http::StatusCode;
+use holdfast_client::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
+use holdfast_ledger::{
+    Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, FinalAdjust, ItemName,
+    SchemaVersion, ShelfReport,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -8,20 +13,15 @@ use utoipa::openapi::Required;
 use super::bodies::ItemBody;
 use super::conditions::{self, IfMatch};
 use super::{item_response, spread};
-use crate::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, map_answer, not_found};
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::seats::problems::UNITS_ARE_NAMED;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, FinalAdjust, ItemName,
-    SchemaVersion, ShelfReport,
-};
-use crate::server::service::Adjusted;
-use crate::server::shard::{Consistency, Reply, Statement};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, map_answer, not_found};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::{self, HandlerResult};
+use crate::http::seats::problems::UNITS_ARE_NAMED;
+use crate::http::state::HttpState;
+use crate::service::Adjusted;
+use crate::shard::{Consistency, Reply, Statement};
 
 /// `GET /v1/items/{item}/adjustments`
 ///

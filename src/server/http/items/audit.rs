@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{
+    BucketAudit, BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::spread::find_shards;
-use crate::api::{self, ProblemKind};
-use crate::server::http::access::positions::{Position, Positions};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, Origin, not_found};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    BucketAudit, BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
-};
-use crate::server::shard::Consistency;
+use crate::http::access::positions::{Position, Positions};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, Origin, not_found};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::shard::Consistency;
 
 /// The most attempts at an audit while the layout keeps changing.
 const AUDITS_MAX: usize = 3;

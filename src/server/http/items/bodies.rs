@@ -2,21 +2,21 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::api::{
+    BucketPlace, BucketStock, HoldRules, ItemState, Layout, RegionSpec, SaleState, SaleWindow,
+    Stock, Timestamp,
+};
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{
+    self as ledger, ItemSettings, ItemView, Mode, RegionPlan, StockFacts, WaitingTotals,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bundles::IncludedItem;
 use super::draw::DrawSource;
 use super::settings::WaitingList;
-use crate::api::{
-    BucketPlace, BucketStock, HoldRules, ItemState, Layout, RegionSpec, SaleState, SaleWindow,
-    Stock, Timestamp,
-};
-use crate::server::collect::CollectTree;
-use crate::server::http::response::time;
-use crate::server::ledger::{
-    self, ItemSettings, ItemView, Mode, RegionPlan, StockFacts, WaitingTotals,
-};
+use crate::http::response::time;
 
 /// Creates or configures an item (`PUT /v1/items/{item}`). The body replaces the whole definition:
 /// omitted fields get their defaults.

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use holdfast_client::api::{ProblemKind, SaleState, SoldOutItem};
+use holdfast_ledger::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
+use holdfast_ledger::{Found, ItemName, NameRef, Query, RegionInfo, SchemaVersion};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::bodies::StockBody;
 use super::{overview, spread, stock};
-use crate::api::{ProblemKind, SaleState, SoldOutItem};
-use crate::server::http::openapi::parameter::unicode_name;
-use crate::server::http::problem::{BrokenRule, HttpError};
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
-use crate::server::ledger::{Found, ItemName, NameRef, Query, RegionInfo, SchemaVersion};
-use crate::server::shard::Consistency;
+use crate::http::openapi::parameter::unicode_name;
+use crate::http::problem::{BrokenRule, HttpError};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::state::HttpState;
+use crate::shard::Consistency;
 
 // `#[schema]` takes only literals.
 const _: () = assert!(PART_UNITS_MAX == 1_000_000);

@@ -4,13 +4,13 @@
 //! condition is reduced to one revision by reading the item first.
 
 use axum::http::header;
+use holdfast_ledger::Refusal;
 
 use super::spread;
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::refusals::refusal;
-use crate::server::http::request::{HttpCall, digits, explain};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::Refusal;
+use crate::http::problem::HttpError;
+use crate::http::problem::refusals::refusal;
+use crate::http::request::{HttpCall, digits, explain};
+use crate::http::state::HttpState;
 
 /// The condition of an `If-Match` header.
 #[derive(Debug, PartialEq, Eq)]
@@ -94,5 +94,5 @@ pub(crate) async fn revision(state: &HttpState, call: &HttpCall) -> Result<Optio
 pub(crate) fn should_retry(call: &HttpCall, failure: &HttpError) -> bool {
     failure.problem.revision.is_some_and(|revision| revision > 0)
         && matches!(IfMatch::of(call), Ok(Some(IfMatch::Any)))
-        && call.deadline().is_ok_and(|deadline| crate::server::runtime::now() < deadline)
+        && call.deadline().is_ok_and(|deadline| crate::runtime::now() < deadline)
 }

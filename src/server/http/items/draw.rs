@@ -1,26 +1,24 @@
 //! Draw routes: read a draw or a buyer's number, set the value, and reveal the key.
 
 use axum::http::StatusCode;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
+use holdfast_ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView, SchemaVersion};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use super::spread;
-use crate::api::ProblemKind;
-use crate::server::http::openapi::parameter::{consistency, query, unicode_name};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::draws::ALREADY_DRAWN;
-use crate::server::http::problem::{BrokenRule, HttpError, Origin};
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
-use crate::server::ledger::{
-    Answer, Command, DrawReply, DrawValue, ItemName, ItemView, SchemaVersion,
-};
-use crate::server::service::DrawView;
-use crate::server::shard::Consistency;
+use crate::http::openapi::parameter::{consistency, query, unicode_name};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::draws::ALREADY_DRAWN;
+use crate::http::problem::{BrokenRule, HttpError, Origin};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::service::DrawView;
+use crate::shard::Consistency;
 
 /// Admits buyers in a random order that anyone can check. Every placement then needs a `buyer`.
 /// Needs schema version 5 and, when it is added, a future `sale.opens_at` and an item without

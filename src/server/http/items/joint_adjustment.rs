@@ -1,27 +1,27 @@
 //! `POST /v1/adjustments`: changes the stock of several items, all or none.
 
 use axum::http::StatusCode;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::{
+    AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, JOINT_ITEMS_MAX, NameRef,
+    Refusal,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use super::adjustments::{ONLY_FREE_RULE, REASON_BYTES_MAX};
 use super::bundles::LocalParts;
-use crate::api::ProblemKind;
-use crate::server::http::access::audit::AuditDetail;
-use crate::server::http::openapi::parameter::unicode_name;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, Origin, map_answer};
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::seats::problems::UNITS_ARE_NAMED;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    AdjustMany, AdjustedFigures, Answer, Command, FinalAdjust, ItemDelta, JOINT_ITEMS_MAX, NameRef,
-    Refusal,
-};
-use crate::server::shard::Outcome;
+use crate::http::access::audit::AuditDetail;
+use crate::http::openapi::parameter::unicode_name;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, Origin, map_answer};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::{self, HandlerResult};
+use crate::http::seats::problems::UNITS_ARE_NAMED;
+use crate::http::state::HttpState;
+use crate::shard::Outcome;
 
 /// Changes the stock of several items together (`POST /v1/adjustments`).
 #[derive(Serialize, ToSchema)]

@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
-use utoipa::openapi::Required;
-
-use super::{conditions, operation, region_change, spread};
-use crate::api::{self, ProblemKind};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::refusals::refusal;
-use crate::server::http::problem::{BrokenRule, HttpError, Origin, Violations};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::seats;
-use crate::server::http::seats::problems::UNITS_ARE_NAMED;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{
     Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, Level, Levels, Query, Refusal,
     RegionOrdinal, RegionPlan, SetLayout, ShardId,
 };
-use crate::server::service::shards_of;
-use crate::server::shard::Consistency;
+use utoipa::openapi::Required;
+
+use super::{conditions, operation, region_change, spread};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::refusals::refusal;
+use crate::http::problem::{BrokenRule, HttpError, Origin, Violations};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::seats;
+use crate::http::seats::problems::UNITS_ARE_NAMED;
+use crate::http::state::HttpState;
+use crate::service::shards_of;
+use crate::shard::Consistency;
 
 /// An item and the levels of all its buckets.
 pub(super) struct ItemLevels {

@@ -1,23 +1,23 @@
 //! An item's links to other clusters. `holdfast link` calls these routes.
 
 use axum::http::StatusCode;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
+use holdfast_ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SchemaVersion, SetLink};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
-use crate::api::ProblemKind;
-use crate::server::http::openapi::parameter::consistency;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::catalog::ProblemType;
-use crate::server::http::problem::{HttpError, Origin};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::seats::problems::UNITS_ARE_NAMED;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
-use crate::server::ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SchemaVersion, SetLink};
+use crate::http::openapi::parameter::consistency;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::catalog::ProblemType;
+use crate::http::problem::{HttpError, Origin};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::seats::problems::UNITS_ARE_NAMED;
+use crate::http::state::HttpState;
 
-pub(crate) const OTHER_STOCK: ProblemType = ProblemType {
+pub const OTHER_STOCK: ProblemType = ProblemType {
     uri: "/problems/other-stock",
     status: 409,
     title: "The item has another stock id.",

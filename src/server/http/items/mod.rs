@@ -20,6 +20,11 @@ pub(super) mod transfers;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
+use holdfast_client::api::{self, ProblemKind, UNITS_MAX};
+use holdfast_ledger::{
+    Answer, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
+    Mode, Query, RegionPlan, SchemaVersion, SetMode,
+};
 use utoipa::openapi::Required;
 
 use self::bodies::{ItemBody, ItemPage, ItemRequest};
@@ -31,20 +36,15 @@ use super::request::{HttpCall, Parameters, percent_encode};
 use super::response::{self, HandlerResult};
 use super::seats::problems::UNITS_ARE_NAMED;
 use super::state::HttpState;
-use crate::api::{self, ProblemKind, UNITS_MAX};
-use crate::server::ledger::{
-    Answer, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
-    Mode, Query, RegionPlan, SchemaVersion, SetMode,
-};
-use crate::server::shard::Consistency;
+use crate::shard::Consistency;
 
 /// The size limit of an item's metadata, keys included.
-pub(crate) const METADATA_BYTES_MAX: usize = 4_096;
+pub const METADATA_BYTES_MAX: usize = 4_096;
 /// The most items requested from a shard at once. This many fit into one peer message, even with
 /// the largest metadata and layouts.
 const ITEMS_AT_ONCE: usize = 200;
 /// How many extensions a definition may allow.
-pub(crate) const EXTENDS_MAX: u32 = 10_000;
+pub const EXTENDS_MAX: u32 = 10_000;
 const PROPAGATING: &str = "Applied on the home shard; still propagating to the other shards.";
 
 /// `PUT /v1/items/{item}`

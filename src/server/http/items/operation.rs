@@ -4,14 +4,15 @@
 //! so it survives node failures and any node can report it. The home shard's leader resends the
 //! change until every shard has acknowledged it.
 
+use holdfast_client::api;
+use holdfast_ledger::ItemView;
+
 use super::spread;
-use crate::api;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::{HttpError, not_found};
-use crate::server::http::request::{HttpCall, percent_encode};
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::ItemView;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::{HttpError, not_found};
+use crate::http::request::{HttpCall, percent_encode};
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
 
 /// Splits an operation id into item number and layout version.
 fn parts_of(name: &str) -> Option<(u64, u64)> {
@@ -46,7 +47,7 @@ pub(crate) fn read_doc() -> RouteDoc {
 
 fn progress(item: &ItemView, id: String, version: u64) -> api::ItemOperation {
     let home = api::ItemStep { shard: item.home_shard().0, version: item.config, done: true };
-    let step = |copy: &crate::server::ledger::CopyView| api::ItemStep {
+    let step = |copy: &holdfast_ledger::CopyView| api::ItemStep {
         shard: copy.shard.0,
         version: copy.revision,
         done: copy.revision >= version,

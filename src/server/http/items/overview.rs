@@ -3,6 +3,8 @@
 //! The cost depends on the size of the page, not on the number of items; `includes` visits all
 //! bundles. No request reaches another node, and the route works without a quorum.
 
+use holdfast_ledger::NameRef;
+use holdfast_ledger::cart::BundlePart;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::ArrayBuilder;
@@ -10,19 +12,17 @@ use utoipa::openapi::schema::ArrayBuilder;
 use super::bodies::StockBody;
 use super::bundles::LocalParts;
 use super::stock::sum_stock;
-use crate::server::http::openapi::parameter::{cursor, limit, one_of, query, unicode_name};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::readings::NameReadings;
-use crate::server::http::request::{HttpCall, Parameters};
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::NameRef;
-use crate::server::ledger::cart::BundlePart;
-use crate::server::service::LocalStock;
+use crate::http::openapi::parameter::{cursor, limit, one_of, query, unicode_name};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::readings::NameReadings;
+use crate::http::request::{HttpCall, Parameters};
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::service::LocalStock;
 
 /// The most `item` parameters of a request.
-pub(crate) const NAMED_ITEMS_MAX: usize = 100;
+pub const NAMED_ITEMS_MAX: usize = 100;
 /// The parameters that select a page. None goes with `item`.
 const PAGE_PARAMETERS: [&str; 5] = ["limit", "cursor", "prefix", "order", "includes"];
 

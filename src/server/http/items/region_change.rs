@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::{RegionChange, UNITS_MAX};
-use crate::server::http::problem::Violations;
-use crate::server::http::request::fields::Fields;
-use crate::server::ledger::RegionPlan;
+use holdfast_client::api::{RegionChange, UNITS_MAX};
+use holdfast_ledger::RegionPlan;
+
+use crate::http::problem::Violations;
+use crate::http::request::fields::Fields;
 
 /// Reads one region of the body.
 pub(crate) fn read(region: &mut Fields<'_>) -> RegionChange {

@@ -1,12 +1,12 @@
 //! Reads and shows the members of an item that need schema version 5 or later.
 
+use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
+use holdfast_ledger::{ItemSettings, WaitingRules};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::{bundles, draw};
-use crate::server::http::request::fields::Fields;
-use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
-use crate::server::ledger::{ItemSettings, WaitingRules};
+use crate::http::request::fields::Fields;
 
 pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
     ItemSettings {

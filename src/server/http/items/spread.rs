@@ -1,12 +1,12 @@
 //! The handlers' calls for items that may have several buckets. `service/items` runs the steps.
 
 use axum::http::StatusCode;
+use holdfast_ledger::{Command, Define, ItemName, ItemView, ShardId};
 
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{Command, Define, ItemName, ItemView, ShardId};
-use crate::server::shard::{Consistency, Statement};
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::state::HttpState;
+use crate::shard::{Consistency, Statement};
 
 /// Builds the command that creates or configures an item. A single bucket needs no layout.
 pub(crate) fn define(state: &HttpState, define: Define) -> Result<Command, HttpError> {

@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use holdfast_client::api::{self, ProblemKind, SaleState};
+use holdfast_ledger::{
+    Availability, Found, ItemName, ItemView, Mode, Query, SchemaVersion, ShardId, StockFacts,
+};
 
 use super::bodies::StockBody;
 use super::bundles::{self, LocalParts};
-use crate::api::{self, ProblemKind, SaleState};
-use crate::server::http::items;
-use crate::server::http::openapi::parameter::{cursor, integer, one_of, query};
-use crate::server::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
-use crate::server::http::problem::{HttpError, Origin};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    Availability, Found, ItemName, ItemView, Mode, Query, SchemaVersion, ShardId, StockFacts,
-};
-use crate::server::service::shards_of;
-use crate::server::shard::Consistency;
+use crate::http::items;
+use crate::http::openapi::parameter::{cursor, integer, one_of, query};
+use crate::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
+use crate::http::problem::{HttpError, Origin};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::service::shards_of;
+use crate::shard::Consistency;
 
 /// `GET /v1/items/{item}/availability`
 pub(crate) async fn availability(state: &HttpState, call: &HttpCall) -> HandlerResult {

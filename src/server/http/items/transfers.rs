@@ -1,21 +1,21 @@
 //! Transfers between an item's buckets: their running totals, and manual moves.
 
 use axum::http::StatusCode;
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{
+    AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, SendStock, SettleStock,
+};
 use utoipa::openapi::Required;
 
 use super::layout::ItemLevels;
-use crate::api::{self, ProblemKind};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::seats;
-use crate::server::http::seats::problems::UNITS_ARE_NAMED;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{
-    AcceptStock, Adjust, Answer, BucketId, BucketRef, Change, Command, SendStock, SettleStock,
-};
-use crate::server::shard::{Consistency, Outcome};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::seats;
+use crate::http::seats::problems::UNITS_ARE_NAMED;
+use crate::http::state::HttpState;
+use crate::shard::{Consistency, Outcome};
 
 /// `GET /v1/items/{item}/transfers`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {

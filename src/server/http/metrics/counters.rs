@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use axum::http::StatusCode;
 
-use crate::server::http::route::Route;
-use crate::server::http::server::connections::Connections;
-use crate::server::runtime::Instant;
+use crate::http::route::Route;
+use crate::http::server::connections::Connections;
+use crate::runtime::Instant;
 
 /// The statuses that have their own counter. Any other is counted as 0.
 pub(crate) const STATUSES: [u16; 24] = [
@@ -80,7 +80,7 @@ impl RequestTimer<'_> {
     /// Records the response's status and the duration.
     pub(crate) fn end(self, status: StatusCode) {
         let route = &self.counts.routes[self.route as usize];
-        let elapsed = crate::server::runtime::now() - self.arrived;
+        let elapsed = crate::runtime::now() - self.arrived;
         let micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         let bucket = DURATION_BOUNDS_MICROS.partition_point(|bound| *bound < micros);
         route.responses[status_index(status.as_u16())].fetch_add(1, Ordering::Relaxed);

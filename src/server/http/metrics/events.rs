@@ -1,7 +1,7 @@
 //! The metrics of the event feed.
 
 use super::families::Scrape;
-use crate::server::feed::EventFeed;
+use crate::feed::EventFeed;
 
 pub(super) fn event_metrics(m: &mut Scrape, feed: Option<&EventFeed>) {
     let feed = feed.map(EventFeed::figures).unwrap_or_default();

@@ -7,7 +7,7 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 
-use crate::server::shard::Histogram;
+use crate::shard::Histogram;
 
 type Labels = Vec<(&'static str, String)>;
 

@@ -1,7 +1,7 @@
 //! The metrics of history.
 
 use super::families::Scrape;
-use crate::server::http::health::history::HistoryReport;
+use crate::http::health::history::HistoryReport;
 
 pub(super) fn history_metrics(m: &mut Scrape, shards: &[HistoryReport]) {
     m.each(shards, |m, it| {

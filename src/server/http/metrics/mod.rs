@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::{PauseReason, WaitingFigures};
 use prometheus_client::encoding::prometheus_text;
 
 use self::counters::{DURATION_BOUNDS_MICROS, HttpCounters, STATUSES};
@@ -24,14 +26,12 @@ use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::route::Route;
 use super::state::HttpState;
-use crate::api::ProblemKind;
-use crate::server::access::AccessControl;
-use crate::server::ledger::{PauseReason, WaitingFigures};
-use crate::server::service::{LogStatus, NodeStatus, ReplicaFigures};
-use crate::server::shard::{Histogram, Role, ShardStatus};
-use crate::server::trace::TraceCounters;
-use crate::server::transfer::StockTraffic;
-use crate::server::webhook::WebhookState;
+use crate::access::AccessControl;
+use crate::service::{LogStatus, NodeStatus, ReplicaFigures};
+use crate::shard::{Histogram, Role, ShardStatus};
+use crate::trace::TraceCounters;
+use crate::transfer::StockTraffic;
+use crate::webhook::WebhookState;
 
 /// `GET /metrics`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {

@@ -1,15 +1,13 @@
 //! The security requirements of the routes, and the problems of access control.
 
+use holdfast_client::api::ProblemKind as K;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme};
 
 use super::route_doc::RouteDoc;
-use crate::api::ProblemKind as K;
-use crate::server::http::access::policy::Permission;
-use crate::server::http::access::problems::{
-    FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST,
-};
-use crate::server::http::problem::catalog::TLS_REQUIRED;
-use crate::server::http::route::Route;
+use crate::http::access::policy::Permission;
+use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
+use crate::http::problem::catalog::TLS_REQUIRED;
+use crate::http::route::Route;
 
 /// The name of the security scheme.
 pub(super) const SCHEME: &str = "token";

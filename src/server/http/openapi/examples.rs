@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa::openapi::path::{Parameter, ParameterBuilder};
 
-use crate::server::http::route::Route;
+use crate::http::route::Route;
 
 static EXAMPLES: LazyLock<Vec<CallExample>> = LazyLock::new(|| {
     serde_json::from_str(include_str!("examples.json")).expect("a test parses the examples")

@@ -13,6 +13,7 @@ mod tags;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::api;
 use utoipa::openapi::path::{Operation, OperationBuilder, Parameter, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::schema::{AnyOfBuilder, Object, Schema, Type};
@@ -31,7 +32,6 @@ use super::request::HttpCall;
 use super::response::HandlerResult;
 use super::route::Route;
 use super::state::HttpState;
-use crate::api;
 
 /// Returns a schema that accepts either of two schemas.
 pub(super) fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {

@@ -3,18 +3,18 @@
 //! The page contains the renderer and the document. Its policy forbids every request, even to the
 //! node, so it needs no token and cannot change any stock.
 
+use holdfast_client::api::ProblemKind;
 use serde_json::json;
 
 use super::route_doc::{NOT_MODIFIED, RouteDoc};
 use super::{document, examples, tags};
-use crate::api::ProblemKind;
-use crate::server::http::asset::{Asset, OnDemand};
-use crate::server::http::html;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::HandlerResult;
-use crate::server::http::route::Route;
-use crate::server::http::state::HttpState;
+use crate::http::asset::{Asset, OnDemand};
+use crate::http::html;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response::HandlerResult;
+use crate::http::route::Route;
+use crate::http::state::HttpState;
 
 /// Keeps Scalar's validator from probing for `eval`, which would violate the policy.
 const PRELUDE: &str = "globalThis.__zod_globalConfig = { jitless: true };";

@@ -1,11 +1,10 @@
 //! Parameters and the small schemas they share.
 
+use holdfast_client::api;
 use utoipa::PartialSchema;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::openapi::{RefOr, Required};
-
-use crate::api;
 
 pub(crate) fn parameter(
     name: &str,

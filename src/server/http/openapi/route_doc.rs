@@ -1,5 +1,6 @@
 //! A builder for the OpenAPI description of one route.
 
+use holdfast_client::api::ProblemKind as K;
 use utoipa::ToSchema;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 use utoipa::openapi::schema::Schema;
@@ -7,9 +8,8 @@ use utoipa::openapi::{Ref, RefOr, Required};
 
 use super::either;
 use super::parameter::{consistency, cursor, dry_run, key, limit, parameter};
-use crate::api::ProblemKind as K;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::problem::catalog::ProblemType;
+use crate::http::problem::body::ProblemBody;
+use crate::http::problem::catalog::ProblemType;
 
 pub(crate) const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
 

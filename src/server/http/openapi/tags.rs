@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use utoipa::openapi::tag::{Tag, TagBuilder};
 
-use crate::server::http::route::Route;
+use crate::http::route::Route;
 
 /// The calls with which the page begins: place, checkout, ship, change and return.
 pub(super) const FIVE_VERBS: [Route; 5] =

@@ -1,22 +1,22 @@
 //! Reads and changes the rules of a tenant's orders.
 
 use axum::http::StatusCode;
+use holdfast_client::api::HoldRules;
+use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
+use holdfast_ledger::order::PAYMENT_MS_MAX;
+use holdfast_ledger::{Answer, Command, Definition, Found, OrderBook, Query, SetOrderBook};
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
-use crate::api::HoldRules;
-use crate::server::http::items::bodies::rules_body;
-use crate::server::http::items::read_rules;
-use crate::server::http::openapi::parameter::consistency;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::capacity::SOLD_RETENTION_MS_MAX;
-use crate::server::ledger::order::PAYMENT_MS_MAX;
-use crate::server::ledger::{Answer, Command, Definition, Found, OrderBook, Query, SetOrderBook};
+use crate::http::items::bodies::rules_body;
+use crate::http::items::read_rules;
+use crate::http::openapi::parameter::consistency;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
 
 /// Changes the rules of a tenant's orders (`PUT /v1/order-book`). An absent member keeps its value.
 #[derive(Serialize, ToSchema)]

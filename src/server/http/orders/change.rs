@@ -1,26 +1,24 @@
 //! Reads the change of a paid order. It is answered like the other operations on a hold.
 
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::cart::WholeLine;
+use holdfast_ledger::order::ORDER_LINES_MAX;
+use holdfast_ledger::{ChangeOrder, ChangedUnits, Command, HoldId, LineSelector, ReturnedUnits};
 use utoipa::openapi::Required;
 
-use crate::api::ProblemKind;
-use crate::server::http::holds::bodies::HoldBody;
-use crate::server::http::holds::replacements::{hold_id, units_of_return};
-use crate::server::http::holds::requests::OrderChangeRequest;
-use crate::server::http::holds::{HoldAction, transition};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::holds::{ENDED, HOLD_SHIPPED, NO_STOCK};
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::response::HandlerResult;
-use crate::server::http::route::Route;
-use crate::server::http::seats::problems::{NOT_ADJACENT, UNITS_TAKEN};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::WholeLine;
-use crate::server::ledger::order::ORDER_LINES_MAX;
-use crate::server::ledger::{
-    ChangeOrder, ChangedUnits, Command, HoldId, LineSelector, ReturnedUnits,
-};
+use crate::http::holds::bodies::HoldBody;
+use crate::http::holds::replacements::{hold_id, units_of_return};
+use crate::http::holds::requests::OrderChangeRequest;
+use crate::http::holds::{HoldAction, transition};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::problem::holds::{ENDED, HOLD_SHIPPED, NO_STOCK};
+use crate::http::request::HttpCall;
+use crate::http::request::fields::Fields;
+use crate::http::response::HandlerResult;
+use crate::http::route::Route;
+use crate::http::seats::problems::{NOT_ADJACENT, UNITS_TAKEN};
+use crate::http::state::HttpState;
 
 /// `POST /v1/holds/{id}/change`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {

@@ -5,6 +5,10 @@ pub(super) mod change;
 pub(super) mod reopening;
 pub(super) mod search;
 
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX, PAYMENT_MS_MAX};
+use holdfast_ledger::{NameRef, OrderBook, Place, SchemaVersion};
 use utoipa::openapi::Required;
 
 use super::carts::{self, order};
@@ -22,11 +26,7 @@ use super::request::names::NameRule;
 use super::response::HandlerResult;
 use super::seats::problems::{NOT_ADJACENT, UNITS_TAKEN};
 use super::state::HttpState;
-use crate::api::ProblemKind;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX, PAYMENT_MS_MAX};
-use crate::server::ledger::{NameRef, OrderBook, Place, SchemaVersion};
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// `POST /v1/orders`
 pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {

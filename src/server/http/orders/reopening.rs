@@ -1,12 +1,13 @@
 //! Ends the pause that a restore or a recovery has put on a tenant's order book.
 
+use holdfast_ledger::{ItemName, ItemView};
+
 use super::book::OrderBookBody;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::HandlerResult;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::{ItemName, ItemView};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response::HandlerResult;
+use crate::http::state::HttpState;
 
 /// `POST /v1/order-book/resume`
 pub(crate) async fn resume(state: &HttpState, call: &HttpCall) -> HandlerResult {

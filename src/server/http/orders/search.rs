@@ -2,22 +2,22 @@
 //! as requested.
 
 use axum::http::StatusCode;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::order::OrderPosition;
+use holdfast_ledger::{OrderBook, Query};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::ProblemKind;
-use crate::server::http::holds::NOTE_BYTES_MAX;
-use crate::server::http::holds::bodies::HoldBody;
-use crate::server::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::request::fields::is_text;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::order::OrderPosition;
-use crate::server::ledger::{OrderBook, Query};
-use crate::server::shard::Consistency;
+use crate::http::holds::NOTE_BYTES_MAX;
+use crate::http::holds::bodies::HoldBody;
+use crate::http::openapi::parameter::{consistency, cursor, integer, one_of, query, text};
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::request::fields::is_text;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
+use crate::shard::Consistency;
 
 /// The most orders of a page, and the default.
 pub(crate) const PAGE_ORDERS_MAX: u32 = 100;

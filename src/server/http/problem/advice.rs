@@ -3,10 +3,11 @@
 //! Only a placement can be given up with a void. Every other change is repeated until it is
 //! answered: a caller who "voids" a confirm and refunds has given a sold ticket away.
 
+use holdfast_client::api::ProblemKind;
+
 use super::body::ProblemBody;
-use crate::api::ProblemKind;
-use crate::server::http::holds::HoldAction;
-use crate::server::http::route::Route;
+use crate::http::holds::HoldAction;
+use crate::http::route::Route;
 
 /// The advice for a keyed change that has none of its own.
 pub(crate) const REPEAT: &str = "The change was proposed and not answered in time: it may be \

@@ -2,15 +2,15 @@
 
 use std::borrow::Cow;
 
+use holdfast_client::api::{self, FieldError, Timestamp};
+use holdfast_ledger::HoldView;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::catalog::ProblemType;
-use crate::api::{self, FieldError, Timestamp};
-use crate::server::http::access::positions::Positions;
-use crate::server::http::holds::bodies::{HoldBody, HoldStateName};
-use crate::server::http::response::time;
-use crate::server::ledger::HoldView;
+use crate::http::access::positions::Positions;
+use crate::http::holds::bodies::{HoldBody, HoldStateName};
+use crate::http::response::time;
 
 /// `application/problem+json`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, ToSchema)]

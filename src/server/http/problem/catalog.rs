@@ -4,16 +4,15 @@
 //! [`ProblemType`] constant and list it in `EXTENSIONS`. `HttpError::new` and the OpenAPI
 //! descriptions accept both.
 
+use holdfast_client::api::ProblemKind;
+
 use super::{draws, holds, waiting};
-use crate::api::ProblemKind;
-use crate::server::http::access::problems::{
-    FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST,
-};
-use crate::server::http::admin::backup::BACKUP_GAP;
-use crate::server::http::events::CURSOR_EXPIRED;
-use crate::server::http::holds::replacements::NOT_REPLACEABLE;
-use crate::server::http::items::links::OTHER_STOCK;
-use crate::server::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
+use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
+use crate::http::admin::backup::BACKUP_GAP;
+use crate::http::events::CURSOR_EXPIRED;
+use crate::http::holds::replacements::NOT_REPLACEABLE;
+use crate::http::items::links::OTHER_STOCK;
+use crate::http::seats::problems::{NOT_ADJACENT, UNITS_ARE_NAMED, UNITS_TAKEN};
 
 /// The problem types that have no variant in [`ProblemKind`].
 const EXTENSIONS: &[ProblemType] = &[
@@ -53,7 +52,7 @@ pub(crate) const TLS_REQUIRED: ProblemType = ProblemType {
 
 /// An RFC 9457 problem type.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ProblemType {
+pub struct ProblemType {
     /// `/problems/<slug>`.
     pub uri: &'static str,
     pub status: u16,
@@ -73,7 +72,7 @@ impl ProblemType {
         all
     }
 
-    pub(crate) fn slug(self) -> &'static str {
+    pub fn slug(self) -> &'static str {
         self.uri.trim_start_matches("/problems/")
     }
 }

@@ -1,9 +1,10 @@
 //! The problems of draws.
 
+use holdfast_ledger::NotAdmitted;
+
 use super::HttpError;
 use super::body::ProblemBody;
 use super::catalog::ProblemType;
-use crate::server::ledger::NotAdmitted;
 
 pub(crate) const NOT_ADMITTED: ProblemType = ProblemType {
     uri: "/problems/not-admitted",

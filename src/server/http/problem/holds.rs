@@ -1,10 +1,11 @@
 //! The problems of carts and shipments.
 
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::{HoldId, HoldView};
+
 use super::HttpError;
 use super::body::ProblemBody;
 use super::catalog::ProblemType;
-use crate::api::ProblemKind;
-use crate::server::ledger::{HoldId, HoldView};
 
 /// The problems of a hold that has ended.
 pub(crate) const ENDED: [ProblemKind; 3] =

@@ -20,6 +20,8 @@ use axum::body::{Body, Bytes};
 use axum::http::header::{self, HeaderName, HeaderValue};
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{Answer, CommitPoint, Found, Obstacle, Refusal};
 
 use self::body::ProblemBody;
 use self::catalog::ProblemType;
@@ -28,12 +30,10 @@ pub(crate) use self::violations::{BrokenRule, Violations, validation};
 use super::access;
 use super::response;
 use super::response::memo::Memo;
-use crate::api::{self, ProblemKind};
-use crate::server::access::Throttled;
-use crate::server::ledger::{Answer, CommitPoint, Found, Obstacle, Refusal};
-pub(crate) use crate::server::service::Origin;
-use crate::server::service::{FailedReply, ItemError};
-use crate::server::shard::{Outcome, Reply};
+use crate::access::Throttled;
+pub(crate) use crate::service::Origin;
+use crate::service::{FailedReply, ItemError};
+use crate::shard::{Outcome, Reply};
 
 pub(crate) const COMMIT: HeaderName = HeaderName::from_static(api::HEADER_COMMIT);
 pub(crate) const LEADER: HeaderName = HeaderName::from_static(api::HEADER_LEADER);
@@ -109,7 +109,7 @@ impl HttpError {
 
     /// Logs a reply that does not match its request, which is a bug, and returns a 500.
     pub(crate) fn unexpected(answer: &impl std::fmt::Debug) -> HttpError {
-        tracing::error!(?answer, "the reply does not match the request");
+        crate::error!(?answer, "the reply does not match the request");
         HttpError::new(
             ProblemKind::Internal,
             "The node produced an unexpected reply, and the outcome is unknown. Retry with the \

@@ -1,10 +1,11 @@
 //! The details of problems that show an order.
 
+use holdfast_client::api::ProblemKind as K;
+use holdfast_ledger::{HoldState, HoldView};
+
 use super::body::ProblemBody;
 use super::holds::ORDER_CHANGED;
-use crate::api::ProblemKind as K;
-use crate::server::http::response;
-use crate::server::ledger::{HoldState, HoldView};
+use crate::http::response;
 
 /// Explains the state of an order, where the words for a hold would give wrong advice.
 pub(super) fn state_of(kind: K, hold: &HoldView) -> Option<String> {

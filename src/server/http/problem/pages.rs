@@ -3,14 +3,14 @@
 use std::fmt::Write;
 
 use axum::http::StatusCode;
+use holdfast_client::api::{self, ProblemKind};
 
 use super::catalog::ProblemType;
 use super::not_found;
-use crate::api::{self, ProblemKind};
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult};
-use crate::server::http::state::HttpState;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult};
+use crate::http::state::HttpState;
 
 /// `GET /`, for programs.
 pub(crate) async fn root(_: &HttpState, call: &HttpCall) -> HandlerResult {

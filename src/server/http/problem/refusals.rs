@@ -2,14 +2,15 @@
 
 use std::borrow::Cow;
 
+use holdfast_client::api::{self, ProblemKind as K};
+use holdfast_ledger::{HoldState, HoldView, Refusal, UnixMs};
+
 use super::body::ProblemBody;
 use super::{HttpError, draws, holds, not_found, orders, validation, waiting};
-use crate::api::{self, ProblemKind as K};
-use crate::server::http::holds::replacements::not_replaceable;
-use crate::server::http::items::links::OTHER_STOCK;
-use crate::server::http::seats::problems as seats;
-use crate::server::http::{access, response};
-use crate::server::ledger::{HoldState, HoldView, Refusal, UnixMs};
+use crate::http::holds::replacements::not_replaceable;
+use crate::http::items::links::OTHER_STOCK;
+use crate::http::seats::problems as seats;
+use crate::http::{access, response};
 
 const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
 const INCLUDES_CHANGED: &str = "The item's `includes` changed during the call.";

@@ -1,8 +1,9 @@
 //! The rules that a request breaks, and the `validation` problem that lists them.
 
+use holdfast_client::api::{self, FieldError, ProblemKind};
+
 use super::HttpError;
 use super::body::ProblemBody;
-use crate::api::{self, FieldError, ProblemKind};
 
 /// The most violations that one response lists.
 const VIOLATIONS_MAX: usize = 100;
@@ -25,7 +26,7 @@ impl<T: Into<String>> From<T> for BrokenRule {
 }
 
 impl BrokenRule {
-    /// Classifies the rule of a [`Refusal::Invalid`](crate::server::ledger::Refusal), which has
+    /// Classifies the rule of a [`Refusal::Invalid`](holdfast_ledger::Refusal), which has
     /// only its text.
     pub(crate) fn of_ledger(rule: String) -> BrokenRule {
         match rule.split(' ').next().unwrap_or_default() {

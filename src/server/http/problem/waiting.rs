@@ -1,10 +1,11 @@
 //! The problems of waiting lists.
 
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::Refusal;
+
 use super::HttpError;
 use super::body::ProblemBody;
 use super::catalog::ProblemType;
-use crate::api::ProblemKind;
-use crate::server::ledger::Refusal;
 
 pub(crate) const HOLD_WAITING: ProblemType = ProblemType {
     uri: "/problems/hold-waiting",

@@ -6,12 +6,12 @@ use axum::body::{Body, Bytes};
 use axum::http::header;
 use axum::http::request::Parts;
 use futures_util::future::Either;
+use holdfast_client::api::ProblemKind;
 use http_body_util::BodyExt;
 
-use crate::api::ProblemKind;
-use crate::server::http::Limits;
-use crate::server::http::problem::HttpError;
-use crate::server::runtime;
+use crate::http::Limits;
+use crate::http::problem::HttpError;
+use crate::runtime;
 
 /// An oversized body is read and discarded up to this multiple of the limit.
 const DRAIN_FACTOR: usize = 4;

@@ -4,11 +4,12 @@
 //! logged entries never change. Its field names and rules are therefore translated here. The body
 //! is parsed a second time, for refused requests only.
 
+use holdfast_client::api::FieldError;
+use holdfast_ledger::Obstacle;
+
 use super::json::{self, Json};
-use crate::api::FieldError;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::http::problem::{BrokenRule, HttpError, Violations};
-use crate::server::ledger::Obstacle;
+use crate::http::problem::body::ProblemBody;
+use crate::http::problem::{BrokenRule, HttpError, Violations};
 
 /// The most characters of a caller's value that a message repeats.
 const EXCERPT_CHARS_MAX: usize = 48;

@@ -7,11 +7,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use holdfast_client::api::{self, Timestamp, UNITS_MAX};
+use holdfast_ledger::UnixMs;
+
 use super::json::{Json, Members};
 use super::names::NameRule;
-use crate::api::{self, Timestamp, UNITS_MAX};
-use crate::server::http::problem::{BrokenRule, HttpError, Violations};
-use crate::server::ledger::UnixMs;
+use crate::http::problem::{BrokenRule, HttpError, Violations};
 
 /// A JSON object that is being read. Each reader returns `None` for an absent or invalid field.
 #[derive(Default)]
@@ -157,7 +158,7 @@ impl<'a> Fields<'a> {
     /// Reads a `host:port` of at most `max` bytes.
     pub(crate) fn address(&mut self, name: &str, max: usize) -> Option<String> {
         let address = self.text(name, max)?;
-        if !crate::server::config::is_authority(&address) {
+        if !crate::config::is_authority(&address) {
             self.reject(name, "must be host:port, reachable from other machines");
             return None;
         }

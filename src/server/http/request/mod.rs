@@ -17,6 +17,8 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::header::{self, HeaderName};
 use axum::http::request::Parts;
+use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::{HoldId, ItemName};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
 use self::fields::Fields;
@@ -24,10 +26,8 @@ use self::json::{Json, JsonError};
 use self::names::NameRule;
 use super::access::guard::Clearance;
 use super::problem::{HttpError, not_found};
-use crate::api::{self, ProblemKind};
-use crate::server::ledger::{HoldId, ItemName};
-use crate::server::runtime::Instant;
-use crate::server::shard::{Consistency, Hop};
+use crate::runtime::Instant;
+use crate::shard::{Consistency, Hop};
 
 const TENANT: HeaderName = HeaderName::from_static(api::HEADER_TENANT);
 const KEY: HeaderName = HeaderName::from_static(api::HEADER_KEY);

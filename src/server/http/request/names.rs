@@ -5,18 +5,17 @@
 
 use std::borrow::Cow;
 
+use holdfast_client::api;
+use holdfast_client::printable::is_printable;
+use holdfast_ledger::unquoted;
 use unicode_normalization::UnicodeNormalization;
-
-use crate::api;
-use crate::server::ledger::unquoted;
-use crate::server::printable::is_printable;
 
 /// Longer input cannot fit [`api::ID_BYTES_MAX`] after normalisation, and is refused before it.
 const SENT_BYTES_MAX: usize = 4 * api::ID_BYTES_MAX;
 
 /// A kind of name. Each has 1 to 128 bytes and no space at either end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NameRule {
+pub enum NameRule {
     /// Tenants and regions: printable ASCII without `/`.
     Plain,
     /// Idempotency keys: printable ASCII.
@@ -27,7 +26,7 @@ pub(crate) enum NameRule {
 
 impl NameRule {
     /// Returns the rule of a field or parameter. A `cursor` or `prefix` is an item's name.
-    pub(crate) fn of(field: &str) -> NameRule {
+    pub fn of(field: &str) -> NameRule {
         match field {
             "item" | "buyer" | "cursor" | "prefix" | "section" | "unit" => NameRule::Unicode,
             "key" => NameRule::Key,
@@ -40,7 +39,7 @@ impl NameRule {
     /// # Errors
     ///
     /// The broken rule, as a sentence without its subject.
-    pub(crate) fn read(self, sent: Cow<'_, str>) -> Result<Cow<'_, str>, &'static str> {
+    pub fn read(self, sent: Cow<'_, str>) -> Result<Cow<'_, str>, &'static str> {
         if api::check_id(sent.as_bytes()).is_ok() {
             return Ok(sent);
         }

@@ -1,7 +1,7 @@
 //! Names in a query whose raw `+` may be a plus or a space, for routes that decide name by name.
 
 use super::{HttpCall, Parameters};
-use crate::server::http::problem::HttpError;
+use crate::http::problem::HttpError;
 
 /// The valid readings of one name: one or two, the one with a plus first.
 pub(crate) type NameReadings = Vec<String>;

@@ -1,8 +1,9 @@
 //! Builds responses.
 //!
 //! Each body has one type, which the server writes and from which its OpenAPI schema derives. That
-//! is the type in [`crate::api`] until the body needs a member that the released type lacks. It is
-//! then a type in the `bodies.rs` of its folder, and callers can still decode it as the `api` type.
+//! is the type in [`holdfast_client::api`] until the body needs a member that the released type
+//! lacks. It is then a type in the `bodies.rs` of its folder, and callers can still decode it as
+//! the `api` type.
 //!
 //! In those types, the order of the fields is the order on the wire, and doc comments are published
 //! as descriptions. `#[doc = "…"]` keeps a long one on one line. `value_type = isize` or `usize`
@@ -15,13 +16,13 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::Response;
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::UnixMs;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::problem::{HttpError, Origin, REPLAYED};
 use super::request::HttpCall;
-use crate::api::Timestamp;
-use crate::server::ledger::UnixMs;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -144,7 +145,7 @@ pub(crate) fn time(at: UnixMs) -> Timestamp {
 }
 
 /// Removes an object's `null` members.
-pub(crate) fn without_nulls(mut object: Value) -> Value {
+pub fn without_nulls(mut object: Value) -> Value {
     if let Some(members) = object.as_object_mut() {
         members.retain(|_, value| !value.is_null());
     }

@@ -1,7 +1,7 @@
 //! Appends JSON values to a body, for the writers of the most frequent answers.
 
-use crate::api::Timestamp;
-use crate::server::ledger::UnixMs;
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::UnixMs;
 
 pub(crate) fn number(value: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_ledger::seats::Section;
+use holdfast_ledger::seats::on_request::RowAccess;
+use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use serde::Serialize;
 use utoipa::ToSchema;
-
-use crate::server::ledger::seats::Section;
-use crate::server::ledger::seats::on_request::RowAccess;
-use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 
 /// Up to 4,096 units in rows. A response can be sent back as a request.
 #[derive(Serialize, ToSchema)]

@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
-use crate::server::http::problem::BrokenRule;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::request::json::Json;
-use crate::server::http::request::names::NameRule;
-use crate::server::ledger::seats::plan::NAME_BYTES_MAX;
-use crate::server::ledger::seats::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
+use holdfast_ledger::seats::plan::NAME_BYTES_MAX;
+use holdfast_ledger::seats::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
+
+use crate::http::problem::BrokenRule;
+use crate::http::request::fields::Fields;
+use crate::http::request::json::Json;
+use crate::http::request::names::NameRule;
 
 const NEEDS_QUOTES: &str = "must be a string: write the number in quotes";
 

@@ -5,17 +5,18 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::api::FieldError;
+use holdfast_ledger::seats::{Section, check_item_rows, check_room_for_section};
+
 use super::sections::read_section;
-use crate::api::FieldError;
-use crate::server::http::problem::{BrokenRule, HttpError};
-use crate::server::http::request::explain;
-use crate::server::http::request::fields::Fields;
-use crate::server::http::request::json::{self, JsonError};
-use crate::server::ledger::seats::{Section, check_item_rows, check_room_for_section};
+use crate::http::problem::{BrokenRule, HttpError};
+use crate::http::request::explain;
+use crate::http::request::fields::Fields;
+use crate::http::request::json::{self, JsonError};
 
 /// The sections that an item would have.
 #[derive(Default)]
-pub(crate) struct HallDraft {
+pub struct HallDraft {
     sections: BTreeMap<String, Section>,
     /// The rows of all sections.
     rows: usize,
@@ -27,7 +28,7 @@ impl HallDraft {
     /// # Errors
     ///
     /// The broken rules, as a node would list them. The draft is then unchanged.
-    pub(crate) fn put(&mut self, name: &str, body: &[u8]) -> Result<(), Vec<FieldError>> {
+    pub fn put(&mut self, name: &str, body: &[u8]) -> Result<(), Vec<FieldError>> {
         self.try_put(name, body).map_err(|mut failure| {
             explain::request(&mut failure, body);
             failure.problem.errors

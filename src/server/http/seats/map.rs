@@ -1,16 +1,16 @@
 //! `GET /v1/items/{item}/units`: the map of a hall, from this node's memory.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use holdfast_ledger::seats::reads::{MapRevision, UnitMap};
 
 use super::bodies::MapBody;
 use super::read_at_home;
-use crate::server::http::openapi::parameter::{query, text};
-use crate::server::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult, tagged};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::seats::reads::{MapRevision, UnitMap};
-use crate::server::shard::Consistency;
+use crate::http::openapi::parameter::{query, text};
+use crate::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult, tagged};
+use crate::http::state::HttpState;
+use crate::shard::Consistency;
 
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["since", "consistency"])?;

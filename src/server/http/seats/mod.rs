@@ -7,12 +7,13 @@ pub(super) mod map;
 pub(super) mod problems;
 pub(super) mod sections;
 
+use holdfast_ledger::{HoldView, ItemName, ItemView, Refusal, ShardId};
+
 use super::holds::bodies::{HoldBody, HoldPage};
 use super::problem::{HttpError, Origin};
 use super::request::{HttpCall, Parameters};
 use super::state::HttpState;
-use crate::server::ledger::{HoldView, ItemName, ItemView, Refusal, ShardId};
-use crate::server::shard::Consistency;
+use crate::shard::Consistency;
 
 /// Calls `read` with an item's home shard, once this node's replica of it is as fresh as
 /// `consistency` asks.

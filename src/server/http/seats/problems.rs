@@ -1,8 +1,9 @@
 //! The problems of distinct items.
 
-use crate::api::ProblemKind;
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::catalog::ProblemType;
+use holdfast_client::api::ProblemKind;
+
+use crate::http::problem::HttpError;
+use crate::http::problem::catalog::ProblemType;
 
 pub(crate) const UNITS_TAKEN: ProblemType = ProblemType {
     uri: "/problems/units-taken",

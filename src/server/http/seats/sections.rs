@@ -3,25 +3,25 @@
 use std::borrow::Cow;
 
 use axum::http::{StatusCode, header};
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::seats::Section;
+use holdfast_ledger::seats::on_request::OnRequest;
+use holdfast_ledger::seats::plan::*;
+use holdfast_ledger::{Answer, Command, SchemaVersion, SectionReply, SetSection};
 use utoipa::openapi::Required;
 
 use super::bodies::{SectionBody, SectionList};
 use super::choice::{lines, name};
 use super::read_at_home;
-use crate::api::ProblemKind;
-use crate::server::http::items::conditions::IfMatch;
-use crate::server::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
-use crate::server::http::problem::{BrokenRule, HttpError, not_found};
-use crate::server::http::request::fields::{Fields, whole_number};
-use crate::server::http::request::json::Json;
-use crate::server::http::request::names::NameRule;
-use crate::server::http::request::{HttpCall, percent_encode};
-use crate::server::http::response::{self, HandlerResult, tagged, to_json};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::seats::Section;
-use crate::server::ledger::seats::on_request::OnRequest;
-use crate::server::ledger::seats::plan::*;
-use crate::server::ledger::{Answer, Command, SchemaVersion, SectionReply, SetSection};
+use crate::http::items::conditions::IfMatch;
+use crate::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
+use crate::http::problem::{BrokenRule, HttpError, not_found};
+use crate::http::request::fields::{Fields, whole_number};
+use crate::http::request::json::Json;
+use crate::http::request::names::NameRule;
+use crate::http::request::{HttpCall, percent_encode};
+use crate::http::response::{self, HandlerResult, tagged, to_json};
+use crate::http::state::HttpState;
 
 /// `PUT /v1/items/{item}/sections/{section}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::framing::Framing;
-use crate::server::http::Limits;
-use crate::server::runtime::{self, Instant};
+use crate::http::Limits;
+use crate::runtime::{self, Instant};
 
 /// An extension of a streamed response: how long its reader may take nothing, if that is longer
 /// than the server's limit.
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn stream_may_extend_the_write_timeout_of_its_connection() {
         let limits = Limits { write_timeout: Duration::ZERO, ..Limits::default() };
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let activity = Activity::new();
             activity.begin(false);
             activity.wrote(true);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use super::visitor::{Visitor, Visitors};
-use crate::server::access::AccessControl;
+use crate::access::AccessControl;
 
 /// The connections that are open, over all HTTP threads of a node. Cheap to clone.
 #[derive(Debug, Clone, Default)]

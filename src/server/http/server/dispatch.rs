@@ -14,8 +14,8 @@ use hyper::body::Incoming;
 use tower::Service;
 
 use super::ConnectionGuard;
-use crate::server::http::{HttpState, Route, router};
-use crate::server::runtime;
+use crate::http::{HttpState, Route, router};
+use crate::runtime;
 
 /// The handlers of a server.
 #[derive(Clone)]

@@ -7,10 +7,10 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use tokio::net::TcpStream;
 
-use crate::server::http::problem::HttpError;
-use crate::server::http::problem::catalog::TLS_REQUIRED;
-use crate::server::tls::port::{PlainClients, PortTls};
-use crate::server::tls::stream::MaybeTls;
+use crate::http::problem::HttpError;
+use crate::http::problem::catalog::TLS_REQUIRED;
+use crate::tls::port::{PlainClients, PortTls};
+use crate::tls::stream::MaybeTls;
 
 /// The treatment of a connection's requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

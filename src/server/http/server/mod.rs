@@ -32,6 +32,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::{Version, header};
 use axum::response::Response;
+use holdfast_client::api::ProblemKind;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -50,9 +51,8 @@ use super::Limits;
 use super::events::stream::is_stream_request;
 use super::problem::HttpError;
 use super::problem::body::ProblemBody;
-use crate::api::ProblemKind;
-use crate::server::runtime;
-use crate::server::tls::port::PortTls;
+use crate::runtime;
+use crate::tls::port::PortTls;
 
 /// The most connections that are sent a 503 at once. Further ones are closed silently.
 pub(crate) const TURNED_AWAY_MAX: usize = 64;
@@ -114,7 +114,7 @@ pub(crate) async fn serve_with(
             Ok(accepted) => accepted,
             Err(error) if is_connection_error(&error) => continue,
             Err(error) => {
-                tracing::warn!(%error, "cannot accept connections");
+                crate::warn!(%error, "cannot accept connections");
                 runtime::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -143,7 +143,7 @@ pub(crate) async fn serve_with(
     drop(listener);
     phase.send_replace(ServerPhase::Draining);
     if runtime::timeout(limits.drain_max, phase.closed()).await.is_err() {
-        tracing::warn!("closing connections whose requests did not end in time");
+        crate::warn!("closing connections whose requests did not end in time");
         phase.send_replace(ServerPhase::Closing);
         phase.closed().await;
     }
@@ -208,8 +208,8 @@ async fn serve_connection(
     };
     let (stream, policy) = match negotiated {
         Ok(Ok(negotiated)) => negotiated,
-        Ok(Err(error)) => return tracing::debug!(%error, "a TLS handshake failed"),
-        Err(_) => return tracing::debug!("a TLS handshake timed out"),
+        Ok(Err(error)) => return crate::debug!(%error, "a TLS handshake failed"),
+        Err(_) => return crate::debug!("a TLS handshake timed out"),
     };
     let io = TokioIo::new(MonitoredSocket::new(stream, activity.clone(), limits.head_bytes_max));
     let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
@@ -224,7 +224,7 @@ async fn serve_connection(
         tokio::select! {
             ended = serving.as_mut() => {
                 if let Err(error) = ended {
-                    tracing::debug!(%error, "a connection ended early");
+                    crate::debug!(%error, "a connection ended early");
                 }
                 return;
             }
@@ -241,7 +241,7 @@ async fn serve_connection(
             () = runtime::sleep_until(check) => match activity.check_timeouts(&limits) {
                 Ok(wait) => check = runtime::now() + wait,
                 Err(why) => {
-                    tracing::debug!(why, "closing a connection");
+                    crate::debug!(why, "closing a connection");
                     return;
                 }
             },
@@ -261,7 +261,7 @@ impl ConnectionGuard {
     async fn closing(&self) {
         let mut phase_rx = self.phase_rx.clone();
         let closes = phase_rx.wait_for(|phase| *phase == ServerPhase::Closing).await.is_ok();
-        tracing::debug!(closes, "cancelled a request at shutdown");
+        crate::debug!(closes, "cancelled a request at shutdown");
     }
 }
 

@@ -10,13 +10,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use holdfast_client::api::ProblemKind;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::activity::Activity;
 use super::raw_response;
-use crate::api::ProblemKind;
-use crate::server::http::problem::body::ProblemBody;
-use crate::server::tls::stream::MaybeTls;
+use crate::http::problem::body::ProblemBody;
+use crate::tls::stream::MaybeTls;
 
 /// The most bytes that are discarded after an unparsable request.
 const DRAIN_MAX: usize = 1 << 20;

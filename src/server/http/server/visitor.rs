@@ -16,7 +16,7 @@ use axum::http::request::Parts;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::server::access::AccessControl;
+use crate::access::AccessControl;
 
 /// A node's unauthenticated connections, in order of arrival.
 #[derive(Debug, Default)]

@@ -1,13 +1,13 @@
 //! The JSON bodies of the webhook routes.
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::webhooks::WebhookRecord;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::Timestamp;
-use crate::server::http::response::time;
-use crate::server::http::state::HttpState;
-use crate::server::ledger::webhooks::WebhookRecord;
-use crate::server::webhook::WebhookState;
+use crate::http::response::time;
+use crate::http::state::HttpState;
+use crate::webhook::{WebhookState, describe_failure};
 
 /// The settings of a webhook. They replace its URL and filters.
 #[derive(ToSchema)]
@@ -60,7 +60,7 @@ impl WebhookBody {
     pub(super) fn new(hook: WebhookRecord, state: &HttpState) -> WebhookBody {
         let WebhookRecord { spec, secret_version, progress, .. } = hook;
         let node = state.webhooks.get().cloned().unwrap_or_default();
-        let (reason, detail) = progress.describe(&node).unzip();
+        let (reason, detail) = describe_failure(&progress, &node).unzip();
         WebhookBody {
             name: spec.name,
             url: spec.url,

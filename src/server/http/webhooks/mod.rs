@@ -5,6 +5,10 @@ pub(super) mod bodies;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use holdfast_client::api::ProblemKind;
+use holdfast_ledger::events::{EventCursor, EventKinds};
+use holdfast_ledger::webhooks::*;
+use holdfast_ledger::{Answer, Command, RemoveWebhook, SetWebhook, WebhookReply};
 use utoipa::openapi::Required;
 
 use self::bodies::{RemovedWebhook, WebhookBody, WebhookList, WebhookRequest, WebhookWithSecret};
@@ -15,13 +19,9 @@ use super::problem::HttpError;
 use super::request::HttpCall;
 use super::response::{self, HandlerResult};
 use super::state::HttpState;
-use crate::api::ProblemKind;
-use crate::server::feed::{FeedQuery, FeedStart};
-use crate::server::ledger::events::{EventCursor, EventKinds};
-use crate::server::ledger::webhooks::*;
-use crate::server::ledger::{Answer, Command, RemoveWebhook, SetWebhook, WebhookReply};
-use crate::server::runtime;
-use crate::server::webhook::WebhookSecret;
+use crate::feed::{FeedQuery, FeedStart};
+use crate::runtime;
+use crate::webhook::{WebhookSecret, delivery_query};
 
 const SECRET_VERSION_MAX: u32 = 1_000_000_000;
 
@@ -89,7 +89,7 @@ async fn resolve_start(
         "oldest" => FeedStart::Oldest,
         cursor => FeedStart::After(cursor.parse().map_err(invalid)?),
     };
-    let query = spec.query(Duration::ZERO);
+    let query = delivery_query(spec, Duration::ZERO);
     let query =
         query.ok_or_else(|| HttpError::invalid("type", format!("must be {}", EventKinds::RULE)))?;
     let feed = state.node.events().ok_or_else(not_ready)?;

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use crate::server::access::secret::{self, Entropy};
+use crate::access::secret::{self, Entropy};
 
 /// The most bytes that are read.
 const FILE_BYTES_MAX: u64 = 1 << 10;
@@ -17,7 +17,7 @@ pub(super) fn load(path: &Path, random: &Entropy) -> io::Result<[u8; 32]> {
     }
     let file = File::open(path)?;
     if file.metadata()?.permissions().mode() & 0o006 != 0 {
-        tracing::warn!("every user has access to {}: run `chmod 600` on it", path.display());
+        crate::warn!("every user has access to {}: run `chmod 600` on it", path.display());
     }
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;

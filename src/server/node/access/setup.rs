@@ -1,19 +1,17 @@
 //! Applies the configuration's access keys before the API port opens.
 
+use holdfast_ledger::access::AccessMark;
+
 use super::operator_file;
-use crate::server::access::LocalAccess;
-use crate::server::config::{AccessMode, NodeConfig, PeerPlain};
-use crate::server::http::host_name;
-use crate::server::ledger::access::AccessMark;
-use crate::server::node::controller::{NodeController, NodePhase};
-use crate::server::node::{NodeError, files};
+use crate::access::LocalAccess;
+use crate::config::{AccessMode, NodeConfig, PeerPlain};
+use crate::http::host_name;
+use crate::node::controller::{NodeController, NodePhase};
+use crate::node::{NodeError, files};
 
 impl NodeController {
     /// Loads the operator token, and closes a new node if `access.mode` requires tokens.
-    pub(in crate::server::node) fn configure_access(
-        &self,
-        has_members: bool,
-    ) -> Result<(), NodeError> {
+    pub(in crate::node) fn configure_access(&self, has_members: bool) -> Result<(), NodeError> {
         let NodeConfig { access, http, peer, .. } = &self.config;
         let is_empty = matches!(*self.phase.lock(), NodePhase::Empty);
         let mark = match access.mode {
@@ -36,7 +34,7 @@ impl NodeController {
         };
         self.access.local.get_or_init(|| local);
         if access.mode == AccessMode::Required && !mark.is_required() {
-            tracing::warn!(
+            crate::warn!(
                 "`access.mode` applies only to a new cluster, and this cluster is open: run \
                  `holdfast access require`"
             );
@@ -46,7 +44,7 @@ impl NodeController {
     }
 
     /// Replaces the mark of a node that has no members yet, on disk first.
-    pub(in crate::server::node) fn reset_access(&self, mark: AccessMark) -> std::io::Result<()> {
+    pub(in crate::node) fn reset_access(&self, mark: AccessMark) -> std::io::Result<()> {
         if mark != self.access.mark() {
             files::ACCESS.write(self.disk(), self.dir(), &mark)?;
             self.access.reset(mark);
@@ -57,7 +55,7 @@ impl NodeController {
 
     fn warn_if_exposed(&self) {
         if self.access.is_open_on_public_address() {
-            tracing::warn!(
+            crate::warn!(
                 "the API on {} requires no token, so anyone who reaches it has full rights. Run \
                  `holdfast token create` and `holdfast access require`, or set `access.mode = \
                  \"required\"` before `cluster init`: see docs/operating/access.md",
@@ -71,12 +69,12 @@ impl NodeController {
         let path = configured.clone().unwrap_or_else(|| self.dir().join("operator-token"));
         match operator_file::load(&path, &*self.parts.random) {
             Ok(hash) => {
-                tracing::info!("the operator token is in {}", path.display());
+                crate::info!("the operator token is in {}", path.display());
                 Ok(Some(hash))
             }
             // An open node must start even on a full disk.
             Err(error) if configured.is_none() && !self.access.is_required() => {
-                tracing::warn!(%error, "no operator token: cannot use {}", path.display());
+                crate::warn!(%error, "no operator token: cannot use {}", path.display());
                 Ok(None)
             }
             Err(error) => {

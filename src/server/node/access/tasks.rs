@@ -5,15 +5,14 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::server::access::AccessControl;
-use crate::server::ledger::{
-    Answer, Command, ROSTER_SHARD, RecordActions, SchemaVersion, SetAccess,
-};
-use crate::server::node::controller::NodeController;
-use crate::server::node::files;
-use crate::server::node::running::RunningNode;
-use crate::server::runtime::{self, vital};
-use crate::server::service::{SURVEY_TIMEOUT, Service};
+use holdfast_ledger::{Answer, Command, ROSTER_SHARD, RecordActions, SchemaVersion, SetAccess};
+
+use crate::access::AccessControl;
+use crate::node::controller::NodeController;
+use crate::node::files;
+use crate::node::running::RunningNode;
+use crate::runtime::{self, vital};
+use crate::service::{SURVEY_TIMEOUT, Service};
 
 /// The time between checks of local state, and between surveys without a lease.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -21,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(in crate::server::node) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
+pub(in crate::node) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     controller.access.set_lacks_replica(false);
     let following = follow(Arc::downgrade(controller), Arc::downgrade(running));
     (running.main_thread)(Box::pin(vital::task("the access watch", following)));
@@ -36,7 +35,7 @@ async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
             calibrate(&controller, &live);
             let stored = store_mark(&controller).await;
             if let (Err(error), false) = (&stored, has_failed) {
-                tracing::error!(%error, "cannot store the access revision; retrying");
+                crate::error!(%error, "cannot store the access revision; retrying");
             }
             has_failed = stored.is_err();
             if !std::mem::replace(&mut has_started, true) {

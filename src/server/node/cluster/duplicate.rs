@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::server::node::health::clocks::CLOCK_FRAME;
-use crate::server::peer::{Address, Lane, Network};
-use crate::server::{config, runtime};
+use crate::config;
+use crate::node::health::clocks::CLOCK_FRAME;
+use crate::peer::{Address, Lane, Network};
+use crate::runtime;
 
 /// Timeout of a probe. A node that moved from a dead machine waits this long once, at startup.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::HomeRule;
+
 use super::join;
-use crate::server::ledger::HomeRule;
-use crate::server::node::controller::{NodeController, NodePhase};
-use crate::server::node::files::adoption;
-use crate::server::node::limits;
-use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
-use crate::server::service::{Adopt, Adopted};
-use crate::server::storage::{Identity, NodeLog};
+use crate::node::controller::{NodeController, NodePhase};
+use crate::node::files::adoption;
+use crate::node::limits;
+use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
+use crate::service::{Adopt, Adopted};
+use crate::storage::{Identity, NodeLog};
 
 impl NodeController {
     /// Accepts an identity. Repeating the same offer is not an error.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use holdfast_client::api;
+
 use super::join;
-use crate::api;
-use crate::server::node::controller::NodeController;
-use crate::server::routing::uuid_hex;
+use crate::node::controller::NodeController;
+use crate::routing::uuid_hex;
 
 impl NodeController {
     /// Returns this node's request to join. A repeated call returns the same request.

@@ -8,19 +8,19 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::{CallError, Client, ClientConfig, Credentials};
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::{HomeRule, NodeId, Settings};
 use http::Method;
 use serde_json::json;
 
-use crate::client::{CallError, Client, ClientConfig, Credentials};
-use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::{HomeRule, NodeId, Settings};
-use crate::server::node::controller::{NodeController, NodePhase};
-use crate::server::node::running::run_on;
-use crate::server::node::{files, limits};
-use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
-use crate::server::runtime;
-use crate::server::service::Adopt;
-use crate::server::storage::Disk;
+use crate::node::controller::{NodeController, NodePhase};
+use crate::node::running::run_on;
+use crate::node::{files, limits};
+use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
+use crate::runtime;
+use crate::service::Adopt;
+use crate::storage::Disk;
 
 /// Delay before an unresponsive cluster is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,10 +51,10 @@ pub(crate) fn is_in_progress(disk: &dyn Disk, dir: &Path) -> bool {
 struct JoinResponse {
     cluster_id: String,
     node: u64,
-    settings: crate::api::ClusterSettings,
+    settings: holdfast_client::api::ClusterSettings,
     #[serde(default)]
     homes: HomeRule,
-    members: Vec<crate::api::Member>,
+    members: Vec<holdfast_client::api::Member>,
     /// Absent if the cluster has never used access control.
     #[serde(default)]
     access: AccessMark,
@@ -106,14 +106,15 @@ impl NodeController {
     }
 
     /// Like [`NodeController::join`], trusting the authorities of `credentials`.
-    pub(crate) async fn join_with(
+    #[doc(hidden)]
+    pub async fn join_with(
         self: &Arc<NodeController>,
         urls: &[String],
         token: &str,
         credentials: Credentials,
     ) -> Result<(), String> {
         let Some(claim) = self.claim(token)? else {
-            tracing::info!("this node already has a cluster: --join does nothing");
+            crate::info!("this node already has a cluster: --join does nothing");
             return Ok(());
         };
         let config = ClientConfig { operation_within: ATTEMPT_TIMEOUT, ..ClientConfig::new(urls) };
@@ -130,7 +131,7 @@ impl NodeController {
                     return Err(format!("the cluster did not let this node in: {why}"));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the join request failed; retrying");
+                    crate::warn!(%error, "the join request failed; retrying");
                     runtime::sleep(RETRY_INTERVAL).await;
                 }
             }
@@ -183,7 +184,7 @@ impl NodeController {
         self.save_members(&members)
             .map_err(|error| format!("the members cannot be stored: {error}"))?;
         self.start(members).await.map_err(|error| error.to_string())?;
-        tracing::info!(%node, "this node has joined the cluster: the shard leaders will add it");
+        crate::info!(%node, "this node has joined the cluster: the shard leaders will add it");
         Ok(())
     }
 
@@ -219,7 +220,7 @@ fn check_admission(own: (NodeId, [u8; 16]), admitted: (NodeId, [u8; 16])) -> Res
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::storage::RealDisk;
+    use crate::storage::RealDisk;
 
     /// Otherwise the machine would join under one identity and run under another.
     #[test]

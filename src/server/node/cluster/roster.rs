@@ -11,19 +11,19 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{NodeId, OperationKind, Roster, RosterRole, SchemaVersion};
 use tokio::sync::Mutex;
 
 use super::duplicate;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{NodeId, OperationKind, Roster, RosterRole, SchemaVersion};
-use crate::server::membership::member_spec;
-use crate::server::node::NodeError;
-use crate::server::node::controller::NodeController;
-use crate::server::node::running::{RunningNode, member_of};
-use crate::server::node::{files, limits};
-use crate::server::routing::{LeaderPreference, MemberSpec};
-use crate::server::runtime::{self, vital};
-use crate::server::service::Abstention;
+use crate::membership::member_spec;
+use crate::node::NodeError;
+use crate::node::controller::NodeController;
+use crate::node::running::{RunningNode, member_of};
+use crate::node::{files, limits};
+use crate::routing::{LeaderPreference, MemberSpec};
+use crate::runtime::{self, vital};
+use crate::service::Abstention;
 
 /// Time between checks of the local roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -107,8 +107,8 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
             if !is_here || own.http_addr != http_addr {
                 let moved = MemberSpec { peer_addr, http_addr, ..own };
                 match live.service.coordinator.announce_move(moved).await {
-                    Ok(()) => tracing::info!("reported this node's new addresses"),
-                    Err(why) => tracing::warn!(why, "could not report this node's new addresses"),
+                    Ok(()) => crate::info!("reported this node's new addresses"),
+                    Err(why) => crate::warn!(why, "could not report this node's new addresses"),
                 }
             }
         }
@@ -136,9 +136,9 @@ async fn follow(
         live.shards.iter().for_each(|shard| shard.write_as(active));
         if active.max(beyond.unwrap_or_default()) > schema {
             schema = active.max(beyond.unwrap_or_default());
-            tracing::info!(%schema, "the cluster's schema version");
+            crate::info!(%schema, "the cluster's schema version");
             if let Err(error) = controller.store(files::SCHEMA, schema).await {
-                tracing::error!(%error, active = %schema, "the schema version could not be stored");
+                crate::error!(%error, active = %schema, "the schema version could not be stored");
             }
         }
         if let Some(beyond) = beyond {
@@ -171,9 +171,9 @@ async fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &
     *live.drained.lock() = ban(roster, own);
     let nodes = members.len();
     if let Err(error) = controller.store(files::MEMBERS, members).await {
-        tracing::error!(%error, "could not store the members; retrying at the next change");
+        crate::error!(%error, "could not store the members; retrying at the next change");
     }
-    tracing::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
+    crate::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
 }
 
 /// Polls the other members at startup and while any shard is leaderless. A node that was removed
@@ -211,8 +211,9 @@ async fn poll_membership(
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{NodeOperation, OperationState, OperationStep, RosterNode, UnixMs};
+
     use super::*;
-    use crate::server::ledger::{NodeOperation, OperationState, OperationStep, RosterNode, UnixMs};
 
     /// A node that is being removed must not advise the operator to undrain it.
     #[test]

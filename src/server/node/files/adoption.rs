@@ -6,8 +6,8 @@
 use std::io;
 use std::path::Path;
 
-use crate::server::storage::Disk;
-use crate::server::storage::identity::IDENTITY_FILE;
+use crate::storage::Disk;
+use crate::storage::identity::IDENTITY_FILE;
 
 const MARKER: &str = "adopting";
 
@@ -31,7 +31,7 @@ pub(crate) fn undo(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         return Ok(());
     }
     if !has(IDENTITY_FILE)? {
-        tracing::warn!("`cluster init` was interrupted: this node is empty again");
+        crate::warn!("`cluster init` was interrupted: this node is empty again");
         let log = dir.join("log");
         for name in list(disk, &log)? {
             disk.remove(&log.join(name))?;
@@ -56,7 +56,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::server::storage::{Identity, IdentityError, LogOptions, NodeLog, RealDisk};
+    use crate::storage::{Identity, IdentityError, LogOptions, NodeLog, RealDisk};
 
     #[tokio::test]
     async fn node_killed_between_its_log_and_its_identity_is_empty_again() {

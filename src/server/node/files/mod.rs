@@ -6,14 +6,14 @@ use std::io;
 use std::marker::PhantomData;
 use std::path::Path;
 
+use holdfast_ledger::SchemaVersion;
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::codec;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::server::codec;
-use crate::server::ledger::SchemaVersion;
-use crate::server::ledger::access::AccessMark;
-use crate::server::routing::MemberSpec;
-use crate::server::storage::{Disk, read_if_exists, write_durably};
+use crate::routing::MemberSpec;
+use crate::storage::{Disk, read_if_exists, write_durably};
 
 /// The members to contact, and to fetch a checkpoint from, before any membership entry is applied.
 pub(crate) const MEMBERS: RecordFile<Vec<MemberSpec>> = RecordFile::new("members", 0x0401, 1 << 20);
@@ -68,7 +68,7 @@ pub(crate) fn read_schema(disk: &dyn Disk, dir: &Path) -> io::Result<SchemaVersi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::storage::RealDisk;
+    use crate::storage::RealDisk;
 
     #[test]
     fn a_directory_without_the_file_is_of_the_first_version() {

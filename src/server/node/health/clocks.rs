@@ -14,18 +14,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::codec;
+use holdfast_ledger::{NodeId, UnixMs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::server::clock::WallClock;
-use crate::server::codec;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{NodeId, UnixMs};
-use crate::server::peer::{Address, Conversation, Lane, Link, Network, ReplyTo};
-use crate::server::routing::{MemberSpec, uuid_bytes};
-use crate::server::runtime::{self, Instant, suspend};
-use crate::server::service::{ClockStatus, ForwardConversation};
-use crate::server::shard::Abstaining;
+use crate::clock::WallClock;
+use crate::peer::{Address, Conversation, Lane, Link, Network, ReplyTo};
+use crate::routing::{MemberSpec, uuid_bytes};
+use crate::runtime::{self, Instant, suspend};
+use crate::service::{ClockStatus, ForwardConversation};
+use crate::shard::Abstaining;
 
 /// The frame kind of a time request. The body is empty.
 pub(crate) const CLOCK_FRAME: u16 = 33;
@@ -240,7 +240,7 @@ impl Clocks {
     fn record_response(&self, member: &MemberSpec) {
         let missed = self.missed.lock().remove(&member.node).unwrap_or_default();
         if missed >= SILENT_AFTER {
-            tracing::info!(node = %member.node, addr = %member.peer_addr, "a node answers again");
+            crate::info!(node = %member.node, addr = %member.peer_addr, "a node answers again");
         }
     }
 
@@ -251,7 +251,7 @@ impl Clocks {
         if *times == SILENT_AFTER {
             drop(missed);
             let addr = &member.peer_addr;
-            tracing::warn!(node = %member.node, %addr, why, "a node does not answer");
+            crate::warn!(node = %member.node, %addr, why, "a node does not answer");
         }
     }
 
@@ -260,7 +260,7 @@ impl Clocks {
         let ClockAgreement { agrees, wild } = agreement(&offsets, self.offset_ms_max);
         let was = self.is_skewed();
         if wild && !was {
-            tracing::error!(
+            crate::error!(
                 ?offsets,
                 offset_ms_max = self.offset_ms_max,
                 "this node's clock is too far from those of a majority of the members: it will \
@@ -268,7 +268,7 @@ impl Clocks {
             );
             self.wild.store(true, Ordering::Relaxed);
         } else if was && agrees {
-            tracing::warn!("this node's clock agrees with a majority of the members again");
+            crate::warn!("this node's clock agrees with a majority of the members again");
             self.wild.store(false, Ordering::Relaxed);
         }
     }

@@ -12,11 +12,11 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::server::config::NodeConfig;
-use crate::server::node::parts::Parts;
-use crate::server::node::running::{RunningNode, run_on};
-use crate::server::runtime;
-use crate::server::storage::{Ballast, Disk};
+use crate::config::NodeConfig;
+use crate::node::parts::Parts;
+use crate::node::running::{RunningNode, run_on};
+use crate::runtime;
+use crate::storage::{Ballast, Disk};
 
 /// Time between checks of free space.
 const SPACE_EVERY: Duration = Duration::from_secs(1);
@@ -52,9 +52,9 @@ pub(crate) fn floor_bytes(config: &NodeConfig) -> u64 {
 /// Releases the ballast if loading the data may need its space. The disk watch restores it later.
 pub(crate) fn release_ballast_for_start(config: &NodeConfig, parts: &Parts) {
     match ballast(config, &parts.disk).release_for_start() {
-        Ok(true) => tracing::warn!("the disk is nearly full: released the ballast to start"),
+        Ok(true) => crate::warn!("the disk is nearly full: released the ballast to start"),
         Ok(false) => {}
-        Err(error) => tracing::warn!(%error, "could not read the free disk space"),
+        Err(error) => crate::warn!(%error, "could not read the free disk space"),
     }
 }
 
@@ -80,7 +80,7 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
                     DiskSpace::Recovered => recover(&live, full).await,
                 }
             }
-            Err(error) => tracing::warn!(%error, "could not read the free disk space"),
+            Err(error) => crate::warn!(%error, "could not read the free disk space"),
         }
         drop(live);
         runtime::tick(SPACE_EVERY).await;
@@ -110,22 +110,22 @@ async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
     if was_full {
         return;
     }
-    tracing::error!(free, "the disk is full: new holds are refused until space is freed");
+    crate::error!(free, "the disk is full: new holds are refused until space is freed");
     let ballast = Arc::clone(&live.ballast);
     match live.page_worker.run(move || ballast.release()).await.flatten() {
-        Ok(true) => tracing::warn!("released the ballast to checkpoint each shard"),
+        Ok(true) => crate::warn!("released the ballast to checkpoint each shard"),
         Ok(false) => {}
-        Err(error) => tracing::error!(%error, "the ballast could not be released"),
+        Err(error) => crate::error!(%error, "the ballast could not be released"),
     }
     for (shard, spawner) in live.shards.iter().zip(&live.spawners) {
         let group = shard.group().clone();
         match run_on(spawner, async move { group.checkpoint_to_make_room().await }).await {
             Ok(Ok(position)) => {
                 let (shard, index) = (shard.shard(), position.index);
-                tracing::warn!(%shard, %index, "purged to make room");
+                crate::warn!(%shard, %index, "purged to make room");
             }
             Ok(Err(error)) | Err(error) => {
-                tracing::warn!(shard = %shard.shard(), %error, "full-disk checkpoint failed");
+                crate::warn!(shard = %shard.shard(), %error, "full-disk checkpoint failed");
             }
         }
     }
@@ -136,10 +136,10 @@ async fn recover(live: &RunningNode, was_full: bool) {
     let ballast = Arc::clone(&live.ballast);
     match live.page_worker.run(move || ballast.restore()).await.flatten() {
         Ok(held) => live.ballast_released.store(!held, Ordering::Relaxed),
-        Err(error) => return tracing::warn!(%error, "the ballast could not be restored"),
+        Err(error) => return crate::warn!(%error, "the ballast could not be restored"),
     }
     if was_full {
-        tracing::warn!("there is room on the disk again: new holds are accepted");
+        crate::warn!("there is room on the disk again: new holds are accepted");
         live.disk_full.store(false, Ordering::Relaxed);
         for shard in &live.shards {
             shard.shed_places(false);

@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::server::node::running::RunningNode;
-use crate::server::service::LogStatus;
-use crate::server::shard::Histogram;
-use crate::server::storage::log::SyncBuckets;
+use crate::node::running::RunningNode;
+use crate::service::LogStatus;
+use crate::shard::Histogram;
+use crate::storage::log::SyncBuckets;
 
 /// Returns the log's status, without the disk's capacity figures.
 pub(crate) fn log_status(running: &RunningNode) -> LogStatus {

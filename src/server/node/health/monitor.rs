@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, floor_bytes, watch_space};
-use crate::server::config::NodeConfig;
-use crate::server::node::controller::NodeController;
-use crate::server::node::limits::ms;
-use crate::server::node::running::RunningNode;
-use crate::server::runtime::{self, Instant, vital};
-use crate::server::service::Abstention;
-use crate::server::shard::FenceCause;
+use crate::config::NodeConfig;
+use crate::node::controller::NodeController;
+use crate::node::limits::ms;
+use crate::node::running::RunningNode;
+use crate::runtime::{self, Instant, vital};
+use crate::service::Abstention;
+use crate::shard::FenceCause;
 
 /// Time between health checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -173,7 +173,7 @@ async fn watch_health(
 /// Fences every shard, so that no request is answered from its memory.
 pub(crate) fn fence_shards(running: &RunningNode) {
     for shard in &running.shards {
-        shard.bar(FenceCause::Node, Some(crate::server::ledger::PauseReason::Moving));
+        shard.bar(FenceCause::Node, Some(holdfast_ledger::PauseReason::Moving));
         shard.stand(FenceCause::Node, false);
     }
 }
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_shard_is_vacant_for_long_only_when_no_leader_was_heard_all_the_time() {
-        crate::server::raft::fixtures::run(async {
+        crate::raft::fixtures::run(async {
             let (at, lease) = (runtime::now(), Duration::from_millis(400));
             let ms = |ms: u64| at + Duration::from_millis(ms);
             let mut vacancy = Vacancy::default();

@@ -6,10 +6,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use crate::server::node::controller::NodeController;
-use crate::server::node::running::RunningNode;
-use crate::server::raft::Group;
-use crate::server::runtime::{self, vital};
+use crate::node::controller::NodeController;
+use crate::node::running::RunningNode;
+use crate::raft::Group;
+use crate::runtime::{self, vital};
 
 /// Time between two probes of a Raft core.
 const PROBE_EVERY: Duration = Duration::from_millis(500);
@@ -75,7 +75,7 @@ async fn await_probe(
 
 /// Installs a panic hook that reports the loss of a vital thread, or of any task on one. This
 /// covers the tasks and threads that openraft and sled start themselves.
-pub(crate) fn install_panic_hook() {
+pub fn install_panic_hook() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let thread = std::thread::current();
@@ -84,7 +84,7 @@ pub(crate) fn install_panic_hook() {
         if name.starts_with("pages") {
             // sled panics on some disk errors. These threads catch that and fail the checkpoint.
             let at = panic.location().map(ToString::to_string);
-            tracing::error!(cause, at, "work on a page database failed");
+            crate::error!(cause, at, "work on a page database failed");
             return;
         }
         if is_vital(name) {
@@ -103,7 +103,7 @@ fn is_vital(thread: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::{Alone, run};
+    use crate::raft::fixtures::{Alone, run};
 
     #[test]
     fn silent_core_is_given_up_only_once_it_has_no_reason_to_wait() {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-use crate::server::clock::WallClock;
-use crate::server::config::{HttpPlain, NodeConfig, PeerPlain};
-use crate::server::node::NodeError;
-use crate::server::tls::port::{NodeTls, PlainClients, PortFiles, PortTls};
+use crate::clock::WallClock;
+use crate::config::{HttpPlain, NodeConfig, PeerPlain};
+use crate::node::NodeError;
+use crate::tls::port::{NodeTls, PlainClients, PortFiles, PortTls};
 
 /// The time between two readings of the files. A change takes effect at the second.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,9 +47,9 @@ fn load_port(paths: PortFiles<PathBuf>, plain: PlainClients) -> Result<Arc<PortT
     let port = PortTls::load(paths, plain)
         .map_err(|error| NodeError::Mismatch(format!("cannot set up TLS: {error}")))?;
     let name = port.name();
-    tracing::info!("the {name} port uses TLS");
+    crate::info!("the {name} port uses TLS");
     if plain == PlainClients::All {
-        tracing::warn!("`{name}.plain` admits anyone without TLS: remove it after the change-over");
+        crate::warn!("`{name}.plain` admits anyone without TLS: remove it after the change-over");
     }
     Ok(Arc::new(port))
 }
@@ -74,7 +74,7 @@ impl CertificateWatcher {
                 // A warning's text changes daily, and hourly from the last day on.
                 let warnings: Vec<_> = tls.ports().flat_map(|port| port.warnings(now_s)).collect();
                 for (what, why) in warnings.iter().filter(|one| !logged.contains(*one)) {
-                    tracing::warn!("{what}; {why}");
+                    crate::warn!("{what}; {why}");
                 }
                 logged = warnings;
             }

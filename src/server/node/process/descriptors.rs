@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::server::config::NodeConfig;
-use crate::server::http::{Connections, TURNED_AWAY_MAX};
-use crate::server::node::NodeError;
-use crate::server::node::controller::NodeController;
-use crate::server::peer::PeerLimits;
-use crate::server::runtime;
+use crate::config::NodeConfig;
+use crate::http::{Connections, TURNED_AWAY_MAX};
+use crate::node::NodeError;
+use crate::node::controller::NodeController;
+use crate::peer::PeerLimits;
+use crate::runtime;
 
 /// Below this limit even a small node cannot keep its files apart from its clients.
 const LIMIT_MIN: usize = 192;
@@ -54,7 +54,7 @@ impl DescriptorBudget {
     pub(crate) fn claim(config: &NodeConfig, shard_threads: u16) -> Result<Self, NodeError> {
         let maximum = getrlimit(Resource::Nofile).maximum;
         if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-            tracing::warn!(%error, "the limit of open files could not be raised");
+            crate::warn!(%error, "the limit of open files could not be raised");
         }
         let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
         let budget = DescriptorBudget {
@@ -115,9 +115,9 @@ impl DescriptorBudget {
     fn warn_if_short(&self) {
         let (clients, advice) = (self.clients(), self.advice());
         if clients + self.reserve() > self.limit {
-            tracing::warn!(clients, "the log and the peers may run out of open files: {advice}");
+            crate::warn!(clients, "the log and the peers may run out of open files: {advice}");
         } else if clients < self.connections_max {
-            tracing::warn!("http.connections_max is lowered to {clients}: {advice}");
+            crate::warn!("http.connections_max is lowered to {clients}: {advice}");
         }
     }
 

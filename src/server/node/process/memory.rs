@@ -3,8 +3,8 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use crate::server::node::controller::NodeController;
-use crate::server::runtime;
+use crate::node::controller::NodeController;
+use crate::runtime;
 
 /// Bytes per allocation: below the allocator's `mmap` threshold.
 const CHUNK_BYTES: usize = 64 << 10;

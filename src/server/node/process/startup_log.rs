@@ -3,11 +3,11 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use crate::server::http;
-use crate::server::node::controller::NodeController;
-use crate::server::node::handle::NodeHandle;
-use crate::server::runtime;
-use crate::server::service::NodeApi;
+use crate::http;
+use crate::node::controller::NodeController;
+use crate::node::handle::NodeHandle;
+use crate::runtime;
+use crate::service::NodeApi;
 
 /// Time between status checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,11 +29,11 @@ pub(crate) async fn log_startup(controller: Weak<NodeController>) {
         if let Some(message) = &line
             && logged != line
         {
-            tracing::info!("{message}");
+            crate::info!("{message}");
             logged = line;
         }
         if http::unready(&status).is_empty() {
-            tracing::info!("ready");
+            crate::info!("ready");
             return;
         }
         runtime::sleep(POLL_INTERVAL).await;

@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use socket2::Socket;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -18,24 +19,24 @@ use super::certificates::{self, CertificateWatcher};
 use super::descriptors::DescriptorBudget;
 use super::memory::{release_unused, warm};
 use super::startup_log::log_startup;
-use crate::server::clock::WallClock;
-use crate::server::config::NodeConfig;
-use crate::server::http::{self, ServiceStage};
-use crate::server::node::NodeError;
-use crate::server::node::controller::{NodeController, StopReason};
-use crate::server::node::handle::NodeHandle;
-use crate::server::node::health::full_disk;
-use crate::server::node::limits;
-use crate::server::node::parts::{NetworkOf, Parts, PlaceOf, sled_pages};
-use crate::server::node::webhooks::WebhookDuty;
-use crate::server::peer::{Network, PeerLimits, Spawner};
+use crate::clock::WallClock;
+use crate::config::NodeConfig;
+use crate::http::{self, ServiceStage};
+use crate::node::NodeError;
+use crate::node::controller::{NodeController, StopReason};
+use crate::node::handle::NodeHandle;
+use crate::node::health::full_disk;
+use crate::node::limits;
+use crate::node::parts::{NetworkOf, Parts, PlaceOf, sled_pages};
+use crate::node::webhooks::WebhookDuty;
+use crate::peer::{Network, PeerLimits, Spawner};
 #[cfg(feature = "sim")]
-use crate::server::peer::{SimDefaults, SimNetwork};
-use crate::server::runtime::{self, vital};
-use crate::server::storage::read_only::RETIRED_FILE;
-use crate::server::storage::{DataDir, Disk, PageWorker, RealDisk};
-use crate::server::tls::port::PortTls;
-use crate::server::trace::Tracer;
+use crate::peer::{SimDefaults, SimNetwork};
+use crate::runtime::{self, vital};
+use crate::storage::read_only::RETIRED_FILE;
+use crate::storage::{DataDir, Disk, PageWorker, RealDisk};
+use crate::tls::port::PortTls;
+use crate::trace::Tracer;
 
 /// A running node of this process.
 // Released: its public shape is fixed.
@@ -122,7 +123,15 @@ fn spawner(handle: Handle) -> Spawner {
 impl Node {
     /// Starts a node on its own threads, and returns once its data is loaded. The caller's tokio
     /// runtime then serves the peer port and runs phase changes.
-    pub(crate) async fn start_with(config: NodeConfig) -> Result<Node, NodeError> {
+    ///
+    /// The future is boxed so that this crate compiles it and the tasks that it starts. An
+    /// `async fn` is compiled where it is awaited, and the command line is less optimised.
+    #[doc(hidden)]
+    pub fn start_with(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(Node::assemble(config))
+    }
+
+    async fn assemble(config: NodeConfig) -> Result<Node, NodeError> {
         if cfg!(feature = "sim") {
             let message = "this binary was built for the simulator, which runs no real node";
             return Err(NodeError::Mismatch(message.to_owned()));
@@ -139,7 +148,7 @@ impl Node {
         let socket = addresses(&config)?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         if let Err(error) = full_disk::ballast(&config, &disk).restore() {
-            tracing::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
+            crate::warn!(%error, "no ballast: a full disk will have no room for a checkpoint");
         }
         let page_worker =
             PageWorker::start().map_err(|e| NodeError::io("starting the page worker", e))?;
@@ -218,7 +227,7 @@ impl Node {
     /// plus two seconds.
     pub async fn shutdown(self) {
         if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
-            tracing::warn!("a leadership was not handed over in time");
+            crate::warn!("a leadership was not handed over in time");
         }
         self.stop.send_replace(true);
         let threads = self.http;
@@ -227,16 +236,16 @@ impl Node {
         std::thread::spawn(move || {
             for thread in threads {
                 if thread.join().is_err() {
-                    tracing::error!("an HTTP thread had panicked");
+                    crate::error!("an HTTP thread had panicked");
                 }
             }
             done.send(()).ok();
         });
         if runtime::timeout(self.drain_max + GRACE, joined).await.is_err() {
-            tracing::warn!("requests were still in flight when the node stopped");
+            crate::warn!("requests were still in flight when the node stopped");
         }
         if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.stop()).await.is_err() {
-            tracing::warn!("the shards did not stop in time");
+            crate::warn!("the shards did not stop in time");
         }
     }
 }
@@ -251,7 +260,7 @@ fn serve_http(
     let listener =
         http::listen(socket).map_err(|e| listen_error("http.listen", config.http.listen, e))?;
     if let Ok(bound) = listener.local_addr() {
-        tracing::info!("HTTP on {bound}, advertised as {}", config.http.advertised());
+        crate::info!("HTTP on {bound}, advertised as {}", config.http.advertised());
     }
     let mut threads = Vec::new();
     let connections = state.connections();
@@ -308,7 +317,7 @@ fn addresses(config: &NodeConfig) -> Result<Socket, NodeError> {
     // It does not listen, so that no peer is accepted and then dropped.
     let tried = http::bind(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
     let socket = http::bind(http).map_err(|error| listen_error("http.listen", http, error))?;
-    tracing::info!("peers on {peer}, advertised as {}", config.peer.advertised());
+    crate::info!("peers on {peer}, advertised as {}", config.peer.advertised());
     drop(tried);
     Ok(socket)
 }

@@ -5,27 +5,28 @@ use std::io::{self, BufReader, Seek, SeekFrom, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use holdfast_ledger::UnixMs;
+
 use super::encryption::FileLabel;
 use super::file::FileStart;
 use super::{BackupFileError, BackupJob, BackupKeys, FileFault};
-use crate::server::backup::{BackupFrame, BackupHead, BackupMark};
-use crate::server::ledger::UnixMs;
-use crate::server::storage::ends_sync_step;
+use crate::backup::{BackupFrame, BackupHead, BackupMark};
+use crate::storage::ends_sync_step;
 
 /// Marks are a second apart, give or take this much, in ms.
 const MARK_JITTER_MS: u64 = 500;
 
 /// A whole base or log in clear text.
 #[derive(Debug)]
-pub(crate) struct CutFile {
+pub struct CutFile {
     pub(super) file: File,
     pub(super) start: FileStart,
-    pub(crate) end: BackupMark,
+    pub end: BackupMark,
     pub(super) bytes: u64,
 }
 
 impl CutFile {
-    pub(crate) fn is_base(&self) -> bool {
+    pub fn is_base(&self) -> bool {
         self.start.after.is_none()
     }
 
@@ -65,7 +66,7 @@ impl PartialFile {
 
 /// The state of one stream.
 #[derive(Debug, Default)]
-pub(crate) struct FileCutter {
+pub struct FileCutter {
     /// The head of the present file.
     head: Option<BackupHead>,
     /// The time of the mark before the file's first, or else of its first.
@@ -79,7 +80,7 @@ impl FileCutter {
     }
 
     /// Takes the next frame, and returns the file that it completes. `create` makes an empty file.
-    pub(crate) fn push(
+    pub fn push(
         &mut self,
         frame: &BackupFrame,
         job: BackupJob,
@@ -117,7 +118,7 @@ impl FileCutter {
     }
 
     /// Ends the file at its last mark, and drops what follows. Without a mark there is no file.
-    pub(crate) fn cut(&mut self) -> io::Result<Option<CutFile>> {
+    pub fn cut(&mut self) -> io::Result<Option<CutFile>> {
         let Some((mut partial, head)) = self.partial.take().zip(self.head.as_mut()) else {
             return Ok(None);
         };
@@ -138,12 +139,12 @@ pub(crate) fn spool_directory() -> PathBuf {
 }
 
 /// Creates a file without a name, which even a kill does not leave behind.
-pub(crate) fn spool_file() -> io::Result<File> {
+pub fn spool_file() -> io::Result<File> {
     tempfile::tempfile_in(spool_directory())
 }
 
 /// Describes a failure of a [`spool_file`].
-pub(crate) fn spool_error(error: io::Error) -> BackupFileError {
+pub fn spool_error(error: io::Error) -> BackupFileError {
     let advice = "Each file waits here first: set TMPDIR to a directory with room for a base";
     FileFault::Io(format!("{error}. {advice}")).at(&spool_directory())
 }

@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::{LogIndex, UnixMs};
+
 use super::file::{FileReader, FileSummary, OpenedFile};
 use super::{BackupFileError, BackupStore, FileFault, WantedLogs, checksum, listing};
-use crate::api::Timestamp;
-use crate::server::backup::{BackupMark, MissingVolumes};
-use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::{LogIndex, UnixMs};
-use crate::server::routing::uuid_hex;
-use crate::server::storage::identity::IDENTITY_FILE;
+use crate::backup::{BackupMark, MissingVolumes};
+use crate::routing::uuid_hex;
+use crate::storage::identity::IDENTITY_FILE;
 
 /// The bases and logs of one cluster, or a single base.
 #[derive(Debug)]
@@ -40,7 +41,7 @@ impl BackupDirectory {
     }
 
     /// As [`BackupDirectory::read`], for any store.
-    pub(crate) fn list(store: &BackupStore, wanted: WantedLogs) -> Result<Self, BackupFileError> {
+    pub fn list(store: &BackupStore, wanted: WantedLogs) -> Result<Self, BackupFileError> {
         let directory = listing::list(store, wanted).map_err(|fault| fault.at(&store.path))?;
         if let Some((cluster_id, first)) = directory.cluster() {
             directory.require_cluster(cluster_id, &first.name())?;
@@ -97,7 +98,7 @@ impl BackupDirectory {
     }
 
     /// Returns the volumes that the newest base says it lacks.
-    pub(crate) fn missing_volumes(&self) -> MissingVolumes {
+    pub fn missing_volumes(&self) -> MissingVolumes {
         let end = self.bases.last().and_then(|base| base.end.as_ref().ok());
         end.map(|end| end.missing.clone()).unwrap_or_default()
     }
@@ -109,7 +110,7 @@ impl BackupDirectory {
     }
 
     /// Explains that there is no base, or none that ends by `until`.
-    pub(crate) fn no_base(&self, until: Option<UnixMs>) -> BackupFileError {
+    pub fn no_base(&self, until: Option<UnixMs>) -> BackupFileError {
         let oldest = self.bases.iter().filter_map(FileSummary::time).min();
         let cause = match (until.zip(oldest), &self.hint) {
             (Some((until, oldest)), _) => format!(
@@ -139,7 +140,7 @@ impl BackupDirectory {
     }
 
     /// Returns the mark of [`BackupDirectory::resume_point`].
-    pub(crate) fn newest_mark(&self) -> Option<&BackupMark> {
+    pub fn newest_mark(&self) -> Option<&BackupMark> {
         let base = self.bases.last()?;
         let mut end = base.end.as_ref().ok()?;
         let mut reached = end.indexes();

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::FileFault;
 use super::file::FileStart;
-use crate::server::backup::BackupMark;
+use crate::backup::BackupMark;
 
 /// The first bytes of an encrypted file.
 pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
@@ -42,7 +42,7 @@ pub(super) struct FileLabel {
 
 /// A public key, classic or post-quantum.
 #[derive(Clone)]
-pub(crate) struct BackupRecipient {
+pub struct BackupRecipient {
     key: Arc<dyn age::Recipient + Send + Sync>,
     beginning: String,
 }
@@ -70,7 +70,7 @@ impl FromStr for BackupRecipient {
 
 /// The keys of a command. Without any, it writes and reads plain files.
 #[derive(Clone, Default)]
-pub(crate) struct BackupKeys {
+pub struct BackupKeys {
     recipients: Vec<BackupRecipient>,
     identities: Vec<Arc<dyn age::Identity + Send + Sync>>,
 }
@@ -83,7 +83,7 @@ impl std::fmt::Debug for BackupKeys {
 
 impl BackupKeys {
     /// Returns the keys of a job, or the reason why one file cannot have them all.
-    pub(crate) fn encrypting_to(mut recipients: Vec<BackupRecipient>) -> Result<Self, String> {
+    pub fn encrypting_to(mut recipients: Vec<BackupRecipient>) -> Result<Self, String> {
         if recipients.len() > RECIPIENTS_MAX {
             return Err(format!("a backup takes at most {RECIPIENTS_MAX} keys"));
         }
@@ -96,7 +96,7 @@ impl BackupKeys {
     }
 
     /// Adds the private keys in the text of a file from `age-keygen`.
-    pub(crate) fn add_identities(&mut self, text: &str) -> Result<(), &'static str> {
+    pub fn add_identities(&mut self, text: &str) -> Result<(), &'static str> {
         let lines = Vec::from_iter(text.lines().map(str::trim));
         let file = age::IdentityFile::from_buffer(lines.join("\n").as_bytes()).ok();
         match file.and_then(|file| file.into_identities().ok()).filter(|it| !it.is_empty()) {
@@ -114,7 +114,7 @@ impl BackupKeys {
         Ok(())
     }
 
-    pub(crate) fn encrypts(&self) -> bool {
+    pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()
     }
 
@@ -124,10 +124,7 @@ impl BackupKeys {
     }
 
     /// Begins a file without a label, whose end is not known yet.
-    pub(crate) fn encrypt_stream<W: Write>(
-        &self,
-        out: W,
-    ) -> io::Result<age::stream::StreamWriter<W>> {
+    pub fn encrypt_stream<W: Write>(&self, out: W) -> io::Result<age::stream::StreamWriter<W>> {
         self.encrypt(None, out)
     }
 

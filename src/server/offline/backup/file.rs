@@ -4,15 +4,15 @@ use std::cmp::Ordering;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use holdfast_ledger::{LogIndex, SchemaVersion, UnixMs};
 use serde::{Deserialize, Serialize};
 
 use super::BackupStore;
 use super::encryption::FileLabel;
 use super::store::RawFile;
-use crate::server::backup::{
+use crate::backup::{
     BackupFrame, BackupHead, BackupMark, FRAME_TRAILER_BYTES, FrameDecoder, FrameFault,
 };
-use crate::server::ledger::{LogIndex, SchemaVersion, UnixMs};
 
 /// Bytes read in one step. A head or a mark usually fits the first, smaller read.
 const READ_BYTES: usize = 1 << 20;

@@ -1,10 +1,11 @@
 //! Finds the files of a backup by their names, while other jobs may add and delete some.
 
+use holdfast_client::api::Timestamp;
+use holdfast_ledger::UnixMs;
+
 use super::file::FileSummary;
 use super::store::REQUESTS_AT_ONCE;
 use super::{BackupDirectory, BackupStore, FileFault};
-use crate::api::Timestamp;
-use crate::server::ledger::UnixMs;
 
 /// The most listings of a directory whose files disappear meanwhile.
 const LISTINGS_MAX: u32 = 3;
@@ -12,7 +13,7 @@ const LISTINGS_MAX: u32 = 3;
 /// The logs that a listing of a bucket reads. Each costs a request, and a week has 60,000. In a
 /// local directory, all are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WantedLogs {
+pub enum WantedLogs {
     All,
     /// All, for [`BackupDirectory::check`], which then need not read the small files again.
     AllChecked,

@@ -20,11 +20,12 @@ mod tests;
 mod writer;
 
 pub(super) use cutter::spool_directory;
-pub(crate) use cutter::{CutFile, FileCutter, spool_error, spool_file};
+pub use cutter::{CutFile, FileCutter};
+pub use cutter::{spool_error, spool_file};
 pub use directory::BackupDirectory;
-pub(crate) use encryption::BackupKeys;
+pub use encryption::BackupKeys;
 pub use file::{BackupFileError, FileFault};
-pub(crate) use listing::WantedLogs;
+pub use listing::WantedLogs;
 pub use replay::{BackupState, ReplayOptions};
-pub(crate) use store::{BackupStore, ObjectContent, RemoteFiles};
+pub use store::{BackupStore, ObjectContent, RemoteFiles};
 pub use writer::{BackupJob, BackupWriter, StoredFile};

@@ -7,19 +7,17 @@ use std::io;
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::{Ledger, LogIndex, PageKey, PageLoader, SchemaVersion, ShardId, UnixMs};
 
 use super::directory::covers;
 use super::file::{FileReader, FileSummary, OpenedFile};
 use super::{BackupDirectory, BackupFileError, FileFault};
-use crate::server::backup::{BackupFrame, BackupHead, BackupMark, ShardEnd};
-use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::history::{Volume, VolumeName};
-use crate::server::ledger::{
-    Ledger, LogIndex, PageKey, PageLoader, SchemaVersion, ShardId, UnixMs,
-};
-use crate::server::offline::volumes::{OfflineVolumes, ShardVolume, take_unsaved};
-use crate::server::raft::replay;
-use crate::server::storage::{LogEntry, LogPosition};
+use crate::backup::{BackupFrame, BackupHead, BackupMark, ShardEnd};
+use crate::offline::volumes::{OfflineVolumes, ShardVolume, take_unsaved};
+use crate::raft::replay;
+use crate::storage::{LogEntry, LogPosition};
 
 /// Takes each volume of history that a base has or a replay makes.
 pub(crate) type VolumeSink<'a> = dyn FnMut(ShardId, &Volume) -> io::Result<()> + 'a;
@@ -49,8 +47,8 @@ pub struct BackupState {
     /// The faults that [`ReplayOptions::accepts_damage`] has passed over.
     pub accepted: Vec<BackupFileError>,
     /// The newest access mode of all files, including those after the mark.
-    pub(crate) access: AccessMark,
-    pub(crate) volumes: OfflineVolumes,
+    pub access: AccessMark,
+    pub volumes: OfflineVolumes,
     /// For each shard, the entries after the mark.
     pending: Vec<Vec<LogEntry>>,
 }
@@ -81,7 +79,7 @@ impl BackupState {
     }
 
     /// As [`BackupState::read`], with a place for the volumes.
-    pub(crate) fn read_into(
+    pub fn read_into(
         directory: &BackupDirectory,
         options: ReplayOptions,
         mut volumes: OfflineVolumes,

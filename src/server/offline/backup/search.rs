@@ -3,20 +3,21 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use holdfast_ledger::ShardId;
+use holdfast_ledger::history::{Volume, VolumeName};
+
 use super::file::FileSummary;
 use super::replay::{VolumeSink, pass_volume};
 use super::{BackupDirectory, BackupFileError, BackupState, FileFault, ReplayOptions};
-use crate::server::backup::BackupFrame;
-use crate::server::ledger::ShardId;
-use crate::server::ledger::history::{Volume, VolumeName};
-use crate::server::offline::volumes::ShardVolume;
+use crate::backup::BackupFrame;
+use crate::offline::volumes::ShardVolume;
 
 impl BackupDirectory {
     /// Passes each of the `wanted` volumes to `found`, and removes it from that set. Returns the
     /// faults of the files that were passed over. `progress` is that of [`BackupState::read`].
     ///
     /// The copies in the bases come first, because a replay needs the memory of a node.
-    pub(crate) fn find_volumes(
+    pub fn find_volumes(
         &self,
         wanted: &mut BTreeSet<ShardVolume>,
         found: &mut VolumeSink<'_>,

@@ -22,10 +22,10 @@ const FILES_PER_THREAD_MIN: usize = 64;
 const RANGE_BYTES: u64 = 16 << 20;
 
 /// Writes the content of a new object.
-pub(crate) type ObjectContent<'a> = &'a dyn Fn(&mut dyn Write) -> io::Result<()>;
+pub type ObjectContent<'a> = &'a dyn Fn(&mut dyn Write) -> io::Result<()>;
 
 /// The objects of a bucket, named by their whole URLs. Every call blocks, and retries by itself.
-pub(crate) trait RemoteFiles: std::fmt::Debug + Send + Sync {
+pub trait RemoteFiles: std::fmt::Debug + Send + Sync {
     /// Returns the names directly below `dir`, and may stop after `most`. A folder ends with `/`.
     fn list(&self, dir: &Path, most: usize) -> Result<Vec<String>, FileFault>;
     /// Returns the bytes of an object within a range that is not empty, and the object's size.
@@ -42,20 +42,20 @@ pub(crate) trait RemoteFiles: std::fmt::Debug + Send + Sync {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct BackupStore {
+pub struct BackupStore {
     /// A directory or one base. In a bucket, this is a URL.
-    pub(crate) path: PathBuf,
-    pub(crate) bucket: Option<Arc<dyn RemoteFiles>>,
-    pub(crate) keys: BackupKeys,
+    pub path: PathBuf,
+    pub bucket: Option<Arc<dyn RemoteFiles>>,
+    pub keys: BackupKeys,
 }
 
 impl BackupStore {
-    pub(crate) fn local(path: &Path) -> BackupStore {
+    pub fn local(path: &Path) -> BackupStore {
         BackupStore { path: path.to_path_buf(), bucket: None, keys: BackupKeys::default() }
     }
 
     /// Returns whether the path names one file instead of a directory.
-    pub(crate) fn is_one_file(&self) -> Result<bool, FileFault> {
+    pub fn is_one_file(&self) -> Result<bool, FileFault> {
         if self.bucket.is_some() {
             return Ok(self.path.to_string_lossy().trim_end_matches(".age").ends_with(".base"));
         }

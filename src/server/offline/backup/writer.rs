@@ -13,6 +13,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdfast_ledger::{LogIndex, UnixMs};
+
 use super::chain::FileChain;
 use super::cutter::{CutFile, FileCutter, spool_error, spool_file};
 use super::directory::covers;
@@ -21,10 +23,9 @@ use super::listing::file_name;
 use super::{
     BackupDirectory, BackupFileError, BackupStore, FileFault, ObjectContent, WantedLogs, checksum,
 };
-use crate::server::backup::{BackupFrame, BackupMark};
-use crate::server::ledger::{LogIndex, UnixMs};
-use crate::server::storage::identity::IDENTITY_FILE;
-use crate::server::storage::{Disk, JobLock, RealDisk, create_dir_durably, is_full};
+use crate::backup::{BackupFrame, BackupMark};
+use crate::storage::identity::IDENTITY_FILE;
+use crate::storage::{Disk, JobLock, RealDisk, create_dir_durably, is_full};
 
 const NO_LOGS: WantedLogs = WantedLogs::ExpiredAt(UnixMs(0));
 
@@ -89,7 +90,7 @@ impl BackupWriter {
     }
 
     /// As [`BackupWriter::open`], for any store. Refuses to add plain files to encrypted ones.
-    pub(crate) fn open_in(store: &BackupStore, job: BackupJob) -> Result<Self, BackupFileError> {
+    pub fn open_in(store: &BackupStore, job: BackupJob) -> Result<Self, BackupFileError> {
         let dir = &store.path;
         let refuse = |cause: &str| Err(FileFault::Io(cause.to_owned()).at(dir));
         let (mut lock, mut device) = (None, 0);
@@ -131,7 +132,7 @@ impl BackupWriter {
     }
 
     /// Returns whether the newest base, or a log after it, has other keys than this job.
-    pub(crate) fn has_new_keys(&self) -> bool {
+    pub fn has_new_keys(&self) -> bool {
         let BackupDirectory { store, bases, logs, .. } = &self.directory;
         let Some(base @ FileSummary { end: Ok(end), .. }) = bases.last() else { return false };
         let (own, logs) = (store.keys.recipients(), logs.iter().filter(|log| log.adds_to(end)));
@@ -237,7 +238,7 @@ impl BackupWriter {
     }
 
     /// Stores a file, and the checksum of an encrypted base.
-    pub(crate) fn add(&mut self, cut: &CutFile) -> Result<StoredFile, BackupFileError> {
+    pub fn add(&mut self, cut: &CutFile) -> Result<StoredFile, BackupFileError> {
         let (file, sum) = match self.unfinished.take().filter(|(file, _)| file.end == cut.end) {
             Some(unfinished) => unfinished,
             None => self.create(cut).map_err(|fault| fault.at(&self.directory.store.path))?,

@@ -2,14 +2,14 @@
 
 use std::path::Path;
 
+use holdfast_ledger::{ShardId, Turn};
 use serde::Serialize;
 
 use super::InspectOptions;
-use crate::server::ledger::{ShardId, Turn};
-use crate::server::offline::pages::load_ledger;
-use crate::server::raft::StoredMembers;
-use crate::server::storage::pages::{AtRest, PageError, PageStore, SledPages};
-use crate::server::storage::{CheckpointHeader, Disk, Identity, ReadOnlyDisk};
+use crate::offline::pages::load_ledger;
+use crate::raft::StoredMembers;
+use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};
+use crate::storage::{CheckpointHeader, Disk, Identity, ReadOnlyDisk};
 
 /// Free bytes needed in addition to a copy, because sled opens the copy for writing.
 const COPY_SLACK_BYTES: u64 = 32 << 20;

@@ -1,13 +1,13 @@
 //! Turns a directory scan into findings, each with its consequence and its remedy.
 
+use holdfast_ledger::{NodeId, SchemaRange, SchemaVersion};
 use serde::Serialize;
 
 use super::{DatabaseState, DirectoryKind, DirectoryScan, LogVerdict, ShardFacts};
-use crate::server::backup::MissingVolumes;
-use crate::server::ledger::{NodeId, SchemaRange, SchemaVersion};
-use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::storage::IdentityError;
-use crate::server::storage::identity::UNFINISHED_FILE;
+use crate::backup::MissingVolumes;
+use crate::routing::{MemberSpec, uuid_hex};
+use crate::storage::IdentityError;
+use crate::storage::identity::UNFINISHED_FILE;
 
 /// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -39,7 +39,7 @@ pub struct Finding {
 /// Free space that a node needs in addition to the ballast, in segments.
 const SEGMENTS_FREE_MIN: u64 = 2;
 /// The default ballast size, in bytes.
-const BALLAST_DEFAULT: u64 = crate::server::storage::data_dir::BALLAST_BYTES_DEFAULT;
+const BALLAST_DEFAULT: u64 = crate::storage::data_dir::BALLAST_BYTES_DEFAULT;
 /// The remedy for a file that cannot be read.
 const REPAIR: &str = "repair the disk or the file permissions, and run doctor again";
 

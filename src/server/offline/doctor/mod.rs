@@ -10,17 +10,17 @@ mod findings;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use holdfast_ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
 use serde::Serialize;
 
-use crate::server::ledger::{LeaderId, NodeId, SchemaVersion, ShardId};
-use crate::server::node::files;
-use crate::server::offline::history_repair::HistoryRepair;
-use crate::server::offline::volumes::{ShardVolume, VolumeProgress};
-use crate::server::raft::StoredVote;
-use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::storage::history::HISTORY_DIR;
-use crate::server::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
-use crate::server::storage::{
+use crate::node::files;
+use crate::offline::history_repair::HistoryRepair;
+use crate::offline::volumes::{ShardVolume, VolumeProgress};
+use crate::raft::StoredVote;
+use crate::routing::{MemberSpec, uuid_hex};
+use crate::storage::history::HISTORY_DIR;
+use crate::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
+use crate::storage::{
     DataDirError, Disk, Identity, IdentityError, LogError, ReadOnlyDir, ReadOnlyLog, ShardLogState,
 };
 pub use databases::{DatabaseFacts, DatabaseState};
@@ -200,16 +200,16 @@ pub struct DiskFacts {
 
 /// The files that a node creates in its directory.
 const KNOWN_FILES: [&str; 19] = [
-    crate::server::backup::DUE_FILE,
-    crate::server::backup::STORED_FILE,
-    crate::server::storage::events::EVENTS_DIR,
+    crate::backup::DUE_FILE,
+    crate::backup::STORED_FILE,
+    crate::storage::events::EVENTS_DIR,
     "schema",
     "schema.tmp",
     "joining",
     "joining.tmp",
     "removed",
     "removed.tmp",
-    crate::server::storage::read_only::RETIRED_FILE,
+    crate::storage::read_only::RETIRED_FILE,
     IDENTITY_FILE,
     "identity.tmp",
     "members",
@@ -231,7 +231,7 @@ pub fn inspect(dir: &Path, options: &InspectOptions) -> Result<Inspection, DataD
 }
 
 /// As [`inspect`], with a display of its progress.
-pub(crate) fn inspect_with(
+pub fn inspect_with(
     dir: &Path,
     options: &InspectOptions,
     progress: &VolumeProgress,
@@ -253,9 +253,7 @@ pub(crate) fn inspect_with(
             .read(disk.as_ref(), dir)
             .unwrap_or_else(|error| Some(format!("the recorded reason cannot be read: {error}"))),
         schema: files::read_schema(disk.as_ref(), dir),
-        is_retired: names
-            .iter()
-            .any(|name| name == crate::server::storage::read_only::RETIRED_FILE),
+        is_retired: names.iter().any(|name| name == crate::storage::read_only::RETIRED_FILE),
         identity: None,
         members: Ok(None),
         uuid_found: None,
@@ -388,7 +386,7 @@ fn shard_facts(shard: ShardId, log: ShardLogState, databases: Vec<DatabaseFacts>
 }
 
 fn log_facts(read: Result<&ReadOnlyLog, &LogError>, dir: &Path) -> LogFacts {
-    let bytes = crate::server::storage::read_only::bytes_below(dir).unwrap_or(0);
+    let bytes = crate::storage::read_only::bytes_below(dir).unwrap_or(0);
     match read {
         Ok(log) => LogFacts {
             verdict: if log.torn_bytes() > 0 { LogVerdict::Torn } else { LogVerdict::Whole },

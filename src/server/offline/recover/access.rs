@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use holdfast_ledger::access::{AccessMark, TokenState};
+use holdfast_ledger::{AccessReply, Answer, Command, Ledger, ROSTER_SHARD, SetAccess};
+
 use super::pause::apply_command;
-use crate::server::ledger::access::{AccessMark, TokenState};
-use crate::server::ledger::{AccessReply, Answer, Command, Ledger, ROSTER_SHARD, SetAccess};
-use crate::server::node::files;
-use crate::server::storage::RealDisk;
+use crate::node::files;
+use crate::storage::RealDisk;
 
 /// Returns the newest mark in the directories. A damaged one counts as requiring tokens.
 pub(super) fn newest_mark<'a>(dirs: impl Iterator<Item = &'a Path>) -> AccessMark {

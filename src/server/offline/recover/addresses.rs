@@ -4,33 +4,34 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::RosterRole;
+use holdfast_ledger::codec;
+
 use super::ClusterRecovery;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::RosterRole;
-use crate::server::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
-use crate::server::node::files;
-use crate::server::node::process::threads;
-use crate::server::peer::{
-    Address, Lane, LocalIdentity, MEMBER_NEEDS_TLS, PeerError, PeerId, PeerLimits,
-};
-use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
-use crate::server::storage::ReadOnlyDisk;
-use crate::server::{codec, runtime};
+use crate::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};
+use crate::node::files;
+use crate::node::process::threads;
+use crate::peer::{Address, Lane, LocalIdentity, MEMBER_NEEDS_TLS, PeerError, PeerId, PeerLimits};
+use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
+use crate::runtime;
+use crate::storage::ReadOnlyDisk;
 
 /// Reads the members that a data directory lists. Its node may be running.
 ///
 /// # Errors
 ///
 /// When the list is missing or damaged.
-pub(crate) fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
+pub fn members_in(dir: &Path) -> std::io::Result<Vec<MemberSpec>> {
     let missing =
         || std::io::Error::other("no file `members`: this is not a member's data directory");
     files::MEMBERS.read(&ReadOnlyDisk, dir)?.ok_or_else(missing)
 }
 
+#[doc(hidden)]
 impl ClusterRecovery {
     /// Returns every member on record. A node that has moved may appear with each of its addresses.
-    pub(crate) fn members(&self) -> BTreeSet<MemberSpec> {
+    pub fn members(&self) -> BTreeSet<MemberSpec> {
         let listed = self.old.members.iter().cloned();
         let seats = self.ledgers.first().into_iter().flat_map(|ledger| &ledger.roster().nodes);
         let seats = seats
@@ -39,13 +40,13 @@ impl ClusterRecovery {
     }
 
     /// Returns the `lineage` that the old cluster and all its relatives report.
-    pub(crate) fn lineage(&self) -> String {
+    pub fn lineage(&self) -> String {
         uuid_hex(&self.old.identity.lineage())
     }
 
     /// Returns whether a member answers on its peer port. The request changes nothing, and is
     /// answered even if the first directory's node was removed from the cluster.
-    pub(crate) async fn peer_answers(&self, member: &MemberSpec, within: Duration) -> bool {
+    pub async fn peer_answers(&self, member: &MemberSpec, within: Duration) -> bool {
         let (Some(log_uuid), Ok(request)) =
             (uuid_bytes(&member.log_uuid), codec::encode(&MemberRequest::Status))
         else {

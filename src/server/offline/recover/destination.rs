@@ -15,29 +15,30 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use holdfast_ledger::Ledger;
+
 use super::ownership::Ownership;
 use super::{RecoverError, refusal, unwritten};
-use crate::server::ledger::Ledger;
-use crate::server::storage::data_dir::{LOCK_FILE, create_private_dir};
-use crate::server::storage::history::HISTORY_DIR;
-use crate::server::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
-use crate::server::storage::{DataDir, Disk, Identity, RealDisk, create_dir_durably};
+use crate::storage::data_dir::{LOCK_FILE, create_private_dir};
+use crate::storage::history::HISTORY_DIR;
+use crate::storage::identity::{IDENTITY_FILE, UNFINISHED_FILE};
+use crate::storage::{DataDir, Disk, Identity, RealDisk, create_dir_durably};
 
 /// The name of the resume file within the directory, and its suffix beside it.
-pub(crate) const RESUME_FILE: &str = "resume.csv";
+pub const RESUME_FILE: &str = "resume.csv";
 /// The same for the opening balance.
-pub(crate) const BOOKS_FILE: &str = "books.csv";
+pub const BOOKS_FILE: &str = "books.csv";
 /// The entries of a fresh file system, and of a node that has never had a cluster. They stay.
 const HARMLESS: [&str; 5] = ["lost+found", LOCK_FILE, "ballast", "ballast.tmp", "operator-token"];
 
 type ContentWriter<'a> = dyn Fn(&[Ledger], &mut dyn Write) -> io::Result<()> + Sync + 'a;
 
 /// A file for the operator, which is whole whenever the directory is.
-pub(crate) struct OperatorFile<'a> {
+pub struct OperatorFile<'a> {
     /// [`RESUME_FILE`] or [`BOOKS_FILE`].
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// Writes the content, given the new cluster's ledgers.
-    pub(crate) write: &'a ContentWriter<'a>,
+    pub write: &'a ContentWriter<'a>,
 }
 
 /// A locked directory in which no node can start before [`NewDirectory::commit`].
@@ -54,7 +55,7 @@ pub(super) struct NewDirectory {
 }
 
 /// Refuses a path that cannot become the new data directory.
-pub(crate) fn require_empty(to: &Path) -> Result<(), RecoverError> {
+pub fn require_empty(to: &Path) -> Result<(), RecoverError> {
     let names = match names_in(to) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         names => names.map_err(|error| refusal(format!("{}: {error}", to.display())))?,

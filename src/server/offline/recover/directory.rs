@@ -4,17 +4,16 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::server::config::NodeConfig;
-use crate::server::ledger::{LeaderId, Ledger, LogIndex, ShardId};
-use crate::server::node::running::member_of;
-use crate::server::node::{files, limits};
-use crate::server::raft::bootstrap_recovered;
-use crate::server::routing::MemberSpec;
-use crate::server::storage::data_dir::create_private_dir;
-use crate::server::storage::pages::SledPages;
-use crate::server::storage::{
-    Checkpoints, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk,
-};
+use holdfast_ledger::{LeaderId, Ledger, LogIndex, ShardId};
+
+use crate::config::NodeConfig;
+use crate::node::running::member_of;
+use crate::node::{files, limits};
+use crate::raft::bootstrap_recovered;
+use crate::routing::MemberSpec;
+use crate::storage::data_dir::create_private_dir;
+use crate::storage::pages::SledPages;
+use crate::storage::{Checkpoints, Disk, Identity, LogPosition, NodeLog, PageWorker, RealDisk};
 
 /// Writes everything but the identity for a node that alone has these ledgers.
 pub(super) async fn write_new(

@@ -1,7 +1,8 @@
 //! The linked items of a recovery. Each may have forgotten units that it sent to another cluster.
 
+use holdfast_ledger::Ledger;
+
 use super::ItemWarning;
-use crate::server::ledger::Ledger;
 
 pub(super) fn warnings(ledgers: &[Ledger]) -> Vec<ItemWarning> {
     let why = "it is linked to other clusters, and may have sent them units that it counts as its \

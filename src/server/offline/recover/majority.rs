@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{NodeId, Roster, RosterRole};
 use serde::Serialize;
 
 use super::SourceDirectory;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{NodeId, Roster, RosterRole};
 
 /// The cluster's voters, and those that can be restarted as they are.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

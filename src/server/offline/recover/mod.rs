@@ -38,9 +38,16 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf, absolute};
 
-pub(crate) use self::addresses::members_in;
+use futures_util::future::BoxFuture;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::cart::BrokenCart;
+use holdfast_ledger::{ItemName, Ledger, NodeId, ShardId, UnixMs};
+
+pub use self::addresses::members_in;
+pub use self::destination::BOOKS_FILE;
 use self::destination::NewDirectory;
-pub(crate) use self::destination::{BOOKS_FILE, OperatorFile, RESUME_FILE, require_empty};
+pub use self::destination::{OperatorFile, RESUME_FILE, require_empty};
 use self::directory::write_new;
 pub use self::majority::Voters;
 pub(super) use self::ownership::Ownership;
@@ -49,26 +56,21 @@ pub use self::plan::{
 };
 pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
-pub(crate) use self::regroup::{ClusterRegroup, RegroupPlan};
-pub use self::retirement::RetiredDirectory;
-pub(crate) use self::retirement::refuse_second_recovery;
+pub use self::regroup::{ClusterRegroup, RegroupPlan};
+pub use self::retirement::{RetiredDirectory, refuse_second_recovery};
 pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
 pub(super) use self::source::last_volumes;
 use self::source::{SourceDirectory, recover_shard};
-pub(crate) use self::window::SalesWindow;
-use crate::server::backup::MissingVolumes;
-use crate::server::clock::WallClock;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::cart::BrokenCart;
-use crate::server::ledger::{ItemName, Ledger, NodeId, ShardId, UnixMs};
-use crate::server::node::files;
-use crate::server::offline::backup::BackupState;
-use crate::server::offline::volumes::OfflineVolumes;
-pub use crate::server::offline::volumes::VolumeProgress;
-use crate::server::raft::StoredVote;
-use crate::server::routing::{MemberSpec, uuid_bytes, uuid_hex};
-use crate::server::storage::{DataDirError, Identity, RealDisk};
+pub use self::window::SalesWindow;
+use crate::backup::MissingVolumes;
+use crate::clock::WallClock;
+use crate::node::files;
+use crate::offline::backup::BackupState;
+use crate::offline::volumes::OfflineVolumes;
+pub use crate::offline::volumes::VolumeProgress;
+use crate::raft::StoredVote;
+use crate::routing::{MemberSpec, uuid_bytes, uuid_hex};
+use crate::storage::{DataDirError, Identity, RealDisk};
 
 /// The reason a recovery failed.
 #[derive(Debug, thiserror::Error)]
@@ -188,7 +190,8 @@ impl ClusterRecovery {
     }
 
     /// As [`ClusterRecovery::read`], with options.
-    pub(crate) fn read_with(
+    #[doc(hidden)]
+    pub fn read_with(
         dirs: &[PathBuf],
         scratch: &Path,
         damaged_logs: bool,
@@ -272,7 +275,8 @@ impl ClusterRecovery {
     }
 
     /// Returns the carts that are sold only in part. [`RecoveryPlan::doubts`] describes them.
-    pub(crate) fn broken_carts(&self) -> &[BrokenCart] {
+    #[doc(hidden)]
+    pub fn broken_carts(&self) -> &[BrokenCart] {
         &self.found.broken_carts
     }
 
@@ -292,17 +296,20 @@ impl ClusterRecovery {
     }
 
     /// Returns the payments whose verdicts may be lost.
-    pub(crate) fn sales_window(&self) -> SalesWindow {
+    #[doc(hidden)]
+    pub fn sales_window(&self) -> SalesWindow {
         self.window
     }
 
     /// Returns the number of items that have had a count or an allowance.
-    pub(crate) fn tracked_items(&self) -> usize {
+    #[doc(hidden)]
+    pub fn tracked_items(&self) -> usize {
         self.tracked_items
     }
 
     /// Returns the volumes of history that the new cluster will list and lack.
-    pub(crate) fn missing_volumes(&self) -> &MissingVolumes {
+    #[doc(hidden)]
+    pub fn missing_volumes(&self) -> &MissingVolumes {
         &self.missing
     }
 
@@ -327,11 +334,25 @@ impl ClusterRecovery {
         wall: &WallClock,
         overrides: RecoverOverrides,
     ) -> Result<RecoveredCluster, RecoverError> {
-        Ok(Box::pin(self.write_with(to, wall, overrides, &[], &VolumeProgress::default())).await?.0)
+        Ok(self.write_with(to, wall, overrides, &[], &VolumeProgress::default()).await?.0)
     }
 
     /// As [`ClusterRecovery::write`], with files for the operator. Also returns their paths.
-    pub(crate) async fn write_with(
+    ///
+    /// Boxed for the same reason as [`Node::start_with`](crate::node::Node::start_with).
+    #[doc(hidden)]
+    pub fn write_with<'a>(
+        self,
+        to: &'a Path,
+        wall: &'a WallClock,
+        overrides: RecoverOverrides,
+        files: &'a [OperatorFile<'_>],
+        progress: &'a VolumeProgress,
+    ) -> BoxFuture<'a, Result<(RecoveredCluster, Vec<PathBuf>), RecoverError>> {
+        Box::pin(self.write_cluster(to, wall, overrides, files, progress))
+    }
+
+    async fn write_cluster(
         mut self,
         to: &Path,
         wall: &WallClock,

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
-use crate::server::storage::{Disk, RealDisk};
+use crate::storage::{Disk, RealDisk};
 
 /// The owner and the permissions of the files that are written into a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

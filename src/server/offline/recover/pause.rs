@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::ItemWarning;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Answer, Batch, Command, CopyAnswered, Delete, Duty, Found, Homes, ItemCursor, ItemName,
     ItemRef, ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal, SetMode,
     SetOrderBook, ShardId,
 };
+
+use super::ItemWarning;
 
 /// The most duties fetched by one query.
 const DUTIES_PER_QUERY: u32 = 4_096;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use holdfast_ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, ShardId};
 use serde::Serialize;
 
 use super::{RetiredDirectory, Voters};
-use crate::server::ledger::{ItemName, LeaderId, Ledger, LogIndex, NodeId, ShardId};
-use crate::server::storage::LogPosition;
+use crate::storage::LogPosition;
 
 /// The recovered state of one shard.
 #[derive(Debug, Clone, Serialize)]

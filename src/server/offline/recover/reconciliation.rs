@@ -17,15 +17,14 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::cart::{BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns};
+use holdfast_ledger::{Batch, ItemName, Ledger, LogIndex, UnixMs};
+
 use super::sales::{self, PaidSale, SalesReport};
 use super::{ItemWarning, links, pause, roster, shelves, transfers};
-use crate::server::clock::WallClock;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::{
-    BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns,
-};
-use crate::server::ledger::{Batch, ItemName, Ledger, LogIndex, UnixMs};
-use crate::server::offline::volumes::{OfflineVolumes, VolumeProgress};
+use crate::clock::WallClock;
+use crate::offline::volumes::{OfflineVolumes, VolumeProgress};
 
 /// The most that a recovery adds to a ledger time that is ahead of the wall clock, in ms. Holds
 /// expire that much earlier.

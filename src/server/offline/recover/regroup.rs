@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::events::{EventCursor, EventPosition};
+use holdfast_ledger::{
+    HomeRule, Homes, Ledger, NodeId, SchemaVersion, ShardId, regroup as regroup_ledgers,
+};
 use serde::Serialize;
 
 use super::{
     ClusterRecovery, OldCluster, RecoverError, RecoveredShard, RecoveryOptions, Voters, refusal,
     roster,
-};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::events::{EventCursor, EventPosition};
-use crate::server::ledger::{
-    HomeRule, Homes, Ledger, NodeId, SchemaVersion, ShardId, regroup as regroup_ledgers,
 };
 
 /// The least number of shards that a regroup gives unasked: that of a founding with `--shop`.
@@ -23,30 +23,30 @@ const SHARDS_USUAL: u16 = 4;
 
 /// The changes that a regroup would make.
 #[derive(Debug, Serialize)]
-pub(crate) struct RegroupPlan {
-    pub(crate) shards_before: u16,
-    pub(crate) homes_before: HomeRule,
-    pub(crate) schema_before: SchemaVersion,
-    pub(crate) shards: u16,
-    pub(crate) tenants: BTreeMap<String, TenantMove>,
+pub struct RegroupPlan {
+    pub shards_before: u16,
+    pub homes_before: HomeRule,
+    pub schema_before: SchemaVersion,
+    pub shards: u16,
+    pub tenants: BTreeMap<String, TenantMove>,
     /// The voters whose directories were not given, and are therefore not retired.
-    pub(crate) absent_nodes: Vec<NodeId>,
+    pub absent_nodes: Vec<NodeId>,
     /// The tenant and the name of each webhook that may not have delivered all its events.
-    pub(crate) lagging_webhooks: Vec<(String, String)>,
+    pub lagging_webhooks: Vec<(String, String)>,
 }
 
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct TenantMove {
-    pub(crate) home: ShardId,
-    pub(crate) items: usize,
+pub struct TenantMove {
+    pub home: ShardId,
+    pub items: usize,
     /// The items that have had another home.
-    pub(crate) moved: usize,
+    pub moved: usize,
 }
 
 /// A stopped cluster with every item paused, and the plan for it.
-pub(crate) struct ClusterRegroup {
-    pub(crate) recovery: ClusterRecovery,
-    pub(crate) plan: RegroupPlan,
+pub struct ClusterRegroup {
+    pub recovery: ClusterRecovery,
+    pub plan: RegroupPlan,
 }
 
 impl ClusterRegroup {
@@ -55,7 +55,7 @@ impl ClusterRegroup {
     /// # Errors
     ///
     /// [`RecoverError`] if they might lack an acknowledged change, or `shards` is too small.
-    pub(crate) fn read(
+    pub fn read(
         dirs: &[PathBuf],
         scratch: &Path,
         shards: Option<u16>,
@@ -91,7 +91,7 @@ impl ClusterRegroup {
     /// # Errors
     ///
     /// [`RecoverError`] if an item would change, which is a bug.
-    pub(crate) fn move_items(
+    pub fn move_items(
         self,
         progress: &dyn Fn(usize, usize),
     ) -> Result<ClusterRecovery, RecoverError> {

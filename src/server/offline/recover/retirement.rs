@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf, absolute};
 use serde::Serialize;
 
 use super::{RecoverError, SourceDirectory, refusal};
-use crate::server::storage::identity::IDENTITY_FILE;
-use crate::server::storage::read_only::RETIRED_FILE;
-use crate::server::storage::{RealDisk, write_durably};
+use crate::storage::identity::IDENTITY_FILE;
+use crate::storage::read_only::RETIRED_FILE;
+use crate::storage::{RealDisk, write_durably};
 
 const MARKER_PREFIX: &str = "This directory was given up for the new cluster ";
 const COMPLETE: &str = "That cluster was made, and has the stock that was here.";
@@ -75,7 +75,7 @@ impl RetiredDirectory {
 }
 
 /// Fails if a directory is already retired, unless this run resumes an interrupted recovery.
-pub(crate) fn refuse_second_recovery(
+pub fn refuse_second_recovery(
     given_up: &[RetiredDirectory],
     to: &Path,
 ) -> Result<(), RecoverError> {

@@ -3,13 +3,14 @@
 //! The roster is part of shard 0's ledger. Left unchanged, it would make the new cluster add the
 //! old nodes again.
 
-use super::pause::apply_command;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Answer, Command, Ledger, LogIndex, OperationState, ROSTER_SHARD, RosterNode, RosterRole,
     SchemaVersion, SetRoster, SetSchema,
 };
-use crate::server::raft::EntryBuilder;
-use crate::server::routing::MemberSpec;
+
+use super::pause::apply_command;
+use crate::raft::EntryBuilder;
+use crate::routing::MemberSpec;
 
 /// Repeats an upgrade that shard 0 has lost, if another shard has entries of version 6 or later.
 /// That shard's records need the commands of its version, and no older build reads them. From

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{ItemName, Ledger};
+
 use super::ItemWarning;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{ItemName, Ledger};
 
 /// Returns the units that each item has promised beyond its stock.
 pub(super) fn deficits(ledgers: &[Ledger]) -> BTreeMap<ItemName, u64> {

@@ -3,18 +3,19 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::{Ledger, SchemaRange, SchemaVersion, ShardId};
+
 use super::{RecoverError, RecoveredShard, refusal};
-use crate::server::ledger::history::{Volume, VolumeName};
-use crate::server::ledger::{Ledger, SchemaRange, SchemaVersion, ShardId};
-use crate::server::node::files;
-use crate::server::offline::backup::BackupDirectory;
-use crate::server::offline::pages::{closed_databases, listed_volumes, load_ledger};
-use crate::server::offline::volumes::{OfflineVolumes, ShardVolume, take_unsaved};
-use crate::server::raft::{changes_volumes, replay};
-use crate::server::routing::MemberSpec;
-use crate::server::storage::pages::{PageError, SledPages};
-use crate::server::storage::read_only::RETIRED_FILE;
-use crate::server::storage::{
+use crate::node::files;
+use crate::offline::backup::BackupDirectory;
+use crate::offline::pages::{closed_databases, listed_volumes, load_ledger};
+use crate::offline::volumes::{OfflineVolumes, ShardVolume, take_unsaved};
+use crate::raft::{changes_volumes, replay};
+use crate::routing::MemberSpec;
+use crate::storage::pages::{PageError, SledPages};
+use crate::storage::read_only::RETIRED_FILE;
+use crate::storage::{
     CheckpointHeader, Identity, IdentityError, LogError, LogPosition, ReadOnlyDir, ReadOnlyLog,
 };
 

@@ -8,12 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use super::ItemWarning;
-use super::pause::{apply_command, home_of};
-use crate::server::ledger::{
+use holdfast_ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Found, ItemName, ItemRef, Ledger, Level,
     PairLevel, Query, RegionOrdinal, SendStock, SettleStock, ShardId,
 };
+
+use super::ItemWarning;
+use super::pause::{apply_command, home_of};
 
 /// A bucket and its shard.
 struct LocatedBucket {

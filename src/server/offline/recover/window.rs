@@ -1,15 +1,16 @@
 //! Finds the time from which the file of paid sales must list the shop's payments.
 
+use holdfast_ledger::{Found, Ledger, Query, UnixMs};
+
 use super::RecoveredShard;
-use crate::server::ledger::{Found, Ledger, Query, UnixMs};
 
 /// The payments whose verdicts may be lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SalesWindow {
+pub struct SalesWindow {
     /// The time of the first such payment.
-    pub(crate) since: UnixMs,
+    pub since: UnixMs,
     /// Sales before this time may be forgotten, and look lost. `None` unless it is after `since`.
-    pub(crate) forgotten_before: Option<UnixMs>,
+    pub forgotten_before: Option<UnixMs>,
 }
 
 impl SalesWindow {
@@ -47,10 +48,11 @@ fn longest_lifetime_ms(ledger: &Ledger) -> Option<u64> {
 mod tests {
     use std::path::Path;
 
+    use holdfast_ledger::{Batch, Command, Define, HoldRules, LogIndex, ShardId};
+
     use super::*;
-    use crate::server::ledger::{Batch, Command, Define, HoldRules, LogIndex, ShardId};
-    use crate::server::offline::recover::tests::{item, settings};
-    use crate::server::storage::LogPosition;
+    use crate::offline::recover::tests::{item, settings};
+    use crate::storage::LogPosition;
 
     const DAY_MS: u64 = 86_400_000;
 

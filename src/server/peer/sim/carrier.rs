@@ -5,10 +5,11 @@ use std::io;
 use std::task::Poll;
 use std::time::Duration;
 
+use holdfast_ledger::NodeId;
+
 use super::connection::Side;
 use super::{SimNetwork, SimState};
-use crate::server::ledger::NodeId;
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// The first retransmission delay during a partition. It doubles up to [`RETRANSMIT_MAX`].
 pub(super) const RETRANSMIT_MIN: Duration = Duration::from_millis(50);

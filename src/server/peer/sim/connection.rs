@@ -5,9 +5,9 @@ use std::io;
 use std::task::Waker;
 
 use bytes::Bytes;
+use holdfast_ledger::NodeId;
 
-use crate::server::ledger::NodeId;
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// The most bytes in transit or unread in one direction before the writer blocks.
 const WINDOW_BYTES: usize = 512 << 10;

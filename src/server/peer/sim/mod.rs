@@ -18,12 +18,12 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use holdfast_ledger::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::server::ledger::NodeId;
-use crate::server::runtime;
+use crate::runtime;
 use connection::{Side, SimConnection};
 
 pub(super) use socket::{

@@ -7,13 +7,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use holdfast_ledger::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::carrier::{Carrier, RETRANSMIT_MAX, RETRANSMIT_MIN};
 use super::connection::{Side, SimConnection, wake};
 use super::{SimListener, SimNetwork, SimState};
-use crate::server::ledger::NodeId;
-use crate::server::runtime;
+use crate::runtime;
 
 /// The accept backlog of one address. Further connections are refused.
 const BACKLOG: usize = 128;
@@ -195,7 +195,7 @@ impl Socket {
 impl Drop for Socket {
     fn drop(&mut self) {
         // Virtual time is unavailable while the runtime shuts down.
-        if crate::server::runtime::is_running() {
+        if crate::runtime::is_running() {
             self.end_stream();
         }
         let mut state = self.network.lock();

@@ -6,13 +6,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::NodeId;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
 pub(super) use self::socket::{Socket, attach, detach};
 use super::limits::PeerLimits;
-use crate::server::ledger::NodeId;
-use crate::server::tls::port::{PlainClients, PortTls};
+use crate::tls::port::{PlainClients, PortTls};
 
 /// A connection before any TLS handshake.
 pub(super) type RawSocket = TcpStream;
@@ -55,8 +55,7 @@ pub(super) async fn dial(transport: &PeerTransport, _to: NodeId, addr: &str) -> 
         let stream = transport.configure(TcpStream::connect(addr).await?)?;
         match Socket::dialled(stream, tls).await {
             Err(error)
-                if tls.plain == PlainClients::All
-                    && crate::server::tls::rejection(&error).is_none() => {}
+                if tls.plain == PlainClients::All && crate::tls::rejection(&error).is_none() => {}
             dialled => return dialled,
         }
     }
@@ -87,7 +86,7 @@ impl Acceptor {
             match self.transport.configure(stream) {
                 Ok(socket) => return Ok(socket),
                 // The caller has already disconnected, which is not a listener error.
-                Err(error) => tracing::debug!(%from, %error, "cannot configure an accepted socket"),
+                Err(error) => crate::debug!(%from, %error, "cannot configure an accepted socket"),
             }
         }
     }

@@ -13,11 +13,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-use crate::server::tls::port::{PlainClients, PortTls};
-use crate::server::tls::stream::MaybeTls;
+use crate::tls::port::{PlainClients, PortTls};
+use crate::tls::stream::MaybeTls;
 
 /// A connected socket, registered with one runtime.
-pub(in crate::server::peer) struct Socket {
+pub(in crate::peer) struct Socket {
     pub(super) stream: MaybeTls,
     trust: SocketTrust,
     /// A write error that the next write or flush reports.
@@ -51,13 +51,13 @@ impl Socket {
     }
 
     /// Returns whether the caller has to be refused for connecting without TLS.
-    pub(in crate::server::peer) fn lacks_required_tls(&self) -> bool {
+    pub(in crate::peer) fn lacks_required_tls(&self) -> bool {
         let SocketTrust::Accepted(tls, _) = &self.trust else { return false };
         !self.stream.is_tls() && tls.plain != PlainClients::All
     }
 
     /// Returns whether this node has reloaded its certificate files since it dialled.
-    pub(in crate::server::peer) fn is_outdated(&self) -> bool {
+    pub(in crate::peer) fn is_outdated(&self) -> bool {
         matches!(&self.trust, SocketTrust::Dialled(tls, seen) if tls.generation() != *seen)
     }
 
@@ -77,7 +77,7 @@ impl Socket {
 }
 
 /// A socket on its way to another runtime.
-pub(in crate::server::peer) struct DetachedSocket {
+pub(in crate::peer) struct DetachedSocket {
     tcp: std::net::TcpStream,
     session: Option<Box<TlsStream<TcpStream>>>,
     trust: SocketTrust,
@@ -85,7 +85,7 @@ pub(in crate::server::peer) struct DetachedSocket {
 
 /// Prepares a socket for another runtime. A TLS session cannot be taken apart and rebuilt, so it
 /// travels whole, with a duplicate descriptor that will replace its own.
-pub(in crate::server::peer) fn detach(socket: Socket) -> io::Result<DetachedSocket> {
+pub(in crate::peer) fn detach(socket: Socket) -> io::Result<DetachedSocket> {
     let (tcp, session) = match socket.stream {
         MaybeTls::Plain(tcp) => (tcp.into_std()?, None),
         MaybeTls::Tls(tls) => (tls.get_ref().0.as_fd().try_clone_to_owned()?.into(), Some(tls)),
@@ -94,7 +94,7 @@ pub(in crate::server::peer) fn detach(socket: Socket) -> io::Result<DetachedSock
 }
 
 /// Registers a detached socket with this thread's runtime.
-pub(in crate::server::peer) fn attach(socket: DetachedSocket) -> io::Result<Socket> {
+pub(in crate::peer) fn attach(socket: DetachedSocket) -> io::Result<Socket> {
     let tcp = TcpStream::from_std(socket.tcp)?;
     let stream = match socket.session {
         None => MaybeTls::Plain(tcp),
@@ -165,10 +165,10 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::server::peer::counters::Counters;
-    use crate::server::peer::frame::{Frame, FrameRole};
-    use crate::server::peer::outbox::Outbox;
-    use crate::server::tls::tests::current_port;
+    use crate::peer::counters::Counters;
+    use crate::peer::frame::{Frame, FrameRole};
+    use crate::peer::outbox::Outbox;
+    use crate::tls::tests::current_port;
 
     /// Returns the dialling and the accepting end of a TLS connection.
     async fn pair() -> (Socket, Socket) {

@@ -7,22 +7,18 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_ledger::LogIndex;
+use holdfast_ledger::codec::{self, CodecError};
 use openraft::EntryPayload;
 use openraft::type_config::alias::{EntryOf, StoredMembershipOf};
 
 use super::snapshot::{DATABASE_TIMEOUT, IncomingSnapshot, ReceivedSnapshot, WireEntry, WirePage};
-use crate::server::codec::{self, CodecError};
-use crate::server::ledger::LogIndex;
-use crate::server::peer::{Lane, Link, Network};
-use crate::server::raft::entry::{TypeConfig, from_log, position_of};
-use crate::server::raft::group::start::{
-    LoadedState, StartError, StartOptions, checked_membership,
-};
-use crate::server::raft::network::kind;
-use crate::server::runtime;
-use crate::server::storage::{
-    CheckpointHeader, Checkpoints, LogEntry, LogPosition, PageWorker, is_full,
-};
+use crate::peer::{Lane, Link, Network};
+use crate::raft::entry::{TypeConfig, from_log, position_of};
+use crate::raft::group::start::{LoadedState, StartError, StartOptions, checked_membership};
+use crate::raft::network::kind;
+use crate::runtime;
+use crate::storage::{CheckpointHeader, Checkpoints, LogEntry, LogPosition, PageWorker, is_full};
 
 /// Delay between rounds over all members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -44,12 +40,12 @@ pub(crate) async fn fetch(
             match fetch_up_to(&link, checkpoints, page_worker, options, purged).await {
                 Ok(loaded) => {
                     let at = loaded.position;
-                    tracing::info!(%shard, from = %node, ?at, "a checkpoint was fetched");
+                    crate::info!(%shard, from = %node, ?at, "a checkpoint was fetched");
                     return Ok(loaded);
                 }
                 // Another member's checkpoint would not fit either.
                 Err(error) if is_full(&error) => return Err(StartError::io(shard, error)),
-                Err(error) => tracing::warn!(%shard, from = %node, %error, "fetch failed"),
+                Err(error) => crate::warn!(%shard, from = %node, %error, "fetch failed"),
             }
         }
         if runtime::now() + RETRY_INTERVAL >= until {

@@ -11,6 +11,8 @@ pub(super) mod throttle;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use holdfast_ledger::codec;
+use holdfast_ledger::planted::{Fault, planted};
 use openraft::type_config::alias::SnapshotMetaOf;
 
 use self::snapshot::{
@@ -21,11 +23,9 @@ use self::throttle::Throttle;
 use super::entry::{TypeConfig, position_of};
 use super::group::Group;
 use super::replica::Replica;
-use crate::server::codec;
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime;
-use crate::server::storage::pages::STEP_PAGES_MAX;
-use crate::server::storage::{
+use crate::runtime;
+use crate::storage::pages::STEP_PAGES_MAX;
+use crate::storage::{
     CheckpointError, CheckpointWriter, Checkpoints, LogPosition, PinnedCheckpoint,
 };
 
@@ -238,7 +238,7 @@ pub(super) async fn install(
     let membership = membership_of(header)?;
     checkpoint.make_current();
     replica.swap(ledger, position, membership);
-    tracing::info!(shard = %replica.shard(), ?position, "a checkpoint of a peer was installed");
+    crate::info!(shard = %replica.shard(), ?position, "a checkpoint of a peer was installed");
     Ok(())
 }
 
@@ -246,9 +246,10 @@ pub(super) async fn install(
 mod tests {
     use std::collections::BTreeSet;
 
-    use crate::server::ledger::Turn;
-    use crate::server::raft::fixtures::{Alone, define, item, run};
-    use crate::server::storage::checkpoint::DatabaseState;
+    use holdfast_ledger::Turn;
+
+    use crate::raft::fixtures::{Alone, define, item, run};
+    use crate::storage::checkpoint::DatabaseState;
 
     #[test]
     fn a_checkpoint_that_is_waited_for_comes_after_the_one_that_is_being_made() {

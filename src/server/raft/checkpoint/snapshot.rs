@@ -4,14 +4,14 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_ledger::codec;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{Ledger, PageKey, Settings, ShardId};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 
-use crate::server::codec;
-use crate::server::ledger::{Ledger, PageKey, Settings, ShardId};
-use crate::server::peer::PeerLimits;
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::entry::{TypeConfig, log_id_of};
-use crate::server::storage::{
+use crate::peer::PeerLimits;
+use crate::raft::entry::{TypeConfig, log_id_of};
+use crate::storage::{
     CheckpointHeader, CheckpointReceiver, Checkpoints, LogPosition, PinnedCheckpoint,
     ReceivedCheckpoint,
 };
@@ -136,11 +136,12 @@ pub(crate) type Snapshot = SnapshotOf<TypeConfig, SnapshotHandle>;
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::NodeId;
+
     use super::*;
-    use crate::server::ledger::NodeId;
-    use crate::server::raft::fixtures::{SHARD, Site, apply, checkpoint, entry, run, settings};
-    use crate::server::storage::SimDisk;
-    use crate::server::storage::pages::SimPages;
+    use crate::raft::fixtures::{SHARD, Site, apply, checkpoint, entry, run, settings};
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
 
     /// No other test fails if the digest check is removed.
     #[test]

@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::LogIndex;
 use parking_lot::Mutex;
 
-use crate::server::ledger::LogIndex;
-use crate::server::raft::group::Group;
-use crate::server::raft::replica::Replica;
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::ShardLog;
+use crate::raft::group::Group;
+use crate::raft::replica::Replica;
+use crate::runtime::{self, Instant};
+use crate::storage::ShardLog;
 
 /// The length of a pause, as a multiple of the preceding step. A checkpoint must finish before the
 /// next is due even under batch load, where its steps take a sixth of their processor. A slower
@@ -166,11 +166,12 @@ impl CatchUpProgress {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{NodeId, ShardId};
+
     use super::*;
-    use crate::server::ledger::{NodeId, ShardId};
-    use crate::server::raft::fixtures::{Alone, Site, define, entry, item, run, until};
-    use crate::server::storage::SimDisk;
-    use crate::server::storage::pages::SimPages;
+    use crate::raft::fixtures::{Alone, Site, define, entry, item, run, until};
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)

@@ -12,18 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::{LeaderId, LogIndex, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{ChangeMembers, raft::Precondition};
 
 use super::Group;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{LeaderId, LogIndex, NodeId};
-use crate::server::raft::entry::{
-    Member, TypeConfig, index_of, log_id_of, position_of, raft_leader,
-};
-use crate::server::runtime;
-use crate::server::storage::LogPosition;
+use crate::raft::entry::{Member, TypeConfig, index_of, log_id_of, position_of, raft_leader};
+use crate::runtime;
+use crate::storage::LogPosition;
 
 /// A group's latest membership entry, committed or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -171,7 +169,7 @@ impl Group {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::{Alone, member, position, run};
+    use crate::raft::fixtures::{Alone, member, position, run};
 
     #[test]
     fn membership_change_waits_for_an_applied_entry_of_its_leadership() {

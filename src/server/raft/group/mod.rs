@@ -13,6 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{LeaderId, LogIndex, NodeId, ShardId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, InitializeError, RaftError};
 use openraft::impls::ProgressResponder;
@@ -23,18 +26,16 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use self::start::StartOptions;
+use super::Payload;
 use super::checkpoint::throttle::Throttle;
 use super::checkpoint::{CheckpointPace, make_checkpoint};
-use super::entry::{Applied, Member, Payload, TypeConfig, index_of, leader_of, raft_leader};
+use super::entry::{Applied, Member, TypeConfig, index_of, leader_of, raft_leader};
 use super::network::pacing::Pacing;
 use super::replica::Replica;
 use super::replica::state_machine::StateMachine;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{LeaderId, LogIndex, NodeId, ShardId};
-use crate::server::peer::{Link, Network};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::{Checkpoints, LogPosition, PageWorker, ShardLog};
+use crate::peer::{Link, Network};
+use crate::runtime::{self, Instant};
+use crate::storage::{Checkpoints, LogPosition, PageWorker, ShardLog};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
@@ -396,7 +397,7 @@ impl Group {
     /// Stops the group.
     pub async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(shard = %self.shard(), %error, "the Raft core did not stop cleanly");
+            crate::warn!(shard = %self.shard(), %error, "the Raft core did not stop cleanly");
         }
     }
 

@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
+use holdfast_ledger::NodeId;
+
 use super::Group;
 use super::start::StartOptions;
-use crate::server::ledger::NodeId;
-use crate::server::peer::PeerError;
-use crate::server::raft::network::probe;
-use crate::server::runtime::{self, IDLE_TICK};
+use crate::peer::PeerError;
+use crate::raft::network::probe;
+use crate::runtime::{self, IDLE_TICK};
 
 /// The turns of each follower. In the first, another voter's lease may not have ended yet.
 const TURNS: usize = 2;
@@ -77,7 +78,7 @@ impl Group {
 #[cfg(not(feature = "sim"))]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::{Three, Timers, run, until};
+    use crate::raft::fixtures::{Three, Timers, run, until};
 
     /// Returns a group in which openraft itself starts no election, and the place of its leader.
     async fn without_timeouts() -> (Three, usize) {

@@ -2,12 +2,12 @@
 //!
 //! The tests pin the rules of leases that `shard/fence.rs` needs from openraft.
 
+use holdfast_ledger::NodeId;
 use openraft::raft::VoteRequest;
 use openraft::type_config::alias::VoteOf;
 
 use super::Group;
-use crate::server::ledger::NodeId;
-use crate::server::raft::entry::TypeConfig;
+use crate::raft::entry::TypeConfig;
 
 impl Group {
     /// Ends this node's leadership of `term` by voting for `to` in the next term. Any node,
@@ -37,16 +37,16 @@ impl Group {
 mod tests {
     use std::time::Duration;
 
+    use holdfast_ledger::{LeaderId, LogIndex};
     use openraft::raft::AppendEntriesRequest;
 
     use super::*;
-    use crate::server::ledger::{LeaderId, LogIndex};
-    use crate::server::raft::entry::log_id_of;
-    use crate::server::raft::fixtures::{Alone, Site, entry, network, options, run, until};
-    use crate::server::raft::network::wire::WireVoteRequest;
-    use crate::server::raft::{PeerDirectory, StartOptions, start_group};
-    use crate::server::storage::pages::SimPages;
-    use crate::server::storage::{LogPosition, NodeLog, SimDisk};
+    use crate::raft::entry::log_id_of;
+    use crate::raft::fixtures::{Alone, Site, entry, network, options, run, until};
+    use crate::raft::network::wire::WireVoteRequest;
+    use crate::raft::{PeerDirectory, StartOptions, start_group};
+    use crate::storage::pages::SimPages;
+    use crate::storage::{LogPosition, NodeLog, SimDisk};
 
     const NODE: NodeId = NodeId(3);
 

@@ -5,18 +5,18 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use holdfast_ledger::codec;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{LogIndex, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 
 use super::end::LogEnd;
-use crate::server::codec;
-use crate::server::ledger::{LogIndex, NodeId};
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::entry::{TypeConfig, from_log, log_id_of, position_of, to_log};
-use crate::server::raft::replica::leader_contact::LeaderContact;
-use crate::server::runtime;
-use crate::server::storage::{LogEntry, LogPosition, ShardLog};
+use crate::raft::entry::{TypeConfig, from_log, log_id_of, position_of, to_log};
+use crate::raft::replica::leader_contact::LeaderContact;
+use crate::runtime;
+use crate::storage::{LogEntry, LogPosition, ShardLog};
 
 /// One shard's log as openraft sees it. Clones share it.
 #[derive(Clone, Debug)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use holdfast_ledger::NodeId;
 use parking_lot::RwLock;
 
-use crate::server::ledger::NodeId;
-use crate::server::peer::{Address, PeerId};
-use crate::server::raft::entry::Member;
+use crate::peer::{Address, PeerId};
+use crate::raft::entry::Member;
 
 /// The members' addresses, and the (node id, log uuid) pairs whose votes and appends are accepted.
 #[derive(Debug, Clone, Default)]

@@ -8,9 +8,11 @@ pub(super) mod wire;
 
 use std::time::Duration;
 
-use crate::server::ledger::LogIndex;
-use crate::server::peer::{Link, PeerError};
-use crate::server::{codec, runtime};
+use holdfast_ledger::LogIndex;
+use holdfast_ledger::codec;
+
+use crate::peer::{Link, PeerError};
+use crate::runtime;
 
 /// Checks that a peer answers within `limit`. Asks for a digest, which every release serves.
 pub(super) async fn probe(link: &Link, limit: Duration) -> Result<(), PeerError> {

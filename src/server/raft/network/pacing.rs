@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use holdfast_ledger::codec;
 use parking_lot::Mutex;
 
 use super::kind;
-use crate::server::codec;
-use crate::server::raft::group::Group;
-use crate::server::raft::replica::Replica;
-use crate::server::runtime::{self, Instant};
+use crate::raft::group::Group;
+use crate::raft::replica::Replica;
+use crate::runtime::{self, Instant};
 
 /// The longest time that an append is held back after the previous one.
 const HOLD_MAX: Duration = Duration::from_millis(20);
@@ -178,7 +178,7 @@ pub(super) mod tests {
     use std::task::{Poll, Wake};
 
     use super::*;
-    use crate::server::raft::fixtures::run;
+    use crate::raft::fixtures::run;
 
     /// Returns the streams of a busy shard of five, whose followers acknowledged in this order.
     fn followers() -> (Pacing, Vec<StreamPacer>) {
@@ -236,7 +236,7 @@ pub(super) mod tests {
 
     impl Woken {
         /// Returns whether a stream holds its append back, given a timer that never ends.
-        pub(in crate::server::raft::network) fn is_held(
+        pub(in crate::raft::network) fn is_held(
             self: &Arc<Self>,
             stream: &mut StreamPacer,
             has_entries: bool,

@@ -4,13 +4,13 @@
 //! unreadable to each other. These types fix the bytes; an upgrade of openraft changes only the
 //! conversions. The tests also pin the messages that still travel in openraft's own types.
 
+use holdfast_ledger::LeaderId;
 use openraft::raft::{AppendError, AppendResult, VoteRequest, VoteResponse};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::LeaderId;
-use crate::server::raft::entry::{TypeConfig, leader_of, log_id_of, position_of, raft_leader};
-use crate::server::storage::LogPosition;
+use crate::raft::entry::{TypeConfig, leader_of, log_id_of, position_of, raft_leader};
+use crate::storage::LogPosition;
 
 /// A vote for a leader.
 #[derive(Debug, Serialize, Deserialize)]
@@ -125,6 +125,7 @@ impl WireAppendResult {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::codec;
     use openraft::EntryPayload;
     use openraft::raft::{
         AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
@@ -133,9 +134,8 @@ mod tests {
     use serde::de::DeserializeOwned;
 
     use super::*;
-    use crate::server::codec;
-    use crate::server::raft::Payload;
-    use crate::server::raft::fixtures::position;
+    use crate::raft::Payload;
+    use crate::raft::fixtures::position;
 
     const VOTE: &str = "0700000000000000 0200000000000000 01";
     const LOG_ID: &str = "0600000000000000 0100000000000000 0900000000000000";

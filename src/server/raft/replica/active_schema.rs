@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::server::ledger::{Ledger, SchemaVersion};
+use holdfast_ledger::{Ledger, SchemaVersion};
 
 /// The cluster's schema version as one replica knows it.
 #[derive(Debug, Default)]

@@ -7,12 +7,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_ledger::LogIndex;
 use tokio::sync::{Notify, watch};
 
 use super::{AppliedState, Replica};
-use crate::server::ledger::LogIndex;
-use crate::server::runtime;
-use crate::server::storage::LogPosition;
+use crate::runtime;
+use crate::storage::LogPosition;
 
 /// A view of a replica's applied index. It does not keep the replica alive.
 pub(crate) struct AppliedIndex {

@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::codec;
+use holdfast_ledger::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::DigestMismatch;
-use crate::server::codec;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{LogIndex, NodeId};
-use crate::server::peer::{Address, Lane, Link};
-use crate::server::raft::group::Group;
-use crate::server::raft::network::kind;
-use crate::server::runtime::{self, Instant};
+use crate::peer::{Address, Lane, Link};
+use crate::raft::group::Group;
+use crate::raft::network::kind;
+use crate::runtime::{self, Instant};
 
 /// Delay before a lagging replica is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);

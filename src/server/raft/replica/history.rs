@@ -3,10 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
+use holdfast_ledger::Ledger;
+use holdfast_ledger::history::{HistoryUse, Sought, VolumeName};
+
 use super::Replica;
-use crate::server::ledger::Ledger;
-use crate::server::ledger::history::{HistoryUse, Sought, VolumeName};
-use crate::server::storage::history::ShardHistory;
+use crate::storage::history::ShardHistory;
 
 impl Replica {
     /// Returns `None` for a group that a program has started by itself.
@@ -32,7 +33,7 @@ impl Replica {
     }
 
     /// Makes every volume durable that the ledger of this generation has made so far.
-    pub(in crate::server::raft) async fn save_volumes(&self, generation: u64) -> io::Result<()> {
+    pub(in crate::raft) async fn save_volumes(&self, generation: u64) -> io::Result<()> {
         let unsaved = Some(self.read())
             .filter(|state| state.generation == generation)
             .map(|state| Vec::from_iter(state.ledger.history().unsaved().cloned()));
@@ -51,9 +52,9 @@ impl Replica {
 
 #[cfg(test)]
 mod tests {
-    use crate::server::raft::fixtures::{Alone, SHARD, define, item, run};
-    use crate::server::storage::history::VolumeFiles;
-    use crate::server::storage::{DiskFault, SimDisk};
+    use crate::raft::fixtures::{Alone, SHARD, define, item, run};
+    use crate::storage::history::VolumeFiles;
+    use crate::storage::{DiskFault, SimDisk};
 
     #[test]
     fn checkpoint_becomes_current_only_after_its_volumes_are_durable() {

@@ -11,10 +11,10 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use holdfast_ledger::LogIndex;
 use parking_lot::Mutex;
 
-use crate::server::ledger::LogIndex;
-use crate::server::runtime::{Instant, suspend};
+use crate::runtime::{Instant, suspend};
 
 /// A longer silence counts as a disconnection.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
@@ -117,7 +117,7 @@ impl LeaderContact {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::runtime;
+    use crate::runtime;
 
     #[test]
     fn suspension_breaks_the_contact_with_the_leader() {

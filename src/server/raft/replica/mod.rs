@@ -20,6 +20,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{
+    Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,
+    Turn, UnixMs,
+};
 use openraft::type_config::alias::StoredMembershipOf;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::{Deserialize, Serialize};
@@ -31,16 +36,11 @@ pub use self::state::AppliedState;
 use self::state::DigestMarks;
 use super::checkpoint::CheckpointLock;
 use super::entry::{Applied, TypeConfig};
-use crate::server::ledger::{
-    Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,
-    Turn, UnixMs,
-};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::events::{EntrySpan, ShardEvents};
-use crate::server::storage::history::ShardHistory;
-use crate::server::storage::pages::PageChange;
-use crate::server::storage::{CheckpointState, LogPosition};
+use crate::runtime::{self, Instant};
+use crate::storage::events::{EntrySpan, ShardEvents};
+use crate::storage::history::ShardHistory;
+use crate::storage::pages::PageChange;
+use crate::storage::{CheckpointState, LogPosition};
 
 /// The oldest ledger time that answers the repeat of an undecided order, in ms. Only entries
 /// advance that time, so on an idle shard no payment's deadline would ever pass.

@@ -5,11 +5,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use crate::server::ledger::{Ledger, ShardId};
-use crate::server::storage::LogPosition;
+use holdfast_ledger::{Ledger, ShardId};
+
+use crate::storage::LogPosition;
 
 /// A callback that receives a shard's position and ledger after each entry, on every replica.
-/// [`Life::present`](crate::server::runtime::life::Life::present) identifies the node.
+/// [`Life::present`](crate::runtime::life::Life::present) identifies the node.
 // Released: its public shape is fixed.
 pub type ApplyObserver = Rc<dyn Fn(ShardId, LogPosition, &Ledger)>;
 

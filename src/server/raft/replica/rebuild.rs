@@ -10,17 +10,17 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
+use holdfast_ledger::{Ledger, LogIndex, NodeId, Turn};
 use openraft::EntryPayload;
 
 use super::DigestMarks;
-use crate::server::ledger::{Ledger, LogIndex, NodeId, Turn};
-use crate::server::peer::Lane;
-use crate::server::raft::checkpoint::fetch::fetch_from;
-use crate::server::raft::entry::from_log;
-use crate::server::raft::group::Group;
-use crate::server::runtime;
-use crate::server::storage::checkpoint::DatabaseState;
-use crate::server::storage::{CheckpointError, LogPosition};
+use crate::peer::Lane;
+use crate::raft::checkpoint::fetch::fetch_from;
+use crate::raft::entry::from_log;
+use crate::raft::group::Group;
+use crate::runtime;
+use crate::storage::checkpoint::DatabaseState;
+use crate::storage::{CheckpointError, LogPosition};
 
 /// The most log bytes read at once.
 const READ_BYTES: usize = 1 << 20;
@@ -155,7 +155,7 @@ fn index(position: Option<LogPosition>) -> LogIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::{Alone, SHARD, define, item, run, settings};
+    use crate::raft::fixtures::{Alone, SHARD, define, item, run, settings};
 
     /// Skipping entries purged during the rebuild would silently lose their effects.
     #[test]

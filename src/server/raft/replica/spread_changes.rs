@@ -1,7 +1,8 @@
 //! Passes the ledger's lists of changed spread items to the shard's background tasks.
 
+use holdfast_ledger::{BucketRef, ItemRef, SpreadChanges};
+
 use super::Replica;
-use crate::server::ledger::{BucketRef, ItemRef, SpreadChanges};
 
 impl Replica {
     /// Takes up to `limit` items whose layout may have changed.

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
+use holdfast_ledger::{Command, Commands, Ledger, LogIndex, NodeId, UnixMs};
 use openraft::type_config::alias::StoredMembershipOf;
 
-use crate::server::ledger::{Command, Commands, Ledger, LogIndex, NodeId, UnixMs};
-use crate::server::raft::entry::{Member, TypeConfig};
-use crate::server::runtime::{Instant, suspend};
-use crate::server::storage::LogPosition;
+use crate::raft::entry::{Member, TypeConfig};
+use crate::runtime::{Instant, suspend};
+use crate::storage::LogPosition;
 
 /// How many digest marks are kept for comparison with the other replicas.
 const DIGEST_MARKS_KEPT: usize = 16;
@@ -24,7 +24,7 @@ pub struct AppliedState {
     /// before this node's start, or with possibly old stamps, do not set it.
     pub stamped: Option<(UnixMs, Instant)>,
     /// The last entry that did more than advance ledger time.
-    pub(in crate::server::raft) changed: Option<LogPosition>,
+    pub(in crate::raft) changed: Option<LogPosition>,
     pub(super) digest_marks: DigestMarks,
     pub(super) membership: StoredMembershipOf<TypeConfig>,
     /// Incremented whenever the ledger is replaced.
@@ -58,7 +58,7 @@ impl AppliedState {
         self.membership.nodes().map(|(id, member)| (NodeId(*id), member.clone())).collect()
     }
 
-    pub(in crate::server::raft) fn membership(&self) -> &StoredMembershipOf<TypeConfig> {
+    pub(in crate::raft) fn membership(&self) -> &StoredMembershipOf<TypeConfig> {
         &self.membership
     }
 
@@ -75,11 +75,11 @@ impl AppliedState {
 
 /// The digests after recent `Advance` entries, at which replicas are compared.
 #[derive(Debug, Default)]
-pub(in crate::server::raft) struct DigestMarks(VecDeque<(LogIndex, u128)>);
+pub(in crate::raft) struct DigestMarks(VecDeque<(LogIndex, u128)>);
 
 impl DigestMarks {
     /// Records the digest if the entry contains an `Advance`.
-    pub(in crate::server::raft) fn note(
+    pub(in crate::raft) fn note(
         &mut self,
         index: LogIndex,
         batch: &impl Commands,

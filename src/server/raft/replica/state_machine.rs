@@ -5,18 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
+use holdfast_ledger::{Command, Commands, ROSTER_SHARD};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StoredMembership};
 use parking_lot::Mutex;
 
 use super::Replica;
-use crate::server::ledger::{Command, Commands, ROSTER_SHARD};
-use crate::server::raft::checkpoint::snapshot::{Snapshot, SnapshotHandle};
-use crate::server::raft::checkpoint::{install, make_checkpoint, snapshot_of};
-use crate::server::raft::entry::{TypeConfig, log_id_of, position_of};
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::{Checkpoints, LogPosition, PinnedCheckpoint};
+use crate::raft::checkpoint::snapshot::{Snapshot, SnapshotHandle};
+use crate::raft::checkpoint::{install, make_checkpoint, snapshot_of};
+use crate::raft::entry::{TypeConfig, log_id_of, position_of};
+use crate::runtime::{self, Instant};
+use crate::storage::{Checkpoints, LogPosition, PinnedCheckpoint};
 
 /// The longest that apply runs without yielding.
 const TURN_MAX: Duration = Duration::from_micros(500);
@@ -172,7 +172,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         if current.is_none() || is_behind {
             match make_checkpoint(replica, checkpoints, *cut_pages, None).await {
                 Err(error) if current.is_some() => {
-                    tracing::warn!(shard = %replica.shard(), %error, "no new checkpoint");
+                    crate::warn!(shard = %replica.shard(), %error, "no new checkpoint");
                 }
                 Err(error) => return Err(error),
                 Ok(_) => {}
@@ -185,11 +185,12 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::{NodeId, Turn};
+
     use super::*;
-    use crate::server::ledger::{NodeId, Turn};
-    use crate::server::raft::fixtures::{Site, apply, checkpoint, entry, run};
-    use crate::server::storage::SimDisk;
-    use crate::server::storage::pages::SimPages;
+    use crate::raft::fixtures::{Site, apply, checkpoint, entry, run};
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
 
     /// Condemning the pages of a replica that was found wrong ended its Raft core, and a leader
     /// whose only good database was found damaged ended with it.

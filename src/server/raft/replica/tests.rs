@@ -1,14 +1,14 @@
 //! The entries from which a replica takes its ledger time.
 
+use holdfast_ledger::NodeId;
 use openraft::storage::RaftLogStorageExt;
 use openraft::type_config::alias::EntryOf;
 
 use super::*;
-use crate::server::ledger::NodeId;
-use crate::server::raft::fixtures::{Opened, Site, apply, entry, run};
-use crate::server::raft::log::store::LogStore;
-use crate::server::storage::SimDisk;
-use crate::server::storage::pages::SimPages;
+use crate::raft::fixtures::{Opened, Site, apply, entry, run};
+use crate::raft::log::store::LogStore;
+use crate::storage::SimDisk;
+use crate::storage::pages::SimPages;
 
 /// A node that appends entries and applies them later.
 struct Follower {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{join, join_all};
+use holdfast_ledger::history::{HistoryFigures, VolumeName};
+use holdfast_ledger::{NodeId, ShardId};
 
 use super::peers::VolumeHoldings;
-use crate::server::ledger::history::{HistoryFigures, VolumeName};
-use crate::server::ledger::{NodeId, ShardId};
-use crate::server::routing::member::MemberSpec;
-use crate::server::routing::router::Router;
-use crate::server::runtime::{self, Instant};
+use crate::routing::member::MemberSpec;
+use crate::routing::router::Router;
+use crate::runtime::{self, Instant};
 
 /// A shard's list of volumes, compared with this node's files and index.
 #[derive(Debug, Default)]

@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::server::ledger::ShardId;
-use crate::server::ledger::history::{
+use holdfast_ledger::ShardId;
+use holdfast_ledger::history::{
     FiledHit, HistoryPoint, HistoryView, IndexRange, RecordPlace, RowStatus, Sought, Volume,
     VolumeName,
 };
-use crate::server::routing::router::Router;
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::Outcome;
-use crate::server::storage::history::{IndexScan, ShardHistory};
+
+use crate::routing::router::Router;
+use crate::runtime::{self, Instant};
+use crate::shard::Outcome;
+use crate::storage::history::{IndexScan, ShardHistory};
 
 /// The most volumes that one lookup searches without an index. Each takes a few milliseconds.
 const UNINDEXED_MAX: usize = 8;

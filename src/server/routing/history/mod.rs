@@ -13,14 +13,14 @@ mod lookup;
 mod peers;
 
 use futures_util::future::join_all;
+use holdfast_ledger::Answer;
 
 pub(crate) use self::copies::{LocalHistory, PossibleCopy};
 pub use self::lookup::HistoryReader;
 pub(crate) use self::peers::{HistoryConversation, VolumeHoldings};
 use super::router::Router;
-use crate::server::ledger::Answer;
-use crate::server::runtime::Instant;
-use crate::server::shard::{Addressed, Outcome, Reply};
+use crate::runtime::Instant;
+use crate::shard::{Addressed, Outcome, Reply};
 
 /// The most attempts of one statement. A recalled row may name another, and rows may move.
 const ATTEMPTS_MAX: usize = 8;
@@ -96,7 +96,7 @@ impl Router {
             // The caller's own command was not proposed, whatever becomes of the recall.
             let reply = self.command_on(*shard, hit.recall(*shard), deadline).await;
             if let Outcome::Answered(Answer::Refused(why)) = &reply.outcome {
-                tracing::error!(%shard, ?why, "the ledger refuses a row of its history");
+                crate::error!(%shard, ?why, "the ledger refuses a row of its history");
                 let why =
                     "A filed sale contradicts the ledger. Nothing was done; report this error.";
                 return Err(Outcome::NotServing(why.to_owned()).into());

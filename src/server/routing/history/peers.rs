@@ -6,18 +6,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::ShardId;
+use holdfast_ledger::codec;
+use holdfast_ledger::history::{IndexRange, IndexTerms, Volume, VolumeName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::lookup::KEYS_MAX;
-use crate::server::codec;
-use crate::server::ledger::ShardId;
-use crate::server::ledger::history::{IndexRange, IndexTerms, Volume, VolumeName};
-use crate::server::peer::{Conversation, ReplyTo};
-use crate::server::routing::member::MemberSpec;
-use crate::server::routing::router::Router;
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::history::{IndexCoverage, IndexScan};
+use crate::peer::{Conversation, ReplyTo};
+use crate::routing::member::MemberSpec;
+use crate::routing::router::Router;
+use crate::runtime::{self, Instant};
+use crate::storage::history::{IndexCoverage, IndexScan};
 
 const HISTORY_FRAME: u16 = 62;
 

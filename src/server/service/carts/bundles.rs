@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
+use holdfast_ledger::{Answer, HoldView, ItemName, ItemRef, NameRef, Query, Refusal};
+
 use super::{CartError, StepOrigins, pause};
-use crate::server::ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
-use crate::server::ledger::{Answer, HoldView, ItemName, ItemRef, NameRef, Query, Refusal};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::Gateway;
-use crate::server::shard::{Outcome, Reply};
+use crate::runtime::Instant;
+use crate::service::gateway::Gateway;
+use crate::shard::{Outcome, Reply};
 
 /// Returns whether the reply to a placement without lines shows that it must be placed as a cart.
 #[inline]

@@ -6,16 +6,17 @@
 
 use std::collections::BTreeSet;
 
-use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::LineRef;
-use crate::server::ledger::{
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::{
     Command, Extend, Found, HoldState, ItemRef, Ledger, Mode, PauseReason, Query, SchemaVersion,
     ShardId,
 };
-use crate::server::raft::PackedCommand;
-use crate::server::runtime::{self, Instant};
-use crate::server::service::gateway::{Gateway, Origin};
-use crate::server::shard::{Consistency, Hop, Outcome, Request, Statement, time_between};
+
+use crate::raft::PackedCommand;
+use crate::runtime::{self, Instant};
+use crate::service::gateway::{Gateway, Origin};
+use crate::shard::{Consistency, Hop, Outcome, Request, Statement, time_between};
 
 /// A line that keeps its cart from being extended.
 #[derive(Debug)]

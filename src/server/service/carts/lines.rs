@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::{Answer, Command, HoldView, NameRef};
 
 use super::pause;
-use crate::server::ledger::cart::LineRef;
-use crate::server::ledger::{Answer, Command, HoldView, NameRef};
-use crate::server::runtime::{self, Instant};
-use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::{Consistency, Outcome, Reply};
+use crate::runtime::{self, Instant};
+use crate::service::gateway::{FailedReply, Gateway};
+use crate::shard::{Consistency, Outcome, Reply};
 
 /// The longest that a decided request waits for its lines. It covers an election.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
@@ -133,7 +133,7 @@ impl Gateway {
         while self.node.shards().into_iter().any(is_busy) && pause(deadline).await {}
     }
 
-    pub(in crate::server::service) fn local_line(&self, line: &LineRef) -> Option<HoldView> {
+    pub(in crate::service) fn local_line(&self, line: &LineRef) -> Option<HoldView> {
         self.read_local(line.site.shard, |ledger| ledger.line_view(line))?.map(|view| *view)
     }
 

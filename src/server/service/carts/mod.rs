@@ -13,12 +13,13 @@ mod survey;
 
 use std::time::Duration;
 
+use holdfast_ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
+use holdfast_ledger::{Answer, Command, HoldState, HoldView, Ledger, Refusal};
+
 use super::gateway::{FailedReply, Gateway, Origin};
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
-use crate::server::ledger::{Answer, Command, HoldState, HoldView, Ledger, Refusal};
-use crate::server::raft::{PackedCommand, PackedPlace};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
+use crate::raft::{PackedCommand, PackedPlace};
+use crate::runtime::{self, Instant};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// The pause before an unanswered step is repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(20);

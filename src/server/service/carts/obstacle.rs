@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{ItemName, NameRef, Place, PlaceRef, Query};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::Gateway;
-use crate::server::service::reads::estimate::StockEstimate;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::{ItemName, NameRef, Place, PlaceRef, Query};
+
+use crate::runtime::Instant;
+use crate::service::gateway::Gateway;
+use crate::service::reads::estimate::StockEstimate;
 
 /// The reason why an item can never grant a cart's parts.
 #[derive(Debug)]

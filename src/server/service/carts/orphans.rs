@@ -3,11 +3,12 @@
 //! Items keep their sales for different times, and a bundle's item may be deleted. An orphan stays
 //! one for ever, so its return may follow the reads at any time.
 
-use crate::server::ledger::cart::LineRef;
-use crate::server::ledger::{Answer, Found, HoldId, HoldView, Query, Return};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::{Consistency, Outcome, Statement};
+use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::{Answer, Found, HoldId, HoldView, Query, Return};
+
+use crate::runtime::Instant;
+use crate::service::gateway::{FailedReply, Gateway};
+use crate::shard::{Consistency, Outcome, Statement};
 
 impl Gateway {
     /// Returns whether the hold of `returned`, which is a part in `cart`, is an orphan.

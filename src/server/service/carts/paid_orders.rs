@@ -6,25 +6,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sales::{missing_from, refused_line};
-use super::{CartDecision, CartError};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::seats::{UnitChoice, UnitIds};
-use crate::server::ledger::{
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::{
     Found, HoldSearch, HoldState, HoldView, ItemName, KeyScope, Ledger, Place, Query, Refusal,
     SearchPoint,
 };
-use crate::server::runtime::{self, Instant};
-use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::{Consistency, Outcome, Statement};
+
+use super::sales::{missing_from, refused_line};
+use super::{CartDecision, CartError};
+use crate::runtime::{self, Instant};
+use crate::service::gateway::{FailedReply, Gateway};
+use crate::shard::{Consistency, Outcome, Statement};
 
 /// The holds of one buyer that a search reads at a time.
 const PAGE_HOLDS: usize = 1_000;
 
 impl Gateway {
     /// Returns whether a recovery or a restore has made the cluster.
-    pub(in crate::server::service) fn is_recovered(&self) -> bool {
+    pub(in crate::service) fn is_recovered(&self) -> bool {
         let mut shards = self.node.shards().into_iter();
         shards.any(|shard| self.read_local(shard, Ledger::is_recovered) == Some(true))
     }

@@ -4,18 +4,18 @@
 //! records the lines of a lost cart as separate sales with the cart's key; these count as lines.
 
 use futures_util::future::join_all;
-
-use super::bundles::needs_parts;
-use super::{CartDecision, CartError, RefusedLine, pause};
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::seats::UnitChoice;
-use crate::server::ledger::{
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::{
     Answer, Command, Found, HoldState, HoldView, KeyScope, PAID_NOTE, Place, Receipt, Refusal,
     ScopeRef, paid_line_key,
 };
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::{FailedReply, Gateway, Origin};
-use crate::server::shard::{Consistency, Outcome, Reply};
+
+use super::bundles::needs_parts;
+use super::{CartDecision, CartError, RefusedLine, pause};
+use crate::runtime::Instant;
+use crate::service::gateway::{FailedReply, Gateway, Origin};
+use crate::shard::{Consistency, Outcome, Reply};
 
 impl Gateway {
     /// Records an order whose placements are `paid`. A decision with a hold has a sale. `order`

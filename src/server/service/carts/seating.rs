@@ -4,13 +4,14 @@
 //! The cart's own units are always taken first. If their turn is later, the cart names the units
 //! that are left for it. A retry cannot repeat that choice, so it continues from its key's receipt.
 
+use holdfast_ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
+use holdfast_ledger::seats::UnitIds;
+use holdfast_ledger::{Answer, Found, ItemName, Ledger, Query, Receipt, Refusal};
+
 use super::{CartError, StepOrigins, pause};
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
-use crate::server::ledger::seats::UnitIds;
-use crate::server::ledger::{Answer, Found, ItemName, Ledger, Query, Receipt, Refusal};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::{FailedReply, Gateway, Origin};
-use crate::server::shard::{Consistency, Outcome};
+use crate::runtime::Instant;
+use crate::service::gateway::{FailedReply, Gateway, Origin};
+use crate::shard::{Consistency, Outcome};
 
 /// How often units are chosen while other buyers take them first. Then the ledger chooses.
 const CHOICES_MAX: usize = 3;

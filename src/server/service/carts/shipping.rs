@@ -5,14 +5,14 @@
 //! be returned unshipped, so no return takes them from the part.
 
 use futures_util::future::{join, join_all};
+use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::{Answer, Command, HoldState, HoldView, Refusal, Ship};
 
 use super::lines::REPLY_MARGIN;
 use super::pause;
-use crate::server::ledger::cart::LineRef;
-use crate::server::ledger::{Answer, Command, HoldState, HoldView, Refusal, Ship};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::Gateway;
-use crate::server::shard::{Consistency, Outcome, Reply};
+use crate::runtime::Instant;
+use crate::service::gateway::Gateway;
+use crate::shard::{Consistency, Outcome, Reply};
 
 /// The holds that a shipment covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

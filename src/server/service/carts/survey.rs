@@ -1,13 +1,12 @@
 //! Finds the buckets of a cart's lines, and the lines that need a probe.
 
+use holdfast_ledger::cart::{CartOrder, CartSurvey, LineSite};
+use holdfast_ledger::{Answer, BucketRef, Found, Ledger, Place, Precheck, Query, Refusal, ShardId};
+
 use super::CartError;
-use crate::server::ledger::cart::{CartOrder, CartSurvey, LineSite};
-use crate::server::ledger::{
-    Answer, BucketRef, Found, Ledger, Place, Precheck, Query, Refusal, ShardId,
-};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::{Consistency, Outcome, Statement};
+use crate::runtime::Instant;
+use crate::service::gateway::{FailedReply, Gateway};
+use crate::shard::{Consistency, Outcome, Statement};
 
 impl Gateway {
     /// Surveys the lines in this node's replicas, and asks a leader about any item that they lack.

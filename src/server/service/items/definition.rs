@@ -1,9 +1,10 @@
 //! Defines an item, and waits until a change has reached all the item's shards.
 
+use holdfast_ledger::{Answer, ItemName, ItemView};
+
 use super::{ItemError, ItemSteps, answer_in};
-use crate::server::ledger::{Answer, ItemName, ItemView};
-use crate::server::service::gateway::{FailedReply, Origin};
-use crate::server::shard::Statement;
+use crate::service::gateway::{FailedReply, Origin};
+use crate::shard::Statement;
 
 impl ItemSteps<'_> {
     /// Proposes the definition of the item `name`. Returns the item and whether it is new.

@@ -1,11 +1,12 @@
 //! Deletes an item. A spread item is first paused on all its shards.
 
-use super::{ItemError, ItemSteps};
-use crate::server::ledger::{
+use holdfast_ledger::{
     Answer, Command, Delete, DeleteAtRevision, ItemName, ItemNumber, ItemRef, ItemView, Query,
     Refusal, Retire,
 };
-use crate::server::service::gateway::Origin;
+
+use super::{ItemError, ItemSteps};
+use crate::service::gateway::Origin;
 
 impl ItemSteps<'_> {
     /// Deletes an item if it has `revision`. Needs `SchemaVersion::DELETE_AT_REVISION`.

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use super::{ItemError, ItemSteps, answer_in};
-use crate::server::ledger::{
+use holdfast_ledger::{
     Adjust, Answer, Change, Command, FinalAdjust, Found, ItemView, LowerBegin, Query, Refusal,
     UnixMs,
 };
-use crate::server::runtime;
-use crate::server::service::gateway::Origin;
-use crate::server::shard::{Outcome, Reply};
+
+use super::{ItemError, ItemSteps, answer_in};
+use crate::runtime;
+use crate::service::gateway::Origin;
+use crate::shard::{Outcome, Reply};
 
 /// The item after an adjustment, whether that was a retry or changed no figure, and its origin.
 pub(crate) type Adjusted = (Box<ItemView>, bool, Origin);

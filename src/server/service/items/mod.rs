@@ -10,12 +10,13 @@ mod shard_choice;
 
 use std::time::Duration;
 
+use holdfast_ledger::{Answer, Command, Found, ItemName, ItemView, Query, Refusal};
+
 use super::gateway::{FailedReply, Gateway, Origin};
 use super::node_api::NodeApi;
 use super::reads::items::shards_of;
-use crate::server::ledger::{Answer, Command, Found, ItemName, ItemView, Query, Refusal};
-use crate::server::runtime::{self, Instant};
-use crate::server::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
+use crate::runtime::{self, Instant};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// Polling stops this long before the caller's deadline, to leave time for the response.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(200);

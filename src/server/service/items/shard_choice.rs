@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::server::ledger::{DEFAULT_REGION, Define, DefineSpread, ItemView, RegionPlan, ShardId};
-use crate::server::service::gateway::Gateway;
-use crate::server::service::status::NodeStatus;
+use holdfast_ledger::{DEFAULT_REGION, Define, DefineSpread, ItemView, RegionPlan, ShardId};
+
+use crate::service::gateway::Gateway;
+use crate::service::status::NodeStatus;
 
 impl Gateway {
     /// Adds the shards of its buckets to an item's definition.
@@ -45,7 +46,7 @@ fn shard_locations(status: &NodeStatus) -> Vec<ShardLocation> {
         let member = status.members.iter().find(|member| member.node == node);
         member.map(|member| member.region.clone())
     };
-    let place = |shard: &crate::server::shard::ShardStatus| ShardLocation {
+    let place = |shard: &crate::shard::ShardStatus| ShardLocation {
         shard: shard.shard,
         region: shard.leader.and_then(|leader| region_of(leader.node)),
     };

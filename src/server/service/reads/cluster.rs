@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::server::ledger::access::{ActionRecord, TenantLimits, TokenRecord};
-use crate::server::ledger::webhooks::{WebhookProgress, WebhookRecord};
-use crate::server::ledger::{Ledger, ROSTER_SHARD, ShardId, UnixMs, WaitingFigures};
-use crate::server::service::gateway::Gateway;
+use holdfast_ledger::access::{ActionRecord, TenantLimits, TokenRecord};
+use holdfast_ledger::webhooks::{WebhookProgress, WebhookRecord};
+use holdfast_ledger::{Ledger, ROSTER_SHARD, ShardId, UnixMs, WaitingFigures};
+
+use crate::service::gateway::Gateway;
 
 /// The figures of a replica that `ShardStatus` lacks.
 #[derive(Debug, Default)]

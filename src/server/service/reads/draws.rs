@@ -1,12 +1,12 @@
 //! Reads an item's draw, and the earlier use that decides whether an item can get one.
 
 use futures_util::future::join_all;
+use holdfast_ledger::draw::{DrawKey, DrawRef, ItemUse};
+use holdfast_ledger::{ItemRef, ItemView, NameRef, Query, ShardId};
 
 use super::items::shards_of;
-use crate::server::ledger::draw::{DrawKey, DrawRef, ItemUse};
-use crate::server::ledger::{ItemRef, ItemView, NameRef, Query, ShardId};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::{FailedReply, Gateway};
+use crate::runtime::Instant;
+use crate::service::gateway::{FailedReply, Gateway};
 
 /// An item's draw in this node's replicas.
 pub(crate) struct DrawView {

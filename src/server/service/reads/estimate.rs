@@ -3,14 +3,15 @@
 //! A retry can succeed if enough fitting units are available, held or in transit, and the buyer's
 //! limit has room for them. Sold and blocked units and the floors of other regions do not count.
 
-use super::items::shards_of;
-use crate::server::ledger::seats::UnitChoice;
-use crate::server::ledger::{
+use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::{
     Attainable, CommitPoint, Confirm, Found, GivenBack, HoldView, ItemRef, NameRef, PlaceOptions,
     PlaceRef, Query, ShardId,
 };
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::Gateway;
+
+use super::items::shards_of;
+use crate::runtime::Instant;
+use crate::service::gateway::Gateway;
 
 /// A request that takes stock.
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +52,7 @@ impl StockEstimate {
     }
 
     /// Counts the units on request as attainable, for a request that may have named them.
-    pub(in crate::server::service) fn with_withheld(self) -> StockEstimate {
+    pub(in crate::service) fn with_withheld(self) -> StockEstimate {
         let attainable = self.attainable.saturating_add(self.withheld);
         StockEstimate { attainable, withheld: 0, ..self }
     }
@@ -131,7 +132,7 @@ impl Gateway {
     }
 
     /// Reads the local replicas, starting with that of the buyer's bucket.
-    pub(in crate::server::service) fn estimate_placement(
+    pub(in crate::service) fn estimate_placement(
         &self,
         shard: ShardId,
         place: PlaceRef<'_>,

@@ -1,11 +1,12 @@
 //! Completes a search of this node's replica with the filed records.
 
-use crate::server::ledger::cart::LineRef;
-use crate::server::ledger::history::{FiledHit, HistoryView, IndexRange};
-use crate::server::ledger::{HoldView, Ledger, ShardId};
-use crate::server::runtime::{self, Instant};
-use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::{Outcome, Reply};
+use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::history::{FiledHit, HistoryView, IndexRange};
+use holdfast_ledger::{HoldView, Ledger, ShardId};
+
+use crate::runtime::{self, Instant};
+use crate::service::gateway::{FailedReply, Gateway};
+use crate::shard::{Outcome, Reply};
 
 fn failure(outcome: Outcome) -> FailedReply {
     FailedReply(Box::new(Reply::bare(outcome)))
@@ -14,7 +15,7 @@ fn failure(outcome: Outcome) -> FailedReply {
 impl Gateway {
     /// Calls `read`, which names the candidates that complete its result, and `merge` with the
     /// first `limit` of them. The result is that of one state of the replica, and never a part.
-    pub(in crate::server::service) async fn read_with_history<T>(
+    pub(in crate::service) async fn read_with_history<T>(
         &self,
         (shard, limit, deadline): (ShardId, usize, Instant),
         read: impl Fn(&Ledger) -> (T, Option<IndexRange>),
@@ -44,7 +45,7 @@ impl Gateway {
     }
 
     /// Reads a line in this node's replica, or else in history.
-    pub(in crate::server::service) async fn local_or_filed_line(
+    pub(in crate::service) async fn local_or_filed_line(
         &self,
         line: &LineRef,
         deadline: Instant,

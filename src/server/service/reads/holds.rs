@@ -1,7 +1,8 @@
 //! Reads the uses of idempotency keys, and the limits of a hold.
 
-use crate::server::ledger::{Extend, KeyScope, KeyUse, Ledger, NameRef, ShardId};
-use crate::server::service::gateway::Gateway;
+use holdfast_ledger::{Extend, KeyScope, KeyUse, Ledger, NameRef, ShardId};
+
+use crate::service::gateway::Gateway;
 
 impl Gateway {
     /// Returns whether an item's ledger takes `"k"` and `k` for one key.

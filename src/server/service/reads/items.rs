@@ -3,14 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::BundlePart;
-use crate::server::ledger::{
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::cart::BundlePart;
+use holdfast_ledger::{
     AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, RegionInfo, ShardId,
     UnixMs, WaitingTotals,
 };
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::{FailedReply, Gateway};
+
+use crate::runtime::Instant;
+use crate::service::gateway::{FailedReply, Gateway};
 
 /// An item's stock in this node's replicas.
 #[derive(Debug)]

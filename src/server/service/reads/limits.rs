@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::server::ledger::capacity::ShardCapacity;
-use crate::server::ledger::{ItemName, Ledger, LimitChange, ShardId, UnixMs};
-use crate::server::service::gateway::Gateway;
+use holdfast_ledger::capacity::ShardCapacity;
+use holdfast_ledger::{ItemName, Ledger, LimitChange, ShardId, UnixMs};
+
+use crate::service::gateway::Gateway;
 
 /// The effects of a new retention or history on all shards.
 #[derive(Debug, Default)]

@@ -8,16 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
-
-use crate::server::ledger::history::{FetchedRows, FiledHit, HistoryPoint, Sought};
-use crate::server::ledger::paid::{
+use holdfast_ledger::history::{FetchedRows, FiledHit, HistoryPoint, Sought};
+use holdfast_ledger::paid::{
     LookalikeCursor, PaidSale, SalesCheck, SalesMatch, Shards, WantedRows, purchases,
 };
-use crate::server::ledger::{Ledger, ShardId, UnixMs};
-use crate::server::runtime::{self, Instant};
-use crate::server::service::gateway::{FailedReply, Gateway};
-use crate::server::shard::{Outcome, Reply};
+use holdfast_ledger::{Ledger, ShardId, UnixMs};
+use parking_lot::Mutex;
+
+use crate::runtime::{self, Instant};
+use crate::service::gateway::{FailedReply, Gateway};
+use crate::shard::{Outcome, Reply};
 
 /// The steps of a first call after each shard's first. They cover about 8,000 records, so that a
 /// caller soon learns which rows need the whole search.

@@ -3,10 +3,11 @@
 //! A ledger cannot see the tenant of a hold on another shard, and must not reveal that the hold
 //! exists. It therefore answers "not found", and the hold's own leader is asked afterwards.
 
-use crate::server::ledger::{Answer, Found, PlaceRef, Query, Refusal, ReplaceObstacle};
-use crate::server::runtime::Instant;
-use crate::server::service::gateway::Gateway;
-use crate::server::shard::{Consistency, Outcome, Reply, Statement};
+use holdfast_ledger::{Answer, Found, PlaceRef, Query, Refusal, ReplaceObstacle};
+
+use crate::runtime::Instant;
+use crate::service::gateway::Gateway;
+use crate::shard::{Consistency, Outcome, Reply, Statement};
 
 impl Gateway {
     /// Corrects the reply to a placement whose predecessor is the tenant's hold of another item.

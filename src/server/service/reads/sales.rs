@@ -1,10 +1,10 @@
 //! Reads the sales of the last hour, and the steps of the catalogue.
 
+use holdfast_ledger::recent_sales::{MINUTES_KEPT, SECONDS_KEPT, SalesPoint, SalesRate};
+use holdfast_ledger::{CatalogFigures, Ledger, NameRef, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
-use crate::server::ledger::recent_sales::{MINUTES_KEPT, SECONDS_KEPT, SalesPoint, SalesRate};
-use crate::server::ledger::{CatalogFigures, Ledger, NameRef, ShardId, UnixMs};
-use crate::server::service::gateway::Gateway;
+use crate::service::gateway::Gateway;
 
 /// The units sold up to a moment. Part of the peer format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::server::collect::CollectTree;
-use crate::server::ledger::history::FiledHolds;
-use crate::server::ledger::{
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::history::FiledHolds;
+use holdfast_ledger::{
     BucketRef, FoundHolds, HoldId, HoldSearch, HoldView, Ledger, SearchPoint, ShardId,
 };
-use crate::server::runtime::{self, Instant};
-use crate::server::service::gateway::{FailedReply, Gateway};
+
+use crate::runtime::{self, Instant};
+use crate::service::gateway::{FailedReply, Gateway};
 
 /// The steps of a page after each shard's first. They cover about 32,000 items.
 const STEPS_MAX: usize = 32;

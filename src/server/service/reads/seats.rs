@@ -1,10 +1,11 @@
 //! Reads the sections and units of distinct items. A plan or a map may be too large for a message
 //! between nodes, so no query returns one.
 
-use crate::server::ledger::seats::plan::SectionRecord;
-use crate::server::ledger::seats::reads::{MapRevision, UnitMap};
-use crate::server::ledger::{HoldView, ItemView, Ledger, NameRef, Refusal, ShardId};
-use crate::server::service::gateway::Gateway;
+use holdfast_ledger::seats::plan::SectionRecord;
+use holdfast_ledger::seats::reads::{MapRevision, UnitMap};
+use holdfast_ledger::{HoldView, ItemView, Ledger, NameRef, Refusal, ShardId};
+
+use crate::service::gateway::Gateway;
 
 impl Gateway {
     /// Returns whether the item has a section.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use super::linger::WELL_FILLED;
-use crate::server::raft::Replica;
+use crate::raft::Replica;
 
 /// The longest pause between two entries that only advance time.
 const PAUSE_MAX: Duration = Duration::from_millis(20);

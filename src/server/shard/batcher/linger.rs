@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// The number of commands that cost as much as the entry itself.
 pub(super) const WELL_FILLED: usize = 24;
@@ -57,8 +57,8 @@ impl Linger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::run;
-    use crate::server::runtime;
+    use crate::raft::fixtures::run;
+    use crate::runtime;
 
     #[test]
     fn few_callers_wait_for_nobody() {

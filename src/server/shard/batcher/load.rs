@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::server::runtime::Instant;
+use crate::runtime::Instant;
 
 /// A longer time without a commit ends the load.
 const GAP_MAX: Duration = Duration::from_millis(50);
@@ -45,8 +45,8 @@ impl SustainedLoad {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::raft::fixtures::run;
-    use crate::server::runtime;
+    use crate::raft::fixtures::run;
+    use crate::runtime;
 
     #[test]
     fn only_lasting_load_is_busy() {

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{Answer, Demand, HoldState, LeaderId, PauseReason, UnixMs};
 use tokio::sync::mpsc;
 
 use self::linger::Linger;
@@ -21,10 +23,8 @@ use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
 use super::request::{Outcome, Reply};
-use crate::server::ledger::{Answer, Demand, HoldState, LeaderId, PauseReason, UnixMs};
-use crate::server::planted::{Fault, planted};
-use crate::server::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
-use crate::server::runtime::{self, Instant, suspend};
+use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
+use crate::runtime::{self, Instant, suspend};
 
 /// The most heavy commands that one turn of a lane adds to an entry: 4,000 lines at worst.
 const HEAVY_COMMANDS_MAX: usize = 40;
@@ -295,7 +295,7 @@ impl Batcher {
             }
             Err(ProposeError::Unknown(why)) => {
                 let shard = self.gate.shard;
-                tracing::warn!(%shard, %why, "the outcome of an entry is unknown");
+                crate::warn!(%shard, %why, "the outcome of an entry is unknown");
                 self.proposed[at].in_doubt = true;
             }
         }

@@ -2,12 +2,12 @@
 //!
 //! It is one envelope, written after the pages and bound to them by the page store.
 
+use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::{Settings, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::server::codec::{self, CodecError};
-use crate::server::ledger::{Settings, ShardId, UnixMs};
-use crate::server::storage::log::LogPosition;
+use crate::storage::log::LogPosition;
 
 /// The envelope kind of a checkpoint header.
 const CHECKPOINT_KIND: u16 = 0x0312;

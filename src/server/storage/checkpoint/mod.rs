@@ -33,10 +33,11 @@ pub use receiver::{CheckpointReceiver, ReceivedCheckpoint};
 pub use worker::PageWorker;
 pub use writer::{CheckpointProgress, CheckpointWriter};
 
+use holdfast_ledger::Turn;
+use holdfast_ledger::planted::{Fault, planted};
+
 use super::log::LogPosition;
 use super::pages::{AtRest, NOT_CLOSED, PageError, PageStore, StoredPage};
-use crate::server::ledger::Turn;
-use crate::server::planted::{Fault, planted};
 use pinned::CheckpointPin;
 
 /// A database is rewritten in full once its files exceed this multiple of its live bytes, plus
@@ -238,7 +239,7 @@ impl CheckpointsShared {
             PageError::Bound(reason) => CheckpointError::Refused(reason),
             PageError::Damaged(reason) => {
                 let shard = self.origin.shard.0;
-                tracing::error!(shard, ?turn, reason, "a page database is damaged");
+                crate::error!(shard, ?turn, reason, "a page database is damaged");
                 self.state.lock().set(turn, DatabaseState::Damaged(reason.clone()));
                 CheckpointError::Damaged { shard, turn, reason }
             }
@@ -278,9 +279,9 @@ impl Checkpoints {
             if let DatabaseState::Damaged(reason) = &place {
                 let shard = shared.origin.shard.0;
                 if reason.ends_with(NOT_CLOSED) {
-                    tracing::info!(shard, ?turn, "an unfinished checkpoint will be written again");
+                    crate::info!(shard, ?turn, "an unfinished checkpoint will be written again");
                 } else {
-                    tracing::warn!(shard, ?turn, reason, "a page database is damaged");
+                    crate::warn!(shard, ?turn, reason, "a page database is damaged");
                 }
             }
             shared.state.lock().set(turn, place);
@@ -422,7 +423,7 @@ impl Checkpoints {
             }
         }
         let shard = shared.origin.shard.0;
-        tracing::error!(shard, ?turn, reason, "a page database was found damaged");
+        crate::error!(shard, ?turn, reason, "a page database was found damaged");
         shared.run(turn, move |store| store.condemn(turn)).await
     }
 

@@ -7,11 +7,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use holdfast_ledger::{PageKey, Turn};
 use parking_lot::Mutex;
 
 use super::{CheckpointError, CheckpointHeader, Checkpoints, CheckpointsShared};
-use crate::server::ledger::{PageKey, Turn};
-use crate::server::storage::pages::{AtRest, PageError, PageReader, StoredPage};
+use crate::storage::pages::{AtRest, PageError, PageReader, StoredPage};
 
 /// The largest read, in bytes.
 const CHUNK_BYTES_MAX: usize = 8 << 20;

@@ -6,10 +6,11 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::PageKey;
+
 use super::writer::OpenDatabase;
 use super::{CheckpointError, CheckpointHeader, Checkpoints, Turn, other};
-use crate::server::ledger::PageKey;
-use crate::server::storage::pages::StoredPage;
+use crate::storage::pages::StoredPage;
 
 impl Checkpoints {
     /// Starts receiving a checkpoint into the database that is not current.

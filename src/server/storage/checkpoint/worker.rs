@@ -21,7 +21,7 @@ mod real {
     use tokio::sync::{mpsc, oneshot};
 
     use super::{WAITING_MAX, io};
-    use crate::server::runtime;
+    use crate::runtime;
 
     type Job = Box<dyn FnOnce() + Send>;
 
@@ -102,7 +102,7 @@ mod real {
                 let job = rejected.into_inner();
                 let spawned = std::thread::Builder::new().name("pages-late".into()).spawn(job);
                 if let Err(error) = spawned {
-                    tracing::warn!(%error, "clean-up of a page database is left to the next start");
+                    crate::warn!(%error, "clean-up of a page database is left to the next start");
                 }
             }
         }
@@ -118,7 +118,7 @@ mod real {
                 runtime::vital::report(why.to_owned());
                 return Err(io::Error::other(why));
             }
-            tracing::error!("work on a page database is stuck: its thread is replaced");
+            crate::error!("work on a page database is stuck: its thread is replaced");
             thread.stuck += 1;
             thread.jobs = start_thread(thread.name)?;
             Ok(())
@@ -133,7 +133,7 @@ mod real {
         if let Err(error) = rustix::process::getpriority_process(None)
             .and_then(|own| rustix::process::setpriority_process(None, own + NICENESS))
         {
-            tracing::debug!(%error, "cannot lower the priority of the checkpoint thread");
+            crate::debug!(%error, "cannot lower the priority of the checkpoint thread");
         }
     }
 
@@ -158,7 +158,7 @@ mod sim {
     use tokio::sync::Semaphore;
 
     use super::{WAITING_MAX, io};
-    use crate::server::runtime::{self, random::SplitMix64};
+    use crate::runtime::{self, random::SplitMix64};
 
     /// The longest that one job takes, in microseconds of virtual time.
     const JOB_US_MAX: u64 = 4_000;

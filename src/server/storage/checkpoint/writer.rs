@@ -5,15 +5,14 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::Turn;
+
 use super::{
     CheckpointError, CheckpointHeader, CheckpointState, Checkpoints, CheckpointsShared,
     DatabaseState, PairState, Weak,
 };
-use crate::server::ledger::Turn;
-use crate::server::runtime::{self, Instant};
-use crate::server::storage::pages::{
-    PageChange, PageWriter, STEP_PAGES_MAX, StepSum, check_changes,
-};
+use crate::runtime::{self, Instant};
+use crate::storage::pages::{PageChange, PageWriter, STEP_PAGES_MAX, StepSum, check_changes};
 
 /// The progress of a checkpoint.
 #[derive(Debug, Clone, Copy)]
@@ -258,7 +257,7 @@ impl Drop for OpenDatabase {
             shared.worker.post(move || {
                 drop(writer);
                 if let Err(error) = store.clear(turn) {
-                    tracing::warn!(?turn, %error, "cannot remove an abandoned page database");
+                    crate::warn!(?turn, %error, "cannot remove an abandoned page database");
                 }
             });
         } else if writer.is_some() {

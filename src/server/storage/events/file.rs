@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::block::{EntrySpan, EventBlock, HEADER_BYTES, parse_header};
-use crate::server::storage::DiskFile;
+use crate::storage::DiskFile;
 
 /// A file in a shard's list.
 #[derive(Debug, Clone, Copy)]

@@ -19,6 +19,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use holdfast_ledger::ShardId;
+use holdfast_ledger::events::NOTES_VERSION;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -28,8 +30,6 @@ use self::tail::EventTail;
 use self::writer::OpenFile;
 use super::disk::if_exists;
 use super::{Disk, PageWorker};
-use crate::server::ledger::ShardId;
-use crate::server::ledger::events::NOTES_VERSION;
 
 /// The folder of the event files in a data directory.
 pub(crate) const EVENTS_DIR: &str = "events";
@@ -218,7 +218,7 @@ impl ShardEvents {
                 self.record().discards.fetch_add(1, Ordering::Relaxed);
             }
         }
-        tracing::error!(
+        crate::error!(
             shard = self.at,
             "this replica may have served wrong events: its consumers should take a snapshot"
         );
@@ -328,17 +328,13 @@ impl ShardEvents {
         let Err(error) = written else { return };
         self.record().write_failures.fetch_add(1, Ordering::Relaxed);
         if !was_failing {
-            tracing::warn!(shard = self.at, %error, "cannot write events; they wait in memory");
+            crate::warn!(shard = self.at, %error, "cannot write events; they wait in memory");
         }
     }
 
     fn note_hole(&self, cause: &str) {
         self.record().holes.fetch_add(1, Ordering::Relaxed);
-        tracing::info!(
-            shard = self.at,
-            cause,
-            "this node lacks some events and will ask its peers"
-        );
+        crate::info!(shard = self.at, cause, "this node lacks some events and will ask its peers");
     }
 
     fn record(&self) -> &ShardRecord {

@@ -1,8 +1,8 @@
 //! The event files under power cuts, damage, and limits of space.
 
 use super::*;
-use crate::server::raft::fixtures::run;
-use crate::server::storage::{DiskFault, SimDisk, create_dir_durably};
+use crate::raft::fixtures::run;
+use crate::storage::{DiskFault, SimDisk, create_dir_durably};
 
 const FREE_BYTES_MIN: u64 = 100_000;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::block::{EventBlock, HEADER_BYTES};
 use super::file::{BlockReader, EventFile};
 use super::{EventStore, ShardEvents};
-use crate::server::storage::disk::if_exists;
-use crate::server::storage::{DiskFile, create_dir_durably};
+use crate::storage::disk::if_exists;
+use crate::storage::{DiskFile, create_dir_durably};
 
 /// The most blocks in a file. A reader walks their headers, so files need no index.
 const FILE_BLOCKS_MAX: u32 = 256;
@@ -165,7 +165,7 @@ impl ShardEvents {
             *record.open.lock() = None;
         }
         if let Err(error) = if_exists(self.disk().remove(&self.path(&first))) {
-            tracing::warn!(%error, "cannot delete an event file before the next start");
+            crate::warn!(%error, "cannot delete an event file before the next start");
         }
         Some(first.bytes)
     }

@@ -5,10 +5,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::server::ledger::ShardId;
-use crate::server::ledger::history::{Volume, VolumeName};
-use crate::server::storage::disk::if_exists;
-use crate::server::storage::{Disk, create_dir_durably, read_if_exists, write_durably};
+use holdfast_ledger::ShardId;
+use holdfast_ledger::history::{Volume, VolumeName};
+
+use crate::storage::disk::if_exists;
+use crate::storage::{Disk, create_dir_durably, read_if_exists, write_durably};
 
 /// The folder of all shards' histories within a data directory.
 pub(crate) const HISTORY_DIR: &str = "history";

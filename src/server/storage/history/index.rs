@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 
+use holdfast_ledger::history::{IndexRange, VolumeName};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
-
-use crate::server::ledger::history::{IndexRange, VolumeName};
 
 /// The first byte of a mark's key.
 const MARK: u8 = 0;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::{fmt, fs, io};
 
+use holdfast_ledger::history::IndexRange;
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::{FilterPolicy, PinningPolicy};
 use lsm_tree::{
@@ -14,8 +15,7 @@ use lsm_tree::{
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::index::{EntryVisitor, HistoryIndex};
-use crate::server::ledger::history::IndexRange;
-use crate::server::storage::disk::if_exists;
+use crate::storage::disk::if_exists;
 
 /// The size of the cache of blocks, in bytes.
 const CACHE_BYTES: u64 = 8 << 20;

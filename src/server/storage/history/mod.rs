@@ -13,12 +13,16 @@ mod lsm;
 #[cfg(all(test, not(feature = "sim")))]
 mod tests;
 mod upkeep;
+#[cfg(all(test, not(feature = "sim")))]
+mod volume_source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use holdfast_ledger::history::{HistoryView, IndexRange, IndexTerms, Sought, Volume, VolumeName};
+use holdfast_ledger::{Settings, ShardId, UnixMs};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
@@ -29,10 +33,6 @@ pub(crate) use self::index::{IndexCoverage, IndexScan};
 pub(crate) use self::upkeep::UpkeepRequest;
 use self::upkeep::UpkeepState;
 use super::{Disk, PageWorker};
-use crate::server::ledger::history::{
-    HistoryView, IndexRange, IndexTerms, Sought, Volume, VolumeName,
-};
-use crate::server::ledger::{Settings, ShardId, UnixMs};
 
 /// The most results of lookups that wait for the second attempt of their statements.
 const ABSENT_MAX: usize = 16_384;

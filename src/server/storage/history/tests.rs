@@ -3,15 +3,16 @@
 use std::fs;
 use std::path::Path;
 
+use holdfast_ledger::history::RecordPlace;
+use holdfast_ledger::{Command, GiveUpVolume};
+
 use super::index::MemoryIndex;
 use super::lsm::{BlockCache, LsmIndex};
 use super::upkeep::UpkeepProgress;
+use super::volume_source::VolumeSource;
 use super::*;
-use crate::server::ledger::history::RecordPlace;
-use crate::server::ledger::tests::volumes::VolumeSource;
-use crate::server::ledger::{Command, GiveUpVolume};
-use crate::server::raft::fixtures::{SHARD, run};
-use crate::server::storage::{RealDisk, SimDisk};
+use crate::raft::fixtures::{SHARD, run};
+use crate::storage::{RealDisk, SimDisk};
 
 const FREE_BYTES_MIN: u64 = 10_000;
 

@@ -11,13 +11,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io};
 
+use holdfast_ledger::history::{HistoryView, IndexTerms, Volume, VolumeName};
+
 use super::filter::KeyFilter;
 use super::index::{HistoryIndex, IndexCoverage, MemoryIndex};
 use super::lsm::LsmIndex;
 use super::{ReadFaults, ShardHistory};
-use crate::server::ledger::history::{HistoryView, IndexTerms, Volume, VolumeName};
-use crate::server::storage::disk::if_exists;
-use crate::server::storage::is_full;
+use crate::storage::disk::if_exists;
+use crate::storage::is_full;
 
 /// The volumes that the index gains or loses between two flushes. Each takes about 1 MB till then.
 const UNFLUSHED_MAX: usize = 16;
@@ -146,7 +147,7 @@ impl ShardHistory {
         let is_settled = missing.is_empty() && gaps.is_empty() && error.is_none();
         let mut health = self.health.lock();
         if let Some(error) = error.as_ref().filter(|_| error != health.error) {
-            tracing::warn!(dir = %self.files.dir.display(), error, "cannot update the history");
+            crate::warn!(dir = %self.files.dir.display(), error, "cannot update the history");
         }
         health.unobtainable.retain(|name| missing.binary_search(name).is_ok());
         health.coverage = IndexCoverage { end: request.end, gaps };
@@ -172,7 +173,7 @@ impl ShardHistory {
             self.files.create_dir()?;
         }
         if let deleted @ 1.. = state.stored.difference(&found).count() {
-            tracing::error!(dir = %self.files.dir.display(), deleted, "volumes were deleted");
+            crate::error!(dir = %self.files.dir.display(), deleted, "volumes were deleted");
             self.health.lock().damages += deleted as u64;
         }
         (state.stored, state.is_scanned) = (found, true);
@@ -206,7 +207,7 @@ impl ShardHistory {
         match state.stored.contains(&name).then(|| self.files.read(name)).transpose() {
             Err(error) if !is_shortage(&error) => {
                 let file = self.files.path(name);
-                tracing::error!(file = %file.display(), %error, "a volume is damaged");
+                crate::error!(file = %file.display(), %error, "a volume is damaged");
                 self.health.lock().damages += 1;
                 state.stored.remove(&name);
                 self.files.set_aside(name).map(|()| None)
@@ -364,7 +365,7 @@ impl ShardHistory {
         if is_shortage(error) {
             return Ok(());
         }
-        tracing::error!(dir = %self.files.dir.display(), %error, "the index of history is rebuilt");
+        crate::error!(dir = %self.files.dir.display(), %error, "the index of history is rebuilt");
         let mut health = self.health.lock();
         health.damages += 1;
         health.coverage = IndexCoverage::default();

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 #[cfg(not(feature = "sim"))]
 use futures_util::FutureExt;
+use holdfast_ledger::ShardId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -21,8 +22,7 @@ use super::index::ShardIndex;
 use super::queue::{LogQueue, QueuedRequest, log_failed};
 use super::segment::{FrameLocation, SegmentFiles, Spares};
 use super::{Log, LogRecord};
-use crate::server::ledger::ShardId;
-use crate::server::runtime;
+use crate::runtime;
 
 /// One shard's log in memory, shared by its [`super::ShardLog`]s and the driver.
 pub(super) type ShardCell = Mutex<ShardIndex>;
@@ -179,7 +179,7 @@ impl LogDriver {
                 Ok(())
             }
             Err(error) => {
-                tracing::error!(%error, "the write-ahead log has failed and refuses writes");
+                crate::error!(%error, "the write-ahead log has failed and refuses writes");
                 let why = error.to_string();
                 let waiting = self.shared.queue.fail(&why);
                 self.shared.queue.completed(requests, bytes);

@@ -4,8 +4,7 @@
 //! the rest of the segment.
 
 use bytes::Buf;
-
-use crate::server::ledger::{LeaderId, LogIndex, NodeId, ShardId};
+use holdfast_ledger::{LeaderId, LogIndex, NodeId, ShardId};
 
 use super::LogPosition;
 

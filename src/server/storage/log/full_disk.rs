@@ -7,15 +7,15 @@
 //! This is the only I/O that the log retries. The retry is safe because a preparation starts from
 //! an empty file that nothing relies on. The node sees the wait in
 //! [`LogHealth::waits_for_room`](super::LogHealth::waits_for_room), and can free space by releasing
-//! its [`Ballast`](crate::server::storage::Ballast).
+//! its [`Ballast`](crate::storage::Ballast).
 
 use std::io;
 use std::time::Duration;
 
 use super::LogRecord;
 use super::driver::LogDriver;
-use crate::server::runtime;
-use crate::server::storage::is_full;
+use crate::runtime;
+use crate::storage::is_full;
 
 /// The interval between attempts to reserve space on a full disk.
 pub(super) const FULL_DISK_POLL: Duration = Duration::from_millis(100);
@@ -36,11 +36,11 @@ impl LogDriver {
         let mut stats = self.shared.stats.lock();
         match (found, stats.full_since) {
             (false, None) => {
-                tracing::error!("the disk is full: the write-ahead log waits for room");
+                crate::error!("the disk is full: the write-ahead log waits for room");
                 stats.full_since = Some(runtime::now());
             }
             (true, Some(_)) => {
-                tracing::warn!("there is room on the disk again: the write-ahead log goes on");
+                crate::warn!("there is room on the disk again: the write-ahead log goes on");
                 stats.full_since = None;
                 stats.resumed_at = Some(runtime::now());
             }

@@ -10,6 +10,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{LogIndex, ShardId};
 use tokio::sync::oneshot;
 
 use super::driver::{self, LogShared, ShardCell};
@@ -21,10 +23,8 @@ use super::{
     Log, LogEntry, LogError, LogHealth, LogOptions, LogPosition, LogRecord, ShardLogState,
     VOTE_BYTES_MAX,
 };
-use crate::server::ledger::{LogIndex, ShardId};
-use crate::server::planted::{Fault, planted};
-use crate::server::runtime::Instant;
-use crate::server::storage::disk::Disk;
+use crate::runtime::Instant;
+use crate::storage::disk::Disk;
 
 /// A node's write-ahead log with its running driver. After a drop, the driver finishes its queue in
 /// the background. Use [`NodeLog::close`] if the log will be reopened.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::driver::LogShared;
 use super::sync_times::SyncTimes;
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// A snapshot of the log's condition and statistics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

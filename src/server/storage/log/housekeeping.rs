@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Log;
 use super::driver::{LogDriver, LogShared};
-use crate::server::runtime;
+use crate::runtime;
 
 /// The delay before a failed segment preparation is retried.
 const PREPARE_BACKOFF: Duration = Duration::from_secs(1);
@@ -42,7 +42,7 @@ impl LogShared {
     /// Removes dead segments first, since that may free the space for the next one.
     pub(super) fn run_housekeeping(&self, dead: &[PathBuf], prepare: bool) {
         if let Err(error) = Log::remove(&*self.spares.disk, &self.spares.dir, dead) {
-            tracing::warn!(%error, "a dead segment of the log could not be removed");
+            crate::warn!(%error, "a dead segment of the log could not be removed");
             self.stats.lock().removal_error = Some(error.to_string());
         }
         if prepare {

@@ -9,12 +9,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_ledger::{LeaderId, LogIndex, ShardId};
 
 use super::frame::{FrameKind, LogFrameHeader, frame_bytes};
 use super::segment::{FrameLocation, SegmentFiles, ShardMark};
 use super::{LogEntry, LogPosition, ShardLogState};
-use crate::server::ledger::{LeaderId, LogIndex, ShardId};
-use crate::server::storage::disk::DiskFile;
+use crate::storage::disk::DiskFile;
 
 /// The in-memory index of one shard's log.
 ///

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::io;
 
+use holdfast_ledger::ShardId;
 #[cfg(not(feature = "sim"))]
 use parking_lot::Condvar;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::LogRecord;
-use crate::server::ledger::ShardId;
-use crate::server::runtime::{self, Instant};
+use crate::runtime::{self, Instant};
 
 /// Called once with the result of a record's sync. Runs on the log's thread and must not block.
 // Released: its public shape is fixed.

@@ -8,12 +8,13 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::ShardId;
+
 use super::recovery::{OnDamage, ScannedLog, scan, segment_uuid};
 use super::segment::{SegmentFiles, for_each_chunk, segment_number};
 use super::{LogEntry, LogError, LogOptions, ShardLogState};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::ShardId;
-use crate::server::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::{Disk, DiskFile};
 
 /// The scanned log of a stopped node.
 #[derive(Debug)]

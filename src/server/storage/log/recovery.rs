@@ -9,6 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::ShardId;
+use holdfast_ledger::codec;
+use holdfast_ledger::planted::{Fault, planted};
 
 use super::frame::{ALIGN, FrameKind, HEADER_BYTES, LogFrameHeader, uuid_tag};
 use super::index::ShardIndex;
@@ -17,11 +21,7 @@ use super::segment::{
 };
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions};
-use crate::server::codec;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::ShardId;
-use crate::server::planted::{Fault, planted};
-use crate::server::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, read_if_exists};
+use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, read_if_exists};
 
 /// A segment in use.
 #[derive(Debug)]

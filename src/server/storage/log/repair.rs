@@ -7,7 +7,7 @@ use super::Log;
 use super::recovery::ScannedLog;
 use super::segment::for_each_chunk;
 use super::synced::SyncedMark;
-use crate::server::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
+use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES};
 
 /// Erases the torn tail, makes the scanned frames durable and removes obsolete files.
 pub(super) fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> io::Result<()> {

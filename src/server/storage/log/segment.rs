@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use holdfast_ledger::ShardId;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::LogPosition;
-use crate::server::ledger::ShardId;
-use crate::server::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, create_zeroed};
+use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, create_zeroed};
 
 /// The location of a frame on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

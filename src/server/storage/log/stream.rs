@@ -10,6 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::codec;
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{LogIndex, ShardId};
 
 use super::frame::{FrameKind, LogFrameHeader, frame_bytes, push_frame, uuid_tag};
 use super::index::{ShardIndex, invalid};
@@ -22,11 +26,7 @@ use super::segment::{
 };
 use super::synced::{FILE_NAME, SyncedFile, SyncedMark};
 use super::{LogEntry, LogError, LogOptions, LogPosition};
-use crate::server::codec;
-use crate::server::collect::CollectTree;
-use crate::server::ledger::{LogIndex, ShardId};
-use crate::server::planted::{Fault, planted};
-use crate::server::storage::disk::Disk;
+use crate::storage::disk::Disk;
 
 /// A change to one shard's log.
 #[derive(Debug, Clone, PartialEq, Eq)]

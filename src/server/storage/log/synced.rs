@@ -11,7 +11,7 @@ use std::sync::Arc;
 use bytes::Buf;
 
 use super::LogError;
-use crate::server::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::{Disk, DiskFile};
 
 /// The name of the side file in the log's directory.
 pub(super) const FILE_NAME: &str = "synced";
@@ -127,7 +127,7 @@ impl SyncedFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::storage::SimDisk;
+    use crate::storage::SimDisk;
 
     #[test]
     fn the_slots_take_turns_so_that_a_damaged_one_leaves_the_mark_before() {

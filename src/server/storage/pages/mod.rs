@@ -20,7 +20,7 @@ pub mod sled_store;
 use std::fmt::Debug;
 use std::io;
 
-use crate::server::ledger::{PageKey, Turn};
+use holdfast_ledger::{PageKey, Turn};
 
 pub use sim_store::SimPages;
 pub use sled_store::SledPages;

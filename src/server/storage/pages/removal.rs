@@ -14,7 +14,7 @@ const STEP_BYTES: u64 = 16 << 20;
 /// Removes the directory of a database that has no seal, or of a private copy.
 pub(super) fn remove_database(dir: &Path) -> io::Result<()> {
     if let Err(error) = shrink(&dir.join("db")) {
-        tracing::debug!(dir = %dir.display(), %error, "a page database is removed at once");
+        crate::debug!(dir = %dir.display(), %error, "a page database is removed at once");
     }
     fs::remove_dir_all(dir)
 }

@@ -11,12 +11,12 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+use holdfast_ledger::codec;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::PageError;
-use crate::server::codec;
-use crate::server::storage::disk::{Disk, RealDisk, ends_sync_step, if_exists};
+use crate::storage::disk::{Disk, RealDisk, ends_sync_step, if_exists};
 
 /// The envelope kind of a seal.
 pub const SEAL_KIND: u16 = 0x0311;

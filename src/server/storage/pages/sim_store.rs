@@ -11,14 +11,14 @@ use std::io;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
+use holdfast_ledger::{PageKey, Turn};
 use parking_lot::Mutex;
 
 use super::{
     AtRest, HEADER_BYTES_MAX, NOT_CLOSED, PageChange, PageError, PageReader, PageStore, PageWriter,
     StepSum, StoredPage, check_changes, count_change,
 };
-use crate::server::ledger::{PageKey, Turn};
-use crate::server::runtime::random::SplitMix64;
+use crate::runtime::random::SplitMix64;
 
 type Pages = BTreeMap<PageKey, Vec<u8>>;
 

@@ -26,15 +26,16 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::{PageKey, Turn};
+
 use super::removal::remove_database;
 use super::seal::{Seal, sync_all, sync_parent};
 use super::{
     AtRest, HEADER_BYTES_MAX, NOT_CLOSED, PageChange, PageError, PageReader, PageStore, PageWriter,
     StepSum, StoredPage, check_changes, count_change,
 };
-use crate::server::ledger::{PageKey, Turn};
-use crate::server::planted::{Fault, planted};
-use crate::server::storage::disk::{Disk, RealDisk, if_exists};
+use crate::storage::disk::{Disk, RealDisk, if_exists};
 
 /// sled's segment size, in bytes. It is part of the file format and must never change.
 const SEGMENT_BYTES: usize = 8 << 20;
@@ -342,7 +343,7 @@ impl OpenPages {
 impl Drop for OpenPages {
     fn drop(&mut self) {
         if let Err(error) = self.close() {
-            tracing::warn!(dir = %self.dir.display(), %error, "a page database was not closed");
+            crate::warn!(dir = %self.dir.display(), %error, "a page database was not closed");
         }
     }
 }
@@ -353,7 +354,7 @@ fn drop_in_background(trees: Option<(sled::Db, sled::Tree)>) {
     let trees = ManuallyDrop::new(trees);
     let thread = std::thread::Builder::new().name("pages-close".into());
     if let Err(error) = thread.spawn(move || drop(ManuallyDrop::into_inner(trees))) {
-        tracing::warn!(%error, "a failed page database stays open");
+        crate::warn!(%error, "a failed page database stays open");
     }
 }
 
@@ -430,7 +431,7 @@ impl Drop for PrivateCopy {
     fn drop(&mut self) {
         if let Err(error) = remove_database(&self.0) {
             // The next start removes it.
-            tracing::warn!(dir = %self.0.display(), %error, "cannot remove a database copy");
+            crate::warn!(dir = %self.0.display(), %error, "cannot remove a database copy");
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use holdfast_server::runtime::{now, sleep_until};
 use tokio::sync::watch;
 
 use super::Worker;
-use crate::cli::bench::tally::LoadTally;
-use crate::server::runtime::{now, sleep_until};
+use crate::bench::tally::LoadTally;
 
 /// The page's polls, in `http/dashboard/main.js`: the catalogue every second, and in turn the
 /// history and the cluster.
@@ -17,7 +17,7 @@ const CLUSTER: &str = "/admin/v1/cluster";
 
 impl Worker {
     /// Polls until `ended` closes. `phase`, from 0 to 1, spreads the pages over two polls.
-    pub(in crate::cli::bench::load) async fn watch_sale(
+    pub(in crate::bench::load) async fn watch_sale(
         mut self,
         phase: f64,
         mut ended: watch::Receiver<()>,

@@ -1,9 +1,10 @@
 //! A worker that calls the client library instead of owning a connection.
 
+use holdfast_client::{CallError, Client, ConfirmOptions, HoldOrder, Placing, Selection};
+use holdfast_server::runtime::{Instant, now};
+
 use super::Worker;
-use crate::cli::bench::tally::KeyRange;
-use crate::client::{CallError, Client, ConfirmOptions, HoldOrder, Placing, Selection};
-use crate::server::runtime::{Instant, now};
+use crate::bench::tally::KeyRange;
 
 impl Worker {
     /// Places single units or carts through a shared client until the load is over.

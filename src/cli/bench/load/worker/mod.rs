@@ -9,14 +9,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use holdfast_client::Client;
+use holdfast_server::runtime::{Instant, now, sleep, sleep_until, timeout};
+
 use super::LoadState;
-use crate::cli::bench::Workload;
-use crate::cli::bench::connection::{ExchangeError, HttpConnection, ResponseHead};
-use crate::cli::bench::request::{field, scan_results, slug_of};
-use crate::cli::bench::routes::BuyerRoutes;
-use crate::cli::bench::tally::{KeyRange, LoadTally};
-use crate::client::Client;
-use crate::server::runtime::{Instant, now, sleep, sleep_until, timeout};
+use crate::bench::Workload;
+use crate::bench::connection::{ExchangeError, HttpConnection, ResponseHead};
+use crate::bench::request::{field, scan_results, slug_of};
+use crate::bench::routes::BuyerRoutes;
+use crate::bench::tally::{KeyRange, LoadTally};
 
 /// How long a response may take before the outcome counts as unknown.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,18 +7,18 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use holdfast_client::{CallError, Client, ItemInfo};
+use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
 use super::body_of;
 use super::report::CountOutcome;
-use crate::cli::CliError;
-use crate::cli::item::calls_per_second;
-use crate::cli::item::outline::decode_item;
-use crate::cli::item::sheet::count::{CountBasis, CountRow};
-use crate::cli::response::{ResultOutline, decode};
-use crate::client::{CallError, Client, ItemInfo};
-use crate::server::runtime::{now, sleep};
+use crate::CliError;
+use crate::item::calls_per_second;
+use crate::item::outline::decode_item;
+use crate::item::sheet::count::{CountBasis, CountRow};
+use crate::response::{ResultOutline, decode};
 
 const PATH: &str = "/v1/adjustments:batch";
 /// The rows of one request, and the concurrent requests. More would delay a running sale.

@@ -11,19 +11,19 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
+use holdfast_client::{CallError, Client};
 use serde_json::{Value, json};
 
 use super::ImportArgs;
 use super::row::FieldChange;
-use crate::cli::CliError;
-use crate::cli::item::concurrency;
-use crate::cli::item::sheet::count::{CountBasis, CountRow, add_figures, read_count};
-use crate::cli::item::shelves::{self, ShelfReading};
-use crate::cli::json::without_nulls;
-use crate::cli::link::regions::links_of;
-use crate::cli::output::{Console, progress};
-use crate::cli::request::{item_path, repeatable};
-use crate::client::{CallError, Client};
+use crate::CliError;
+use crate::item::concurrency;
+use crate::item::sheet::count::{CountBasis, CountRow, add_figures, read_count};
+use crate::item::shelves::{self, ShelfReading};
+use crate::json::without_nulls;
+use crate::link::regions::links_of;
+use crate::output::{Console, progress};
+use crate::request::{item_path, repeatable};
 use batch::PlannedCount;
 use report::{CountOutcome, CountReport};
 
@@ -32,7 +32,7 @@ const ATTEMPTS_MAX: usize = 3;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "A count")]
-pub(in crate::cli) struct CountArgs {
+pub(crate) struct CountArgs {
     /// Record a stock-take. The file is the sheet of `item export --count`, with the counted units
     /// under `on_hand`, and optionally `allowance`. It is safe to import again.
     #[arg(long)]

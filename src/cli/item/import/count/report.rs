@@ -2,14 +2,14 @@
 
 use serde::Serialize;
 
-use crate::cli::CliError;
-use crate::cli::item::import::largest::LargestChanges;
-use crate::cli::item::import::row::FieldChange;
-use crate::cli::item::import::{ReportedRow, describe, if_any, print_ending};
-use crate::cli::item::sheet::count::CountRow;
-use crate::cli::item::sheet::{Sheet, print_note};
-use crate::cli::output::Console;
-use crate::cli::output::format::counted;
+use crate::CliError;
+use crate::item::import::largest::LargestChanges;
+use crate::item::import::row::FieldChange;
+use crate::item::import::{ReportedRow, describe, if_any, print_ending};
+use crate::item::sheet::count::CountRow;
+use crate::item::sheet::{Sheet, print_note};
+use crate::output::Console;
+use crate::output::format::counted;
 
 #[derive(Serialize)]
 #[serde(tag = "outcome", rename_all = "lowercase")]

@@ -6,6 +6,12 @@ mod request;
 
 use std::collections::BTreeSet;
 
+use holdfast_client::api::ProblemKind;
+use holdfast_client::path_segment;
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::paid::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
+use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::{KeyScope, Place};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -13,60 +19,54 @@ use utoipa::openapi::Required;
 
 use self::request::{SalesCheckRequest, cursor_text, parse_cursor, read_rows};
 use super::search::catch_up_on_tenant;
-use crate::api::ProblemKind;
-use crate::client::path_segment;
-use crate::server::http::openapi::route_doc::RouteDoc;
-use crate::server::http::problem::HttpError;
-use crate::server::http::request::HttpCall;
-use crate::server::http::response::{self, HandlerResult, without_nulls};
-use crate::server::http::state::HttpState;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::paid::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
-use crate::server::ledger::seats::{UnitChoice, UnitIds};
-use crate::server::ledger::{KeyScope, Place};
-use crate::server::service::SalesCheckError;
-use crate::server::shard::Consistency;
+use crate::http::openapi::route_doc::RouteDoc;
+use crate::http::problem::HttpError;
+use crate::http::request::HttpCall;
+use crate::http::response::{self, HandlerResult, without_nulls};
+use crate::http::state::HttpState;
+use crate::service::SalesCheckError;
+use crate::shard::Consistency;
 
 /// The comparison of paid sales with the cluster.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = CheckedSales)]
-pub(crate) struct SalesCheckBody {
+pub struct SalesCheckBody {
     /// The rows, in the order of their numbers.
-    pub(crate) rows: Vec<CheckedRowBody>,
+    pub rows: Vec<CheckedRowBody>,
     /// The calls that record missing rows and shipments. Send them, and check again.
-    pub(crate) calls: Vec<SaleCallBody>,
+    pub calls: Vec<SaleCallBody>,
     /// Present while rows are `pending`. Repeat the request with this `cursor`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(crate) next_cursor: Option<String>,
+    pub next_cursor: Option<String>,
 }
 
 /// The finding for one row.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = CheckedRow)]
-pub(crate) struct CheckedRowBody {
+pub struct CheckedRowBody {
     /// The row's number.
-    pub(crate) row: usize,
+    pub row: usize,
     /// The row's relation to the cluster.
-    pub(crate) result: CheckResult,
+    pub result: CheckResult,
     /// The cause of a doubt, or the reason why a missing row has no call yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(crate) why: Option<String>,
+    pub why: Option<String>,
     /// The id of a hold or line that the row stands for.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(crate) hold: Option<String>,
+    pub hold: Option<String>,
     /// The facts to check if the row is recorded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) warnings: Vec<CheckWarning>,
+    pub warnings: Vec<CheckWarning>,
 }
 
 /// The cluster has the row (`known`) or lacks it (`missing`). A `doubtful` row must not be
 /// recorded. A `pending` one waits for the search for other spellings.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum CheckResult {
+pub enum CheckResult {
     Known,
     Missing,
     Doubtful,
@@ -78,7 +78,7 @@ pub(crate) enum CheckResult {
 /// `misspelt`: its key or buyer seems changed by a spreadsheet. This counts on any page.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum CheckWarning {
+pub enum CheckWarning {
     Undated,
     UnknownPredecessor,
     RestockAssumed,
@@ -88,18 +88,18 @@ pub(crate) enum CheckWarning {
 /// A `POST` that records a sale, a refund or a shipment. It is safe to repeat.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = SaleCall)]
-pub(crate) struct SaleCallBody {
+pub struct SaleCallBody {
     /// The numbers of its rows.
-    pub(crate) rows: Vec<usize>,
+    pub rows: Vec<usize>,
     /// The path.
-    pub(crate) path: String,
+    pub path: String,
     /// The `Idempotency-Key` of a sale.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    pub(crate) key: Option<String>,
+    pub key: Option<String>,
     /// The body.
     #[schema(value_type = Object)]
-    pub(crate) body: Value,
+    pub body: Value,
 }
 
 /// `POST /v1/sales:check`

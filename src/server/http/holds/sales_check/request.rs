@@ -3,20 +3,20 @@
 use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use holdfast_client::api::{Timestamp, UNITS_MAX};
+use holdfast_ledger::order::ORDER_LINES_MAX;
+use holdfast_ledger::paid::{
+    CHECKED_ROWS_MAX, LookalikeCursor, PaidSale, PredecessorName, SalePredecessor, purchases,
+};
+use holdfast_ledger::seats::HOLD_UNITS_MAX;
+use holdfast_ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, SearchPoint, unquoted};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::api::{Timestamp, UNITS_MAX};
-use crate::server::http::NameRule;
-use crate::server::http::holds::replacements::hold_id;
-use crate::server::http::openapi::parameter::unicode_name;
-use crate::server::http::request::fields::Fields;
-use crate::server::ledger::order::ORDER_LINES_MAX;
-use crate::server::ledger::paid::{
-    CHECKED_ROWS_MAX, LookalikeCursor, PaidSale, PredecessorName, SalePredecessor, purchases,
-};
-use crate::server::ledger::seats::HOLD_UNITS_MAX;
-use crate::server::ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, SearchPoint, unquoted};
+use crate::http::NameRule;
+use crate::http::holds::replacements::hold_id;
+use crate::http::openapi::parameter::unicode_name;
+use crate::http::request::fields::Fields;
 
 /// The greatest number of a row.
 const ROW_MAX: usize = 1_000_000_000;

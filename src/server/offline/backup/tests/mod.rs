@@ -5,16 +5,14 @@ mod stores;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::{Ledger, LogIndex, NodeId, SchemaVersion, Settings, ShardId, Turn, UnixMs};
 use tempfile::TempDir;
 
 use super::*;
-use crate::server::backup::{BackupFrame, BackupHead, BackupMark, ShardEnd};
-use crate::server::ledger::access::AccessMark;
-use crate::server::ledger::{
-    Ledger, LogIndex, NodeId, SchemaVersion, Settings, ShardId, Turn, UnixMs,
-};
-use crate::server::raft::fixtures::{self, CLUSTER, log_entry};
-use crate::server::raft::replay;
+use crate::backup::{BackupFrame, BackupHead, BackupMark, ShardEnd};
+use crate::raft::fixtures::{self, CLUSTER, log_entry};
+use crate::raft::replay;
 
 /// The last index of each of two shards.
 type Indexes = [u64; 2];

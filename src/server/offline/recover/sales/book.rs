@@ -2,20 +2,21 @@
 
 use std::collections::BTreeSet;
 
-use super::history::recall_for;
-use super::placing::SalePlacer;
-use super::{confirm, decide, describe};
-use crate::server::collect::CollectTree;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::paid::Shards::Offline;
-use crate::server::ledger::paid::{
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::paid::Shards::Offline;
+use holdfast_ledger::paid::{
     PaidSale, hold_by_id, includes_of, members_of, order_from, seats_of, unit_ids, with_parts,
 };
-use crate::server::ledger::seats::UnitChoice;
-use crate::server::ledger::{
+use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::{
     Answer, Command, HoldId, HoldState, HoldView, Homes, Ledger, Place, PlaceOptions, SetOrderBook,
     ShardId,
 };
+
+use super::history::recall_for;
+use super::placing::SalePlacer;
+use super::{confirm, decide, describe};
 
 impl SalePlacer<'_> {
     /// Sells rows as one order, or nothing. Returns the ids of each row's lines.

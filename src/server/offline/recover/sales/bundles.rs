@@ -1,13 +1,10 @@
 //! Takes the units of a paid bundle again, with its parts, as a cart that can later be returned.
 
+use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
+use holdfast_ledger::{Answer, Command, HoldId, HoldView, Ledger, Place, Refusal, ShardId, UnixMs};
+
 use super::placing::SalePlacer;
 use super::{decide, describe};
-use crate::server::ledger::cart::{
-    BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey,
-};
-use crate::server::ledger::{
-    Answer, Command, HoldId, HoldView, Ledger, Place, Refusal, ShardId, UnixMs,
-};
 
 impl SalePlacer<'_> {
     /// Sells a bundle and all its parts, or nothing.

@@ -2,11 +2,12 @@
 //!
 //! There is no index, so each volume is read once. Only the named rows stay in memory.
 
+use holdfast_ledger::history::FetchedRows;
+use holdfast_ledger::paid::{PaidSale, PredecessorName, WantedRows};
+use holdfast_ledger::{KeyScope, Ledger, Place, Query, ShardId};
+
 use super::{decide, describe};
-use crate::server::ledger::history::FetchedRows;
-use crate::server::ledger::paid::{PaidSale, PredecessorName, WantedRows};
-use crate::server::ledger::{KeyScope, Ledger, Place, Query, ShardId};
-use crate::server::offline::volumes::{OfflineVolumes, VolumeProgress};
+use crate::offline::volumes::{OfflineVolumes, VolumeProgress};
 
 /// The most rows of a shard that one command names: a key, a predecessor, and their substitutes.
 const RECALLS_MAX: usize = 4;

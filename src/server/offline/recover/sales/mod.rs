@@ -16,24 +16,25 @@ mod spellings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_ledger::cart::BrokenCart;
+use holdfast_ledger::history::FetchedRows;
+use holdfast_ledger::paid::Shards::{Offline, WithFiled};
+use holdfast_ledger::paid::{
+    LookalikeCursor, LostSale, RowResult, RowWarning, SalesMatch, includes_of, lacks_line,
+    purchases, receipt,
+};
+pub use holdfast_ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
+use holdfast_ledger::{
+    Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place,
+    RecordRefund, Refusal, ShardId,
+};
+
 pub(super) use self::history::fetch_filed;
 use self::history::recall_for;
 use self::placing::SalePlacer;
 pub use self::report::{SalesReport, UnfitSale};
 use self::spellings::ItemSpellings;
 use super::pause::{apply_command, open_book};
-use crate::server::ledger::cart::BrokenCart;
-use crate::server::ledger::history::FetchedRows;
-use crate::server::ledger::paid::Shards::{Offline, WithFiled};
-use crate::server::ledger::paid::{
-    LookalikeCursor, LostSale, RowResult, RowWarning, SalesMatch, includes_of, lacks_line,
-    purchases, receipt,
-};
-pub use crate::server::ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
-use crate::server::ledger::{
-    Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place,
-    RecordRefund, Refusal, ShardId,
-};
 
 /// The longest chain of lost exchanges that each depend on a later row. The rest is listed.
 const EXCHANGE_ROUNDS_MAX: usize = 16;
@@ -256,5 +257,5 @@ fn decide(ledgers: &mut [Ledger], shard: ShardId, command: Command) -> Result<An
 
 /// Explains a refusal as the API would.
 fn describe(refusal: Refusal) -> String {
-    crate::server::http::describe_refusal(refusal)
+    crate::http::describe_refusal(refusal)
 }

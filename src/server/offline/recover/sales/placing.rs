@@ -5,17 +5,18 @@
 
 use std::collections::BTreeMap;
 
-use super::history::recall_for;
-use super::{decide, describe};
-use crate::server::ledger::history::FetchedRows;
-use crate::server::ledger::paid::Shards::{self, Offline};
-use crate::server::ledger::paid::{LostSale, UNKNOWN_ITEM, hold_by_id, includes_of};
-use crate::server::ledger::{
+use holdfast_ledger::history::FetchedRows;
+use holdfast_ledger::paid::Shards::{self, Offline};
+use holdfast_ledger::paid::{LostSale, UNKNOWN_ITEM, hold_by_id, includes_of};
+use holdfast_ledger::{
     Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, Homes, ItemName, ItemRef,
     KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId,
 };
-use crate::server::offline::recover::pause::apply_command;
-use crate::server::offline::recover::transfers;
+
+use super::history::recall_for;
+use super::{decide, describe};
+use crate::offline::recover::pause::apply_command;
+use crate::offline::recover::transfers;
 
 /// Places sales one after another.
 pub(super) struct SalePlacer<'a> {

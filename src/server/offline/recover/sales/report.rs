@@ -2,15 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_ledger::paid::Shards::WithFiled;
+use holdfast_ledger::paid::{PaidSale, RowResult, hold_of, includes_of, members_of, order_of};
+use holdfast_ledger::{ItemName, Ledger};
 use serde::Serialize;
 
 use super::SalesWork;
-use crate::server::ledger::paid::Shards::WithFiled;
-use crate::server::ledger::paid::{
-    PaidSale, RowResult, hold_of, includes_of, members_of, order_of,
-};
-use crate::server::ledger::{ItemName, Ledger};
-use crate::server::offline::recover::ItemWarning;
+use crate::offline::recover::ItemWarning;
 
 /// The number of sales with each result.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -56,7 +54,7 @@ pub struct UnfitSale {
 }
 
 impl UnfitSale {
-    pub(crate) fn new(sale: &PaidSale, why: String) -> UnfitSale {
+    pub fn new(sale: &PaidSale, why: String) -> UnfitSale {
         let ItemName { tenant, item } = sale.scope.name.clone();
         UnfitSale { row: sale.row, tenant, item, key: sale.scope.key.clone(), why }
     }

@@ -3,11 +3,12 @@
 //! This is the last step, because a sale that is placed again has a new id, and because a successor
 //! can take only unshipped units.
 
+use holdfast_ledger::history::FetchedRows;
+use holdfast_ledger::paid::PaidSale;
+use holdfast_ledger::paid::Shards::WithFiled;
+use holdfast_ledger::{Command, HoldId, Ledger};
+
 use super::{SalesWork, decide, describe};
-use crate::server::ledger::history::FetchedRows;
-use crate::server::ledger::paid::PaidSale;
-use crate::server::ledger::paid::Shards::WithFiled;
-use crate::server::ledger::{Command, HoldId, Ledger};
 
 impl SalesWork<'_> {
     /// Ships the units of every row that is recorded.

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::server::ledger::paid::loose;
-use crate::server::ledger::{ItemName, Ledger};
+use holdfast_ledger::paid::loose;
+use holdfast_ledger::{ItemName, Ledger};
 
 /// The items of all tenants, by their loose names.
 pub(super) struct ItemSpellings {

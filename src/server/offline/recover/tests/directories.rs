@@ -4,23 +4,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use super::settings;
-use crate::server::clock::WallClock;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Answer, Batch, Command, ItemName, LeaderId, Ledger, LogIndex, Mode, NodeId, Place, SetMode,
     ShardId, UnixMs,
 };
-use crate::server::node::files;
-use crate::server::offline::recover::pause::apply_command;
-use crate::server::offline::recover::retirement::retire;
-use crate::server::offline::recover::{
-    ClusterRecovery, RecoverOverrides, RetiredDirectory, write_new,
-};
-use crate::server::raft::fixtures::{define, run};
-use crate::server::routing::{MemberSpec, uuid_hex};
-use crate::server::storage::read_only::RETIRED_FILE;
-use crate::server::storage::{Identity, LogEntry, LogOptions, LogPosition, NodeLog, RealDisk};
+
+use super::settings;
+use crate::clock::WallClock;
+use crate::node::files;
+use crate::offline::recover::pause::apply_command;
+use crate::offline::recover::retirement::retire;
+use crate::offline::recover::{ClusterRecovery, RecoverOverrides, RetiredDirectory, write_new};
+use crate::raft::fixtures::{define, run};
+use crate::routing::{MemberSpec, uuid_hex};
+use crate::storage::read_only::RETIRED_FILE;
+use crate::storage::{Identity, LogEntry, LogOptions, LogPosition, NodeLog, RealDisk};
 
 const SHARD: ShardId = ShardId(0);
 /// A single-node cluster's directory is always a majority.

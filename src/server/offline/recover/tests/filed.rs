@@ -4,24 +4,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::history::{FetchedRows, HistoryPoint, Sought};
+use holdfast_ledger::paid::{RowVerdict, SalesMatch, Shards, WantedRows};
+use holdfast_ledger::{
+    Command, Define, GiveUpVolume, HoldState, HomeRule, Ledger, LimitChange, OrderBook, Place,
+    SchemaVersion, SetLimits, SetOrderBook, ShardId, UnixMs,
+};
 use parking_lot::Mutex;
 
 use super::paid::upgrade;
 use super::sales::{Shop, item, place};
 use super::{HOME, settings};
-use crate::server::clock::WallClock;
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::history::{FetchedRows, HistoryPoint, Sought};
-use crate::server::ledger::paid::{RowVerdict, SalesMatch, Shards, WantedRows};
-use crate::server::ledger::{
-    Command, Define, GiveUpVolume, HoldState, HomeRule, Ledger, LimitChange, OrderBook, Place,
-    SchemaVersion, SetLimits, SetOrderBook, ShardId, UnixMs,
-};
-use crate::server::offline::recover::reconciliation::reconcile_shards;
-use crate::server::offline::recover::{
+use crate::clock::WallClock;
+use crate::offline::recover::reconciliation::reconcile_shards;
+use crate::offline::recover::{
     PaidSale, PredecessorName, RecoveryOptions, SalePredecessor, SalesReport,
 };
-use crate::server::offline::volumes::{VolumeProgress, take_unsaved};
+use crate::offline::volumes::{VolumeProgress, take_unsaved};
 
 const DAY_MS: u64 = 86_400_000;
 

@@ -1,13 +1,14 @@
 //! Rows whose sales are older than the retention.
 
-use super::paid::shop;
-use super::sales::{Shop, item, place};
-use crate::server::clock::WallClock;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Command, Confirm, Define, Definition, HoldState, ItemSettings, SchemaVersion,
 };
-use crate::server::offline::recover::reconciliation::reconcile_shards;
-use crate::server::offline::recover::{PaidSale, RecoveryOptions};
+
+use super::paid::shop;
+use super::sales::{Shop, item, place};
+use crate::clock::WallClock;
+use crate::offline::recover::reconciliation::reconcile_shards;
+use crate::offline::recover::{PaidSale, RecoveryOptions};
 
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;

@@ -14,16 +14,17 @@ mod verdicts;
 
 use std::collections::BTreeMap;
 
-pub(super) use self::sales::item;
-use super::pause::{apply_command, pause_all};
-use super::reconciliation::reconcile_shards;
-use super::transfers::reconcile;
-use crate::server::ledger::{
+use holdfast_ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Define, DefineSpread,
     Definition, Delete, Found, HoldId, HoldRules, ItemName, ItemNumber, ItemRef, Ledger, Level,
     Mode, Place, Query, RegionPlan, Release, SendStock, SetMode, Settings, SettleStock, ShardId,
     home_shard,
 };
+
+pub(super) use self::sales::item;
+use super::pause::{apply_command, pause_all};
+use super::reconciliation::reconcile_shards;
+use super::transfers::reconcile;
 
 const HOME: ShardId = ShardId(0);
 const OTHER: ShardId = ShardId(1);

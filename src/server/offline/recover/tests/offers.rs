@@ -1,15 +1,16 @@
 //! No step of a recovery offers units to a waiting buyer. The resume does.
 
-use super::{HOME, OTHER, settings};
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
-use crate::server::ledger::{
+use holdfast_ledger::cart::{CartDriver, CartOrder, CartSurvey};
+use holdfast_ledger::{
     Adjust, Answer, Batch, Change, Command, Define, Definition, Delete, Found, HoldState, ItemName,
     ItemNumber, ItemSettings, Ledger, LogIndex, Mode, Place, PlaceOptions, Query, Release, SetMode,
     ShardId, Turn, UnixMs, WaitingRules, home_shard,
 };
-use crate::server::offline::recover::pause::apply_command;
-use crate::server::offline::recover::reconciliation::{reconcile_shards, set_lost_ids_aside};
-use crate::server::raft::fixtures::define;
+
+use super::{HOME, OTHER, settings};
+use crate::offline::recover::pause::apply_command;
+use crate::offline::recover::reconciliation::{reconcile_shards, set_lost_ids_aside};
+use crate::raft::fixtures::define;
 
 /// Longer than a hold lasts, and shorter than a wait, in ms.
 const LATER: UnixMs = UnixMs(3_600_000);

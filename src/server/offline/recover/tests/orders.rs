@@ -1,12 +1,13 @@
 //! Orders whose book and line lie on shards that end at different moments.
 
-use super::paid::{shop, upgrade};
-use super::sales::{Shop, item, place};
-use crate::server::ledger::cart::{CartDriver, CartOrder, CartSurvey};
-use crate::server::ledger::{
+use holdfast_ledger::cart::{CartDriver, CartOrder, CartSurvey};
+use holdfast_ledger::{
     Command, HoldState, OrderBook, Place, Return, ReturnOptions, SchemaVersion, SetOrderBook, Ship,
     UnixMs, home_shard,
 };
+
+use super::paid::{shop, upgrade};
+use super::sales::{Shop, item, place};
 
 const DAY_MS: u64 = 86_400_000;
 

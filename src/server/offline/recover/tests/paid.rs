@@ -1,13 +1,14 @@
 //! The ledger's rules for paid sales, where they depend on the order of entries and on time.
 
-use super::sales::{Shop, item, place};
-use crate::server::ledger::cart::CartOrder;
-use crate::server::ledger::{
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::{
     Answer, Command, Definition, HoldState, Ledger, LogIndex, Mode, Place, Precheck, Refusal,
     SchemaVersion, SetMode, ShardId,
 };
-use crate::server::offline::recover::pause::apply_command;
-use crate::server::raft::EntryBuilder;
+
+use super::sales::{Shop, item, place};
+use crate::offline::recover::pause::apply_command;
+use crate::raft::EntryBuilder;
 
 const DAY_MS: u64 = 86_400_000;
 

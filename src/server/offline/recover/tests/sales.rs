@@ -2,29 +2,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{HOME, OTHER, Scenario, settings};
-use crate::server::clock::WallClock;
-use crate::server::ledger::cart::{BundlePart, CartDriver, CartOrder, CartSurvey};
-use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use crate::server::ledger::seats::{UnitChoice, UnitIds};
-use crate::server::ledger::{
+use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartSurvey};
+use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::{
     Answer, Batch, BucketId, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId,
     HoldState, HoldView, ItemName, ItemRef, ItemSettings, KeyScope, Ledger, LogIndex, Mode, NodeId,
     Place, PlaceOptions, Query, RegionPlan, Release, SchemaVersion, SetMode, SetSection, ShardId,
     UnixMs, Void, WaitingRules, home_shard,
 };
-use crate::server::offline::recover::pause::apply_command;
-use crate::server::offline::recover::reconciliation::{Reconciliation, reconcile_shards};
-use crate::server::offline::recover::transfers::gather;
-use crate::server::offline::recover::{PaidSale, RecoveryOptions, roster};
-use crate::server::raft::EntryBuilder;
-use crate::server::routing::MemberSpec;
+
+use super::{HOME, OTHER, Scenario, settings};
+use crate::clock::WallClock;
+use crate::offline::recover::pause::apply_command;
+use crate::offline::recover::reconciliation::{Reconciliation, reconcile_shards};
+use crate::offline::recover::transfers::gather;
+use crate::offline::recover::{PaidSale, RecoveryOptions, roster};
+use crate::raft::EntryBuilder;
+use crate::routing::MemberSpec;
 
 /// Two shards whose time is the present, so that their holds are live at the recovery.
 pub(super) struct Shop(pub(super) Vec<Ledger>);
 
 /// Returns the name of an item. An item's number modulo 2 is its shard.
-pub(in crate::server::offline::recover) fn item(number: u16) -> ItemName {
+pub(in crate::offline::recover) fn item(number: u16) -> ItemName {
     let mut names = (0..).map(|n| ItemName { tenant: "t".into(), item: format!("{number}-{n}") });
     names.find(|name| home_shard(name.borrowed(), 2).0 == number % 2).expect("some name")
 }

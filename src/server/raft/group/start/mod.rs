@@ -10,29 +10,29 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use holdfast_ledger::{
+    HomeRule, Ledger, LoadError, LogIndex, NodeId, PageLoader, SchemaRange, SchemaVersion,
+    Settings, ShardId,
+};
 use openraft::type_config::alias::StoredMembershipOf;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 
 use super::{Group, GroupContext};
-use crate::server::ledger::{
-    HomeRule, Ledger, LoadError, LogIndex, NodeId, PageLoader, SchemaRange, SchemaVersion,
-    Settings, ShardId,
-};
-use crate::server::peer::Network;
-use crate::server::raft::checkpoint::fetch::fetch;
-use crate::server::raft::checkpoint::make_checkpoint;
-use crate::server::raft::checkpoint::snapshot::membership_of;
-use crate::server::raft::checkpoint::throttle::Throttle;
-use crate::server::raft::entry::TypeConfig;
-use crate::server::raft::log::store::LogStore;
-use crate::server::raft::network::client::{APPEND_ENTRIES_MAX, RaftClientFactory};
-use crate::server::raft::network::directory::PeerDirectory;
-use crate::server::raft::replica::state_machine::StateMachine;
-use crate::server::raft::replica::{Replica, quiet_span};
-use crate::server::storage::events::ShardEvents;
-use crate::server::storage::history::ShardHistory;
-use crate::server::storage::{
+use crate::peer::Network;
+use crate::raft::checkpoint::fetch::fetch;
+use crate::raft::checkpoint::make_checkpoint;
+use crate::raft::checkpoint::snapshot::membership_of;
+use crate::raft::checkpoint::throttle::Throttle;
+use crate::raft::entry::TypeConfig;
+use crate::raft::log::store::LogStore;
+use crate::raft::network::client::{APPEND_ENTRIES_MAX, RaftClientFactory};
+use crate::raft::network::directory::PeerDirectory;
+use crate::raft::replica::state_machine::StateMachine;
+use crate::raft::replica::{Replica, quiet_span};
+use crate::storage::events::ShardEvents;
+use crate::storage::history::ShardHistory;
+use crate::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
 };
 
@@ -92,7 +92,7 @@ pub enum StartError {
         purged: LogPosition,
     },
     /// The disk is too full to load a checkpoint. The checkpoints may be sound.
-    #[error("shard {shard}: {} ({error})", crate::server::storage::DISK_FULL)]
+    #[error("shard {shard}: {} ({error})", crate::storage::DISK_FULL)]
     DiskFull {
         /// The shard.
         shard: ShardId,
@@ -271,7 +271,7 @@ async fn load(
     for (turn, header) in checkpoints.candidates() {
         let reaches = header.state.position.map(|at| at.index) >= purged.map(|at| at.index);
         if !reaches {
-            tracing::warn!(%shard, ?turn, "a checkpoint ends before the log begins");
+            crate::warn!(%shard, ?turn, "a checkpoint ends before the log begins");
             continue;
         }
         let mut loader = Ok(Box::new(PageLoader::new(shard, options.settings.clone())));
@@ -290,7 +290,7 @@ async fn load(
                 continue;
             }
             Err(error @ CheckpointError::Damaged { .. }) => {
-                tracing::error!(%shard, ?turn, %error, "a checkpoint cannot be loaded");
+                crate::error!(%shard, ?turn, %error, "a checkpoint cannot be loaded");
                 continue;
             }
             // A lack of space or descriptors, or a stuck thread, does not mean damage. An older
@@ -361,7 +361,7 @@ async fn reconcile(log: &ShardLog, checkpoint: Option<LogPosition>) -> io::Resul
     if there.first().is_some_and(|entry| entry.position == checkpoint) {
         return Ok(());
     }
-    tracing::warn!(?checkpoint, last = ?state.last, "the log does not lead to the checkpoint");
+    crate::warn!(?checkpoint, last = ?state.last, "the log does not lead to the checkpoint");
     let keep: Option<LogIndex> = state.purged.map(|at| at.index);
     log.truncate_after(keep).await?;
     log.purge(checkpoint).await

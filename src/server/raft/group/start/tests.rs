@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use holdfast_ledger::{LeaderId, Turn};
+
 use super::*;
-use crate::server::ledger::{LeaderId, Turn};
-use crate::server::raft::fixtures::{
+use crate::raft::fixtures::{
     Opened, SHARD, Site, apply, checkpoint, entry, options, position, run, settings,
 };
-use crate::server::raft::replica::Replica;
-use crate::server::storage::pages::SimPages;
-use crate::server::storage::pages::sim_store::SimDamage;
-use crate::server::storage::{LogError, SimDisk};
+use crate::raft::replica::Replica;
+use crate::storage::pages::SimPages;
+use crate::storage::pages::sim_store::SimDamage;
+use crate::storage::{LogError, SimDisk};
 
 const NODE: NodeId = NodeId(1);
 
@@ -80,7 +81,7 @@ fn replay(opened: &Opened, loaded: LoadedState) -> Arc<Replica> {
     let tail = opened.shard_log().read(from..u64::MAX, usize::MAX).expect("readable");
     for (logged, index) in tail.into_iter().zip(from..) {
         assert_eq!(logged.position.index.0, index, "no gap behind the checkpoint");
-        apply(&replica, &crate::server::raft::entry::from_log(logged).expect("an entry"));
+        apply(&replica, &crate::raft::entry::from_log(logged).expect("an entry"));
     }
     replica
 }
@@ -195,7 +196,7 @@ async fn with_another_tail(world: &World, from: u64, last: u64) {
         let mut other = entry(1, index);
         let leader = LeaderId { term: 1, node: NodeId(0) };
         let at = LogPosition { leader, index: LogIndex(index) };
-        other.log_id = crate::server::raft::entry::log_id_of(at);
+        other.log_id = crate::raft::entry::log_id_of(at);
         opened.append(&other).await;
     }
     opened.close().await;
@@ -241,7 +242,7 @@ fn a_checkpoint_without_members_is_damaged() {
         let world = World::new();
         let opened = world.open().await;
         let replica = opened.empty_replica();
-        let blank = crate::server::raft::entry::from_log(crate::server::storage::LogEntry {
+        let blank = crate::raft::entry::from_log(crate::storage::LogEntry {
             position: position(1, 0),
             payload: bytes::Bytes::from_static(&[0]),
         });
@@ -282,7 +283,7 @@ fn a_lost_log_is_not_made_anew_at_a_start() {
         }
         let disk = world.disk.mount();
         let dir = std::path::Path::new("/n/log");
-        let opened = crate::server::storage::NodeLog::open(disk, dir, [1; 16], Default::default());
+        let opened = crate::storage::NodeLog::open(disk, dir, [1; 16], Default::default());
         let error = opened.map(drop).expect_err("it is lost");
         assert!(matches!(error, LogError::Lost { .. }), "{error}");
     });
@@ -348,7 +349,7 @@ fn a_database_of_another_cluster_stops_the_start() {
         let world = World::new();
         world.history(3, &[3]).await;
         let store = Arc::new(world.pages.clone());
-        let origin = crate::server::storage::CheckpointOrigin::new([4; 16], &settings(), SHARD);
+        let origin = crate::storage::CheckpointOrigin::new([4; 16], &settings(), SHARD);
         let page_worker = PageWorker::start().expect("a page worker");
         let error = Checkpoints::open(store, origin, page_worker).await.expect_err("it is foreign");
         assert!(matches!(error, CheckpointError::Foreign { .. }), "{error}");
@@ -358,7 +359,7 @@ fn a_database_of_another_cluster_stops_the_start() {
 #[cfg(not(feature = "sim"))]
 mod with_members {
     use super::*;
-    use crate::server::raft::fixtures::{Three, apply_on, define, item, until};
+    use crate::raft::fixtures::{Three, apply_on, define, item, until};
 
     /// Starts a group whose replicas each have two checkpoints and a purged log.
     async fn purged() -> Three {

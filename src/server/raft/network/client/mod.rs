@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use holdfast_ledger::codec;
+use holdfast_ledger::{NodeId, ShardId};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
@@ -27,18 +29,16 @@ use super::directory::address;
 use super::pacing::{Pacing, StreamPacer};
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use super::{kind, probe};
-use crate::server::codec;
-use crate::server::ledger::{NodeId, ShardId};
-use crate::server::peer::{Address, Lane, Link, Network, PeerError, Pending};
-use crate::server::raft::checkpoint::snapshot::{
+use crate::peer::{Address, Lane, Link, Network, PeerError, Pending};
+use crate::raft::checkpoint::snapshot::{
     DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
 };
-use crate::server::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
-use crate::server::raft::entry::{Member, TypeConfig};
-use crate::server::raft::log::end::LogEnd;
-use crate::server::raft::replica::Replica;
-use crate::server::runtime;
-use crate::server::storage::{CheckpointError, PinnedCheckpoint};
+use crate::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
+use crate::raft::entry::{Member, TypeConfig};
+use crate::raft::log::end::LogEnd;
+use crate::raft::replica::Replica;
+use crate::runtime;
+use crate::storage::{CheckpointError, PinnedCheckpoint};
 
 /// The most entries in one append. An append of this many entries, or of [`FULL_BYTES`], shows that
 /// the peer is catching up.

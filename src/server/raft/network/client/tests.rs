@@ -1,13 +1,13 @@
 //! The order of append results, and the messages sent to a lagging peer.
 
 use futures_util::task::noop_waker;
+use holdfast_ledger::{LeaderId, LogIndex};
 use openraft::raft::AppendError;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::server::ledger::{LeaderId, LogIndex};
-use crate::server::raft::entry::log_id_of;
-use crate::server::storage::LogPosition;
+use crate::raft::entry::log_id_of;
+use crate::storage::LogPosition;
 
 type Answer = Result<Bytes, PeerError>;
 type Under = Pin<Box<dyn Future<Output = Answer>>>;
@@ -86,18 +86,18 @@ mod over_the_wire {
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::server::peer::{
+    use crate::peer::{
         AcceptedConnection, ConnectionHandler, Conversation, Hello, Listener, LocalIdentity,
         PeerId, PeerLimits, ReplyTo,
     };
-    use crate::server::raft::checkpoint::snapshot_of;
-    use crate::server::raft::entry::Payload;
-    use crate::server::raft::fixtures::{
+    use crate::raft::Payload;
+    use crate::raft::checkpoint::snapshot_of;
+    use crate::raft::fixtures::{
         self, CLUSTER, SHARD, Site, apply, checkpoint, entry, member, run,
     };
-    use crate::server::raft::network::pacing::tests::Woken;
-    use crate::server::storage::SimDisk;
-    use crate::server::storage::pages::SimPages;
+    use crate::raft::network::pacing::tests::Woken;
+    use crate::storage::SimDisk;
+    use crate::storage::pages::SimPages;
 
     const TTL: Duration = Duration::from_millis(50);
 
@@ -109,7 +109,7 @@ mod over_the_wire {
     impl ConnectionHandler for Recorder {
         fn open(&self, _: &Hello) -> Result<AcceptedConnection, String> {
             let conversation = Box::new(Recorder(self.0.clone()));
-            let spawner: crate::server::peer::Spawner = Arc::new(|work| drop(runtime::spawn(work)));
+            let spawner: crate::peer::Spawner = Arc::new(|work| drop(runtime::spawn(work)));
             Ok(AcceptedConnection { conversation, spawner })
         }
     }

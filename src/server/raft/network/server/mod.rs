@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
+use holdfast_ledger::codec;
+use holdfast_ledger::{LogIndex, NodeId, PageKey};
 use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
 use openraft::type_config::alias::VoteOf;
 use serde::Serialize;
@@ -14,16 +16,14 @@ use tokio::sync::mpsc;
 
 use super::kind;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
-use crate::server::codec;
-use crate::server::ledger::{LogIndex, NodeId, PageKey};
-use crate::server::peer::{Conversation, ReplyTo};
-use crate::server::raft::checkpoint::snapshot::{
+use crate::peer::{Conversation, ReplyTo};
+use crate::raft::checkpoint::snapshot::{
     IncomingSnapshot, Snapshot, SnapshotHandle, WireEntry, WirePage, chunk_bytes, meta_of, to_wire,
 };
-use crate::server::raft::entry::{TypeConfig, index_of};
-use crate::server::raft::group::{Group, Raft};
-use crate::server::runtime::{self, suspend};
-use crate::server::storage::{LogPosition, PageWorker, PinnedCheckpoint};
+use crate::raft::entry::{TypeConfig, index_of};
+use crate::raft::group::{Group, Raft};
+use crate::runtime::{self, suspend};
+use crate::storage::{LogPosition, PageWorker, PinnedCheckpoint};
 
 /// The most appends queued per connection.
 const APPENDS_WAITING_MAX: usize = 256;
@@ -214,7 +214,7 @@ impl SnapshotServer {
             match self.serve(kind, &body).await {
                 Ok(bytes) => reply.send(bytes),
                 Err(error) => {
-                    tracing::warn!(shard = %self.group.shard(), %error, "checkpoint transfer");
+                    crate::warn!(shard = %self.group.shard(), %error, "checkpoint transfer");
                     reply.refuse(error.to_string());
                 }
             }
@@ -231,7 +231,7 @@ impl SnapshotServer {
             }
         }
         if self.incoming.take().is_some() {
-            tracing::warn!(shard = %self.group.shard(), "an incoming checkpoint was abandoned");
+            crate::warn!(shard = %self.group.shard(), "an incoming checkpoint was abandoned");
         }
         self.outgoing = None;
         messages.recv().await
@@ -321,7 +321,7 @@ async fn ensure_checkpoint(group: &Group, wanted: LogIndex) {
         return;
     }
     if let Err(error) = group.checkpoint().await {
-        tracing::warn!(shard = %group.shard(), %error, "no checkpoint for a member");
+        crate::warn!(shard = %group.shard(), %error, "no checkpoint for a member");
     }
 }
 

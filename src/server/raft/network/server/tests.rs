@@ -7,11 +7,11 @@ use futures_util::FutureExt;
 use openraft::type_config::alias::EntryOf;
 
 use super::*;
-use crate::server::raft::checkpoint::snapshot::CHUNK_BYTES;
-use crate::server::raft::fixtures::{Site, apply, checkpoint, entry, network, options, run, until};
-use crate::server::raft::{PeerDirectory, StartOptions, start_group};
-use crate::server::storage::pages::SimPages;
-use crate::server::storage::{NodeLog, SimDisk};
+use crate::raft::checkpoint::snapshot::CHUNK_BYTES;
+use crate::raft::fixtures::{Site, apply, checkpoint, entry, network, options, run, until};
+use crate::raft::{PeerDirectory, StartOptions, start_group};
+use crate::storage::pages::SimPages;
+use crate::storage::{NodeLog, SimDisk};
 
 const ENDLESS_LEASE: Duration = Duration::from_secs(600);
 

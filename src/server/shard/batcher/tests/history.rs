@@ -1,15 +1,16 @@
 //! Tests that no statement takes a filed record for an unknown one.
 
+use holdfast_ledger::history::{RecordPlace, Volume};
+use holdfast_ledger::{NodeId, Return, ReturnOptions, ReturnedUnits};
+
 use super::*;
-use crate::server::ledger::history::{RecordPlace, Volume};
-use crate::server::ledger::{NodeId, Return, ReturnOptions, ReturnedUnits};
-use crate::server::raft::fixtures::{apply, entry, eventually, network};
-use crate::server::service::Service;
-use crate::server::shard::history::MAY_BE_FILED;
-use crate::server::shard::request::{Hop, Request};
-use crate::server::storage::SimDisk;
-use crate::server::storage::history::UpkeepRequest;
-use crate::server::transfer::{NoTransfers, TransferLimits};
+use crate::raft::fixtures::{apply, entry, eventually, network};
+use crate::service::Service;
+use crate::shard::history::MAY_BE_FILED;
+use crate::shard::request::{Hop, Request};
+use crate::storage::SimDisk;
+use crate::storage::history::UpkeepRequest;
+use crate::transfer::{NoTransfers, TransferLimits};
 
 impl Harness {
     /// Opens a shard with the sale of [`Alone::sell_until_due`].

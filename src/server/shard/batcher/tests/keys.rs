@@ -1,11 +1,12 @@
 //! Tests idempotency keys: replays, joining a key in flight, and entries with lost results.
 
+use holdfast_ledger::cart::{CartOrder, CartOutcome};
+use holdfast_ledger::{NodeId, SetAccess};
+
 use super::*;
-use crate::server::ledger::cart::{CartOrder, CartOutcome};
-use crate::server::ledger::{NodeId, SetAccess};
-use crate::server::raft::fixtures::apply_on;
-use crate::server::raft::packed;
-use crate::server::shard::pending_calls::WATCH_INTERVAL;
+use crate::raft::fixtures::apply_on;
+use crate::raft::packed;
+use crate::shard::pending_calls::WATCH_INTERVAL;
 
 #[test]
 fn receipts_come_before_stock() {
@@ -220,7 +221,7 @@ fn key_taken_under_another_leader_refuses_a_different_body() {
 fn lost_result_without_a_receipt_is_unknown() {
     run(async {
         let mut harness = Harness::open(limits(), 5).await;
-        let pause = SetMode { name: item(1), mode: crate::server::ledger::Mode::Paused };
+        let pause = SetMode { name: item(1), mode: holdfast_ledger::Mode::Paused };
         let first = harness.take(Command::SetMode(pause)).await;
         harness.lose_result();
         harness.pass_leadership();

@@ -9,19 +9,19 @@ mod keys;
 mod queue;
 mod quorum;
 
-use tokio::sync::oneshot;
-
-use super::*;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Adjust, Answer, Change, Command, Found, HoldId, KeyScope, Place as PlaceCommand, Query,
     Receipt, Refusal, Release, SetMode,
 };
-use crate::server::raft::fixtures::{Alone, SHARD, define, item, run, until};
-use crate::server::shard::call::Addressed;
-use crate::server::shard::handle::{ShardHandle, assemble};
-use crate::server::shard::pending_calls::PendingCalls;
-use crate::server::shard::request::{Consistency, Statement};
-use crate::server::storage::LogPosition;
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::raft::fixtures::{Alone, SHARD, define, item, run, until};
+use crate::shard::call::Addressed;
+use crate::shard::handle::{ShardHandle, assemble};
+use crate::shard::pending_calls::PendingCalls;
+use crate::shard::request::{Consistency, Statement};
+use crate::storage::LogPosition;
 
 const LONG: Duration = Duration::from_secs(60);
 

@@ -1,7 +1,8 @@
 //! Tests queueing, parking, shedding and the size of entries.
 
+use holdfast_ledger::{Commands, SchemaVersion, SetAccess};
+
 use super::*;
-use crate::server::ledger::{Commands, SchemaVersion, SetAccess};
 
 #[test]
 fn only_units_in_flight_in_the_way_park_a_statement_until_they_are_decided() {

@@ -1,12 +1,13 @@
 //! Tests which leaderships may propose and answer.
 
+use holdfast_ledger::NodeId;
+
 use super::*;
-use crate::server::ledger::NodeId;
-use crate::server::raft::fixtures::network;
-use crate::server::service::Service;
-use crate::server::shard::fence::FenceCause;
-use crate::server::shard::request::{Hop, Request};
-use crate::server::transfer::{NoTransfers, TransferLimits};
+use crate::raft::fixtures::network;
+use crate::service::Service;
+use crate::shard::fence::FenceCause;
+use crate::shard::request::{Hop, Request};
+use crate::transfer::{NoTransfers, TransferLimits};
 
 #[test]
 fn without_a_fresh_quorum_what_is_queued_is_paused_at_once_and_nothing_is_taken() {

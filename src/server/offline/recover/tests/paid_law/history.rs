@@ -2,24 +2,22 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use rand::rngs::SmallRng;
-use rand::{RngExt, SeedableRng};
-
-use super::super::settings;
-use crate::server::clock::WallClock;
-use crate::server::ledger::cart::{
-    BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey,
-};
-use crate::server::ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use crate::server::ledger::seats::{UnitChoice, UnitIds};
-use crate::server::ledger::{
+use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
+use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::{
     Answer, Batch, BucketId, Command, Confirm, CopyAnswered, Define, DefineSpread, Definition,
     Found, HoldView, ItemName, ItemRef, ItemSettings, Ledger, LogIndex, Place, Query, RegionPlan,
     Release, Return, SchemaVersion, SetSection, ShardId, UnixMs, home_shard,
 };
-use crate::server::offline::recover::pause::apply_command;
-use crate::server::offline::recover::transfers::gather;
-use crate::server::raft::EntryBuilder;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+use super::super::settings;
+use crate::clock::WallClock;
+use crate::offline::recover::pause::apply_command;
+use crate::offline::recover::transfers::gather;
+use crate::raft::EntryBuilder;
 
 pub(super) const SHARDS: u16 = 3;
 pub(super) const TENANTS: [&str; 2] = ["north", "south"];

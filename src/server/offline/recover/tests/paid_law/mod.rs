@@ -8,14 +8,15 @@ mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::history::{Dice, Fate, History, ITEMS, Order, SHARDS, TENANTS, includes, name, seats_of};
-use super::settings;
-use crate::server::clock::WallClock;
-use crate::server::ledger::{
+use holdfast_ledger::{
     Command, Found, HoldState, ItemName, KeyScope, Ledger, NodeId, Place, Query, UnixMs, home_shard,
 };
-use crate::server::offline::recover::{ClusterRecovery, OldCluster, PaidSale, RecoveryOptions};
-use crate::server::storage::Identity;
+
+use self::history::{Dice, Fate, History, ITEMS, Order, SHARDS, TENANTS, includes, name, seats_of};
+use super::settings;
+use crate::clock::WallClock;
+use crate::offline::recover::{ClusterRecovery, OldCluster, PaidSale, RecoveryOptions};
+use crate::storage::Identity;
 
 const SEEDS: u64 = 200;
 /// A row without a region took the line of another region, whose own row was misspelt.

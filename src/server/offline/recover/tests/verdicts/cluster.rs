@@ -5,22 +5,22 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
 use futures_util::future::{BoxFuture, poll_fn};
-
-use super::super::settings;
-use crate::server::clock::WallClock;
-use crate::server::ledger::order::ArchiveCursor;
-use crate::server::ledger::tests::duties::carry_duty;
-use crate::server::ledger::{
+use holdfast_ledger::order::ArchiveCursor;
+use holdfast_ledger::{
     Answer, Command, CommitPoint, DutyCursor, Homes, KeyScope, LeaderId, Ledger, LimitChange,
     LogIndex, NodeId, Precheck, Refusal, RestoredShard, SchemaVersion, SendStock, SetLimits,
     ShardId, Turn, UnixMs,
 };
-use crate::server::offline::recover::reconciliation::reconcile_shards;
-use crate::server::offline::recover::{PaidSale, RecoveryOptions, SalesReport};
-use crate::server::raft::{EntryBuilder, PackedCommand, packed};
-use crate::server::routing::{Directory, MemberSpec, shard_of};
-use crate::server::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
-use crate::server::shard::{Outcome, Reply, Request, Role, ShardStatus, Statement};
+
+use super::super::settings;
+use crate::clock::WallClock;
+use crate::offline::recover::reconciliation::reconcile_shards;
+use crate::offline::recover::{PaidSale, RecoveryOptions, SalesReport};
+use crate::raft::{EntryBuilder, PackedCommand, packed};
+use crate::routing::{Directory, MemberSpec, shard_of};
+use crate::samples::carry_duty;
+use crate::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
+use crate::shard::{Outcome, Reply, Request, Role, ShardStatus, Statement};
 
 /// Ledger time at the start: 2026-05-01T09:30:00Z.
 const START: u64 = 1_777_627_800_000;
@@ -56,7 +56,7 @@ impl ModelCluster {
     /// Ends the step of the running task.
     pub(super) async fn yield_turn(&self) {
         self.has_yielded.store(true, Ordering::Relaxed);
-        crate::server::runtime::yield_now().await;
+        crate::runtime::yield_now().await;
     }
 
     /// Runs a task until it yields, so that no timer affects the order of steps. Returns whether

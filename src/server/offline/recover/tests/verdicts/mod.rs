@@ -14,10 +14,10 @@ mod wire;
 use std::collections::BTreeMap;
 
 use futures_util::FutureExt;
+use holdfast_ledger::{HomeRule, Homes, SchemaVersion, ShardId};
 use serde_json::json;
 
 use self::run::{ModelRun, TTL};
-use crate::server::ledger::{HomeRule, Homes, SchemaVersion, ShardId};
 
 const TENANT: &str = "north";
 const BUYER: &str = "ann";

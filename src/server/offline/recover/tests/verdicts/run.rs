@@ -1,6 +1,10 @@
 //! One seed: the life of a basket, step by step.
 
 use futures_util::future::BoxFuture;
+use holdfast_client::{Payment, Purchase, Selection};
+use holdfast_ledger::{
+    Found, HoldState, Homes, Ledger, NameRef, OrderBook, Query, Receipt, SchemaVersion, home_shard,
+};
 use serde_json::{Value, json};
 
 use super::cluster::ModelCluster;
@@ -8,10 +12,6 @@ use super::shop::CheckoutProtocol::{self, Released, Today};
 use super::shop::{CheckoutCall, KeyRecord};
 use super::wire::ModelWire;
 use super::{BUYER, BrokenLaw, TENANT};
-use crate::client::{Payment, Purchase, Selection};
-use crate::server::ledger::{
-    Found, HoldState, Homes, Ledger, NameRef, OrderBook, Query, Receipt, SchemaVersion, home_shard,
-};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;

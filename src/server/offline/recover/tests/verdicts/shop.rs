@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use holdfast_client::{Checkout, CheckoutOutcome, Payment, Purchase};
+use holdfast_ledger::{HoldId, ItemName, KeyScope};
 use serde_json::{Value, json};
 
 use super::wire::ModelWire;
 use super::{BUYER, TENANT};
-use crate::client::{Checkout, CheckoutOutcome, Payment, Purchase};
-use crate::server::ledger::{HoldId, ItemName, KeyScope};
-use crate::server::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
+use crate::offline::recover::{PaidSale, PredecessorName, SalePredecessor};
 
 /// One version of the basket, and its payment.
 #[derive(Debug, Clone, Default)]

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Method, Request};
 use futures_util::future::BoxFuture;
+use holdfast_client::{Client, ClientConfig, Failure, Incoming, Outgoing, Transport};
 use http_body_util::BodyExt;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -16,9 +17,8 @@ use tower::ServiceExt;
 
 use super::cluster::ModelCluster;
 use super::shop::KeyRecord;
-use crate::client::{Client, ClientConfig, Failure, Incoming, Outgoing, Transport};
-use crate::server::http::{HttpState, Limits, router};
-use crate::server::runtime::Instant;
+use crate::http::{HttpState, Limits, router};
+use crate::runtime::Instant;
 
 /// The state that the tasks of a run share.
 pub(super) struct RunState {
@@ -126,7 +126,7 @@ impl ModelWire {
         *request.headers_mut() = headers;
         request
             .headers_mut()
-            .insert(crate::api::HEADER_TENANT, super::TENANT.parse().expect("ASCII"));
+            .insert(holdfast_client::api::HEADER_TENANT, super::TENANT.parse().expect("ASCII"));
         let response = self.routes.clone().oneshot(request).await.expect("routers never fail");
         let (head, body) = response.into_parts();
         let body = body.collect().await.expect("bodies are in memory").to_bytes();

@@ -1,3 +1,0 @@
-//! The rule for names.
-
-pub use crate::server::printable::{below, equal, is_printable};

@@ -1,0 +1,433 @@
+//! Changes an item's total, or carries an operator's transfer (`manual_transfer.rs`).
+//!
+//! The total changes only together with bucket 0's received or written-off count. On a tracked
+//! item, an adjustment changes the wanted total (`shelf/mod.rs`).
+
+use super::manual_transfer::move_of;
+use super::prelude::*;
+use super::send_stock::SendPlan;
+use crate::bucket::{Bucket, shift};
+use crate::events::MovementKind;
+use crate::item::lookup::first_bucket;
+use crate::item::lowering::receipt_of;
+use crate::shelf::{ShelfChange, signed};
+
+/// Changes an item's total.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adjust {
+    /// The item.
+    pub name: ItemName,
+    /// The caller's idempotency key, scope (tenant, item, key).
+    pub key: String,
+    /// The change.
+    pub change: Change,
+    /// The caller's reason, at most 256 bytes.
+    pub reason: String,
+    /// Refuses to remove units that are promised, or that are not on the shelf. An untracked item
+    /// always does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_free: bool,
+}
+
+/// The kind and size of an adjustment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub enum Change {
+    /// Adds units.
+    Raise(u64),
+    /// Removes units. Refused if fewer are available.
+    Lower(u64),
+    /// Sets the total if the revision matches.
+    Set {
+        /// The new total.
+        total: u64,
+        /// The revision that the caller has read.
+        if_revision: u64,
+    },
+    /// Adds units to the total and to one region's quota.
+    RaiseIn {
+        /// The number of units.
+        units: u64,
+        /// The region.
+        region: RegionOrdinal,
+    },
+    /// Removes units from the total and from one region's quota.
+    LowerIn {
+        /// The number of units.
+        units: u64,
+        /// The region.
+        region: RegionOrdinal,
+    },
+    /// Binds the key to a manual transfer on the home shard, before a donor on another shard sends.
+    Claim(SendStock),
+    /// Sends a manual transfer (the donor's shard). The total is unchanged. The ledger fills in
+    /// `if_sent`.
+    Move(SendStock),
+}
+
+impl Change {
+    /// Returns the first schema version that has this change.
+    pub(crate) fn since(self) -> SchemaVersion {
+        move_of(&self).map_or(SchemaVersion::FIRST, |_| SchemaVersion::MOVE_BY_HAND)
+    }
+
+    /// Returns the units of a negative `delta`.
+    fn removed(self) -> Option<u64> {
+        let (Change::Lower(units) | Change::LowerIn { units, .. }) = self else { return None };
+        Some(units)
+    }
+}
+
+pub(crate) enum AdjustPlan {
+    Total(ItemKey, TotalDelta, Demand),
+    Shelf(ShelfChange),
+    Claim,
+    Move(SendStock, SendPlan),
+}
+
+impl AdjustPlan {
+    pub(super) fn demand(&self) -> Demand {
+        match self {
+            AdjustPlan::Total(.., demand) => *demand,
+            AdjustPlan::Move(_, plan) => plan.demand,
+            AdjustPlan::Shelf(_) | AdjustPlan::Claim => Demand::default(),
+        }
+    }
+}
+
+/// The effect of a change of an item's stock.
+pub(super) struct StockEffect {
+    total_before: Option<u64>,
+    is_no_op: bool,
+}
+
+impl Handler for Adjust {
+    type Plan = AdjustPlan;
+
+    fn since(adjust: &Self) -> SchemaVersion {
+        if adjust.only_free { SchemaVersion::SEVENTH } else { adjust.change.since() }
+    }
+
+    fn destination(adjust: &Self) -> Destination<'_> {
+        if let Change::Move(send) = adjust.change {
+            return Destination::Bucket(send.from, Some(&adjust.name.tenant));
+        }
+        Destination::Home(adjust.name.borrowed())
+    }
+
+    fn scope(adjust: &Self) -> Scope<'_> {
+        Scope::Adjustment { name: adjust.name.borrowed(), key: &adjust.key }
+    }
+
+    fn check(adjust: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        validate::key(&adjust.key)?;
+        let is_removal = adjust.change.removed().is_some();
+        require(is_removal || !adjust.only_free, "only_free", "needs a negative `delta`")?;
+        if let Change::Claim(send) = &adjust.change {
+            ledger.check_claim(adjust, send).map(|()| AdjustPlan::Claim)
+        } else if let Change::Move(send) = &adjust.change {
+            ledger.check_manual_move(adjust, send).map(|(send, plan)| AdjustPlan::Move(send, plan))
+        } else {
+            ledger.check_adjust(adjust)
+        }
+    }
+
+    fn precheck(adjust: &Self, ledger: &Ledger) -> Checked<Demand> {
+        if move_of(&adjust.change).is_none() {
+            ledger.check_key_under_way(adjust)?;
+        }
+        Self::check(adjust, ledger).map(|plan| plan.demand())
+    }
+
+    fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        match plan {
+            AdjustPlan::Total(..) | AdjustPlan::Shelf(_) => {
+                match ledger.change_stock(adjust, plan, MovementKind::Delta) {
+                    Some((key, effect)) => ledger.conclude_adjustment(key, adjust, effect),
+                    None => Answer::Noted,
+                }
+            }
+            AdjustPlan::Move(send, plan) => ledger.apply_manual_move(adjust, send, plan),
+            AdjustPlan::Claim => {
+                ledger.remember_move(adjust, adjust.change);
+                Answer::Noted
+            }
+        }
+    }
+}
+
+impl Ledger {
+    fn check_adjust(&self, adjust: &Adjust) -> Checked<AdjustPlan> {
+        validate::reason(&adjust.reason)?;
+        match adjust.change {
+            Change::Raise(units)
+            | Change::Lower(units)
+            | Change::RaiseIn { units, .. }
+            | Change::LowerIn { units, .. } => validate::quantity("delta", units)?,
+            Change::Set { total, .. } => validate::stock("set_total", total)?,
+            Change::Claim(_) | Change::Move(_) => {}
+        }
+        let (key, item) = self.item_at_home(&adjust.name)?;
+        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
+        self.check_adjustment_key(key, item, adjust)?;
+        self.check_counted(key)?;
+        if let Some(bucket) = self.tracked(key) {
+            if let Some(needed) = adjust.change.removed().filter(|_| adjust.only_free) {
+                check_free(bucket, needed, self.context.now)?;
+            }
+            return shelf_change(adjust.change, (key, item), bucket).map(AdjustPlan::Shelf);
+        }
+        if let Change::Set { .. } = adjust.change {
+            // An old total would replace the units that were sent.
+            self.check_not_linked(key, "set_total")?;
+            self.check_no_deficit(key, "set_total")?;
+        }
+        let (delta, demand) = self.check_total_change((key, item), home, adjust.change)?;
+        Ok(AdjustPlan::Total(key, delta, demand))
+    }
+
+    /// Checks a change of the total of an item that is not tracked.
+    pub(super) fn check_total_change(
+        &self,
+        (key, item): (ItemKey, &StoredItem),
+        home: &HomeRecord,
+        change: Change,
+    ) -> Checked<(TotalDelta, Demand)> {
+        let TotalDelta { raise, lower, region } = total_delta(change, item, home)?;
+        if lower > 0 && item.record.layout.len() > 1 {
+            return refuse(Refusal::LowerInSteps);
+        }
+        if lower > 0 {
+            self.check_idle(home)?;
+        }
+        let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
+            return refuse(Refusal::NotOwner);
+        };
+        let (now, stock) = (self.context.now.0, &bucket.stock);
+        let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
+        let Some(raised) = raised.filter(|_| stock.received.checked_add(raise).is_some()) else {
+            return infeasible("delta", Obstacle::LargestTotal);
+        };
+        // A bucket that accepted units that were never sent can exceed the item's total.
+        let taken = bucket.live(now).saturating_add(stock.sold);
+        let free = bucket.reachable(now, lower, self.context.sweeps_left);
+        let free = free.min(raised.saturating_sub(taken));
+        if lower > free {
+            return refuse(Refusal::StockCommitted {
+                needed: lower,
+                available: self.reported_stock(bucket, free).min(raised.saturating_sub(taken)),
+                held: bucket.live(now),
+                sold: stock.sold,
+            });
+        }
+        let demand = Demand { bucket: Some(bucket.key), quantity: lower, free, buyer: None };
+        let demand = if lower > 0 { demand } else { Demand::default() };
+        Ok((TotalDelta { raise, lower, region }, demand))
+    }
+
+    /// Carries out a plan without leaving a receipt. Returns `None` for a manual transfer.
+    pub(super) fn change_stock(
+        &mut self,
+        adjust: &Adjust,
+        plan: AdjustPlan,
+        cause: MovementKind,
+    ) -> Option<(ItemKey, StockEffect)> {
+        match plan {
+            AdjustPlan::Total(key, delta, _) => {
+                if (delta.raise, delta.lower) != (0, 0)
+                    && let Some(item) = self.touch_item(key)
+                {
+                    item.revise();
+                }
+                Some((key, self.adjust_total(key, adjust, delta, cause)))
+            }
+            AdjustPlan::Shelf(change) => {
+                Some((change.item, self.adjust_shelf(adjust, change, cause)))
+            }
+            AdjustPlan::Claim | AdjustPlan::Move(..) => None,
+        }
+    }
+
+    fn adjust_shelf(
+        &mut self,
+        adjust: &Adjust,
+        change: ShelfChange,
+        cause: MovementKind,
+    ) -> StockEffect {
+        let before = self.tracked(change.item).map_or(0, Bucket::wanted);
+        let is_no_op = before == change.wanted;
+        if !is_no_op {
+            self.set_shelf(change);
+            let units = change.wanted.saturating_sub(before);
+            self.note_adjustment(change.item, cause, units, &adjust.reason);
+        }
+        StockEffect { total_before: u64::try_from(before).ok(), is_no_op }
+    }
+
+    /// Changes the total and stores the receipt.
+    pub(super) fn change_total(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        delta: TotalDelta,
+    ) -> Answer {
+        let effect = self.adjust_total(key, adjust, delta, MovementKind::Delta);
+        self.conclude_adjustment(key, adjust, effect)
+    }
+
+    fn adjust_total(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        delta: TotalDelta,
+        cause: MovementKind,
+    ) -> StockEffect {
+        let is_no_op = delta.raise == 0 && delta.lower == 0;
+        self.note_adjustment(key, cause, delta.units(), &adjust.reason);
+        let rest = self.pay_deficit(key, delta);
+        StockEffect { total_before: self.shift_total(key, rest), is_no_op }
+    }
+
+    fn conclude_adjustment(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        effect: StockEffect,
+    ) -> Answer {
+        self.remember_adjustment(key, adjust, effect.total_before);
+        self.answer_item(key, false, effect.is_no_op)
+    }
+
+    /// Changes the total, bucket 0 and the region's quota together. Returns the previous total.
+    pub(crate) fn shift_total(&mut self, key: ItemKey, delta: TotalDelta) -> Option<u64> {
+        let TotalDelta { raise, lower, region } = delta;
+        let is_no_op = raise == 0 && lower == 0;
+        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
+            bucket.reclaim(lower, &mut self.context);
+            bucket.touch(&mut self.context);
+            let Bucket { stock, fault, .. } = bucket;
+            shift(&mut stock.available, raise, lower, fault);
+            stock.received = stock.received.saturating_add(raise);
+            stock.credits = stock.credits.saturating_add(raise);
+            stock.written_off = stock.written_off.saturating_add(lower);
+        }
+        let changed = |units: u64| units.saturating_add(raise).saturating_sub(lower);
+        let home = self.touch_item(key).and_then(|item| item.record.home.as_mut());
+        let total_before = home.as_ref().map(|home| home.total);
+        if let Some(home) = home {
+            home.total = changed(home.total);
+            if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
+                plan.quota = changed(plan.quota);
+            }
+        }
+        total_before
+    }
+
+    /// Refuses an adjustment that uses the key of the lowering in progress. An identical change
+    /// continues in steps, regardless of the current revision; a different one is a conflict. For
+    /// an `Adjust` only the gate runs this check, because all builds must apply an entry alike.
+    pub(super) fn check_key_under_way(&self, adjust: &Adjust) -> Checked<()> {
+        let Ok((_, item)) = self.item_at_home(&adjust.name) else { return Ok(()) };
+        let lowering = item.record.home.as_ref().and_then(|home| home.lowering.as_ref());
+        let Some(lowering) = lowering.filter(|lowering| lowering.begin.key == adjust.key) else {
+            return Ok(());
+        };
+        if item.keys.contains_key(&adjust.key) {
+            return Ok(());
+        }
+        check_retry(self.adjustment_conflict(item, adjust, &receipt_of(&lowering.begin)))?;
+        refuse(Refusal::LowerInSteps)
+    }
+}
+
+/// Refuses to take more units from a tracked item than lie on its shelf and are available.
+fn check_free(bucket: &Bucket, needed: u64, UnixMs(now): UnixMs) -> Checked<()> {
+    let (available, held, sold) = (bucket.free_on_shelf(now), bucket.live(now), bucket.stock.sold);
+    if needed > available {
+        return refuse(Refusal::StockCommitted { needed, available, held, sold });
+    }
+    Ok(())
+}
+
+/// Resolves a change of a tracked item's wanted total. Holds never stand in its way.
+fn shelf_change(
+    change: Change,
+    (key, item): (ItemKey, &StoredItem),
+    bucket: &Bucket,
+) -> Checked<ShelfChange> {
+    let (field, wanted) = match change {
+        Change::RaiseIn { region, .. } | Change::LowerIn { region, .. }
+            if item.region_of(region).is_none() =>
+        {
+            return refuse(Refusal::RegionNotFound);
+        }
+        Change::Raise(units) | Change::RaiseIn { units, .. } => {
+            ("delta", bucket.wanted().saturating_add_unsigned(units))
+        }
+        Change::Lower(units) | Change::LowerIn { units, .. } => {
+            ("delta", bucket.wanted().saturating_sub_unsigned(units))
+        }
+        Change::Set { total, if_revision } => {
+            check_revision(if_revision, item.record.revision)?;
+            ("set_total", signed(total))
+        }
+        Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
+    };
+    let change = ShelfChange { item: key, wanted, allowance: bucket.shelf_allowance() };
+    bucket.check_shelf(field, change).map(|()| change)
+}
+
+/// A [`Change`] resolved against the item's current state.
+#[derive(Debug, Clone)]
+pub(crate) struct TotalDelta {
+    pub(crate) raise: u64,
+    pub(crate) lower: u64,
+    /// The region whose quota changes with the total.
+    pub(crate) region: Option<String>,
+}
+
+impl TotalDelta {
+    /// Returns the change as one signed number.
+    pub(super) fn units(&self) -> i64 {
+        signed(self.raise).saturating_sub_unsigned(self.lower)
+    }
+}
+
+/// Resolves a change of the total. The quota of a sole region follows the total. With several
+/// regions, only a named region's quota changes. Quotas never sum to more than the total.
+pub(crate) fn total_delta(
+    change: Change,
+    item: &StoredItem,
+    home: &HomeRecord,
+) -> Checked<TotalDelta> {
+    let only = (home.plans.len() == 1).then(|| home.plans.keys().next().cloned()).flatten();
+    let (raise, lower, ordinal) = match change {
+        Change::Raise(units) => (units, 0, None),
+        Change::Lower(units) => (0, units, None),
+        Change::RaiseIn { units, region } => (units, 0, Some(region)),
+        Change::LowerIn { units, region } => (0, units, Some(region)),
+        Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
+        Change::Set { total, if_revision } => {
+            check_revision(if_revision, item.record.revision)?;
+            (total.saturating_sub(home.total), home.total.saturating_sub(total), None)
+        }
+    };
+    let region = match ordinal.map(|ordinal| item.region_of(ordinal)) {
+        None => only,
+        Some(None) => return refuse(Refusal::RegionNotFound),
+        Some(Some(region)) if region.closed => return infeasible("region", Obstacle::ClosedRegion),
+        Some(Some(region)) => Some((*region.name).to_owned()),
+    };
+    let quotas = home.plans.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
+    let of_region = region.as_ref().and_then(|region| home.plans.get(region));
+    // The total must still cover the quotas, and the region's quota its floor.
+    let spare = match of_region {
+        Some(plan) if ordinal.is_some() => plan.quota.saturating_sub(plan.floor),
+        Some(_) => u64::MAX,
+        None => home.total.saturating_sub(quotas),
+    };
+    if lower > spare {
+        return infeasible("delta", Obstacle::Quotas);
+    }
+    Ok(TotalDelta { raise, lower, region })
+}

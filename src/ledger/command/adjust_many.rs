@@ -1,0 +1,148 @@
+//! Changes the totals of several items, all or none, in a cluster of one shard.
+//!
+//! Each item's receipt has a hash of the whole request. Items forget their receipts at different
+//! times, so any one of them answers a retry.
+
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::prelude::*;
+use crate::events::MovementKind;
+use crate::item::adjustments::RecordedChange;
+use crate::item::lookup::first_bucket;
+use crate::page::value;
+
+/// The most items of one command: a large delivery note, and a few milliseconds of an entry.
+pub const JOINT_ITEMS_MAX: usize = 250;
+
+/// Adds and removes units of different items of one bucket each.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdjustMany {
+    pub tenant: String,
+    /// The caller's idempotency key, which is used up on each item.
+    pub key: String,
+    /// The caller's reason, at most 256 bytes.
+    pub reason: String,
+    pub changes: Vec<ItemDelta>,
+}
+
+/// One item's share of an [`AdjustMany`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ItemDelta {
+    pub item: String,
+    /// The units to add or, if negative, to remove.
+    pub delta: i64,
+    /// See [`Adjust::only_free`].
+    pub only_free: bool,
+}
+
+/// An item's figures after an [`AdjustMany`]. All are zero if it has been deleted since.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AdjustedFigures {
+    pub total: u64,
+    pub available: u64,
+    pub revision: u64,
+}
+
+impl Handler for AdjustMany {
+    type Plan = Vec<(Adjust, AdjustPlan)>;
+
+    fn destination(many: &Self) -> Destination<'_> {
+        Destination::Home(OrderBook::of(&many.tenant))
+    }
+
+    fn scope(many: &Self) -> Scope<'_> {
+        let item = many.changes.iter().map(|change| &*change.item).min().unwrap_or_default();
+        Scope::Adjustment { name: NameRef { tenant: &many.tenant, item }, key: &many.key }
+    }
+
+    fn check(many: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        require(ledger.keeps_tenants_whole(), "changes", "needs a cluster founded with --shop")?;
+        let fits = (1..=JOINT_ITEMS_MAX).contains(&many.changes.len());
+        require(fits, "changes", "must have 1 to 250 elements")?;
+        many.check_key(ledger)?;
+        let plan = |(at, change): (usize, &ItemDelta)| {
+            many.plan(at, ledger).map_err(|answer| answer.of_line(at, &change.item))
+        };
+        many.changes.iter().enumerate().map(plan).collect()
+    }
+
+    fn apply(many: &Self, mut plans: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let demands = plans.iter().map(|(_, plan)| plan.demand());
+        if ledger.sweep_for(demands.filter_map(|it| Some((it.bucket?, it.quantity)))) {
+            plans = match Self::check(many, ledger) {
+                Ok(plans) => plans,
+                Err(answer) => return *answer,
+            };
+        }
+        let request = many.hash();
+        let sum = many.changes.iter().map(|change| change.delta).fold(0, i64::saturating_add);
+        let is_move = sum == 0 && ledger.has_v8_rules();
+        let cause = if is_move { MovementKind::Move } else { MovementKind::Delta };
+        for (adjust, plan) in plans {
+            if let Some((key, _)) = ledger.change_stock(&adjust, plan, cause) {
+                let change = RecordedChange::Joint(adjust.change, request);
+                ledger.remember_change(key, (&many.key, &many.reason), change, None);
+            }
+        }
+        many.answer(ledger, false)
+    }
+}
+
+impl AdjustMany {
+    /// Identifies the request, in any sequence of its changes. Stored data has the result.
+    fn hash(&self) -> u64 {
+        let mut changes = Vec::from_iter(&self.changes);
+        changes.sort_unstable();
+        changes.iter().fold(xxh3_64(self.reason.as_bytes()), |hash, it| {
+            let bytes = value::to_bytes(&(&it.item, it.delta, it.only_free));
+            xxh3_64_with_seed(&bytes.unwrap_or_default(), hash)
+        })
+    }
+
+    fn name_of<'a>(&'a self, change: &'a ItemDelta) -> NameRef<'a> {
+        NameRef { tenant: &self.tenant, item: &change.item }
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = NameRef<'_>> {
+        self.changes.iter().map(|change| self.name_of(change))
+    }
+
+    /// Answers a request whose key any of its items knows.
+    fn check_key(&self, ledger: &Ledger) -> Checked<()> {
+        let items = self.names().filter_map(|name| ledger.named(name));
+        let (request, mut conflict, mut refusal) = (self.hash(), None, None);
+        for known in items.filter_map(|(_, item)| ledger.known_adjustment(item, "", &self.key)) {
+            if matches!(known.change, RecordedChange::Joint(_, hash) if hash == request) {
+                return answer_now(self.answer(ledger, true));
+            } else if let RecordedChange::Refused(stored) = &known.change {
+                refusal = Some(stored);
+            }
+            conflict = Some(if known.reason == self.reason { "changes" } else { "reason" });
+        }
+        refusal.map_or_else(|| check_retry(conflict), |it| refuse(it.among(self.names())))
+    }
+
+    fn plan(&self, at: usize, ledger: &Ledger) -> Checked<(Adjust, AdjustPlan)> {
+        let own @ ItemDelta { item, delta, only_free } = &self.changes[at];
+        let is_first = self.changes[..at].iter().all(|earlier| earlier.item != *item);
+        require(is_first, "item", "must not repeat an item: send the sum of its deltas")?;
+        let (name, units) = (self.name_of(own).owned(), delta.unsigned_abs());
+        let rule = "must have one bucket: adjust a spread item by a call of its own";
+        require(ledger.item_at_home(&name)?.1.record.layout.len() == 1, "item", rule)?;
+        let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
+        let (key, reason) = (self.key.clone(), self.reason.clone());
+        let adjust = Adjust { name, key, change, reason, only_free: *only_free };
+        Adjust::check(&adjust, ledger).map(|plan| (adjust, plan))
+    }
+
+    fn answer(&self, ledger: &Ledger, replayed: bool) -> Answer {
+        let figures = |change| {
+            let (key, item) = ledger.named(self.name_of(change))?;
+            let available = ledger.buckets.get(&first_bucket(key))?.sellable(ledger.now().0);
+            let (total, revision) = (item.record.home.as_ref()?.total, item.record.revision);
+            Some(AdjustedFigures { total, available, revision })
+        };
+        let items = self.changes.iter().map(|it| figures(it).unwrap_or_default()).collect();
+        Answer::Adjusted { items, replayed }
+    }
+}

@@ -1,0 +1,185 @@
+//! Changes a paid order. `order/change.rs` has the effect, and this file the receipt.
+//!
+//! A plain refusal stores nothing, so an earlier attempt with the same key may still act after it.
+//! A *final* change stores its refusal. The receipt has no room for the cause, so a repeat shows
+//! the present one.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::prelude::*;
+use crate::cart::WholeLine;
+use crate::hold::transitions::HoldRef;
+use crate::order::ORDER_LINES_MAX;
+use crate::order::change::{OrderChangePlan, SECOND_ORDER};
+use crate::order::typed::HoldKind;
+use crate::page::value;
+use crate::record::{HoldOperation, OperationReceipt};
+use crate::seats::UnitIds;
+
+/// Returns units of an order's lines and appends further lines: all of it, or nothing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeOrder {
+    pub order: HoldId,
+    /// The requesting tenant. Another tenant's order is not found.
+    pub tenant: String,
+    /// The idempotency key, scope (tenant, order, key).
+    pub key: String,
+    pub returns: Vec<ChangedUnits>,
+    /// The requested lines. The ledger adds the parts of bundles.
+    pub lines: Vec<WholeLine>,
+    /// Whether a refusal is stored under the key.
+    pub is_final: bool,
+    /// Whether the caller may record sales, and so repeat a lost change in a paused book.
+    pub may_record: bool,
+}
+
+/// The sold units that a change gives back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangedUnits {
+    pub line: LineSelector,
+    pub quantity: u64,
+    /// The units by name. `quantity` must be their number.
+    pub units: Option<UnitIds>,
+    pub write_off: bool,
+    pub after_shipment: bool,
+}
+
+/// Names a line of an order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LineSelector {
+    Item(String),
+    Hold(HoldId),
+}
+
+/// The effect of a change under a new key.
+enum ChangeVerdict {
+    Acts(Box<OrderChangePlan>),
+    /// The refusal is stored.
+    Ends(Box<Refusal>),
+}
+
+impl Handler<Box<ChangeOrder>> for ChangeOrder {
+    /// The effect is planned again, once the order is settled.
+    type Plan = ();
+
+    fn destination(change: &Box<Self>) -> Destination<'_> {
+        Destination::of_hold(&change.order, &change.tenant)
+    }
+
+    fn scope(change: &Box<Self>) -> Scope<'_> {
+        Scope::Hold { hold: &change.order, key: &change.key }
+    }
+
+    fn check(change: &Box<Self>, ledger: &Ledger) -> Checked<()> {
+        validate::name("tenant", &change.tenant)?;
+        validate::key(&change.key)?;
+        change.check_lists()?;
+        let head = ledger.hold(&change.order, &change.tenant)?;
+        if head.order().is_some_and(|it| it.acts_at_once(ledger) && !it.is_settled(ledger)) {
+            return Ok(());
+        }
+        change.decide(ledger).map(drop)
+    }
+
+    fn apply(change: &Box<Self>, (): (), ledger: &mut Ledger) -> Answer {
+        let at = change.order.address();
+        ledger.settle_order(at);
+        let mut decided = change.decide(ledger);
+        if matches!(&decided, Ok((_, ChangeVerdict::Acts(plan))) if ledger.sweep_for(plan.needs()))
+        {
+            decided = change.decide(ledger);
+        }
+        match decided {
+            Ok((receipt, ChangeVerdict::Acts(plan))) => ledger.change_order(change, *plan, receipt),
+            Ok((receipt, ChangeVerdict::Ends(why))) => {
+                if let Some(book) = ledger.buckets.get_mut(&at.0) {
+                    book.update(at.1, at.2, None, &mut ledger.context, |it| {
+                        it.remember_change(receipt)
+                    });
+                }
+                Answer::Refused(Refusal::Final { why })
+            }
+            Err(answer) => *answer,
+        }
+    }
+}
+
+impl ChangeOrder {
+    fn check_lists(&self) -> Checked<()> {
+        let rule = "must have at most 100 elements";
+        require(self.returns.len() <= ORDER_LINES_MAX, "returns", rule)?;
+        require(self.lines.len() <= ORDER_LINES_MAX, "lines", rule)?;
+        let is_empty = self.returns.is_empty() && self.lines.is_empty();
+        require(!is_empty, "lines", "must have an element, unless `returns` has one")
+    }
+
+    /// Returns the hash by which retries are compared. The sequence of a list does not count.
+    fn fingerprint(&self) -> u64 {
+        let returns = self.returns.iter().map(|it| {
+            let names = it.units.as_ref().map(UnitIds::sorted);
+            let units = (&it.line, it.quantity, names, it.write_off, it.after_shipment);
+            xxh3_64(&value::to_bytes(&units).unwrap_or_default())
+        });
+        returns.chain(self.lines.iter().map(WholeLine::fingerprint)).fold(0, u64::wrapping_add)
+    }
+
+    /// Answers a known key or a plain refusal. Otherwise returns the effect and its receipt.
+    fn decide(&self, ledger: &Ledger) -> Checked<(OperationReceipt, ChangeVerdict)> {
+        let (head, request) = (ledger.hold(&self.order, &self.tenant)?, self.fingerprint());
+        let order = match head.kind() {
+            HoldKind::Order(order) => order,
+            HoldKind::Line(cart) => {
+                return self.never(&format!("must be that of an order, and is a line of {cart}"));
+            }
+            HoldKind::Single | HoldKind::Cart => {
+                return self.never("must be that of an order, not of a single hold or a cart");
+            }
+        };
+        let (key, known) = ledger.known_operation(&head.record, &self.key);
+        let [acts, ends] = [false, true].map(|is_refused| OperationReceipt {
+            key,
+            arguments: HoldOperation::Change { request, is_refused },
+            units: 0,
+        });
+        if let Some(known) = &known {
+            check_retry(ledger.operation_conflict(acts.arguments, known, &head.record))?;
+            if known.arguments == acts.arguments {
+                let hold = ledger.view_with_lines(&head);
+                return answer_now(Answer::Hold { hold, replayed: true });
+            }
+            let why = ledger.plan_change(order, self).err().and_then(|it| lasting(&it));
+            return refuse(Refusal::Final { why: why.unwrap_or(Box::new(Refusal::KeyVoided)) });
+        } else if !head.record.has_room_for_change() {
+            return self.never(&format!(
+                "names an order with no room for more of its 40 receipts. {SECOND_ORDER}"
+            ));
+        }
+        match ledger.plan_change(order, self) {
+            Ok(plan) => Ok((acts, ChangeVerdict::Acts(Box::new(plan)))),
+            Err(answer) => {
+                let why = lasting(&answer).filter(|_| self.is_final).ok_or(answer)?;
+                Ok((ends, ChangeVerdict::Ends(why)))
+            }
+        }
+    }
+
+    /// Refuses an id that no later attempt can change, so that the refusal needs no receipt.
+    fn never<T>(&self, rule: &str) -> Checked<T> {
+        let why = Refusal::invalid("id", rule);
+        refuse(if self.is_final { Refusal::Final { why: Box::new(why) } } else { why })
+    }
+
+    /// Returns the buyer who competes for the lines. The repeat of a lost change has none.
+    pub fn buyer<'a>(&self, ledger: &'a Ledger) -> Option<&'a str> {
+        let HoldRef { record, item, .. } = ledger.hold(&self.order, &self.tenant).ok()?;
+        record.buyer.filter(|_| item.record.mode != Mode::Paused)
+    }
+}
+
+/// Returns a refusal, unless it asks for a retry.
+fn lasting(answer: &Answer) -> Option<Box<Refusal>> {
+    use Refusal::{ItemPaused, LinesEnding, NotOwner};
+    let Answer::Refused(why) = answer else { return None };
+    (!matches!(why.without_line(), ItemPaused { .. } | LinesEnding | NotOwner))
+        .then(|| why.clone().into())
+}

@@ -1,0 +1,137 @@
+//! Confirms a hold, and reacquires an expired one on request.
+
+use super::prelude::*;
+use crate::hold::buyer_limit::check_buyer;
+use crate::hold::transitions::{HoldEffect, Transition};
+use crate::key::hashes::optional_text;
+use crate::record::{HoldOperation, RecordStatus};
+use crate::seats::UnitIds;
+
+/// Turns held units into sold ones.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Confirm {
+    /// The hold.
+    pub hold: HoldId,
+    /// The requesting tenant. Another tenant's hold is not found.
+    pub tenant: String,
+    /// The idempotency key, scope (tenant, hold, key).
+    pub key: String,
+    /// Units to sell; the rest is released. All units when absent.
+    pub quantity: Option<u64>,
+    /// Whether an expired, never released hold may take stock again in this same entry.
+    pub reacquire: bool,
+    /// The caller's reference, ≤ 128 bytes.
+    pub reference: Option<String>,
+    /// The units by name. `quantity` must be their number.
+    pub units: Option<UnitIds>,
+}
+
+impl Command {
+    /// Returns the command if it is a confirm that may take stock again and names no units.
+    pub fn reacquisition(&self) -> Option<&Confirm> {
+        let Command::Confirm(confirm) = self else { return None };
+        (confirm.reacquire && confirm.units.is_none()).then_some(confirm)
+    }
+}
+
+impl Handler for Confirm {
+    type Plan = Transition;
+
+    fn since(confirm: &Self) -> SchemaVersion {
+        if confirm.units.is_some() { SchemaVersion::FIFTH } else { SchemaVersion::FIRST }
+    }
+
+    fn destination(confirm: &Self) -> Destination<'_> {
+        Destination::of_hold(&confirm.hold, &confirm.tenant)
+    }
+
+    fn scope(confirm: &Self) -> Scope<'_> {
+        Scope::Hold { hold: &confirm.hold, key: &confirm.key }
+    }
+
+    fn check(confirm: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let Confirm { hold, tenant, key, quantity, units, .. } = confirm;
+        let plan = |named| Self::plan(confirm, named, ledger);
+        let Some(ids) = units else { return plan(None) };
+        ledger.plan_named(&ledger.hold(hold, tenant)?, key, (ids, *quantity), |it| plan(Some(it)))
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.grant.unwrap_or_default()
+    }
+
+    fn apply(confirm: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        if plan.grant.is_some() && ledger.head_at(plan.at).is_some() {
+            return ledger.confirm_late(confirm, plan).unwrap_or_else(|answer| *answer);
+        }
+        let note = confirm.reference.as_deref();
+        let sold = if plan.is_cart { ledger.sell_with_lines(&plan, note) } else { None };
+        sold.unwrap_or_else(|| ledger.transition(plan, note))
+    }
+}
+
+impl Confirm {
+    /// Checks the command. `named` selects units by their bits in the hold's list.
+    fn plan(confirm: &Self, named: Option<u64>, ledger: &Ledger) -> Checked<Transition> {
+        if let Some(quantity) = confirm.quantity {
+            validate::quantity("quantity", quantity)?;
+        }
+        validate::reference("reference", confirm.reference.as_deref())?;
+        let arguments = HoldOperation::Confirm {
+            quantity: confirm.quantity.unwrap_or(0),
+            reacquire: confirm.reacquire,
+            reference: optional_text(
+                &ledger.context.settings.tag_key,
+                confirm.reference.as_deref(),
+            ),
+        };
+        let (hold, operation) =
+            ledger.operation(&confirm.hold, &confirm.tenant, &confirm.key, arguments)?;
+        let rule = "must be left out for an order, which is sold whole: edit it to sell less";
+        require(hold.order().is_none() || confirm.quantity.is_none(), "quantity", rule)?;
+        let record = hold.record;
+        let mut status = record.status_at(ledger.context.now.0);
+        if planted(Fault::ConfirmsExpired) && status == RecordStatus::Expired {
+            status = RecordStatus::Held;
+        }
+        let units = confirm.quantity.unwrap_or(record.quantity);
+        let sell_units = || hold.sell_units(units, named, ledger.context.now.0);
+        let (parts, grant) = match status {
+            RecordStatus::Sold => {
+                if confirm.quantity.is_some_and(|quantity| quantity != record.confirmed) {
+                    return infeasible("quantity", Obstacle::Confirmed(record.confirmed));
+                }
+                return ledger.leave_receipt(&hold, operation);
+            }
+            RecordStatus::Released
+            | RecordStatus::Returned
+            | RecordStatus::Voided
+            | RecordStatus::Waiting => return ledger.ended(&hold),
+            RecordStatus::Expired if !confirm.reacquire => return ledger.ended(&hold),
+            RecordStatus::Expired | RecordStatus::Held if units > record.quantity => {
+                return infeasible("quantity", Obstacle::Held(record.quantity));
+            }
+            RecordStatus::Held => {
+                if hold.item.record.invariant_broken {
+                    return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+                }
+                (sell_units()?, None)
+            }
+            RecordStatus::Expired => {
+                if let Some(order) = hold.order() {
+                    ledger.plan_late_lines(order)?;
+                }
+                ledger.check_on_sale(hold.item, hold.location.region)?;
+                if !planted(Fault::ReacquireSkipsWindow) {
+                    ledger.check_sale_window(hold.item)?;
+                }
+                check_buyer(hold.item, record.buyer)?;
+                let rules = if ledger.has_v4_rules() { *hold.item.rules } else { record.rules };
+                let parts = sell_units()?;
+                let (bucket, buyer) = (hold.bucket, record.buyer);
+                (parts, Some(ledger.grant(hold.location, bucket, buyer, rules.limit, units)?))
+            }
+        };
+        Ok(Transition { grant, parts, ..hold.change(operation, HoldEffect::Confirm { units }) })
+    }
+}

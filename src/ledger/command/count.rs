@@ -1,0 +1,147 @@
+//! Reports the units on an item's shelf, or sets its allowance. `shelf/mod.rs` has the model.
+
+use super::prelude::*;
+use crate::bucket::Bucket;
+use crate::item::adjustments::{CountReceipt, RecordedChange};
+use crate::item::lookup::first_bucket;
+use crate::shelf::ShelfChange;
+
+/// Sets the wanted total of an item, and makes the item tracked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Count {
+    pub name: ItemName,
+    /// The idempotency key. Counts and other adjustments of an item share their keys.
+    pub key: String,
+    /// The revision that the caller read before counting.
+    pub if_revision: u64,
+    pub report: ShelfReport,
+    /// The caller's reason, at most 256 bytes.
+    pub reason: String,
+}
+
+/// The figures of a count. At least one must be given.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShelfReport {
+    pub counted: Option<CountedUnits>,
+    /// The units to sell beyond the shelf; unchanged when absent.
+    pub allowance: Option<i64>,
+}
+
+/// The result of counting a shelf.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CountedUnits {
+    pub on_hand: i64,
+    /// The item's shipped units, as read before counting.
+    pub shipped: u64,
+}
+
+impl Handler for Count {
+    type Plan = (ShelfChange, CountReceipt);
+
+    fn destination(count: &Self) -> Destination<'_> {
+        Destination::Home(count.name.borrowed())
+    }
+
+    fn scope(count: &Self) -> Scope<'_> {
+        Scope::Adjustment { name: count.name.borrowed(), key: &count.key }
+    }
+
+    fn check(count: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        count.validate()?;
+        let Count { if_revision, report, .. } = *count;
+        let (key, item) = ledger.item_at_home(&count.name)?;
+        if let Some(known) = ledger.known_adjustment(item, "", &count.key) {
+            known.check_not_refused()?;
+            check_retry(count.conflict_with(known))?;
+            return ledger.item_unchanged(key);
+        }
+        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
+        let bucket = ledger.live_bucket(first_bucket(key))?;
+        let field = if report.counted.is_some() { "on_hand" } else { "allowance" };
+        let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();
+        require(is_sole, field, "needs an item of one bucket: use `delta` or `set_total`")?;
+        require(bucket.hall.is_none(), field, "needs an item without sections: block units")?;
+        ledger.check_not_linked(key, field)?;
+        ledger.check_idle(home)?;
+        check_revision(if_revision, item.record.revision)?;
+        let change = report.change_of(key, bucket)?;
+        let is_equal = bucket.has_shelf(change);
+        if !is_equal {
+            bucket.check_shelf(field, change)?;
+        } else if !ledger.has_v7_rules() {
+            return ledger.item_unchanged(key);
+        }
+        let delta = change.wanted.saturating_sub(bucket.wanted());
+        Ok((change, CountReceipt { if_revision, report, delta, is_equal }))
+    }
+
+    fn apply(count: &Self, (change, receipt): Self::Plan, ledger: &mut Ledger) -> Answer {
+        let is_equal = receipt.is_equal;
+        if is_equal {
+            // The new revision fails an older count, which would undo this one.
+            ledger.revise_without_event(change.item);
+        } else {
+            ledger.note_count(count, change);
+            ledger.set_shelf(change);
+        }
+        let recorded = RecordedChange::Count(Box::new(receipt));
+        ledger.remember_change(change.item, (&count.key, &count.reason), recorded, None);
+        ledger.answer_item(change.item, false, is_equal)
+    }
+}
+
+impl Ledger {
+    fn revise_without_event(&mut self, key: ItemKey) {
+        let Some(item) = self.touch_item(key) else { return };
+        item.revise();
+        if let Some(events) = &mut self.context.events {
+            events.skip_revision(key);
+        }
+    }
+}
+
+impl Count {
+    fn validate(&self) -> Checked<()> {
+        validate::key(&self.key)?;
+        validate::reason(&self.reason)?;
+        let ShelfReport { counted, allowance } = self.report;
+        require(counted.is_some() || allowance.is_some(), "on_hand", "or `allowance` is needed")?;
+        let on_hand = counted.map(|counted| counted.on_hand);
+        for (field, units) in [("on_hand", on_hand), ("allowance", allowance)] {
+            let rule = "must be from -9007199254740991 to 9007199254740991";
+            require(units.unwrap_or(0).unsigned_abs() <= QUANTITY_MAX, field, rule)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the first field in which the count differs from the receipt of its key.
+    fn conflict_with(&self, known: &AdjustmentRecord) -> Option<&'static str> {
+        let RecordedChange::Count(first) = &known.change else { return Some("on_hand") };
+        let (new, old) = (self.report, first.report);
+        let on_hand = |report: ShelfReport| report.counted.map(|counted| counted.on_hand);
+        let fields = [
+            ("on_hand", on_hand(new) != on_hand(old)),
+            ("shipped", new.counted != old.counted),
+            ("allowance", new.allowance != old.allowance),
+            ("if_revision", self.if_revision != first.if_revision),
+            ("reason", self.reason != known.reason),
+        ];
+        fields.into_iter().find(|(_, differs)| *differs).map(|(field, _)| field)
+    }
+}
+
+impl ShelfReport {
+    fn change_of(self, item: ItemKey, bucket: &Bucket) -> Checked<ShelfChange> {
+        let most = bucket.shipped();
+        let real_units = match self.counted {
+            None => bucket.wanted().saturating_sub(bucket.shelf_allowance()),
+            Some(CountedUnits { shipped, .. }) if shipped > most => {
+                let rule = format!("must be at most {most}: send the item's figure, as read");
+                return invalid("shipped", &rule);
+            }
+            Some(CountedUnits { on_hand, shipped }) => on_hand.saturating_add_unsigned(shipped),
+        };
+        let allowance = self.allowance.unwrap_or(bucket.shelf_allowance());
+        Ok(ShelfChange { item, wanted: real_units.saturating_add(allowance), allowance })
+    }
+}

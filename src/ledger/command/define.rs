@@ -1,0 +1,176 @@
+//! Creates an item of one bucket, or changes an item's definition. Never resets a counter.
+
+use std::collections::BTreeMap;
+
+use super::prelude::*;
+use crate::events::MovementKind;
+use crate::item::definition::{DEFAULT_REGION, StoredDefinition};
+use crate::item::layout::{NewRegion, check_floor, extended, require_in};
+use crate::item::lookup::first_bucket;
+use crate::shelf::signed;
+
+/// Creates an item, or configures the one that has this name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Define {
+    /// The item.
+    pub name: ItemName,
+    /// The total; required for creation. For an existing item, a different total is refused with
+    /// `UseAdjustments`.
+    pub total: Option<u64>,
+    /// Regions at creation; empty means one region `default` with the whole total in one bucket.
+    /// More than one bucket in all needs [`DefineSpread`].
+    /// The first by name is the default region unless one is called `default`.
+    pub regions: BTreeMap<String, RegionPlan>,
+    /// The current definition.
+    pub definition: Definition,
+    /// The expected revision, from `If-Match`.
+    pub if_revision: Option<u64>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum DefinePlan {
+    Create(Vec<NewRegion>),
+    Change(ItemKey),
+}
+
+impl Handler for Define {
+    type Plan = DefinePlan;
+
+    fn since(define: &Self) -> SchemaVersion {
+        define.definition.since()
+    }
+
+    fn destination(define: &Self) -> Destination<'_> {
+        Destination::Home(define.name.borrowed())
+    }
+
+    fn scope(define: &Self) -> Scope<'_> {
+        Scope::Item(define.name.borrowed())
+    }
+
+    fn check(define: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        ledger.check_definition(define, |total| {
+            Ok(vec![single_region(&define.regions, total, ledger.context.shard)?])
+        })
+    }
+
+    fn apply(define: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        match plan {
+            DefinePlan::Change(key) => {
+                if let Some(item) = ledger.touch_item(key) {
+                    item.revise_copies();
+                    let definition = define.definition_for(item);
+                    ledger.redefine(key, &definition);
+                }
+                ledger.answer_item(key, false, false)
+            }
+            DefinePlan::Create(regions) => {
+                let key = ledger.create(define, regions);
+                ledger.answer_item(key, true, false)
+            }
+        }
+    }
+}
+
+impl Define {
+    /// Returns the new definition of an existing item. A caller that does not know of the item's
+    /// retention must not make it forget its sales, and likewise for `ships`.
+    fn definition_for(&self, item: &StoredItem) -> Definition {
+        let mut definition = self.definition.clone();
+        let retention = &mut definition.settings.sold_retention_ms;
+        *retention = retention.or(item.settings().sold_retention_ms);
+        definition.settings.ships = definition.settings.ships.or(item.settings().ships);
+        definition
+    }
+}
+
+impl Ledger {
+    /// Checks a definition. Calls `regions` with the total only if the item is new.
+    pub(crate) fn check_definition(
+        &self,
+        define: &Define,
+        regions: impl FnOnce(u64) -> Checked<Vec<NewRegion>>,
+    ) -> Checked<DefinePlan> {
+        validate::definition(&define.definition)?;
+        if let Some(total) = define.total {
+            validate::stock("total", total)?;
+        }
+        let found = match self.item_at_home(&define.name) {
+            Ok(found) => Some(found),
+            Err(answer) if *answer == Answer::Refused(Refusal::ItemNotFound) => None,
+            Err(answer) => return Err(answer),
+        };
+        let Some((key, item)) = found else {
+            if define.if_revision.is_some() {
+                return refuse(Refusal::RevisionMismatch { revision: 0 });
+            }
+            let Some(total) = define.total else {
+                return invalid("total", "is needed to create an item");
+            };
+            if define.name.stock_item().is_some() {
+                self.check_room_for_item()?;
+            }
+            let regions = regions(total)?;
+            let buckets = regions.iter().map(|region| region.shards.len()).sum();
+            self.check_settings(define, None, buckets)?;
+            return Ok(DefinePlan::Create(regions));
+        };
+        let record = &item.record;
+        check_revision(define.if_revision.unwrap_or(record.revision), record.revision)?;
+        let Some(home) = &record.home else { return refuse(Refusal::NotOwner) };
+        // A distinct item was created with a total of 0, and that request stays repeatable.
+        let is_first_total = define.total == Some(0) && self.hall(key).is_some();
+        if !is_first_total && define.total.is_some_and(|total| total != home.total) {
+            self.check_counted(key)?;
+            return refuse(Refusal::UseAdjustments { total: home.total });
+        }
+        if !define.regions.is_empty() && define.regions != home.plans.to_tree() {
+            return infeasible("regions", Obstacle::FixedRegions);
+        }
+        if StoredDefinition::new(define.definition_for(item)) == record.definition {
+            return self.item_unchanged(key);
+        }
+        self.check_settings(define, found, record.layout.len())?;
+        Ok(DefinePlan::Change(key))
+    }
+
+    /// Creates an item; the first region is the default one.
+    fn create(&mut self, define: &Define, added: Vec<NewRegion>) -> ItemKey {
+        let shard = self.context.shard;
+        let key: ItemKey = (shard, ItemNumber(self.next_item));
+        self.next_item = self.next_item.saturating_add(1);
+        let (regions, layout) = extended(&added, &[], &[]);
+        let total = added.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
+        let revision = self.first_revision(&define.name);
+        let mut record = ItemRecord::new(&define.name, &define.definition, revision, self.now());
+        let plans = added.into_iter().map(|new| (new.name, new.plan)).collect();
+        record.home = Some(HomeRecord { total, plans, config: revision, ..HomeRecord::default() });
+        self.add_item(key, record);
+        self.apply_layout(key, &regions, layout);
+        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
+            bucket.stock.received = total;
+            bucket.stock.available = total;
+            bucket.stock.credits = total;
+        }
+        self.note_adjustment(key, MovementKind::Created, signed(total), "");
+        key
+    }
+}
+
+/// An item that is defined without shards has one region of one bucket.
+fn single_region(
+    regions: &BTreeMap<String, RegionPlan>,
+    total: u64,
+    home: ShardId,
+) -> Checked<NewRegion> {
+    let Some((region, plan)) = regions.first_key_value() else {
+        let plan = RegionPlan { quota: total, floor: 0, buckets: 1 };
+        return Ok(NewRegion { name: DEFAULT_REGION.to_owned(), plan, shards: vec![home] });
+    };
+    require(regions.len() == 1, "regions", "multiple regions need shard assignments")?;
+    validate::name("regions", region)?;
+    require_in(region, plan.buckets == 1, "buckets", "multiple buckets need shard assignments")?;
+    require_in(region, plan.quota == total, "quota", "the quotas must sum to the total")?;
+    check_floor(region, plan)?;
+    Ok(NewRegion { name: region.clone(), plan: *plan, shards: vec![home] })
+}

@@ -1,0 +1,59 @@
+//! Completes a lowering: writes the earmarked units off, if bucket 0 has enough.
+
+use super::prelude::*;
+
+use crate::item::lookup::first_bucket;
+use crate::item::lowering::adjust_of;
+
+/// Identifies the lowering to commit or abort (home shard).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub struct LowerEnd {
+    /// The item.
+    pub name: ItemName,
+    /// The number.
+    pub item: ItemNumber,
+    /// The key of the [`LowerBegin`].
+    pub key: String,
+}
+
+pub(crate) struct LowerCommit;
+
+impl Handler<LowerEnd> for LowerCommit {
+    type Plan = (ItemKey, Lowering, Demand);
+
+    fn destination(end: &LowerEnd) -> Destination<'_> {
+        Destination::Home(end.name.borrowed())
+    }
+
+    fn check(end: &LowerEnd, ledger: &Ledger) -> Checked<Self::Plan> {
+        let (key, lowering) = ledger.lowering(end)?;
+        let Some(bucket) = ledger.buckets.get(&first_bucket(key)) else {
+            return refuse(Refusal::NotOwner);
+        };
+        let (now, units) = (ledger.context.now.0, lowering.units);
+        let earmarked = bucket.earmarked(now);
+        let reach = bucket.reachable_with_earmark(now, units, ledger.context.sweeps_left);
+        if earmarked < units || reach < units {
+            return refuse(Refusal::StockCommitted {
+                needed: units,
+                available: earmarked.min(reach),
+                held: bucket.live(now),
+                sold: bucket.stock.sold,
+            });
+        }
+        let demand = Demand { bucket: Some(bucket.key), quantity: units, free: reach, buyer: None };
+        Ok((key, lowering.clone(), demand))
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.2
+    }
+
+    fn apply(_: &LowerEnd, (key, lowering, _): Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Lowering { begin, units, region } = lowering;
+        ledger.set_lowering(key, None);
+        let delta = TotalDelta { raise: 0, lower: units, region };
+        ledger.change_total(key, &adjust_of(&begin), delta)
+    }
+}

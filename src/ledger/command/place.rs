@@ -1,0 +1,429 @@
+//! Places a hold.
+//!
+//! The receipt is checked before mode, limit and stock, so a retry always finds its hold. Runs of
+//! similar placements take the faster path in `entry/batch_placement.rs`.
+
+use super::prelude::*;
+use crate::bucket::{Bucket, HOUR_MS};
+use crate::hold::buyer_limit::check_buyer;
+use crate::hold::grant::{KeyLocation, new_hold};
+use crate::hold::replace::Succession;
+use crate::hold::transitions::HoldRef;
+use crate::key::hashes::KeyHashes;
+use crate::order::handover::OrderHandover;
+use crate::order::renewal::OrderRepeat;
+use crate::record::RecordStatus;
+use crate::record::parts::OwnedParts;
+use crate::seats::UnitPlan;
+
+/// Places a hold. The hold is its own receipt under (tenant, item number, region, buyer, key).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    /// The item.
+    pub name: ItemName,
+    /// The region, a property of the buyer; the item's default region when absent.
+    pub region: Option<String>,
+    /// The buyer, whose limit applies. When absent, the key selects the bucket.
+    pub buyer: Option<String>,
+    /// The idempotency key.
+    pub key: String,
+    /// Units, from 1 to [`QUANTITY_MAX`].
+    pub quantity: u64,
+    /// Lifetime in ms; the item's default when absent.
+    pub ttl_ms: Option<u64>,
+    /// The caller's reference, ≤ 128 bytes.
+    pub reference: Option<String>,
+    pub options: PlaceOptions,
+}
+
+impl Place {
+    /// Borrows the fields.
+    #[inline]
+    pub fn borrowed(&self) -> PlaceRef<'_> {
+        PlaceRef {
+            name: self.name.borrowed(),
+            region: self.region.as_deref(),
+            buyer: self.buyer.as_deref(),
+            key: &self.key,
+            quantity: self.quantity,
+            ttl_ms: self.ttl_ms,
+            reference: self.reference.as_deref(),
+            options: &self.options,
+        }
+    }
+}
+
+/// A [`Place`] that borrows its fields.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PlaceRef<'a> {
+    pub name: NameRef<'a>,
+    pub region: Option<&'a str>,
+    pub buyer: Option<&'a str>,
+    pub key: &'a str,
+    pub quantity: u64,
+    pub ttl_ms: Option<u64>,
+    pub reference: Option<&'a str>,
+    pub options: &'a PlaceOptions,
+}
+
+impl<'a> PlaceRef<'a> {
+    /// Returns the identity by which duplicates of the placement are recognised.
+    pub fn scope(&self) -> Scope<'a> {
+        Scope::Placing(self.key_scope())
+    }
+
+    pub fn owned(&self) -> Place {
+        let KeyScope { name, region, buyer, key } = self.key_scope().owned();
+        let PlaceRef { quantity, ttl_ms, .. } = *self;
+        let (reference, options) = (self.reference.map(str::to_owned), self.options.clone());
+        Place { name, region, buyer, key, quantity, ttl_ms, reference, options }
+    }
+
+    /// Returns the key with its item, region and buyer.
+    pub fn key_scope(&self) -> ScopeRef<'a> {
+        let PlaceRef { name, region, buyer, key, .. } = *self;
+        ScopeRef { name, region, buyer, key }
+    }
+}
+
+/// A checked placement.
+#[derive(Debug)]
+pub(crate) struct PlacePlan {
+    pub(crate) location: KeyLocation,
+    pub(crate) demand: Demand,
+    /// Whether due holds must be swept before the units can be chosen.
+    pub(crate) sweeps_first: bool,
+    /// The parts of the new record.
+    pub(crate) parts: OwnedParts,
+    /// Replaces the deadline that follows from the lifetime.
+    pub(crate) expires_at: Option<u64>,
+    /// Whether the hold joins the waiting list instead of taking units.
+    pub(crate) waits: bool,
+    /// The change of the hold that the placement replaces.
+    pub(crate) succession: Option<Box<Succession>>,
+    /// The plans of a whole cart's lines.
+    pub(crate) lines: Vec<PlacePlan>,
+    /// The units and terms that an order takes over from its predecessor.
+    pub(crate) handover: Option<Box<OrderHandover>>,
+    /// Present if the key has an order already.
+    pub(crate) repeat: Option<OrderRepeat>,
+}
+
+impl PlacePlan {
+    /// Returns the plan of a hold without options.
+    #[inline]
+    pub(crate) fn new(location: KeyLocation, demand: Demand) -> PlacePlan {
+        let parts = OwnedParts::default();
+        PlacePlan {
+            location,
+            demand,
+            sweeps_first: false,
+            parts,
+            expires_at: None,
+            waits: false,
+            succession: None,
+            lines: Vec::new(),
+            handover: None,
+            repeat: None,
+        }
+    }
+
+    /// Gives the hold its named units.
+    #[inline]
+    pub(crate) fn take(&mut self, units: UnitPlan) {
+        match units {
+            UnitPlan::Counted => {}
+            UnitPlan::Chosen(units) => self.parts.set(&units),
+            UnitPlan::SweepFirst => self.sweeps_first = true,
+        }
+    }
+}
+
+impl Handler for Place {
+    type Plan = PlacePlan;
+
+    fn since(place: &Self) -> SchemaVersion {
+        place.options.since()
+    }
+
+    fn destination(place: &Self) -> Destination<'_> {
+        Destination::Owner(place.borrowed().key_scope())
+    }
+
+    fn check(place: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let place = place.borrowed();
+        ledger.check_place(place, ledger.hashes(place.buyer, place.key))
+    }
+
+    fn demand(plan: &Self::Plan) -> Demand {
+        plan.demand
+    }
+
+    fn apply(place: &Self, _: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let place = place.borrowed();
+        ledger.place(place, ledger.hashes(place.buyer, place.key))
+    }
+}
+
+impl Ledger {
+    /// Like [`Ledger::precheck`] for a placement, reusing hashes from [`Ledger::prefetch_places`].
+    #[doc(hidden)]
+    pub fn precheck_place(&self, place: PlaceRef<'_>, prefetched: Prefetched) -> Precheck {
+        let hashes = prefetched.0.unwrap_or_else(|| self.hashes(place.buyer, place.key));
+        self.check_place(place, hashes).map(|plan| plan.demand).into()
+    }
+
+    pub(crate) fn check_place(&self, place: PlaceRef<'_>, hashes: KeyHashes) -> Checked<PlacePlan> {
+        let PlaceOptions {
+            choice,
+            wait_ms: _,
+            cart,
+            replaces: _,
+            returns,
+            bundle: _,
+            confirm,
+            paid,
+            alternatives,
+            pay_within_ms: _,
+            reacquire: _,
+            renews: _,
+        } = place.options;
+        require(alternatives.is_none(), "from", "can only be used in a line of an order")?;
+        if *paid {
+            return self.plan_paid(place).map(|paid| paid.plan);
+        }
+        require(!confirm || returns.is_some(), "confirm", "needs `returns`")?;
+        place.check_payment()?;
+        validate::quantity("quantity", place.quantity)?;
+        validate::reference("reference", place.reference)?;
+        if place.ttl_ms == Some(0) {
+            return invalid("ttl_ms", "must be at least 1");
+        }
+        let buyer = place.buyer;
+        let found @ (location, item, bucket) = self.locate(hashes, place.key_scope())?;
+        if planted(Fault::LimitBeforeKey) {
+            self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
+        }
+        if planted(Fault::SeatsBeforeKey) {
+            bucket.plan_units(choice.as_ref(), place.quantity, &self.context)?;
+        }
+        if let Some(order) = place.order() {
+            return self.plan_order(order, found);
+        } else if let Some(hold) = &HoldRef::at(found) {
+            self.check_comparable(place, hold)?;
+            self.check_same_request(place, hold, hold.record.check_same_lines(cart.as_deref()))?;
+            return self.replay(hold);
+        }
+        self.check_terms(place, location, item)?;
+        match place.options.predecessor() {
+            Some(predecessor) => self.plan_replacement(place, predecessor, found),
+            None => self.plan_grant(place, found),
+        }
+    }
+
+    /// Checks the role, the lifetime and the buyer of a placement under an unused key.
+    #[inline]
+    pub(crate) fn check_terms(
+        &self,
+        place: PlaceRef<'_>,
+        location: KeyLocation,
+        item: &StoredItem,
+    ) -> Checked<()> {
+        self.check_cart_role(place, location, item)?;
+        let ttl_ms_max = item.rules.hold.ttl_ms_max;
+        // A renewal must repeat the lifetime that earlier rules have allowed.
+        if place.ttl_ms.is_some_and(|ttl| ttl > ttl_ms_max) && place.options.renews.is_none() {
+            return invalid("ttl_ms", &format!("must be at most {ttl_ms_max}"));
+        }
+        check_buyer(item, place.buyer)
+    }
+
+    /// Plans the units of a new hold that takes over none.
+    #[inline]
+    pub(crate) fn plan_grant(
+        &self,
+        place: PlaceRef<'_>,
+        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+    ) -> Checked<PlacePlan> {
+        let (PlaceOptions { wait_ms, cart, .. }, buyer) = (place.options, place.buyer);
+        item.check_expanded(place, bucket)?;
+        self.check_on_sale(item, location.region)?;
+        self.check_sale_window(item)?;
+        if wait_ms.is_some() {
+            self.check_counted(location.item)?;
+        }
+        let units = self.choose_units(place, bucket)?;
+        if let Some(wait_ms) = *wait_ms {
+            return self.plan_wait(place, wait_ms, (location, item, bucket));
+        }
+        let demand = self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
+        let mut plan = PlacePlan::new(location, demand);
+        plan.take(units);
+        if let Some(role) = cart {
+            self.plan_cart_role(place, role, item, &mut plan)?;
+        }
+        Ok(plan)
+    }
+
+    /// Answers a retry with the current state of its hold.
+    pub(crate) fn replay(&self, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
+        let is_live = hold.record.status_at(self.context.now.0).is_live();
+        if is_live { self.already_done(hold) } else { self.ended(hold) }
+    }
+
+    /// Answers the retry of a key whose record does not show the first request.
+    pub(crate) fn check_comparable(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<()> {
+        let record = &hold.record;
+        if record.status == RecordStatus::Voided {
+            return refuse(Refusal::KeyVoided);
+        }
+        // A recorded sale has lost the fields of its placement, so none can be compared.
+        if let Some(sale) =
+            self.sale_instead_of(hold)?.or(record.is_recorded_sale().then_some(*hold))
+        {
+            self.check_return_recorded(place, &[*hold, sale])?;
+            return self.ended(&sale);
+        }
+        Ok(())
+    }
+
+    /// Refuses a retry that differs from the request which has placed `hold`. `lines` is the
+    /// comparison of their lines.
+    pub(crate) fn check_same_request(
+        &self,
+        place: PlaceRef<'_>,
+        hold: &HoldRef<'_>,
+        lines: Checked<()>,
+    ) -> Checked<()> {
+        let PlaceOptions {
+            choice,
+            wait_ms,
+            cart: _,
+            replaces: _,
+            returns: _,
+            bundle: _,
+            confirm: _,
+            paid: _,
+            alternatives: _,
+            pay_within_ms: _,
+            reacquire: _,
+            renews: _,
+        } = place.options;
+        let record = &hold.record;
+        record.check_same_predecessor(place.options)?;
+        hold.check_same_choice(choice.as_ref())?;
+        check_retry((place.quantity != record.quantity).then_some("quantity"))?;
+        lines?;
+        check_retry((!self.is_same_ttl(place.ttl_ms, record)).then_some("ttl_ms"))?;
+        check_retry((place.reference != record.reference).then_some("reference"))?;
+        let known_wait_ms = record.parts.get::<HoldWait>().map(|wait| wait.wait_ms);
+        check_retry((*wait_ms != known_wait_ms).then_some("wait_ms"))
+    }
+
+    pub(crate) fn place(&mut self, place: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
+        if place.options.paid {
+            return self.place_paid(place);
+        } else if !place.whole_lines().is_empty() {
+            return self.place_whole(place, hashes);
+        }
+        let mut plan = self.check_place(place, hashes);
+        if let Ok(PlacePlan { sweeps_first: true, location, .. }) = &plan
+            && let Some(bucket) = self.buckets.get_mut(&location.bucket)
+        {
+            bucket.reclaim(u64::MAX, &mut self.context);
+            plan = self.check_place(place, hashes);
+        }
+        match plan {
+            Ok(plan) => {
+                self.begin_payment(&plan).unwrap_or_else(|| self.apply_plan(place, hashes, &plan))
+            }
+            Err(answer) => *answer,
+        }
+    }
+
+    /// Inserts a checked hold, and ends its predecessor.
+    #[inline]
+    pub(crate) fn apply_plan(
+        &mut self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+        plan: &PlacePlan,
+    ) -> Answer {
+        let insert = |ledger: &mut Ledger| ledger.insert_hold(place, hashes, plan);
+        match &plan.succession {
+            Some(succession) => self.replace(succession, place.options, hashes.slot, insert),
+            None => insert(self),
+        }
+    }
+
+    /// Inserts a checked hold, and returns its sequence and deadline. With `gathered`, the parts
+    /// and the life of a complete cart, the hold is stored as it would be after step 3.
+    #[inline]
+    pub(crate) fn insert_record(
+        &mut self,
+        place: PlaceRef<'_>,
+        hashes: KeyHashes,
+        plan: &PlacePlan,
+        gathered: Option<(&OwnedParts, u64)>,
+    ) -> Option<(u64, u64)> {
+        let fits_extensions = self.has_v6_rules();
+        let Ledger { buckets, items, context, .. } = self;
+        let location = plan.location;
+        let (bucket, item) = (buckets.get_mut(&location.bucket)?, items.get(&location.item)?);
+        let mut record = new_hold(place, item, context);
+        if let Some(succession) = &plan.succession {
+            succession.pass_budget_to(&mut record);
+        }
+        if plan.waits {
+            record.status = RecordStatus::Waiting;
+        } else {
+            bucket.reclaim_units(plan.parts.borrowed(), context);
+            bucket.reclaim(place.quantity, context);
+        }
+        record.expires_at = plan.expires_at.unwrap_or(record.expires_at);
+        record.parts = plan.parts.borrowed();
+        if fits_extensions {
+            record.fit_extensions();
+        }
+        if let Some((parts, life_ms)) = gathered {
+            if let Some(events) = &mut context.events {
+                let sequence = bucket.holds.slots.get_or_new(hashes.slot).next;
+                events.hold((bucket.key, hashes.slot, sequence), None, &record);
+            }
+            record.parts = parts.borrowed();
+            record.begin_full_life(life_ms);
+            record.await_payment(0);
+        }
+        // The first receipt needs a timer even if kept sales have one: theirs may be much later.
+        let is_first = bucket.holds.generations.is_empty();
+        let (expires_at, sequence) = (record.expires_at, bucket.insert(hashes, record, context));
+        if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
+            self.schedule_forgetting(location.bucket);
+        }
+        self.schedule_after_cart((location.bucket, self.context.now.0 / HOUR_MS), false);
+        if let Some(OrderRepeat::Renews(old)) = plan.repeat {
+            self.finish_renewal(old, (location.bucket, location.slot, sequence));
+        }
+        Some((sequence, expires_at))
+    }
+
+    fn insert_hold(&mut self, place: PlaceRef<'_>, hashes: KeyHashes, plan: &PlacePlan) -> Answer {
+        let Some((sequence, expires_at)) = self.insert_record(place, hashes, plan, None) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let location = plan.location;
+        if self.context.unanswered {
+            return Answer::Settled;
+        }
+        let found = self.items.get(&location.item).zip(self.buckets.get(&location.bucket));
+        let Some((item, bucket)) = found else { return Answer::Settled };
+        if !plan.parts.borrowed().is_empty()
+            && let Some(record) = bucket.record(location.slot, sequence)
+        {
+            let hold = self.view(item, bucket, location.slot, sequence, &record);
+            return Answer::Hold { hold, replayed: false };
+        }
+        let id = self.id_of(bucket, location.slot, sequence, self.context.now.0);
+        Answer::Placed(Placed { id, terms: self.hold_terms(item, location.region, expires_at) })
+    }
+}

@@ -1,0 +1,39 @@
+//! Reads a line of a cart. The cart knows its lines' buckets and keys, but not their ids.
+
+use std::convert::Infallible;
+
+use super::prelude::*;
+use crate::cart::LineRef;
+
+/// Answers with the line's hold, or with `Answer::Noted` if it has none.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadLine(pub LineRef);
+
+impl Handler for ReadLine {
+    type Plan = Infallible;
+
+    fn destination(read: &Self) -> Destination<'_> {
+        Destination::Shard(read.0.site.shard)
+    }
+
+    fn check(read: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        answer_now(ledger.answer_line(&read.0))
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, _: &mut Ledger) -> Answer {
+        match plan {}
+    }
+}
+
+impl Ledger {
+    /// Returns a line's hold, if this replica has it.
+    #[doc(hidden)]
+    pub fn line_view(&self, line: &LineRef) -> Option<Box<HoldView>> {
+        let at = self.locate_line(line)?;
+        self.view_at((at.bucket, at.slot, at.sequence?))
+    }
+
+    pub(super) fn answer_line(&self, line: &LineRef) -> Answer {
+        self.line_view(line).map_or(Answer::Noted, |hold| Answer::Hold { hold, replayed: false })
+    }
+}

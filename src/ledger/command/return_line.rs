@@ -1,0 +1,206 @@
+//! Returns units of a line because its bundle or its whole cart was returned.
+
+use super::prelude::*;
+use super::ship::ShipPlan;
+use crate::cart::{BundleLine, LineRef, RecordAddress, ReturnTotals, is_line_key};
+use crate::hold::transitions::{HoldEffect, HoldRef};
+use crate::page::tagged::is_default;
+use crate::record::RecordStatus;
+use crate::record::parts::OwnedParts;
+
+/// Brings a line's returned units up to `totals`, as far as they have not shipped. Units that are
+/// to be written off stay sold on an item of several buckets. Answers like [`ReadLine`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReturnLine {
+    pub(crate) line: LineRef,
+    pub(crate) totals: ReturnTotals,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) parcels: PartParcels,
+    /// Whether the line is a part of a bundle with `ships: false`, whose write-off means the parts.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) bundle_never_ships: bool,
+}
+
+/// A line's share of its bundle's or order's shipments. Empty until a parcel has come back.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PartParcels {
+    /// The running total of shipments. The part's own [`Ship`] may be late, or never come.
+    pub(crate) shipped: u64,
+    pub(crate) came_back: ReturnTotals,
+}
+
+/// The returns after shipment, in their order.
+const PARCELS: [ReturnOptions; 2] = [
+    ReturnOptions { write_off: true, lines: false, after_shipment: true },
+    ReturnOptions { write_off: false, lines: false, after_shipment: true },
+];
+
+impl Handler for ReturnLine {
+    /// `None` if the line is absent. As for [`EndLine`], only an entry may conclude that.
+    type Plan = Option<RecordAddress>;
+
+    fn since(returned: &Self) -> SchemaVersion {
+        if returned.bundle_never_ships {
+            SchemaVersion::EIGHTH
+        } else if is_default(&returned.parcels) {
+            SchemaVersion::SIXTH
+        } else {
+            SchemaVersion::SEVENTH
+        }
+    }
+
+    fn destination(returned: &Self) -> Destination<'_> {
+        Destination::Shard(returned.line.site.shard)
+    }
+
+    fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let line = &returned.line;
+        ledger.check_shard(line.site.shard)?;
+        let is_valid = is_line_key(&line.key) && validate::is_wide_name(&line.buyer);
+        require(is_valid, "line", "is malformed")?;
+        let Some(hold) = ledger.line_hold(line) else { return Ok(None) };
+        let is_done = hold.record.status != RecordStatus::Held
+            && returned.shipment_of(&hold, ledger).is_none()
+            && returned.change_of(&hold, ledger).is_none()
+            && PARCELS.iter().all(|options| returned.parcel_of(&hold, *options, ledger).is_none());
+        if is_done {
+            return answer_now(ledger.answer_line(line));
+        }
+        Ok(Some(hold.address()))
+    }
+
+    fn apply(returned: &Self, at: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Some(at) = at else { return Answer::Noted };
+        // The return proves the sale, whose own message may still be on its way.
+        EndLine::execute(&EndLine { line: returned.line.clone(), is_sold: true }, ledger);
+        let line = &returned.line;
+        if let Some(plan) = ledger.line_hold(line).and_then(|it| returned.shipment_of(&it, ledger))
+        {
+            ledger.record_shipment(plan);
+        }
+        let change = ledger.line_hold(line).and_then(|hold| returned.change_of(&hold, ledger));
+        if let Some((units, parts)) = change {
+            for (units, write_off) in units.by_write_off() {
+                let options = ReturnOptions { write_off, ..ReturnOptions::default() };
+                ledger.return_at(at, units, options, parts.as_ref());
+            }
+            if units.units() == 0 {
+                ledger.set_parts(at, parts.as_ref());
+                ledger.schedule_forgetting(at.0);
+            }
+        }
+        for options in PARCELS {
+            let hold = ledger.line_hold(line);
+            if let Some((units, parts)) =
+                hold.and_then(|it| returned.parcel_of(&it, options, ledger))
+            {
+                ledger.return_at(at, units, options, parts.as_ref());
+            }
+        }
+        ledger.answer_line(&returned.line)
+    }
+}
+
+impl ReturnLine {
+    /// Returns the units that this command would take back from its line.
+    pub(crate) fn effect_on(&self, line: &HoldRef<'_>, ledger: &Ledger) -> ReturnTotals {
+        let mut line = *line;
+        if line.record.status == RecordStatus::Held {
+            HoldEffect::Confirm { units: line.record.quantity }.on(&mut line.record);
+        }
+        let shipment = self.shipment_of(&line, ledger);
+        line.record.parts = shipment.as_ref().map_or(line.record.parts, |it| it.1.borrowed());
+        let [written_off, restocked] =
+            PARCELS.map(|options| self.parcel_of(&line, options, ledger).map_or(0, |it| it.0));
+        let restocked = restocked.min(line.record.with_buyer().saturating_sub(written_off));
+        let unshipped = self.change_of(&line, ledger).map(|it| it.0).unwrap_or_default();
+        unshipped.with(ReturnTotals { restocked, written_off }, u64::saturating_add)
+    }
+
+    /// Returns the totals that apply to a line. The write-off of a parcel restocks the units that
+    /// were not in it, such as the cents of a gift card.
+    fn share_of(&self, line: &HoldRef<'_>, totals: ReturnTotals) -> ReturnTotals {
+        let follows = line.record.ships() || self.bundle_never_ships;
+        if follows { totals } else { ReturnTotals::of(totals.units(), false) }
+    }
+
+    /// Plans the shipment that a part has not heard of.
+    fn shipment_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<ShipPlan> {
+        let shipped = self.parcels.shipped.min(hold.record.shippable());
+        (shipped > hold.record.shipped()).then(|| ledger.plan_shipment(hold, shipped))
+    }
+
+    /// Returns the shipped units that a part gives back with these options, and its new parts.
+    fn parcel_of(
+        &self,
+        hold: &HoldRef<'_>,
+        options: ReturnOptions,
+        ledger: &Ledger,
+    ) -> Option<(u64, Option<OwnedParts>)> {
+        let due = self
+            .share_of(hold, self.parcels.came_back)
+            .with(hold.record.came_back_totals(), u64::saturating_sub);
+        let due = if options.write_off { due.written_off } else { due.restocked };
+        let units = Some(due.min(hold.record.with_buyer())).filter(|units| *units > 0)?;
+        ledger.check_returnable(hold, units, options).ok()?;
+        let (seats, totals) =
+            (hold.return_units(units, None).ok()?, ReturnTotals::of(units, options.write_off));
+        Some((units, ledger.parts_after_return(hold, seats, totals, options)))
+    }
+
+    /// Returns the unshipped units that a line gives back and its new parts, if either changes.
+    fn change_of(
+        &self,
+        hold: &HoldRef<'_>,
+        ledger: &Ledger,
+    ) -> Option<(ReturnTotals, Option<OwnedParts>)> {
+        let record = Some(hold.record).filter(|record| record.status == RecordStatus::Sold)?;
+        let (seen, is_part) = match record.parts.get() {
+            Some(BundleLine::Part(seen)) => (seen, true),
+            Some(BundleLine::Bundle(_)) | None => (ReturnTotals::default(), false),
+        };
+        let is_repeated = planted(Fault::PartReturnsTwice);
+        let due =
+            if is_repeated { self.totals } else { self.totals.with(seen, u64::saturating_sub) };
+        let due = self.share_of(hold, due);
+        // If too few units are left, the damaged ones come first, so that fewer go on sale.
+        let damaged = due.written_off.min(record.unshipped());
+        let units = ReturnTotals {
+            restocked: due.restocked.min(record.unshipped().saturating_sub(damaged)),
+            written_off: if hold.item.check_write_off().is_ok() { damaged } else { 0 },
+        };
+        let parts = if is_part {
+            let totals = Some(seen.with(self.totals, u64::max)).filter(|_| due.units() > 0)?;
+            Some(record.parts.with(&BundleLine::Part(totals)))
+        } else {
+            hold.return_units(units.units(), None).ok().filter(|_| units.units() > 0)?
+        };
+        Some((units, ledger.parts_after_return(hold, parts, units, ReturnOptions::default())))
+    }
+}
+
+impl Ledger {
+    pub(crate) fn line_hold(&self, line: &LineRef) -> Option<HoldRef<'_>> {
+        let location = self.locate_line(line)?;
+        HoldRef::at((
+            location,
+            self.items.get(&location.item)?,
+            self.buckets.get(&location.bucket)?,
+        ))
+    }
+
+    /// Returns sold units without leaving a receipt.
+    pub(crate) fn return_at(
+        &mut self,
+        at: RecordAddress,
+        units: u64,
+        options: ReturnOptions,
+        parts: Option<&OwnedParts>,
+    ) {
+        self.take_back(at, options, |ledger| {
+            ledger.change_at(at, parts, |record| {
+                HoldEffect::Return { units }.on(record);
+            })
+        });
+    }
+}

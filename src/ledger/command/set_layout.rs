@@ -1,0 +1,134 @@
+//! Changes an item's regions. Moves no stock: a quota is a target that transfers work towards.
+
+use std::collections::BTreeMap;
+
+use super::prelude::*;
+use crate::item::layout::{NewRegion, check_floor, check_layout_size, extended, sum_of_quotas};
+
+/// Changes quotas and floors, adds regions, closes and reopens them (home shard).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub struct SetLayout {
+    /// The item.
+    pub name: ItemName,
+    /// The item number that the caller has read.
+    pub item: ItemNumber,
+    /// The revision that the caller has read.
+    pub if_revision: u64,
+    /// All regions. An existing region keeps its buckets, and may be omitted only if it is closed.
+    /// Setting a quota to 0 closes the region; raising it from 0 reopens it. Any other reduced
+    /// quota must cover the region's held and sold units: the ledger checks the home shard's
+    /// buckets, and the proposer the others. Quotas sum to at most the total.
+    pub regions: BTreeMap<String, RegionPlan>,
+    /// The shards of the new regions' buckets, distinct within a region.
+    pub shards: BTreeMap<String, Vec<ShardId>>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct LayoutChange {
+    item: ItemKey,
+    plans: BTreeMap<String, RegionPlan>,
+    /// All regions after the change.
+    regions: Vec<RegionInfo>,
+    layout: Vec<BucketPlacement>,
+}
+
+impl Handler for SetLayout {
+    type Plan = LayoutChange;
+
+    fn destination(set: &Self) -> Destination<'_> {
+        Destination::Home(set.name.borrowed())
+    }
+
+    fn check(set: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let (key, item, home) = ledger.item_of_number(&set.name, set.item)?;
+        check_revision(set.if_revision, item.record.revision)?;
+        ledger.check_idle(home)?;
+        ledger.check_counted(key)?;
+        let quotas = sum_of_quotas(&set.regions)?;
+        require(quotas <= home.total, "regions", "the quotas must sum to at most the total")?;
+        let mut regions: Vec<RegionInfo> =
+            item.record.regions.iter().map(RegionRecord::info).collect();
+        let mut plans = home.plans.to_tree();
+        for region in &mut regions {
+            let Some(was) = home.plans.get(&region.name) else { continue };
+            let Some(plan) = set.regions.get(&region.name) else {
+                if region.closed {
+                    continue;
+                }
+                return invalid("regions", "a region cannot be removed: close it with quota 0");
+            };
+            change_region(region, was, plan)?;
+            ledger.check_quota_covers_stock(key, region.ordinal, was, plan)?;
+            plans.insert(region.name.clone(), *plan);
+        }
+        let new = set.regions.iter().filter(|(name, _)| !home.plans.contains_key(name));
+        let added: Vec<NewRegion> = new
+            .map(|(name, plan)| ledger.new_region(name, plan, &set.shards))
+            .collect::<Checked<_>>()?;
+        if !added.is_empty() && ledger.waiting_for(set.name.borrowed()).is_some() {
+            return invalid("regions", "cannot be added to an item with a waiting list");
+        }
+        if !added.is_empty() && ledger.tracked(key).is_some() {
+            return invalid("regions", "cannot be added to an item with `on_hand` or `allowance`");
+        }
+        if !added.is_empty() {
+            ledger.check_not_linked(key, "regions")?;
+            ledger.check_no_deficit(key, "regions")?;
+        }
+        check_layout_size(&added, &regions, &item.record.layout)?;
+        let (regions, layout) = extended(&added, &regions, &item.record.layout);
+        plans.extend(added.into_iter().map(|new| (new.name, new.plan)));
+        if plans == home.plans.to_tree() {
+            return ledger.item_unchanged(key);
+        }
+        Ok(LayoutChange { item: key, plans, regions, layout })
+    }
+
+    fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        if let Some(item) = ledger.touch_item(plan.item) {
+            item.revise_copies();
+            if let Some(home) = &mut item.record.home {
+                home.plans = plan.plans.into_iter().collect();
+            }
+        }
+        ledger.apply_layout(plan.item, &plan.regions, plan.layout);
+        ledger.answer_item(plan.item, false, false)
+    }
+}
+
+impl Ledger {
+    /// Checks that a reduced quota covers the region's held and sold units on this shard. The
+    /// proposer checks the other shards. Closing a region is always allowed.
+    fn check_quota_covers_stock(
+        &self,
+        key: ItemKey,
+        region: RegionOrdinal,
+        was: &RegionPlan,
+        plan: &RegionPlan,
+    ) -> Checked<()> {
+        let now = self.context.now.0;
+        let here = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
+        let (held, sold) = here.fold((0_u64, 0_u64), |(held, sold), bucket| {
+            (held.saturating_add(bucket.live(now)), sold.saturating_add(bucket.stock.sold))
+        });
+        let needed = held.saturating_add(sold);
+        if plan.quota == 0 || plan.quota >= was.quota || needed <= plan.quota {
+            return Ok(());
+        }
+        refuse(Refusal::StockCommitted { needed, available: plan.quota, held, sold })
+    }
+}
+
+/// Checks a new plan for an existing region and applies it to `region`.
+fn change_region(region: &mut RegionInfo, was: &RegionPlan, plan: &RegionPlan) -> Checked<()> {
+    if plan.buckets != was.buckets {
+        return infeasible(&format!("regions.{}.buckets", region.name), Obstacle::FixedBuckets);
+    }
+    check_floor(&region.name, plan)?;
+    region.floor = plan.floor;
+    if plan.quota != was.quota {
+        region.closed = plan.quota == 0;
+    }
+    Ok(())
+}

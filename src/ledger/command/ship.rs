@@ -1,0 +1,116 @@
+//! Records that sold units have left.
+//!
+//! The command carries a running total that never falls, so it needs no receipt. A receipt would
+//! end a day after the placement, long before some parcels leave.
+
+use super::prelude::*;
+use crate::cart::RecordAddress;
+use crate::hold::transitions::HoldRef;
+use crate::order::typed::HoldKind;
+use crate::page::tagged::is_default;
+use crate::record::RecordStatus;
+use crate::record::parts::OwnedParts;
+use crate::shelf::shipments::Shipped;
+
+/// Raises the number of a hold's shipped units.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ship {
+    pub hold: HoldId,
+    /// The requesting tenant. Another tenant's hold is not found.
+    pub tenant: String,
+    /// The units that have shipped so far; all sold units when absent.
+    pub shipped: Option<u64>,
+    /// The number of lines that an order had when it was packed (`order/shipping.rs`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub line_count: Option<usize>,
+    /// The shippable units that those lines had then.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unit_count: Option<u64>,
+}
+
+/// A record and its new parts.
+pub(crate) type ShipPlan = (RecordAddress, OwnedParts);
+
+impl Handler for Ship {
+    /// `None` for an order that ships with its lines.
+    type Plan = Option<ShipPlan>;
+
+    fn since(ship: &Self) -> SchemaVersion {
+        let has_count = ship.line_count.is_some() || ship.unit_count.is_some();
+        if has_count { SchemaVersion::EIGHTH } else { SchemaVersion::SIXTH }
+    }
+
+    fn destination(ship: &Self) -> Destination<'_> {
+        Destination::of_hold(&ship.hold, &ship.tenant)
+    }
+
+    fn check(ship: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        validate::name("tenant", &ship.tenant)?;
+        let is_alone = ship.unit_count.is_some() && ship.line_count.is_none();
+        require(!is_alone, "line_count", "is required beside `unit_count`")?;
+        let hold = ledger.hold(&ship.hold, &ship.tenant)?;
+        let record = hold.record;
+        match hold.kind() {
+            HoldKind::Order(order) if ship.shipped.is_none() && order.acts_at_once(ledger) => {
+                if order.is_settled(ledger) {
+                    ledger.plan_order_shipment(order, ship)?;
+                }
+                return Ok(None);
+            }
+            HoldKind::Order(order) => {
+                let is_whole = ship.line_count.is_none_or(|count| count == order.line_count());
+                require(is_whole, "line_count", "must be the `line_count` of the order")?;
+            }
+            HoldKind::Single | HoldKind::Cart | HoldKind::Line(_) => {
+                require(ship.line_count.is_none(), "line_count", "can only be used for an order")?;
+            }
+        }
+        // The report of a parcel may be repeated after that parcel has come back.
+        if record.status != RecordStatus::Sold && record.came_back() == 0 {
+            return ledger.ended(&ledger.sale_instead_of(&hold)?.unwrap_or(hold));
+        }
+        let rule =
+            "must be left out for an order: to ship a part, send it for the lines, in a batch";
+        require(hold.order().is_none() || ship.shipped.is_none(), "shipped", rule)?;
+        if ship.unit_count.is_some() {
+            return validate::refuse(Refusal::NotCompared { hold: ledger.view_of(&hold) });
+        }
+        let all = record.shippable();
+        let shipped = ship.shipped.unwrap_or(all);
+        if shipped > all {
+            return infeasible("shipped", Obstacle::Sold(all));
+        }
+        if shipped == record.shipped() || (shipped < record.shipped() && !planted(Fault::ShipFalls))
+        {
+            return ledger.already_done(&hold);
+        }
+        let is_whole = hold.bucket.hall.is_none() || shipped == all;
+        require(is_whole, "shipped", "must be all sold units: named units ship together")?;
+        Ok(Some(ledger.plan_shipment(&hold, shipped)))
+    }
+
+    fn apply(ship: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
+        let Some(plan) = plan else {
+            let answer = ledger.ship_order(ship.hold.address(), ship);
+            return answer.unwrap_or(Answer::Refused(Refusal::HoldNotFound));
+        };
+        ledger.record_shipment(plan)
+    }
+}
+
+impl Ledger {
+    /// Plans a sold hold's new running total.
+    pub(crate) fn plan_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> ShipPlan {
+        let mut parts = hold.record.parts.with(&Shipped(shipped));
+        if let Some(until) = self.kept_for_retry(hold) {
+            parts.set(&until);
+        }
+        (hold.address(), parts)
+    }
+
+    pub(crate) fn record_shipment(&mut self, (at, parts): ShipPlan) -> Answer {
+        let answer = self.change_at(at, Some(&parts), |_| {});
+        self.schedule_forgetting(at.0);
+        answer
+    }
+}

@@ -1,0 +1,92 @@
+//! Voids a placement key, or returns the hold that the key has created. Releases a cart that is
+//! still gathering.
+
+use super::prelude::*;
+use crate::hold::grant::KeyLocation;
+use crate::hold::transitions::HoldRef;
+use crate::record::{HoldRecord, RecordStatus};
+
+/// Voids a placement key, so later placements with it are refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub struct Void {
+    /// The key's scope.
+    pub scope: KeyScope,
+}
+
+impl Handler for Void {
+    type Plan = KeyLocation;
+
+    fn destination(void: &Self) -> Destination<'_> {
+        Destination::Owner(void.scope.borrowed())
+    }
+
+    fn check(void: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
+        let KeyScope { buyer, key, .. } = &void.scope;
+        validate::scope(&void.scope)?;
+        let hashes = ledger.hashes(buyer.as_deref(), key);
+        let (location, item, bucket) = ledger.locate(hashes, void.scope.borrowed())?;
+        let Some(sequence) = location.sequence else { return Ok(location) };
+        let Some(record) = bucket.record(location.slot, sequence) else { return Ok(location) };
+        if record.status == RecordStatus::Voided {
+            return answer_now(Answer::Voided { replayed: true });
+        }
+        if record.is_gathering(ledger.now().0) {
+            return Ok(location);
+        }
+        let hold = HoldRef { location, sequence, item, bucket, record };
+        let sale = ledger.sale_instead_of(&hold)?;
+        if sale.is_none()
+            && record.status == RecordStatus::Released
+            && ledger.outlasts_its_end(&record)
+        {
+            return Ok(location);
+        }
+        ledger.already_done(&sale.unwrap_or(hold))
+    }
+
+    fn apply(void: &Self, location: Self::Plan, ledger: &mut Ledger) -> Answer {
+        if planted(Fault::VoidForgets) {
+            return Answer::Voided { replayed: false };
+        }
+        match location.sequence {
+            Some(cart) => {
+                let at = (location.bucket, location.slot, cart);
+                ledger.forbid_substitute(at);
+                ledger.release_at(at)
+            }
+            None => ledger.void_key(location, void.scope.buyer.as_deref(), &void.scope.key),
+        }
+    }
+}
+
+impl Ledger {
+    /// Stores the record that voids an unused key.
+    pub(super) fn void_key(
+        &mut self,
+        location: KeyLocation,
+        buyer: Option<&str>,
+        key: &str,
+    ) -> Answer {
+        let Ledger { buckets, items, context, .. } = self;
+        let (Some(bucket), Some(item)) =
+            (buckets.get_mut(&location.bucket), items.get(&location.item))
+        else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let UnixMs(now) = context.now;
+        let record = HoldRecord {
+            placed_at: now,
+            expires_at: now,
+            revision: context.index.0,
+            ..HoldRecord::of(key, buyer, None, *item.rules, RecordStatus::Voided)
+        };
+        let hashes = context.hasher.hashes(record.buyer, record.key);
+        let is_first = bucket.holds.generations.is_empty();
+        bucket.insert(hashes, record, context);
+        if is_first {
+            self.schedule_forgetting(location.bucket);
+        }
+        Answer::Voided { replayed: false }
+    }
+}

@@ -1,0 +1,107 @@
+//! Finishes an entry: checks conservation in each changed bucket and updates the digest.
+//!
+//! The cost depends on the changes, not on the number of holds. A violation pauses the item in the
+//! same entry on every replica; it never stops a node.
+
+use crate::bucket::Bucket;
+use crate::item::lookup::first_bucket;
+use crate::item::{ItemKey, StoredItem};
+use crate::page::{PageId, PageKind, value};
+use crate::{BucketId, Ledger};
+
+/// Checks conservation: received + accepted = available + held + sold + written off + sent, and no
+/// counter underflowed. For bucket 0, also held + sold ≤ total = received − written off. A hall
+/// must mark exactly the held and sold units, and only sold units ship.
+pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
+    let stock = &bucket.stock;
+    let sum = |units: &[u64]| units.iter().fold(0_u128, |sum, n| sum.saturating_add((*n).into()));
+    let inflow = sum(&[stock.received, bucket.accepted]);
+    let outflow = sum(&[stock.available, stock.held, stock.sold, stock.written_off, bucket.sent]);
+    let home = item.record.home.as_ref().filter(|_| bucket.key.bucket == BucketId(0));
+    let total_holds = home.is_none_or(|home| {
+        sum(&[home.total, stock.written_off]) == u128::from(stock.received)
+            && sum(&[stock.held, stock.sold]) <= u128::from(home.total)
+    });
+    let hall_holds = bucket.hall.as_ref().is_none_or(|it| it.taken() == (stock.held, stock.sold));
+    inflow == outflow
+        && total_holds
+        && hall_holds
+        && !bucket.fault
+        && bucket.shipped() <= stock.sold
+}
+
+impl Ledger {
+    /// Marks an item's record dirty and returns the item. Call this before every change.
+    pub(crate) fn touch_item(&mut self, key: ItemKey) -> Option<&mut StoredItem> {
+        let item = self.items.get_mut(&key)?;
+        self.context.waiting.notice(first_bucket(key));
+        if !std::mem::replace(&mut item.touched, true) {
+            let page = PageId::of_item(PageKind::Item, key, 0);
+            self.context.pages.touch(page, || Some(item.record.encode_page()));
+            self.context.touched_items.push(key);
+            if let Some(events) = &mut self.context.events {
+                events.before_item(key, &item.record);
+            }
+        }
+        Some(item)
+    }
+
+    /// Checks conservation and updates the digest for everything that the entry changed.
+    pub(crate) fn finish_entry(&mut self) {
+        self.expect_next_entry();
+        let mut touched = std::mem::take(&mut self.context.touched_buckets);
+        for key in touched.drain(..) {
+            self.end_covered_deficit(key);
+            self.summarise_bucket(key);
+            // A shipment, a return or the first count may have changed which sales must be kept.
+            if self.buckets.get(&key).is_some_and(Bucket::is_tracked) {
+                self.schedule_forgetting(key);
+            }
+            let Ledger { buckets, items, context, .. } = self;
+            let Some(bucket) = buckets.get_mut(&key) else { continue };
+            bucket.touched = false;
+            let name = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
+            let hash = context.hash(name, |out| bucket.encode(out));
+            context.digest.replace(std::mem::replace(&mut bucket.digest_share, hash), hash);
+            let item_key = (key.home, key.item);
+            let Some(item) = items.get(&item_key) else { continue };
+            context.spread_changes.note_bucket(bucket, item);
+            context.totals.count_change(bucket, &item.record.name.tenant, context.now);
+            // `fault` is not stored, so clear it to match a replica that loads from pages.
+            let holds = is_conserved(bucket, item);
+            bucket.fault = false;
+            let must_pause = !holds && !item.record.invariant_broken && !item.record.retired;
+            if must_pause && let Some(item) = self.touch_item(item_key) {
+                item.record.invariant_broken = true;
+            }
+        }
+        self.context.touched_buckets = touched;
+        for key in std::mem::take(&mut self.context.touched_items) {
+            self.summarise_item(key);
+            let Ledger { items, context, .. } = self;
+            let Some(item) = items.get_mut(&key) else { continue };
+            item.touched = false;
+            context.totals.count_item(key, item);
+            context.spread_changes.note_item(key, item);
+            let name = PageId::of_item(PageKind::Item, key, 0);
+            let hash = context.hash(name, |out| item.record.encode(out));
+            context.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);
+            if item.has_duties() {
+                context.items_with_duties.insert(key);
+            } else {
+                context.items_with_duties.remove(&key);
+            }
+            self.schedule_window_event(key);
+            self.share_terms(key);
+        }
+        self.list_noted_orders();
+        self.pass_window_events();
+        let (meta, old) = (self.meta(), self.meta_digest_share);
+        let hash = self.context.hash(PageId::META, |out| value::encode(&meta, out));
+        self.context.digest.replace_other(old, hash);
+        self.meta_digest_share = hash;
+        if crate::IS_DEV_PROFILE {
+            assert!(self.totals_are_exact(), "a bucket changed without `touch`");
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Applies one log entry: advances time, expires holds, runs the commands, checks the invariants.
+
+pub(super) mod batch_placement;
+pub(super) mod finish;
+mod last_change;
+pub(super) mod prefetch;
+pub(super) mod rules;
+pub(super) mod slot_order;
+
+use self::batch_placement::AnswerSink;
+use super::page::PageId;
+use super::page::value::encode_value_page;
+use super::{Answer, Commands, Ledger, LogIndex};
+use crate::planted::{Fault, planted};
+
+#[doc(hidden)]
+impl Ledger {
+    /// Applies one entry and returns one answer per command, in order.
+    pub fn apply_entry(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
+        let mut answers = AnswerSink::kept(batch.count());
+        self.entry(index, batch, &mut answers);
+        answers.take()
+    }
+
+    /// Like [`Ledger::apply_entry`], but skips building the answers. For replicas on which no
+    /// caller waits.
+    pub fn apply_without_answers(&mut self, index: LogIndex, batch: &impl Commands) {
+        self.context.unanswered = true;
+        self.entry(index, batch, &mut AnswerSink::dropped());
+        self.context.unanswered = false;
+    }
+
+    fn entry(&mut self, index: LogIndex, batch: &impl Commands, answers: &mut AnswerSink) {
+        let meta = self.meta();
+        self.context.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
+        self.context.index = index;
+        self.context.now = if planted(Fault::TimeGoesBack) {
+            batch.stamp()
+        } else {
+            self.context.now.max(batch.stamp())
+        };
+        self.context.swept = 0;
+        let items_before = self.context.digest.of_items();
+        self.begin_entry(batch);
+        self.sweep_due();
+        self.forget_old();
+        self.serve_due_lists();
+        self.apply_commands(batch, answers);
+        self.finish_entry();
+        self.note_change(items_before);
+    }
+}

@@ -1,0 +1,76 @@
+//! Deletes items.
+//!
+//! For an item of several buckets, `DeleteBegin` pauses every copy through a new revision.
+//! `DeleteCommit` is refused until each copy has acknowledged exactly that revision with no units
+//! held. `DeleteAbort` restores the previous mode through another revision. After the commit, the
+//! home shard's leader repeats `EraseCopy` to each shard until `CopyState::Erased` is logged.
+
+use super::ItemKey;
+use super::lookup::first_bucket;
+use crate::planted::{Fault, planted};
+use crate::validate::{Checked, refuse};
+use crate::{BucketRef, Delete, Ledger, Mode, Refusal, UnixMs};
+
+impl Ledger {
+    /// Finds the deletion in progress and returns the item's previous mode.
+    pub(crate) fn deletion(&self, delete: &Delete) -> Checked<(ItemKey, Mode)> {
+        let (key, _, home) = self.item_of_number(&delete.name, delete.item)?;
+        match home.deleting {
+            Some(mode) => Ok((key, mode)),
+            None => refuse(Refusal::NotUnderWay),
+        }
+    }
+
+    /// Returns the units in unexpired holds on this shard, plus those last reported by the copies.
+    pub(crate) fn held_known(&self, key: ItemKey) -> u64 {
+        let home = self.items.get(&key).and_then(|item| item.record.home.as_ref());
+        let reported = home.into_iter().flat_map(|home| &home.copies).map(|copy| copy.held);
+        reported.fold(self.held_here(key), u64::saturating_add)
+    }
+
+    /// Refuses if the item has a live hold on this shard.
+    pub(crate) fn check_no_open_holds(&self, key: ItemKey) -> Checked<()> {
+        let held = self.held_here(key);
+        if held > 0 && !planted(Fault::DeletesHeld) {
+            return refuse(Refusal::OpenHolds { held });
+        }
+        let waiting = self.context.waiting.totals(first_bucket(key)).units;
+        if waiting > 0 {
+            return refuse(Refusal::OpenWaits { waiting });
+        }
+        Ok(())
+    }
+
+    /// Marks an item deleted and frees its name. Later entries erase its records, and after
+    /// `erase_after` the item itself.
+    pub(crate) fn retire_item(&mut self, key: ItemKey, erase_after: UnixMs) {
+        self.record_last_revision(key);
+        self.erase_draw(key);
+        self.erase_links(key);
+        self.touch_item(key);
+        let Some(item) = self.items.get_mut(&key) else { return };
+        item.record.retired = true;
+        item.record.erase_after = erase_after;
+        // A recreated item may have taken over the name.
+        if self.names.get(&item.record.name) == Some(&key) {
+            self.names.remove(&item.record.name);
+        }
+        let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
+        for bucket in buckets {
+            self.context.unsettled.remove(&bucket);
+            self.schedule_forgetting(bucket);
+        }
+    }
+
+    /// Removes an item that has no buckets left.
+    pub(crate) fn erase_item(&mut self, key: ItemKey) {
+        self.touch_item(key);
+        self.context.items_with_duties.remove(&key);
+        self.context.totals.spread.remove(&key);
+        self.context.totals.bundles.remove(&key);
+        if let Some(item) = self.items.remove(&key) {
+            self.context.digest.replace(item.digest_share, 0);
+            self.context.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));
+        }
+    }
+}

@@ -1,0 +1,379 @@
+//! The ledger: one shard's deterministic state machine.
+//!
+//! The same state and entry give the same new state and answers on every replica and in every
+//! replay. The ledger uses no I/O, clock, randomness, async, logging or floats, and never iterates
+//! over a randomly seeded map. This crate promises nothing: programs use `holdfast`.
+//!
+//! | folder | content |
+//! |---|---|
+//! | `command/` | one file per command; `mod.rs` explains how to add one |
+//! | `entry/` | applying a log entry |
+//! | `query/` | reads |
+//! | `item/` | definitions, layouts, copies, lowering, deletion |
+//! | `bucket/` | stock counters, transfers, expiry, retention |
+//! | `hold/` | ids, grants, the limit per buyer, transitions, replacements |
+//! | `shelf/` | shipments, counts, allowances, write-offs |
+//! | `waiting/` | waiting lists |
+//! | `seats/` | distinct items: sections, named and best units, the map |
+//! | `draw/` | draws: buyers' numbers and the mark |
+//! | `cart/` | holds on several items that end together |
+//! | `order/` | carts on the order book: search, edits, exchanges, late confirms |
+//! | `history/` | the sales that have left memory for files, and their recall |
+//! | `paid/` | the comparison of a shop's paid sales with all shards |
+//! | `link/` | stock that clusters in several regions trade |
+//! | `key/` | idempotency keys |
+//! | `slot/`, `record/` | holds in memory, and their indexes |
+//! | `events/` | the changes that an entry makes, for consumers |
+//! | `compact/` | containers that keep an item small |
+//! | `access/` | tokens, tenants, the audit log |
+//! | `page/` | checkpoints, loading, the digest |
+//! | `regroup/` | moving all items to the homes of their tenants |
+//! | `payload/` | the commands of an entry, as bytes |
+//! | `frozen/` | the formats of schema versions 1 to 5, and their conversions |
+//! | `compat/` | the released functions, on those formats |
+//! | `planted/` | the deliberate bugs of all crates |
+//!
+//! A hold is *due* from its deadline until it is *swept*, that is, stored as expired. A record is
+//! *forgotten* when its retention ends. A *cut* is the set of pages of one checkpoint.
+
+#![cfg_attr(not(test), deny(clippy::disallowed_methods))]
+#![allow(missing_docs, reason = "`pub` only reaches our other crates; `holdfast` offers the API")]
+#![allow(rustdoc::private_intra_doc_links, reason = "`make docs` shows the private items too")]
+#![cfg_attr(not(test), deny(clippy::arithmetic_side_effects, clippy::float_arithmetic))]
+
+// `tests/samples` names this crate as the server does.
+#[cfg(test)]
+extern crate self as holdfast_ledger;
+
+pub mod access;
+mod answer;
+mod bucket;
+pub mod capacity;
+pub mod cart;
+pub mod codec;
+// The client needs this file and `printable` as well, and neither crate may depend on the other.
+#[path = "../../clients/rust/src/collect.rs"]
+#[expect(unreachable_pub, reason = "the client exports it")]
+mod collect;
+mod command;
+mod compact;
+pub mod compat;
+mod context;
+pub mod draw;
+mod entry;
+pub mod events;
+pub mod frozen;
+pub mod history;
+mod hold;
+mod homes;
+mod ids;
+mod item;
+mod key;
+pub mod link;
+pub mod order;
+mod page;
+pub mod paid;
+pub mod payload;
+pub mod planted;
+#[path = "../../clients/rust/src/printable.rs"]
+#[expect(unreachable_pub, reason = "the client exports it")]
+mod printable;
+mod query;
+pub mod recent_sales;
+mod record;
+mod refusal;
+mod regroup;
+mod roster;
+mod schema;
+pub mod seats;
+mod shelf;
+mod slot;
+mod spread_changes;
+#[cfg(test)]
+#[path = "tests/unit/mod.rs"]
+mod tests;
+mod totals;
+mod validate;
+mod waiting;
+pub mod webhooks;
+
+pub use answer::*;
+pub use capacity::LimitChange;
+pub use command::*;
+pub use entry::prefetch::{KeyHasher, PREFETCH_MAX, Prefetched};
+pub use entry::rules::EntryBudget;
+pub use hold::facts::HoldFacts;
+pub use hold::id::{HoldId, HoldIdText, NotAHoldId};
+pub use hold::options::PlaceOptions;
+pub use hold::paid::PAID_NOTE;
+pub use hold::replace::{GivenBack, ReplaceObstacle, ReturnedUnits};
+pub use hold::restored::RestoredShard;
+pub(crate) use hold::substitutes::paid_key;
+pub use hold::substitutes::paid_line_key;
+pub use hold::view::{HoldState, HoldView};
+pub use homes::{HomeRule, Homes};
+pub use ids::*;
+pub use item::adjustments::AdjustmentView;
+pub use item::definition::{DEFAULT_REGION, Definition, HoldRules, Mode, RegionPlan};
+pub use item::listing::{ItemCursor, ItemSummary};
+pub use item::settings::ItemSettings;
+pub use item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
+pub use key::hashes::home_shard;
+pub use key::quotes::{respelled, unquoted};
+pub use key::usage::KeyUse;
+pub use order::OrderBook;
+pub use page::load::PageLoader;
+pub use query::attainable::Attainable;
+pub use query::catalog::CatalogFigures;
+pub use query::duties::DutyCursor;
+pub use query::search::{FoundHolds, HoldSearch, SearchPoint};
+pub use query::*;
+pub use refusal::*;
+pub use regroup::regroup;
+pub use roster::*;
+pub use schema::{SchemaRange, SchemaVersion};
+pub use shelf::ShelfFigures;
+pub use spread_changes::SpreadChanges;
+pub use validate::REFERENCE_BYTES_MAX;
+pub(crate) use waiting::HoldWait;
+pub use waiting::rules::WaitingRules;
+pub use waiting::{WaitingFigures, WaitingTotals};
+
+use serde::{Deserialize, Serialize};
+
+use self::access::AccessPages;
+use self::bucket::map::BucketMap;
+use self::capacity::StoredLimits;
+use self::context::LedgerContext;
+use self::draw::DrawPages;
+use self::item::StoredItem;
+use self::item::map::ItemMap;
+use self::item::names::ItemNames;
+use self::item::revisions::DeletedRevisions;
+use self::link::LinkPages;
+use self::page::singleton::Singleton;
+use self::page::tagged::Tagged;
+use self::page::{PageId, PageKind};
+use self::validate::Checked;
+use self::webhooks::WebhookPages;
+
+/// Whether this is a debug build, which also runs the slow checks.
+pub const IS_DEV_PROFILE: bool = cfg!(dev_profile);
+
+/// Settings that are fixed at the cluster's creation and equal on all replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub struct Settings {
+    /// How many shards the cluster has.
+    pub shards: u16,
+    /// The key of the hold ids' tags.
+    pub tag_key: [u8; 16],
+    /// Slots per bucket.
+    pub slots: u16,
+    /// The maximum number of due holds that one entry sweeps, in addition to those its commands
+    /// need.
+    pub sweep_max: u32,
+    /// How long a receipt outlives the greatest lifetime that its hold could have had, in ms.
+    pub receipt_retention_ms: u64,
+    /// How long a sold hold keeps its record, in ms, until an operator changes that.
+    pub sold_retention_ms: u64,
+}
+
+/// One shard's ledger.
+///
+/// Invariants: `names` has every item that is not deleted; every bucket's item is in `items`;
+/// derived state (indexes, sums, deadlines, digest) agrees with the records.
+#[derive(Debug)]
+// Released: its public shape is fixed.
+pub struct Ledger {
+    items: ItemMap<StoredItem>,
+    names: ItemNames,
+    buckets: BucketMap,
+    /// The number of the next item that is created here; never reused.
+    next_item: u64,
+    draws: DrawPages,
+    links: LinkPages,
+    context: LedgerContext,
+    meta_digest_share: u128,
+    roster: Singleton<Roster>,
+    schema: Singleton<SchemaVersion>,
+    /// Ledger time at each recovery, in ascending order.
+    recoveries: Singleton<Vec<UnixMs>>,
+    /// Has a page from the first entry of schema version 4 on.
+    revisions: Singleton<DeletedRevisions>,
+    /// The greatest version that an entry has named. Has a page from schema version 6 on.
+    rules_version: Singleton<SchemaVersion>,
+    /// Has a page from schema version 6 on.
+    last_change: Singleton<LogIndex>,
+    limits: Singleton<Tagged<StoredLimits>>,
+    /// Has a page unless the rule is implied.
+    home_rule: Singleton<HomeRule>,
+    access: AccessPages,
+    webhooks: WebhookPages,
+    volumes: history::VolumeList,
+}
+
+/// The content of the meta page.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LedgerMeta {
+    shard: ShardId,
+    shards: u16,
+    slots: u16,
+    now: UnixMs,
+    index: LogIndex,
+    next_item: u64,
+}
+
+/// The result of checking a command against applied state, before it is proposed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Precheck {
+    /// Applied state alone decides: a replay or a refusal. Nothing needs to be proposed.
+    Answer(Answer),
+    /// The command would succeed if no other command were in flight.
+    Admit(Demand),
+}
+
+impl From<Checked<Demand>> for Precheck {
+    fn from(decided: Checked<Demand>) -> Precheck {
+        match decided {
+            Ok(demand) => Precheck::Admit(demand),
+            Err(answer) => Precheck::Answer(*answer),
+        }
+    }
+}
+
+/// The stock that a command would take. The gate compares it with the commands in flight.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+// Released: its public shape is fixed.
+pub struct Demand {
+    /// The bucket that supplies the units; `None` if the command takes none.
+    pub bucket: Option<BucketRef>,
+    /// Units requested.
+    pub quantity: u64,
+    /// Units that the bucket could give now (available and due).
+    pub free: u64,
+    /// A stable hash of (item number, region, buyer), and the buyer's remaining allowance in units;
+    /// `None` without a limit.
+    pub buyer: Option<(u64, u64)>,
+}
+
+/// A page's stable name. Ordered, opaque, ≤ 64 bytes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// Released: its public shape is fixed.
+pub struct PageKey(pub Vec<u8>);
+
+/// One of the two databases that checkpoints are written to in turn.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub enum Turn {
+    /// The first database.
+    A,
+    /// The second database.
+    B,
+}
+
+/// The pages are damaged or inconsistent.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot load the ledger from its pages: {0}")]
+// Released: its public shape is fixed.
+pub struct LoadError(pub String);
+
+impl Ledger {
+    /// Returns an empty ledger of one shard.
+    pub fn new(shard: ShardId, settings: Settings) -> Ledger {
+        let mut ledger = Ledger {
+            items: ItemMap::default(),
+            names: ItemNames::new(&settings),
+            buckets: BucketMap::default(),
+            next_item: 1,
+            draws: DrawPages::default(),
+            links: LinkPages::default(),
+            context: LedgerContext::new(shard, settings),
+            meta_digest_share: 0,
+            roster: Singleton::new(PageKind::Roster),
+            schema: Singleton::new(PageKind::Schema),
+            recoveries: Singleton::new(PageKind::Recoveries),
+            revisions: Singleton::new(PageKind::Revisions),
+            rules_version: Singleton::new(PageKind::RulesVersion),
+            last_change: Singleton::new(PageKind::LastChange),
+            limits: Singleton::new(PageKind::Limits),
+            home_rule: Singleton::new(PageKind::Homes),
+            access: AccessPages::new(),
+            webhooks: WebhookPages::new(PageKind::Webhooks),
+            volumes: history::VolumeList::new(),
+        };
+        ledger.context.pages.touch(PageId::META, || None);
+        ledger.finish_entry();
+        ledger
+    }
+
+    /// Returns ledger time: the greatest stamp applied.
+    pub fn now(&self) -> UnixMs {
+        self.context.now
+    }
+
+    /// Returns the index of the entry that was applied last; 0 before the first.
+    pub fn applied(&self) -> LogIndex {
+        self.context.index
+    }
+
+    /// Returns the earliest deadline of an unswept hold, which may be in the past, or `None` if
+    /// there is no such hold. Pending work of a waiting list counts as a deadline.
+    pub fn next_due(&self) -> Option<UnixMs> {
+        let held = self.context.due.first().map(|first| first.0);
+        held.into_iter().chain(self.context.waiting.next_due()).min().map(UnixMs)
+    }
+
+    /// Returns the digest: the wrapping sum of the 128-bit hashes of all records.
+    pub fn digest(&self) -> u128 {
+        self.context.digest.sum()
+    }
+
+    /// Adds `units` to an item's first local bucket without accounting for them. Tests use this to
+    /// break conservation, which no command can.
+    #[doc(hidden)]
+    pub fn corrupt_for_test(&mut self, name: &ItemName, units: u64) {
+        let Some(key) = self.names.get(name) else { return };
+        let Some(bucket) = self.buckets_of(*key).next().map(|bucket| bucket.key) else { return };
+        let Some(bucket) = self.buckets.get_mut(&bucket) else { return };
+        bucket.touch(&mut self.context);
+        bucket.stock.available = bucket.stock.available.saturating_add(units);
+    }
+
+    fn meta(&self) -> LedgerMeta {
+        LedgerMeta {
+            shard: self.context.shard,
+            shards: self.context.settings.shards,
+            slots: self.context.settings.slots,
+            now: self.context.now,
+            index: self.context.index,
+            next_item: self.next_item,
+        }
+    }
+}
+
+/// Counts for metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub struct Figures {
+    /// Items that exist.
+    pub items: u64,
+    /// Live holds, due ones included.
+    pub holds_held: u64,
+    /// Holds that are sold.
+    pub holds_sold: u64,
+    /// Holds that ended otherwise and are still remembered.
+    pub holds_ended: u64,
+    /// Units held, due ones included.
+    pub units_held: u64,
+    /// Units sold.
+    pub units_sold: u64,
+    /// Units available.
+    pub units_available: u64,
+    /// Holds expired since this ledger was loaded.
+    pub expired: u64,
+    /// Pages dirty for the next checkpoint.
+    pub pages_dirty: u64,
+    /// Items paused by a broken invariant.
+    pub invariant_broken: u64,
+}

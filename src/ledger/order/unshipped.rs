@@ -1,0 +1,108 @@
+//! Lists the orders that have units to ship, oldest first.
+//!
+//! The index is derived from the records, is never stored, and decides no entry. An entry notes
+//! each order of which a record has begun or ceased to await its shipment, and judges those at its
+//! end. The deletion of an item notes nothing until its records go, so a page judges them again.
+
+use std::collections::BTreeMap;
+
+use super::typed::OrderRef;
+use super::{FoundOrders, OrderBook, OrderPosition};
+use crate::cart::{LinePart, RecordAddress};
+use crate::compact::BlockSet;
+use crate::item::lookup::first_bucket;
+use crate::record::summary::RecordSummary;
+use crate::record::{HoldRecord, RecordStatus};
+use crate::{BucketRef, Ledger};
+
+#[derive(Debug, Default)]
+pub(crate) struct ShippingIndex {
+    orders: BTreeMap<BucketRef, BlockSet<OrderPosition>>,
+    /// The orders and carts to judge.
+    noted: Vec<(RecordAddress, ShippingChange)>,
+}
+
+/// A change of [`HoldRecord::awaits_shipment`]. The least of an order's changes decides.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ShippingChange {
+    Ceased,
+    /// Unless a record has ceased, this line still waits, and no line need be read.
+    LineBegan,
+    HeadBegan,
+}
+
+impl ShippingIndex {
+    /// Notes a record whose [`HoldRecord::awaits_shipment`] has changed.
+    #[inline]
+    pub(crate) fn note(&mut self, at: RecordAddress, record: &HoldRecord<'_>, has_begun: bool) {
+        let (order, began) = match record.parts.get() {
+            Some(LinePart { cart, .. }) => (cart.address(), ShippingChange::LineBegan),
+            None if record.parts.is_empty() => return,
+            None => (at, ShippingChange::HeadBegan),
+        };
+        self.noted.push((order, if has_begun { began } else { ShippingChange::Ceased }));
+    }
+
+    /// Takes an order off the list.
+    pub(crate) fn remove(&mut self, book: BucketRef, order: OrderPosition) {
+        if let Some(orders) = self.orders.get_mut(&book) {
+            orders.remove(order);
+        }
+    }
+}
+
+impl OrderRef<'_> {
+    /// A line on another shard counts as unshipped until the order's own shipment.
+    fn awaits_shipment(self, ledger: &Ledger) -> bool {
+        let record = &self.head.record;
+        record.status == RecordStatus::Sold
+            && self.line_refs(ledger).any(|line| match line.site.shard == ledger.context.shard {
+                true => ledger.line_hold(&line).is_some_and(|it| it.record.awaits_shipment()),
+                false => record.shipped() == 0,
+            })
+    }
+}
+
+impl Ledger {
+    /// Judges the orders that an entry or a load has noted.
+    #[inline]
+    pub(crate) fn list_noted_orders(&mut self) {
+        let mut noted = std::mem::take(&mut self.context.shipping.noted);
+        if noted.is_empty() || !self.keeps_tenants_whole() {
+            return;
+        }
+        noted.sort_unstable();
+        noted.dedup_by_key(|(at, _)| *at);
+        for (at, change) in noted {
+            let ((_, slot, sequence), head) = (at, self.head_summary_at(at));
+            let Some(RecordSummary { status, placed_at, .. }) = head else { continue };
+            let position = OrderPosition { placed_at, slot, sequence };
+            if (status == RecordStatus::Sold && change == ShippingChange::LineBegan)
+                || self
+                    .head_at(at)
+                    .is_some_and(|head| OrderRef { head: &head }.awaits_shipment(self))
+            {
+                self.context.shipping.orders.entry(at.0).or_default().insert(position);
+            } else {
+                self.context.shipping.remove(at.0, position);
+            }
+        }
+    }
+
+    /// Returns up to `limit` of a tenant's orders to ship that are newer than `after`.
+    #[doc(hidden)]
+    pub fn unshipped_orders(
+        &self,
+        tenant: &str,
+        after: Option<OrderPosition>,
+        limit: usize,
+    ) -> FoundOrders {
+        let book = self.named(OrderBook::of(tenant)).map(|(key, _)| first_bucket(key));
+        let listed = book.and_then(|book| self.context.shipping.orders.get_key_value(&book));
+        let Some((book, orders)) = listed else { return FoundOrders::default() };
+        let heads = orders
+            .ascending_after(after.unwrap_or_default())
+            .filter_map(|it| self.head_at((*book, it.slot, it.sequence)));
+        self.page_of(heads, limit, |order| order.awaits_shipment(self))
+    }
+}

@@ -1,0 +1,262 @@
+//! Compares the rows of each order with its holds, and finds the paid units that are not sold.
+
+use std::collections::BTreeSet;
+
+use super::book::needs_new_order;
+use super::orders::{CartMember, OrderCarts, show_as_sold, unsold_part};
+use super::shards::{Shards, hold_of, includes_of, is_sold, seats_of};
+use super::{LostSale, PaidSale, RowResult, SalesMatch};
+use crate::{HoldView, KeyScope};
+
+/// A cart's id as text, and the index of one of its lines.
+pub(crate) type LineAddress = (String, Option<usize>);
+
+fn address(member: &CartMember) -> LineAddress {
+    (member.cart.to_string(), member.line)
+}
+
+/// The facts that the rows of one order are compared with.
+struct OrderFacts<'a, 'b> {
+    ledgers: Shards<'b>,
+    carts: OrderCarts<'a>,
+    needs_new_order: bool,
+    /// The items whose rows may only spell out the parts of a bundle.
+    spelled_parts: BTreeSet<String>,
+}
+
+impl OrderFacts<'_, '_> {
+    /// Returns whether a member's units were paid for and are not sold.
+    fn is_lost(&self, member: &CartMember) -> bool {
+        !member.is_sold()
+            && (member.hold.is_some()
+                || member.is_lost
+                || !self.carts.cart_of(member).is_some_and(is_sold))
+    }
+
+    /// Returns whether a member is a line that its sold cart has outlived.
+    fn is_forgotten(&self, member: &CartMember) -> bool {
+        let is_absent = member.hold.is_none() && !self.is_lost(member);
+        is_absent
+            && member.name.as_ref().zip(self.carts.cart_of(member)).is_some_and(|(name, cart)| {
+                self.ledgers.any(|it| it.may_have_left_memory(name.borrowed(), cart.placed_at))
+            })
+    }
+
+    /// Returns a member and its parts, which a new sale of its units replaces.
+    ///
+    /// # Errors
+    ///
+    /// The reason why that sale would repeat a part, or leave one out.
+    fn replaced_by_sale(&self, member: &CartMember) -> Result<Vec<LineAddress>, String> {
+        let parts = self.carts.parts_of(member);
+        if parts.iter().any(|(part, _)| part.is_sold()) {
+            return Err("its bundle is not sold, but a part of it is".to_owned());
+        }
+        let now = member.name.iter().flat_map(|name| includes_of(self.ledgers, name));
+        let then = parts.iter().map(|(it, each)| (it.name.clone().map(|it| it.item), *each));
+        if !then.eq(now.map(|part| (Some(part.item), part.quantity))) {
+            return Err("it was placed with other parts than its item includes now".to_owned());
+        }
+        Ok(parts.iter().map(|(part, _)| *part).chain([member]).map(address).collect())
+    }
+
+    /// Refuses a row whose unsold units may be those of a hold that it does not stand for.
+    fn check_unclaimed(&self, sale: &PaidSale, holds: &[&HoldView]) -> Result<(), String> {
+        let name = &sale.scope.name;
+        let parts = self.carts.members.iter().filter(|(member, ..)| member.is_part);
+        let parts = parts.filter_map(|(it, ..)| it.hold.as_ref()).filter(|it| it.name == *name);
+        let in_bundles: u64 = parts.map(|part| part.quantity).sum();
+        let requested: u64 = holds.iter().map(|hold| hold.quantity).sum();
+        let is_known_part = in_bundles > 0 && sale.quantity == requested.saturating_add(in_bundles);
+        if is_known_part || (holds.is_empty() && self.spelled_parts.contains(&name.item)) {
+            return Err("it may be the part of a bundle with this key. Delete a part's row, or \
+                        give a further sale another key"
+                .to_owned());
+        }
+        if self.carts.of_row(sale.row).next().is_none() && self.carts.has_line_without_row() {
+            return Err("the order with its key has other items. Name the item that a line with \
+                        `from` has got, and give an edited order the key of its last edit"
+                .to_owned());
+        }
+        let mut known = self.carts.members.iter().filter_map(|(it, ..)| it.hold.as_ref());
+        if let Some(cart) = known.find(|it| is_sold(it) && self.ledgers.is_filed(it)) {
+            return Err(format!(
+                "its key bought other units, in the filed sale {}. Correct the row, or give a \
+                 further sale another key",
+                cart.id
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the parts of each bundle that has a row, and rows for exactly all its parts. One part
+/// alone proves nothing: buyers often add a single item to a bundle.
+fn spelled_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> BTreeSet<String> {
+    let mut items = BTreeSet::new();
+    for bundle in rows {
+        let parts = includes_of(ledgers, &bundle.scope.name);
+        let has_all = parts.iter().all(|part| {
+            let units = part.quantity.saturating_mul(bundle.quantity);
+            rows.iter().any(|it| it.scope.name.item == part.item && it.quantity == units)
+        });
+        if parts.len() > 1 && has_all {
+            items.extend(parts.into_iter().map(|part| part.item));
+        }
+    }
+    items
+}
+
+impl<'a> SalesMatch<'a> {
+    /// Finds the units of a screened purchase that are not sold, and that no confirm will sell.
+    pub fn compare(&mut self, ledgers: Shards<'_>, rows: &[&'a PaidSale]) {
+        let is_open = |it: &&PaidSale| !it.is_refunded && !self.doubts.contains_key(&it.row);
+        let fitting: Vec<_> = rows.iter().copied().filter(is_open).collect();
+        let mut carts = OrderCarts::find(ledgers, &fitting, rows);
+        carts.anticipate(&self.confirmed);
+        self.paid_carts.extend(carts.members.iter().map(|(member, ..)| member.cart));
+        self.renewed.extend(carts.order.iter().filter(|_| carts.is_renewed).map(|it| it.1.id));
+        let needs_new_order = needs_new_order(ledgers, &carts, rows);
+        let facts = OrderFacts {
+            ledgers,
+            carts,
+            needs_new_order,
+            spelled_parts: spelled_parts(ledgers, rows),
+        };
+        for sale in fitting {
+            match self.compare_row(&facts, sale) {
+                Ok(true) => self.settle(sale.row, RowResult::Known),
+                Ok(false) => {}
+                Err(why) => self.doubt(sale, why),
+            }
+        }
+        self.find_lost_members(&facts);
+    }
+
+    /// Returns whether all units of a row are sold, and otherwise notes them as lost.
+    fn compare_row(&mut self, facts: &OrderFacts<'_, '_>, sale: &PaidSale) -> Result<bool, String> {
+        let ledgers = facts.ledgers;
+        let members: Vec<_> = facts.carts.of_row(sale.row).collect();
+        let own = hold_of(ledgers, &sale.scope).map(|(_, hold)| *hold);
+        let mut own = own.filter(|hold| hold.cart().is_none() && self.claimed.insert(hold.id));
+        own.iter_mut().filter(|hold| self.confirmed.contains(&hold.id)).for_each(show_as_sold);
+        let holds: Vec<_> = members.iter().filter_map(|it| it.hold.as_ref()).chain(&own).collect();
+        self.claimed.extend(holds.iter().map(|hold| hold.id));
+        self.holds.insert(sale.row, holds.iter().map(|hold| hold.id).collect());
+        for (part, _) in members.iter().flat_map(|member| facts.carts.parts_of(member)) {
+            self.placed_parts.entry(sale.row).or_default().extend(part.name.clone());
+        }
+        let lost: Vec<_> = members.iter().filter(|member| facts.is_lost(member)).collect();
+        let sold: Vec<_> = holds.iter().copied().filter(|hold| is_sold(hold)).collect();
+        let rest = unsold_part(ledgers, sale, &sold, lost.is_empty())?;
+        let replaced: Result<Vec<_>, _> =
+            lost.iter().map(|member| facts.replaced_by_sale(member)).collect();
+        let substitute =
+            Some(&rest).filter(|it| it.quantity > 0).and_then(|it| it.substitute(ledgers));
+        if rest.quantity == 0 || substitute.is_some() {
+            self.holds.entry(sale.row).or_default().extend(substitute.map(|hold| hold.id));
+            // An earlier recovery may have sold the lost lines again, under either key.
+            let is_again = |hold: &&HoldView| {
+                hold.is_recorded_sale() && lost.iter().all(|it| it.cart != hold.id)
+            };
+            if rest.quantity > 0 || sold.iter().any(is_again) {
+                self.repaired.extend(replaced.unwrap_or_default().concat());
+            }
+            return sale.check_returned(ledgers).map(|()| true);
+        } else if let Some(line) = members.iter().find(|member| facts.is_forgotten(member)) {
+            self.outlived.insert(sale.row, line.cart);
+            return Ok(true);
+        }
+        if let Some(hold) = own.as_ref().filter(|hold| is_sold(hold)) {
+            return Err(format!("its key bought other units, in hold {}", hold.id));
+        }
+        facts.check_unclaimed(sale, &holds)?;
+        let joins_order = facts.needs_new_order && facts.carts.has_no_other(ledgers, sale);
+        self.lost.push(LostSale {
+            sale: rest,
+            key: None,
+            replaces: replaced?.concat(),
+            is_unknown: own.is_none()
+                && members.is_empty()
+                && facts.carts.order.as_ref().is_none_or(|(_, it)| it.replaced_by().is_some()),
+            joins_order,
+        });
+        Ok(false)
+    }
+
+    /// Notes the lost lines that have no row. A cart is paid as a whole, and so is a bundle.
+    fn find_lost_members(&mut self, facts: &OrderFacts<'a, '_>) {
+        for (member, anchor, row) in &facts.carts.members {
+            if member.line.is_none() {
+                self.anchors.insert(member.cart.to_string(), anchor);
+            }
+            if member.is_part || member.is_replaced {
+                continue;
+            }
+            if let Some(hold) = member.hold.as_ref().filter(|hold| is_sold(hold)) {
+                for (part, each) in facts.carts.parts_of(member) {
+                    if facts.is_lost(part) {
+                        self.note_lost(
+                            facts,
+                            anchor,
+                            part,
+                            each.saturating_mul(hold.sold),
+                            vec![address(part)],
+                        );
+                    } else if part.is_replaced {
+                        self.repaired.insert(address(part));
+                    }
+                }
+            } else if row.is_none()
+                && facts.is_lost(member)
+                && member.hold.as_ref().is_none_or(HoldView::has_own_units)
+            {
+                let number = member.line.unwrap_or_default();
+                match (&member.hold, facts.replaced_by_sale(member)) {
+                    (Some(hold), Ok(all)) => {
+                        self.note_lost(facts, anchor, member, hold.quantity, all)
+                    }
+                    (Some(_), Err(why)) => {
+                        self.doubt(anchor, format!("line {number}: {why}"));
+                    }
+                    (None, _) => self.doubt(anchor, lacks_line(number)),
+                }
+            }
+        }
+        for (member, ..) in facts.carts.members.iter().filter(|(it, ..)| it.is_replaced) {
+            let parts = facts.carts.parts_of(member).into_iter().map(|(part, _)| part);
+            self.repaired.extend(parts.chain([member]).map(address));
+        }
+    }
+
+    fn note_lost(
+        &mut self,
+        facts: &OrderFacts<'_, '_>,
+        anchor: &PaidSale,
+        member: &CartMember,
+        quantity: u64,
+        replaces: Vec<LineAddress>,
+    ) {
+        let Some(name) = member.name.clone() else { return };
+        if quantity == 0 {
+            return self.repaired.extend(replaces);
+        }
+        let region = member.hold.as_ref().map(|hold| hold.region.clone());
+        let seats = member.hold.as_ref().map(seats_of).unwrap_or_default().to_vec();
+        let (row, scope) = (anchor.row, KeyScope { name, region, ..anchor.scope.clone() });
+        let sale = PaidSale::new(row, scope, quantity, seats);
+        let joins_order = facts.needs_new_order && facts.carts.is_of_order(member);
+        self.lost.push(LostSale {
+            sale,
+            key: Some(member.substitute_key()),
+            replaces,
+            is_unknown: false,
+            joins_order,
+        });
+    }
+}
+
+/// Explains that a paid cart stays incomplete.
+pub fn lacks_line(number: usize) -> String {
+    format!("its cart has lost line {number}, and no row has that line's units. Add them")
+}

@@ -1,0 +1,172 @@
+//! Reads all shards of a cluster, one short read at a time.
+
+use crate::cart::{BundlePart, LineRef, RECOVERY_NOTE};
+use crate::history::{FetchedRows, KnownRecords, MissListener};
+use crate::seats::UnitIds;
+use crate::{HoldId, HoldState, HoldView, ItemName, KeyScope, Ledger, PAID_NOTE, Receipt, ShardId};
+
+/// Passes one shard's ledger to a function.
+type ReplicaReader<'a> = dyn Fn(ShardId, &mut dyn FnMut(&Ledger)) + Sync + 'a;
+
+/// The ledgers of a cluster. A read may lock its replica, so it must not start another read.
+#[derive(Clone, Copy)]
+pub enum Shards<'a> {
+    /// Ledgers that nothing else changes, indexed by shard.
+    Offline(&'a [Ledger]),
+    /// The same, with all filed rows that the sales name.
+    WithFiled(&'a [Ledger], &'a FetchedRows),
+    /// This many replicas of a running node, with the filed rows that it has found so far.
+    Replicas(u16, &'a ReplicaReader<'a>, &'a FetchedRows, &'a MissListener<'a>),
+}
+
+impl<'a> Shards<'a> {
+    pub(super) fn fetched(self) -> Option<&'a FetchedRows> {
+        match self {
+            Shards::Offline(_) => None,
+            Shards::WithFiled(_, rows) | Shards::Replicas(_, _, rows, _) => Some(rows),
+        }
+    }
+
+    pub(super) fn count(self) -> u16 {
+        match self {
+            Shards::Offline(ledgers) | Shards::WithFiled(ledgers, _) => {
+                u16::try_from(ledgers.len()).unwrap_or(u16::MAX)
+            }
+            Shards::Replicas(count, ..) => count,
+        }
+    }
+
+    /// Reads one shard.
+    pub(crate) fn at<T>(self, shard: ShardId, read: impl Fn(&Ledger) -> Option<T>) -> Option<T> {
+        match self {
+            Shards::Offline(ledgers) | Shards::WithFiled(ledgers, _) => {
+                read(ledgers.get(usize::from(shard.0))?)
+            }
+            Shards::Replicas(_, reader, ..) => {
+                let mut found = None;
+                reader(shard, &mut |ledger| found = read(ledger));
+                found
+            }
+        }
+    }
+
+    /// Returns the result of the first shard that has one.
+    pub(crate) fn find<T>(self, read: impl Fn(&Ledger) -> Option<T>) -> Option<T> {
+        (0..self.count()).find_map(|shard| self.at(ShardId(shard), &read))
+    }
+
+    pub(crate) fn any(self, test: impl Fn(&Ledger) -> bool) -> bool {
+        self.find(|ledger| test(ledger).then_some(())).is_some()
+    }
+
+    /// As [`Shards::at`], with the filed records.
+    pub(super) fn records_at<T>(
+        self,
+        shard: ShardId,
+        read: impl Fn(KnownRecords<'_>) -> Option<T>,
+    ) -> Option<T> {
+        let filed: Option<(_, &MissListener<'_>)> = match self {
+            Shards::Offline(_) => None,
+            Shards::WithFiled(_, rows) => Some((rows, &|_, _| {})),
+            Shards::Replicas(_, _, rows, note_miss) => Some((rows, note_miss)),
+        };
+        self.at(shard, |ledger| read(KnownRecords::new(ledger, filed)))
+    }
+
+    /// As [`Shards::find`], with the filed records.
+    pub(super) fn find_record<T>(self, read: impl Fn(KnownRecords<'_>) -> Option<T>) -> Option<T> {
+        (0..self.count()).find_map(|shard| self.records_at(ShardId(shard), &read))
+    }
+
+    pub(super) fn line(self, line: &LineRef) -> Option<Box<HoldView>> {
+        self.records_at(line.site.shard, |it| it.line(line))
+    }
+
+    /// Returns the units that a hold was sold for, including those returned since.
+    pub(super) fn confirmed_units(self, hold: &HoldView) -> Option<u64> {
+        self.find_record(|it| Some(it.hold(&hold.id, &hold.name.tenant)?.record.confirmed))
+    }
+
+    pub(super) fn is_filed(self, hold: &HoldView) -> bool {
+        self.find_record(|it| it.is_filed(&hold.id, &hold.name.tenant).then_some(())).is_some()
+    }
+
+    /// Returns whether history has the verdict of a key, so that a refund would change nothing.
+    pub fn has_filed_verdict(self, scope: &KeyScope) -> bool {
+        self.find_record(|it| it.has_filed_verdict(scope.borrowed()).then_some(())).is_some()
+    }
+
+    /// Reads the home shard of an item.
+    pub(super) fn at_home<T>(
+        self,
+        name: &ItemName,
+        read: impl Fn(&Ledger) -> Option<T>,
+    ) -> Option<T> {
+        self.at(self.find(|it| Some(it.homes()))?.of(name.borrowed()), read)
+    }
+
+    pub(super) fn has_item(self, name: &ItemName) -> bool {
+        self.at_home(name, |it| it.named(name.borrowed()).map(drop)).is_some()
+    }
+}
+
+/// Returns the parts of a bundle. Any other item has none.
+pub fn includes_of(ledgers: Shards<'_>, name: &ItemName) -> Vec<BundlePart> {
+    ledgers.at_home(name, |it| Some(it.includes_of(name.borrowed())?.to_vec())).unwrap_or_default()
+}
+
+/// Returns the region that a placement with this scope has used, unless its item is unknown.
+pub(super) fn region_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<String> {
+    let default = |it: &Ledger| it.default_region(scope.name.borrowed()).map(str::to_owned);
+    scope.region.clone().or_else(|| ledgers.find(default))
+}
+
+/// Finds the shard that owns a key, and the key's receipt. A whole cart that a running cluster has
+/// recorded as a substitute counts as the key's own.
+pub fn receipt(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Receipt)> {
+    ledgers.find_record(|records| {
+        let (ledger, receipt) = (records.ledger, records.receipt(scope.borrowed())?);
+        let cart = records.substitute(scope.borrowed(), 0).filter(|it| it.requested_lines() > 0);
+        Some((ledger.context.shard, cart.map_or(receipt, Receipt::Committed)))
+    })
+}
+
+/// Finds the hold of a key, and its shard.
+pub fn hold_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Box<HoldView>)> {
+    let (shard, Receipt::Committed(hold)) = receipt(ledgers, scope)? else { return None };
+    Some((shard, hold))
+}
+
+/// Finds the order of a row's buyer and key, or its substitute.
+pub fn order_of(ledgers: Shards<'_>, row: &KeyScope) -> Option<(ShardId, Box<HoldView>)> {
+    hold_of(ledgers, &row.in_book())
+}
+
+/// Finds a hold and its shard.
+pub fn hold_by_id(
+    ledgers: Shards<'_>,
+    id: HoldId,
+    tenant: &str,
+) -> Option<(ShardId, Box<HoldView>)> {
+    ledgers.find_record(|it| {
+        Some((it.ledger.context.shard, it.ledger.view_of(&it.hold(&id, tenant)?)))
+    })
+}
+
+pub(super) fn is_sold(hold: &HoldView) -> bool {
+    matches!(hold.state, HoldState::Sold | HoldState::Returned)
+}
+
+/// Returns whether the shop has released a hold. A release by a recovery is no verdict.
+pub(super) fn is_cancelled(hold: &HoldView) -> bool {
+    hold.state == HoldState::Released
+        && !matches!(hold.note.as_deref(), Some(PAID_NOTE | RECOVERY_NOTE))
+}
+
+pub fn seats_of(hold: &HoldView) -> &[String] {
+    hold.facts.as_ref().and_then(|facts| facts.units.as_deref()).unwrap_or_default()
+}
+
+pub fn unit_ids(seats: &[String]) -> Option<UnitIds> {
+    (!seats.is_empty()).then(|| UnitIds(seats.join("\n")))
+}

@@ -1,0 +1,160 @@
+//! Queries for shard leaders: stock levels, and the messages that must be repeated.
+//!
+//! Duties come from applied state, so a new leader continues where the old one stopped. Finding
+//! them never visits items that have none.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use crate::bucket::escrow::in_transit;
+use crate::bucket::{Bucket, TransferCounters};
+use crate::item::lookup::bucket_ref;
+use crate::item::{ItemKey, StoredItem};
+use crate::{
+    AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,
+    Levels, PairLevel,
+};
+
+/// The maximum number of buckets, and of items, in one query for duties.
+const DUTIES_MAX: usize = 1_000;
+
+/// A position in the lists of buckets and items with duties. Each list wraps around independently.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+// Released: its public shape is fixed.
+pub struct DutyCursor {
+    bucket: Option<BucketRef>,
+    item: Option<ItemKey>,
+}
+
+impl DutyCursor {
+    /// Returns whether the scan of buckets has wrapped around.
+    pub fn has_passed_buckets(&self) -> bool {
+        self.bucket.is_none()
+    }
+
+    /// Returns whether the scan of items has wrapped around.
+    pub fn has_passed_items(&self) -> bool {
+        self.item.is_none()
+    }
+}
+
+#[doc(hidden)]
+impl Ledger {
+    pub(crate) fn levels(&self, item: ItemRef) -> Option<Levels> {
+        let key: ItemKey = (item.home, item.item);
+        let found = self.live_item(key)?;
+        let home = found.record.home.as_ref();
+        Some(Levels {
+            item,
+            revision: found.record.revision,
+            layout_version: home.map(|home| home.config),
+            total: home.map(|home| home.total),
+            mode: found.record.mode,
+            invariant_broken: found.record.invariant_broken,
+            buckets: self.buckets_of(key).map(|bucket| self.level(found, bucket)).collect(),
+            as_of: self.context.now,
+            applied: self.context.index.0,
+        })
+    }
+
+    fn level(&self, item: &StoredItem, bucket: &Bucket) -> Level {
+        let (now, stock) = (self.context.now.0, &bucket.stock);
+        let pairs = bucket.pairs.iter().map(|(peer, pair)| {
+            let TransferCounters { sent, floor_sent, acked, accepted, floor_accepted } = *pair;
+            PairLevel { peer: BucketId(*peer), sent, floor_sent, acked, accepted, floor_accepted }
+        });
+        let (free, earmarked) = (bucket.sellable(now), bucket.earmarked(now));
+        let above = bucket.units().saturating_sub(earmarked).saturating_sub(stock.floor);
+        Level {
+            bucket: bucket.key.bucket,
+            region: stock.region,
+            free,
+            lendable: free.min(above),
+            earmarked,
+            held: bucket.live(now),
+            sold: stock.sold,
+            floor: stock.floor,
+            floor_owed: item.floor_owed(bucket.key.bucket, stock.region),
+            received: stock.received,
+            written_off: stock.written_off,
+            credits: stock.credits,
+            in_transit: in_transit(bucket),
+            pairs: pairs.collect(),
+        }
+    }
+
+    pub(crate) fn find_duties(&self, after: Option<BucketRef>, limit: u32) -> Found {
+        let limit = usize::try_from(limit).unwrap_or(DUTIES_MAX).min(DUTIES_MAX);
+        let item = after.map(|after| (after.home, after.item));
+        Found::Duties(self.next_duties(DutyCursor { bucket: after, item }, limit).0)
+    }
+
+    /// Returns false if [`Ledger::next_duties`] would find nothing.
+    pub fn may_have_duties(&self) -> bool {
+        !self.context.unsettled.is_empty() || !self.context.items_with_duties.is_empty()
+    }
+
+    /// Returns the duties of up to `limit` buckets and `limit` items, and the next cursor. The
+    /// cursor keeps blocked duties from starving later ones.
+    pub fn next_duties(&self, from: DutyCursor, limit: usize) -> (Vec<Duty>, DutyCursor) {
+        let mut duties = Vec::new();
+        let unsettled = next_of(&self.context.unsettled, from.bucket, limit);
+        for bucket in unsettled.iter().filter_map(|key| self.buckets.get(key)) {
+            self.deliveries_of(bucket, &mut duties);
+        }
+        let items_with_duties = next_of(&self.context.items_with_duties, from.item, limit);
+        for key in &items_with_duties {
+            self.duties_of(*key, &mut duties);
+        }
+        // A short result means that the list has ended.
+        let bucket = unsettled.last().copied().filter(|_| unsettled.len() >= limit);
+        let item = items_with_duties.last().copied().filter(|_| items_with_duties.len() >= limit);
+        (duties, DutyCursor { bucket, item })
+    }
+
+    /// Adds a delivery for each receiver with unacknowledged units.
+    fn deliveries_of(&self, bucket: &Bucket, duties: &mut Vec<Duty>) {
+        let (from, item) = (bucket.key.bucket, self.items.get(&(bucket.key.home, bucket.key.item)));
+        for (peer, pair) in bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked) {
+            let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };
+            let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);
+            let accept = AcceptStock { to, from, sent: pair.sent, floor_sent: pair.floor_sent };
+            duties.push(Duty::Deliver { accept, shard });
+        }
+    }
+
+    fn duties_of(&self, key: ItemKey, duties: &mut Vec<Duty>) {
+        let Some(found) = self.items.get(&key) else { return };
+        let Some(home) = &found.record.home else { return };
+        let item = ItemRef { home: key.0, item: key.1 };
+        if found.record.retired {
+            let erase =
+                |copy: &CopyView| Duty::Erase { shard: copy.shard, erase: EraseCopy { item } };
+            return duties.extend(home.copies.iter().map(erase));
+        }
+        // While a deletion waits for holds to end, even up-to-date copies are polled.
+        let waits = |copy: &&CopyView| {
+            copy.revision < home.config || (home.deleting.is_some() && copy.held > 0)
+        };
+        duties.extend(home.copies.iter().filter(waits).filter_map(|copy| {
+            let configure = Box::new(self.desired_copy(item, copy.shard)?);
+            Some(Duty::Configure { shard: copy.shard, configure })
+        }));
+        if let Some(lowering) = &home.lowering
+            && let Some(bucket) = self.buckets.get(&bucket_ref(key, BucketId(0)))
+        {
+            let (earmarked, needed) = (bucket.earmarked(self.context.now.0), lowering.units);
+            duties.push(Duty::Lower { item, begun: lowering.begin.clone(), earmarked, needed });
+        }
+        if home.deleting.is_some() {
+            let (name, held) = (found.record.name.clone(), self.held_known(key));
+            duties.push(Duty::Delete { item, name, held });
+        }
+    }
+}
+
+/// Returns up to `limit` elements greater than `after`.
+fn next_of<T: Ord + Copy>(all: &BTreeSet<T>, after: Option<T>, limit: usize) -> Vec<T> {
+    let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+    all.range((from, Bound::Unbounded)).take(limit).copied().collect()
+}

@@ -1,0 +1,261 @@
+//! Answers queries, each at one applied index and its ledger time.
+//!
+//! A hold reads as expired exactly when its units read as available.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use super::audit::AuditSource;
+use crate::bucket::Bucket;
+use crate::bucket::escrow::in_transit;
+use crate::collect::CollectTree;
+use crate::item::{ItemKey, StoredItem};
+use crate::key::hashes::slot_of;
+use crate::record::HoldRecord;
+use crate::{
+    Availability, BucketStock, Found, HoldId, HoldState, ItemName, KeyScope, Ledger, Mode, NameRef,
+    PauseReason, Query, Receipt, ShardId, SoldOutItem, StockFacts,
+};
+
+/// The maximum number of results: one more than the largest page, to detect a next page.
+const ANSWERS_MAX: usize = 10_001;
+
+impl Ledger {
+    /// Answers a query from applied state, at applied ledger time.
+    #[doc(hidden)]
+    pub fn run_query(&self, query: &Query) -> Found {
+        self.find(query).unwrap_or(Found::NotFound)
+    }
+
+    fn find(&self, query: &Query) -> Option<Found> {
+        let named = |name: &ItemName| self.named(name.borrowed());
+        Some(match query {
+            Query::Hold { id, tenant } => {
+                let hold = self.hold(id, tenant).ok()?;
+                // The lines could be filed before a second read.
+                let is_leaving = hold.record.is_retained() && self.has_history();
+                Found::Hold(if is_leaving {
+                    self.view_with_lines(&hold)
+                } else {
+                    self.view_of(&hold)
+                })
+            }
+            Query::Receipt(scope) => Found::Receipt(self.find_receipt(scope)?),
+            Query::Item(name) => {
+                let (key, item) = named(name)?;
+                Found::Item(Box::new(item.view(key)?))
+            }
+            Query::Items { tenant, after, limit } => {
+                let items = self.items_of_tenant(tenant, after.as_deref());
+                let views = items.filter_map(|(key, item)| item.view(key));
+                Found::Items(views.take(bounded(*limit)).collect())
+            }
+            Query::Availability(name) => {
+                Found::Availability(Box::new(self.availability(named(name)?)))
+            }
+            Query::Stock(name) => {
+                Found::Availability(Box::new(self.availability_with_facts(named(name)?)))
+            }
+            Query::Links(name) => Found::Links(Box::new(self.links_of(named(name)?.0)?)),
+            Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
+            Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
+            Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
+            Query::Holds { name, buyer, state, after, limit } => {
+                let wanted = HoldFilter { buyer: buyer.as_deref(), state: *state };
+                self.find_holds(named(name)?, &wanted, after.as_ref(), bounded(*limit))
+            }
+            Query::SoldOut { tenant, after, limit } => {
+                self.find_sold_out(tenant, after.as_deref(), *limit)
+            }
+            Query::Levels(item) => Found::Levels(Box::new(self.levels(*item)?)),
+            Query::Copy { item, shard } => Found::Copy(Box::new(self.desired_copy(*item, *shard)?)),
+            Query::Duties { after, limit } => self.find_duties(*after, *limit),
+            Query::Roster => {
+                Found::Roster { roster: Box::new(self.roster().clone()), now: self.now() }
+            }
+        })
+    }
+
+    /// Returns the name of an item's default region, when the item is known here.
+    pub fn default_region(&self, name: NameRef<'_>) -> Option<&str> {
+        let (_, item) = self.named(name)?;
+        item.region(None).map(|region| &*region.name)
+    }
+
+    fn find_receipt(&self, scope: &KeyScope) -> Option<Receipt> {
+        let hashes = self.hashes(scope.buyer.as_deref(), &scope.key);
+        let (location, ..) = self.locate(hashes, scope.borrowed()).ok()?;
+        let Some(sequence) = location.sequence else { return Some(Receipt::Unknown) };
+        let hold = self.view_at((location.bucket, location.slot, sequence));
+        Some(hold.map_or(Receipt::Voided, Receipt::Committed))
+    }
+
+    /// Returns a tenant's items on this shard from `after` on, by name.
+    fn items_of_tenant<'a>(
+        &'a self,
+        tenant: &'a str,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = (ItemKey, &'a StoredItem)> {
+        let names = self.names.of_tenant(tenant, after.map_or(Bound::Unbounded, Bound::Excluded));
+        names.filter_map(|(_, key)| Some((key, self.items.get(&key)?)))
+    }
+
+    /// Returns up to `limit` names of items at home here that begin with `prefix`, in order.
+    #[doc(hidden)]
+    pub fn names_at_home(
+        &self,
+        tenant: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<String> {
+        let first = prefix.max(after.unwrap_or_default());
+        self.names
+            .of_tenant(tenant, Bound::Included(first))
+            .take_while(|(name, _)| name.starts_with(prefix))
+            .filter(|(name, key)| {
+                self.homes().of_item(tenant, key.0) == self.context.shard && after != Some(*name)
+            })
+            .map(|(name, _)| name.to_owned())
+            .take(limit)
+            .collect()
+    }
+
+    /// Returns an item's stock on this shard, and the other shards that have buckets of it.
+    #[doc(hidden)]
+    pub fn stock_here(&self, name: NameRef<'_>) -> Option<(Availability, BTreeSet<ShardId>)> {
+        let (key, item) = self.named(name)?;
+        let shards = item.record.layout.iter().map(|bucket| bucket.shard);
+        let others = shards.filter(|shard| *shard != self.context.shard);
+        Some((self.availability_with_facts((key, item)), others.collect_tree()))
+    }
+
+    fn availability_with_facts(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
+        let shipped = self.buckets_of(key).map(Bucket::shipped).fold(0, u64::saturating_add);
+        let on_request = self.hall(key).and_then(|hall| hall.free_on_request());
+        let facts = StockFacts {
+            revision: item.record.revision,
+            shipped,
+            shelf: self.shelf_of(key),
+            on_request,
+            untracked_short: self.untracked_short(key),
+        };
+        Availability { facts: Some(facts), ..self.availability((key, item)) }
+    }
+
+    fn availability(&self, (key, item): (ItemKey, &StoredItem)) -> Availability {
+        let now = self.context.now.0;
+        let buckets = self.buckets_of(key).map(|bucket| BucketStock {
+            bucket: bucket.key.bucket,
+            region: (*item.region_name(bucket.stock.region)).to_owned(),
+            available: bucket.sellable(now),
+            held: bucket.live(now),
+            sold: bucket.stock.sold,
+            in_transit_out: in_transit(bucket),
+            earmarked: bucket.earmarked(now),
+        });
+        Availability {
+            number: key.1,
+            total: item.record.home.as_ref().map(|home| home.total),
+            mode: item.record.mode,
+            invariant_broken: item.record.invariant_broken,
+            opens_at: item.record.definition.terms.opens_at,
+            closes_at: item.record.definition.terms.closes_at,
+            buckets: buckets.collect(),
+            as_of: self.context.now,
+            facts: None,
+        }
+    }
+
+    fn find_holds(
+        &self,
+        (key, item): (ItemKey, &StoredItem),
+        wanted: &HoldFilter<'_>,
+        after: Option<&HoldId>,
+        limit: usize,
+    ) -> Found {
+        let mut buckets: Vec<&Bucket> = self.buckets_of(key).collect();
+        buckets.sort_by_key(|bucket| (bucket.stock.region, bucket.key.bucket));
+        let mut holds = Vec::new();
+        for bucket in buckets {
+            let place = (bucket.key.home, bucket.key.item, bucket.stock.region, bucket.key.bucket);
+            let place_of = |id: &HoldId| (id.home, id.item, id.region, id.bucket);
+            let (slot, sequence) = match after {
+                Some(id) if place_of(id) > place => continue,
+                Some(id) if place_of(id) == place => (id.slot, id.sequence.saturating_add(1)),
+                Some(_) | None => (0, 0),
+            };
+            for (slot, sequence, record) in wanted.records(bucket, slot, sequence, self) {
+                if holds.len() == limit {
+                    return Found::Holds { holds, more: true };
+                }
+                holds.push(*self.view(item, bucket, slot, sequence, &record));
+            }
+        }
+        Found::Holds { holds, more: false }
+    }
+
+    fn find_sold_out(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
+        let now = self.context.now.0;
+        // Only the home shard lists an item. It cannot determine alone whether an item of several
+        // buckets is sold out.
+        let at_home =
+            self.items_of_tenant(tenant, after).filter(|(_, item)| item.record.home.is_some());
+        let sold_out = at_home.filter_map(|(key, item)| {
+            let closed = item.record.mode == Mode::Closed;
+            let paused = if item.record.invariant_broken {
+                Some(PauseReason::Invariant)
+            } else {
+                (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
+            };
+            let empty = item.record.layout.len() == 1
+                && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
+            (empty || closed || paused.is_some()).then(|| SoldOutItem {
+                item: item.record.name.item.clone(),
+                number: key.1,
+                paused,
+                may_return: !closed
+                    && (self.is_linked(key) || self.buckets_of(key).any(|it| it.may_return(now))),
+            })
+        });
+        Found::SoldOut(sold_out.take(bounded(limit)).collect())
+    }
+}
+
+pub(super) struct HoldFilter<'a> {
+    pub(super) buyer: Option<&'a str>,
+    pub(super) state: Option<HoldState>,
+}
+
+impl HoldFilter<'_> {
+    /// Iterates over matching records from a slot and sequence on. A buyer's records share one
+    /// slot.
+    fn records<'b>(
+        &'b self,
+        bucket: &'b Bucket,
+        from: u16,
+        sequence: u64,
+        ledger: &'b Ledger,
+    ) -> impl Iterator<Item = (u16, u64, HoldRecord<'b>)> {
+        let slots = ledger.context.settings.slots;
+        let only = self.buyer.map(|buyer| slot_of(buyer, slots));
+        (from..slots)
+            .filter(move |slot| only.is_none_or(|only| only == *slot))
+            .filter_map(move |number| Some((number, bucket.slot(number)?)))
+            .flat_map(move |(number, slot)| {
+                let first = if number == from { sequence } else { 0 };
+                slot.records_from(first).map(move |(sequence, record)| (number, sequence, record))
+            })
+            .filter(move |(_, _, record)| self.names(record, ledger.context.now.0))
+    }
+
+    pub(super) fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {
+        let Some(state) = record.status_at(now).hold_state() else { return false };
+        self.state.is_none_or(|wanted| wanted == state)
+            && self.buyer.is_none_or(|buyer| record.buyer == Some(buyer))
+    }
+}
+
+fn bounded(limit: u32) -> usize {
+    usize::try_from(limit).unwrap_or(ANSWERS_MAX).min(ANSWERS_MAX)
+}

@@ -1,0 +1,146 @@
+//! Applies a recorded entry and observes its results.
+//!
+//! The recorder compiles this file against the release, so it may use only released paths. A change
+//! of what it observes needs new checksums from that release.
+
+use std::collections::BTreeSet;
+
+use holdfast_ledger::codec;
+use holdfast_ledger::compat::ledger::{
+    Answer, Command, Commands, Demand, Found, HoldState, ItemName, KeyScope, Ledger, LogIndex,
+    Place, PlaceRef, Precheck, Query, Settings, ShardId,
+};
+use holdfast_ledger::payload::Payload;
+use serde::{Deserialize, Serialize};
+
+pub(super) const SETTINGS: Settings = Settings {
+    shards: 3,
+    tag_key: *b"sixteen bytes of",
+    slots: 2,
+    sweep_max: 1,
+    receipt_retention_ms: 3_600_000,
+    sold_retention_ms: 10_800_000,
+};
+
+/// A log entry, and the results that the release computed for it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RecordedEntry {
+    pub(super) shard: ShardId,
+    pub(super) payload: Payload,
+    pub(super) checksums: Checksums,
+}
+
+/// The CRC32 of each encoded part of an [`Outcome`], and the ledger's digest.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Checksums {
+    pub(super) prechecks: u32,
+    pub(super) answers: u32,
+    pub(super) reads: u32,
+    pub(super) digest: u128,
+}
+
+/// The results of one entry.
+pub(super) struct Outcome {
+    pub(super) commands: Vec<Command>,
+    /// Each command's precheck before the entry.
+    pub(super) prechecks: Vec<Precheck>,
+    pub(super) answers: Vec<Answer>,
+    /// Queries after the entry.
+    pub(super) reads: Vec<(Query, Found)>,
+    digest: u128,
+}
+
+pub(super) fn empty_ledgers() -> Vec<Ledger> {
+    (0..SETTINGS.shards).map(|shard| Ledger::new(ShardId(shard), SETTINGS)).collect()
+}
+
+pub(super) fn apply(ledger: &mut Ledger, payload: &Payload) -> Outcome {
+    let batch = payload.batch().expect("a batch");
+    let command = |at| match batch.placing(at) {
+        Some(place) => Command::Place(owned(place)),
+        None => batch.other(at).expect("a command").clone(),
+    };
+    let commands: Vec<Command> = (0..batch.count()).map(command).collect();
+    let prechecks = commands.iter().map(|command| ledger.foresee(command)).collect();
+    let answers = ledger.apply(LogIndex(ledger.applied().0 + 1), &batch);
+    let read = |query| {
+        let found = ledger.query(&query);
+        (query, found)
+    };
+    let reads = queries(&commands, &answers).into_iter().map(read).collect();
+    Outcome { commands, prechecks, answers, reads, digest: ledger.digest() }
+}
+
+/// Both forms of a placement have the same encoding.
+fn owned(place: PlaceRef<'_>) -> Place {
+    codec::decode(&codec::encode(&place).expect("within the limit")).expect("a placement")
+}
+
+/// Returns queries of the shard, and of the keys, holds and items that an entry names.
+fn queries(commands: &[Command], answers: &[Answer]) -> Vec<Query> {
+    let mut queries = vec![Query::Roster, Query::Duties { after: None, limit: 4 }];
+    let mut names = BTreeSet::new();
+    for (command, answer) in commands.iter().zip(answers) {
+        if let Command::Place(place) = command.clone() {
+            let (name, region, buyer, key) = (place.name, place.region, place.buyer, place.key);
+            names.insert(name.clone());
+            queries.push(Query::Receipt(KeyScope { name, region, buyer, key }));
+        }
+        if let Answer::Hold { hold, .. } = answer.clone().shown_to(command) {
+            queries.push(Query::Hold { id: hold.id, tenant: hold.name.tenant.clone() });
+            names.insert(hold.name);
+        } else if let Answer::Item { item, .. } = answer {
+            names.insert(item.name.clone());
+        } else if let Answer::Advanced { .. } = answer {
+            queries.push(Query::Items { tenant: "t".into(), after: None, limit: 100 });
+            queries.push(Query::SoldOut { tenant: "t".into(), after: None, limit: 100 });
+        }
+    }
+    queries.extend(names.iter().flat_map(item_queries));
+    queries
+}
+
+fn item_queries(name: &ItemName) -> Vec<Query> {
+    let (held, sold) = (Some(HoldState::Held), Some(HoldState::Sold));
+    // A NUL before the buyer asks for waiting holds.
+    let filters = [
+        (None, None),
+        (None, held),
+        (Some(""), held),
+        (Some("b1"), None),
+        (Some("\0"), held),
+        (Some("\0"), None),
+        (Some("\0"), sold),
+        (Some("\0b1"), held),
+        (Some("\0b1"), None),
+        (Some("\0\0"), held),
+    ];
+    let lists = filters.map(|(buyer, state)| {
+        let (name, buyer) = (name.clone(), buyer.map(str::to_owned));
+        Query::Holds { name, buyer, state, after: None, limit: 6 }
+    });
+    let others = [Query::Item, Query::Availability, Query::Audit].map(|query| query(name.clone()));
+    others.into_iter().chain(lists).collect()
+}
+
+impl Outcome {
+    pub(super) fn checksums(&self) -> Checksums {
+        let prechecks = self.commands.iter().zip(&self.prechecks).map(|(command, precheck)| {
+            let (answer, Demand { bucket, quantity, free, buyer }) = match precheck {
+                Precheck::Answer(answer) => (Some(answer), Demand::default()),
+                Precheck::Admit(demand) => (None, *demand),
+            };
+            (command.since(), command.is_keyed(), answer, bucket, quantity, free, buyer)
+        });
+        Checksums {
+            prechecks: checksum(&prechecks.collect::<Vec<_>>()),
+            answers: checksum(&self.answers),
+            reads: checksum(&self.reads),
+            digest: self.digest,
+        }
+    }
+}
+
+fn checksum(value: &impl Serialize) -> u32 {
+    crc32fast::hash(&codec::encode(value).expect("within the limit"))
+}

@@ -1,0 +1,3 @@
+//! The wall clock.
+
+pub use crate::clock::WallClock;

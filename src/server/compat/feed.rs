@@ -1,0 +1,3 @@
+//! A node's feed of events.
+
+pub use crate::feed::EventFeed;

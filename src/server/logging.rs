@@ -1,0 +1,65 @@
+//! The macros that write log lines.
+//!
+//! Users filter by a line's target, such as `holdfast::server::node`. The macros of `tracing` would
+//! name the crate instead, as in `holdfast_server::node`.
+
+/// As `tracing::error!`, with the released target.
+#[macro_export]
+macro_rules! error {
+    ($($event:tt)+) => { $crate::log_event!(ERROR, $($event)+) };
+}
+
+/// As `tracing::warn!`, with the released target.
+#[macro_export]
+macro_rules! warn {
+    ($($event:tt)+) => { $crate::log_event!(WARN, $($event)+) };
+}
+
+/// As `tracing::info!`, with the released target.
+#[macro_export]
+macro_rules! info {
+    ($($event:tt)+) => { $crate::log_event!(INFO, $($event)+) };
+}
+
+/// As `tracing::debug!`, with the released target.
+#[macro_export]
+macro_rules! debug {
+    ($($event:tt)+) => { $crate::log_event!(DEBUG, $($event)+) };
+}
+
+/// Writes one line of a level. The target is computed at compile time.
+#[macro_export]
+macro_rules! log_event {
+    ($level:ident, $($event:tt)+) => {{
+        const BYTES: [u8; module_path!().len() + 1] = $crate::logging::target_of(module_path!());
+        const TARGET: &str = $crate::logging::text_of(&BYTES);
+        tracing::event!(target: TARGET, tracing::Level::$level, $($event)+)
+    }};
+}
+
+/// Replaces the `_` after `holdfast` by `::`. `N` is the length of the result.
+///
+/// # Panics
+///
+/// If `module` belongs to no crate `holdfast_…`, or if `N` is wrong.
+pub const fn target_of<const N: usize>(module: &str) -> [u8; N] {
+    const PREFIX: &[u8] = b"holdfast::";
+    let Some((b"holdfast_", rest)) = module.as_bytes().split_first_chunk() else {
+        panic!("only the crates of the engine use these macros");
+    };
+    let mut target = [0; N];
+    let (head, tail) = target.split_at_mut(PREFIX.len());
+    head.copy_from_slice(PREFIX);
+    tail.copy_from_slice(rest);
+    target
+}
+
+/// Returns a result of [`target_of`] as text.
+///
+/// # Panics
+///
+/// If the bytes are not UTF-8.
+pub const fn text_of(target: &[u8]) -> &str {
+    let Ok(text) = str::from_utf8(target) else { panic!("a module's path is UTF-8") };
+    text
+}

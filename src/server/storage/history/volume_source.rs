@@ -1,0 +1,72 @@
+//! A source of volumes, for tests.
+
+use holdfast_ledger::history::{HISTORY_MS_MAX, Sought, Volume};
+use holdfast_ledger::payload::{EntryBuilder, packed};
+use holdfast_ledger::{
+    Command, Define, ItemName, KeyScope, Ledger, LogIndex, SchemaVersion, Settings, ShardId,
+    UnixMs, Void,
+};
+
+use crate::raft::fixtures;
+use crate::samples::set_history;
+
+/// A ledger that files voided keys, which are numbered from 0.
+pub(super) struct VolumeSource {
+    pub(super) ledger: Ledger,
+    pub(super) settings: Settings,
+    /// The number of filed keys.
+    pub(super) keys: usize,
+}
+
+fn settings() -> Settings {
+    Settings {
+        receipt_retention_ms: 3_600_000,
+        sold_retention_ms: 10_800_000,
+        ..fixtures::settings()
+    }
+}
+
+fn name() -> ItemName {
+    ItemName { tenant: "t".into(), item: "x".into() }
+}
+
+fn void_of(key: usize) -> Command {
+    let scope = KeyScope { name: name(), region: None, buyer: None, key: key.to_string() };
+    Command::FinalVoid(Void { scope })
+}
+
+impl VolumeSource {
+    pub(super) fn new() -> VolumeSource {
+        let ledger = Ledger::new(ShardId(0), settings());
+        let mut source = VolumeSource { ledger, settings: settings(), keys: 0 };
+        let (regions, definition) = Default::default();
+        let define =
+            Define { name: name(), total: Some(1), regions, definition, if_revision: None };
+        source.apply(vec![Command::Define(define), set_history(HISTORY_MS_MAX)]);
+        source
+    }
+
+    /// Applies an entry, a day after the last.
+    pub(super) fn apply(&mut self, commands: Vec<Command>) {
+        let mut entry = EntryBuilder::new(usize::MAX, SchemaVersion::NEWEST);
+        commands.into_iter().for_each(|command| assert!(entry.push(&packed(command))));
+        let payload = entry.finish(UnixMs(self.ledger.now().0 + 86_400_000));
+        let index = LogIndex(self.ledger.applied().0 + 1);
+        self.ledger.apply_entry(index, &payload.decode().expect("its own encoding"));
+    }
+
+    /// Makes a volume of the next few keys.
+    pub(super) fn file(&mut self, keys: usize) -> Volume {
+        self.apply((self.keys..).take(keys).map(void_of).collect());
+        self.keys += keys;
+        self.apply(vec![Command::Advance]);
+        let archive = self.ledger.due_sales(Default::default()).0.expect("due keys");
+        self.apply(vec![Command::Archive(archive)]);
+        self.ledger.history().unsaved().last().expect("a volume").clone()
+    }
+
+    /// Returns the record that the gate seeks for a key.
+    pub(super) fn sought(&self, key: usize) -> Sought {
+        self.ledger.history().use_by_command(&void_of(key)).absent[0]
+    }
+}
