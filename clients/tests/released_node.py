@@ -2,12 +2,13 @@
 
 import pytest
 from test_after_sale import each_implementation
+from test_checkout import test_checkout_resumes_from_every_state  # noqa: F401
 from test_verdicts import sell_below_version_8
 
 
 @pytest.fixture(scope="module")
 def one_shard(start_cluster):
-    return start_cluster(founding="--shards=1")
+    return start_cluster("node.schema_max=7", founding="--shards=1")
 
 
 @each_implementation

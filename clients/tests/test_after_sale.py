@@ -1,7 +1,6 @@
 """Parcels, exchanges, paid sales, batches of adjustments and movements with every client."""
 
 import json
-import re
 import subprocess
 import sys
 from dataclasses import asdict
@@ -207,9 +206,10 @@ class WithTerms(Proxy):
 
 @pytest.fixture(scope="module")
 def released_checkout(tmp_path_factory):
-    """The command that runs the last release's Python checkout with that release's client."""
+    """The command that runs a released Python checkout with that release's client."""
     folder = tmp_path_factory.mktemp("released")
-    [commit] = re.findall(r"(?m)^RELEASED = (\w+)", (ROOT / "Makefile").read_text())
+    # The last release whose example buys a single hold. Later ones place an order.
+    commit = "d02c0df"
     for name in ("checkout.py", "holdfast.py"):
         show = ["git", "show", f"{commit}:clients/python/{name}"]
         shown = subprocess.run(show, cwd=ROOT, capture_output=True, check=False)

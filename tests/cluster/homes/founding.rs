@@ -21,7 +21,7 @@ fn offer(homes: Option<&str>) -> Value {
 }
 
 /// Checks that node 2, which reads up to version 7, enters no shop that node 1 founds.
-pub(crate) async fn older_node_takes_no_part(fleet: &mut Fleet) {
+async fn older_node_takes_no_part(fleet: &mut Fleet) {
     for node in [1, 2] {
         fleet.start_node(node);
         fleet.wait_up(node).await;

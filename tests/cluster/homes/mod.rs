@@ -1,7 +1,7 @@
 //! Clusters with one home for each tenant: `--shop` and `holdfast regroup`. The slow cases are in
 //! `drills/twins.rs` and `drills/power_cuts/regroup.rs`, and old data in `formats/regroup.rs`.
 
-pub(crate) mod founding;
+mod founding;
 mod orders;
 mod pauses;
 mod regroup;

@@ -1,4 +1,4 @@
-//! The released build stays out of a shop, and a cluster that it has filled becomes one.
+//! Both builds share a shop and its backups, and a cluster that the release has filled becomes one.
 
 use std::fs;
 
@@ -7,35 +7,28 @@ use serde_json::json;
 use super::Build;
 use crate::backup::{exits, serve};
 use crate::harness::{Fleet, Plan, command_of, finish};
-use crate::homes::founding::older_node_takes_no_part;
 use crate::homes::{Till, exchange_of};
 use crate::race::race;
 use crate::sales::Accountant;
 use crate::shipments::hand_over;
 
-pub(super) async fn keep_the_release_out() {
-    let mut fleet = Fleet::prepare(Plan::new(2, 4).calm());
+/// The released member keeps the shop at a schema version that it reads.
+pub(super) async fn share_a_shop() {
+    let mut fleet = Fleet::prepare(Plan::new(2, 4).shop().calm());
     fleet.binary_on(2, Build::Released.binary());
-    Box::pin(older_node_takes_no_part(&mut fleet)).await;
-    // The release reads this schema version, so only the rule can stop it.
-    for _ in 1..7 {
-        exits(&fleet, "cluster upgrade", 0);
-    }
+    fleet.unite().await;
     fleet.put_units("cap", 9).await;
+    Till { node: 2, ..Till::of(&fleet, "default") }.sell(&["cap"]).await;
+    super::compare(&fleet).await;
     exits(&fleet, "backup --to backup", 0);
     fleet.stop_all().await;
-    for line in [
-        "backup verify backup",
-        "restore backup --to new --accept-loss",
-        "recover n1/data --to new --accept-loss --despite-majority",
-    ] {
+    for line in ["backup verify backup", "restore backup --to new --accept-loss"] {
         let mut old = command_of(&Build::Released.binary(), &Vec::from_iter(line.split(' ')));
-        let refused = finish(old.env("HOLDFAST_URL", fleet.url(1)).current_dir(fleet.dir()));
-        assert!(refused.code != Some(0) && refused.output().contains("format 2"), "{refused:?}");
+        let done = finish(old.env("HOLDFAST_URL", fleet.url(1)).current_dir(fleet.dir()));
+        assert_eq!(done.code, Some(0), "{done:?}");
     }
-    fleet.binary_on(1, Build::Released.binary());
-    let (status, output) = fleet.start_refused(1).await;
-    assert!(!status.success() && output.contains("format 2"), "{output}");
+    serve(&mut fleet, 1, "new").await;
+    Till::of(&fleet, "default").has_taken("cap", [0, 1]).await;
 }
 
 pub(super) async fn regroup_and_race() {

@@ -144,8 +144,8 @@ async fn released_checkout_says_sold_after_an_exchange_and_after_a_restore() {
 
 #[tokio::test]
 #[ignore = "needs the last released binary: run `make test-released`"]
-async fn released_build_neither_joins_nor_opens_a_shop_or_its_backup() {
-    Box::pin(homes::keep_the_release_out()).await;
+async fn released_build_joins_a_shop_and_restores_its_backup() {
+    Box::pin(homes::share_a_shop()).await;
 }
 
 #[tokio::test]
