@@ -115,6 +115,22 @@ fn commands_of_the_banner_sell_an_order() {
     assert_eq!(crate::with_ledger::json(&url, "item availability mug", 0)["sold"], 2);
 }
 
+/// Filters of users name these targets, which are older than the crates.
+#[test]
+fn log_lines_keep_their_released_targets() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let mut command = dev(tmp.path());
+    command.args(["--set=log_output.level=info", "--set=log_output.format=json"]);
+    let mut node = DevNode::start(command.stderr(Stdio::piped()));
+    let mut stderr = node.child.stderr.take().expect("a pipe");
+    node.line();
+    node.stop(Signal::TERM);
+    let mut log = String::new();
+    stderr.read_to_string(&mut log).expect("text");
+    assert!(log.contains(r#""target":"holdfast::server::node::"#), "{log}");
+    assert!(!log.contains(r#""target":"holdfast_"#), "{log}");
+}
+
 #[test]
 fn signal_during_the_start_leaves_nothing_behind() {
     let tmp = tempfile::tempdir().expect("a directory");
