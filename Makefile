@@ -1,10 +1,9 @@
 # The project's tasks. Needs a Rust toolchain, a C compiler and make.
-# CARGO_TARGET_DIR, CARGO and cargo's other variables apply.
+# CARGO_TARGET_DIR, CARGO and cargo's other variables apply. `make help` lists the targets, in the
+# groups that `##@` begins.
 
 CARGO ?= cargo
 .DEFAULT_GOAL := help
-.PHONY: help build fmt fix lint test test-long test-all sim escrow jepsen-fast ladder fuzz fuzz-bytes tidy docs verify demo bench generated
-.PHONY: scripts clients monitoring examples api pin-api released-source audit
 .NOTPARALLEL:
 
 # The last released commit. Its API, data and clients must keep working.
@@ -29,26 +28,73 @@ LISTING_PANICS = dir=$$(mktemp -d); { ( $(1) ); echo $$? >"$$dir/code"; } | tee 
 # A separate, optimised build: the feature puts every node on the simulator's runtime.
 SIM_TEST = $(CARGO) test --workspace --features holdfast/sim --config tests/simulation/profile.toml
 
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+# These need Python 3 with venv, Node.js 20, and their package indexes for the first run.
+PYTHON_BIN = target/python/bin
+NODE_TOOLS = .ci/node_modules/.package-lock.json
+TSC = .ci/node_modules/.bin/tsc --typeRoots .ci/node_modules/@types
+
+PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/$(if $(filter deb,$@),dist,release)/holdfast)
+EXAMPLE_ENV = PYTHONPATH=clients/python:examples/strategies
+DEBUG_BINARY = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/debug/holdfast)
+
+.PHONY: help
+help:
+	@awk -F ':.*## ' '/^##@ / { print (shown++ ? "\n" : "") substr($$0, 5) } \
+		/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
+
+##@ Build and run
+.PHONY: build demo bench dist deb
 
 build: ## build the release binary
 	$(CARGO) build --release --workspace
 
+demo: ## start three nodes on this machine and run a small sale; ARGS="…" is passed on
+	$(CARGO) run -- demo --shop $(ARGS)
+
+bench: ## measure this machine with the load generator; ARGS="…" is passed on
+	$(CARGO) run --release -- bench $(ARGS)
+
+dist: ## build the fastest binary, target/dist/holdfast; compiles twice, with LTO
+	CARGO="$(CARGO)" packaging/optimize
+
+deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE packs that binary
+	rm -f target/deb/holdfast_*.deb
+	packaging/deb/build "$(PACKED)" target/deb
+
+##@ Check a change
+.PHONY: verify test fmt lint fix tidy api docs
+
+verify: fmt lint test-all docs ## every check that a commit must pass
+
+test: ## the everyday tests: every law, and real clusters whose leader is killed; FULL=1 adds further cases
+	$(call LISTING_PANICS,LAWS_PERCENT=$(if $(FULL),100,25) $(TEST) $(addprefix --skip ,escrow:: $(LONG) $(if $(FULL),,$(FURTHER))))
+
 fmt: ## check the formatting
 	$(CARGO) fmt --all --check
+
+lint: ## clippy, for the real and for the simulated build
+	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation --test api -- -D warnings
 
 fix: ## format, and repair what clippy can
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-lint: ## clippy, for the real and for the simulated build
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation --test api -- -D warnings
+tidy: ## check the house rules only: imports, names, sizes, banned calls
+	$(CARGO) test --package holdfast --test tidy
 
-test: ## the everyday tests: every law, and real clusters whose leader is killed; FULL=1 adds further cases
-	$(call LISTING_PANICS,LAWS_PERCENT=$(if $(FULL),100,25) $(TEST) $(addprefix --skip ,escrow:: $(LONG) $(if $(FULL),,$(FURTHER))))
+api: ## compile a program that uses the whole public API of every release; part of `make test`
+	$(CARGO) test --workspace --test api
+
+docs: ## build the API documentation; warnings are errors
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items
+
+##@ Test the engine further
+.PHONY: test-all test-long sim escrow jepsen-fast porcupine ladder fuzz fuzz-bytes
+
+test-all: FULL = 1
+test-all: test test-long sim escrow ## every test
 
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
 	$(call LISTING_PANICS,$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)))
@@ -60,33 +106,10 @@ sim: ## the simulator's tests; ARGS="…" is passed on
 escrow: ## the exhaustive model check of transfers, in the simulator's build; ARGS="…" is passed on
 	$(SIM_TEST) --test ledger escrow:: $(ARGS)
 
-test-all: FULL = 1
-test-all: test test-long sim escrow ## every test
-
-api: ## compile a program that uses the whole public API of every release; part of `make test`
-	$(CARGO) test --workspace --test api
-
-released-source:
-	@git cat-file -e '$(RELEASED)^{commit}' || \
-		{ echo "this clone lacks the release $(RELEASED): run git fetch --unshallow" >&2; exit 2; }
-	@[ "$$(cat target/released/commit 2>/dev/null)" = $(RELEASED) ] || { \
-		rm -rf target/released && mkdir -p target/released/source && \
-		git archive $(RELEASED) | tar -x -C target/released/source && \
-		echo $(RELEASED) >target/released/commit; }
-
-pin-api: released-source ## add the release's items to that program, after RELEASED has changed
-	python3 tests/api/generate/pin.py target/released/source tests/api/pins/$(RELEASED).pin
-
-audit: ## check the dependencies for advisories; needs cargo-audit and GitHub, or ARGS="--db DIR --no-fetch"
-	@$(CARGO) audit --version >/dev/null 2>&1 || \
-		{ echo "cargo-audit is missing: run cargo install --locked cargo-audit" >&2; exit 2; }
-	$(CARGO) audit $(ARGS)
-
 # Real processes, partitions, power cuts: see jepsen/README.md for the requirements.
 jepsen-fast: build ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on
 	$(or $(CARGO_TARGET_DIR),target)/release/holdfast-jepsen run --profile fast $(ARGS)
 
-.PHONY: porcupine
 porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.22 and its module proxy
 	$(CARGO) build --package holdfast-jepsen
 	jepsen/porcupine/check "$(or $(CARGO_TARGET_DIR),target)/debug/holdfast-jepsen"
@@ -103,21 +126,17 @@ fuzz: ## fuzz a cluster's HTTP interface for five minutes; ARGS="--seconds 3600 
 fuzz-bytes: ## fuzz every byte format for FUZZ_SECONDS each (default 300)
 	FUZZ_SECONDS=$${FUZZ_SECONDS:-300} $(CARGO) test --package holdfast --test fuzz -- --nocapture
 
-# The next targets need Python 3 with venv, Node.js 20, and their package indexes for the first run.
-PYTHON_BIN = target/python/bin
+##@ Clients and scripts
+.PHONY: typescript scripts client-driver clients test-consumers
 
 $(PYTHON_BIN)/pytest: .ci/requirements.txt
 	python3 -m venv target/python
 	$(PYTHON_BIN)/pip install --quiet --disable-pip-version-check -r $<
 	touch $@
 
-NODE_TOOLS = .ci/node_modules/.package-lock.json
-TSC = .ci/node_modules/.bin/tsc --typeRoots .ci/node_modules/@types
-
 $(NODE_TOOLS): .ci/package-lock.json
 	npm ci --prefix .ci --no-audit --no-fund
 
-.PHONY: typescript
 typescript: $(NODE_TOOLS) ## build the TypeScript client and its checkout
 	$(TSC) --project clients/typescript
 	$(TSC) --project .ci/tsconfig.json
@@ -131,7 +150,6 @@ scripts: $(PYTHON_BIN)/pytest typescript ## lint and type-check Python, TypeScri
 	$(TSC) --project examples/load
 	$(TSC) --project src/server/http/dashboard
 
-.PHONY: client-driver
 client-driver:
 	$(CARGO) build --workspace --bins --example client_driver
 
@@ -139,29 +157,32 @@ clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' share
 	$(PYTHON_BIN)/pytest --quiet clients/tests
 	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
 
-.PHONY: dist deb test-packages
-PACKED = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/$(if $(filter deb,$@),dist,release)/holdfast)
+test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the examples checkout and orders briefly, the basket, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
+	$(if $(BINARY),,$(CARGO) build)
+	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
-dist: ## build the fastest binary, target/dist/holdfast; compiles twice, with LTO
-	CARGO="$(CARGO)" packaging/optimize
+##@ Operations
+.PHONY: monitoring test-offsite test-packages
 
-deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE packs that binary
-	rm -f target/deb/holdfast_*.deb
-	packaging/deb/build "$(PACKED)" target/deb
+monitoring: $(PYTHON_BIN)/pytest client-driver ## check the alert rules and the Grafana dashboard; needs promtool
+	$(PYTHON_BIN)/pytest --quiet tests/operations/test_monitoring.py
+
+# The drill mostly waits, so the other tests run beside it.
+test-offsite: $(PYTHON_BIN)/pytest ## back up into a real S3 server through faults, and sell again after a fire; needs weed, age, curl and jq
+	$(if $(BINARY),,$(CARGO) build)
+	$(PYTHON_BIN)/pytest --quiet tests/offsite/test_fire.py & drill=$$!; \
+		$(PYTHON_BIN)/pytest --quiet --ignore tests/offsite/test_fire.py tests/offsite; code=$$?; \
+		wait $$drill && exit $$code
 
 test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package and the Kubernetes example; needs root, bubblewrap, systemd-analyze, weed and age
 	packaging/tests/deb "$(PACKED)"
 	BINARY="$(PACKED)" $(PYTHON_BIN)/pytest --quiet packaging/tests
 
-monitoring: $(PYTHON_BIN)/pytest client-driver ## check the alert rules and the Grafana dashboard; needs promtool
-	$(PYTHON_BIN)/pytest --quiet tests/operations/test_monitoring.py
+##@ Examples
+.PHONY: examples example-checkout example-orders
 
 examples: $(PYTHON_BIN)/pytest client-driver ## run the load and strategy examples; needs wrk, k6 and PostgreSQL
 	$(PYTHON_BIN)/pytest --quiet -rs tests/operations/test_examples.py
-
-.PHONY: example-checkout example-orders test-consumers
-EXAMPLE_ENV = PYTHONPATH=clients/python:examples/strategies
-DEBUG_BINARY = $(or $(BINARY),$(or $(CARGO_TARGET_DIR),target)/debug/holdfast)
 
 example-checkout: ## run the checkout saga against an unreliable payment service; ARGS="…" is passed on
 	$(if $(BINARY),,$(CARGO) build)
@@ -171,19 +192,9 @@ example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; 
 	$(if $(BINARY),,$(CARGO) build)
 	$(EXAMPLE_ENV) $(PYTHON_BIN)/python examples/orders/run_orders.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
 
-test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run those two briefly, the basket, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
-	$(if $(BINARY),,$(CARGO) build)
-	$(PYTHON_BIN)/pytest --quiet tests/consumers
-
-# The drill mostly waits, so the other tests run beside it.
-.PHONY: test-offsite
-test-offsite: $(PYTHON_BIN)/pytest ## back up into a real S3 server through faults, and sell again after a fire; needs weed, age, curl and jq
-	$(if $(BINARY),,$(CARGO) build)
-	$(PYTHON_BIN)/pytest --quiet tests/offsite/test_fire.py & drill=$$!; \
-		$(PYTHON_BIN)/pytest --quiet --ignore tests/offsite/test_fire.py tests/offsite; code=$$?; \
-		wait $$drill && exit $$code
-
+##@ The Vendure plugin
 .PHONY: vendure lint-vendure package-vendure example-vendure test-vendure test-vendure-newest
+
 VENDURE = clients/vendure
 VENDURE_NODE = BINARY="$(abspath $(DEBUG_BINARY))" VENDURE_DISABLE_TELEMETRY=true node
 VENDURE_TEST = $(VENDURE_NODE) --test-reporter=spec $(if $(ONLY),--test-name-pattern='$(ONLY)')
@@ -231,7 +242,31 @@ test-vendure-newest: package-vendure $(VENDURE)/dist/released/index.js ## instal
 	ln -s node_modules/holdfast-vendure/dist/src src && \
 	$(VENDURE_TEST) tests/all.js
 
-.PHONY: test-released
+##@ Generated files
+.PHONY: generated api-examples
+
+generated: ## regenerate: config, docs/openapi.json
+	REGENERATE=1 $(CARGO) test --package holdfast --test node shipped_file
+	REGENERATE=1 $(CARGO) test --package holdfast --test http checked_in
+
+api-examples: ## record the examples of the API reference from temporary nodes
+	$(CARGO) build --bin holdfast
+	PYTHONPATH=examples/strategies tests/tools/record_examples.py "$(DEBUG_BINARY)"
+
+##@ Releases
+.PHONY: released-source pin-api test-released audit
+
+released-source:
+	@git cat-file -e '$(RELEASED)^{commit}' || \
+		{ echo "this clone lacks the release $(RELEASED): run git fetch --unshallow" >&2; exit 2; }
+	@[ "$$(cat target/released/commit 2>/dev/null)" = $(RELEASED) ] || { \
+		rm -rf target/released && mkdir -p target/released/source && \
+		git archive $(RELEASED) | tar -x -C target/released/source && \
+		echo $(RELEASED) >target/released/commit; }
+
+pin-api: released-source ## add the release's items to the program of `make api`, after RELEASED has changed
+	python3 tests/api/generate/pin.py target/released/source tests/api/pins/$(RELEASED).pin
+
 RELEASED_TEST = $(CARGO) test --workspace --test cluster -- --ignored released::
 
 # The release shares the compiled dependencies. Its own packages have today's names and versions, so
@@ -261,25 +296,7 @@ test-released: released-source $(PYTHON_BIN)/pytest typescript client-driver ## 
 		$(PYTHON_BIN)/pytest --quiet clients/tests/released_clients.py
 	BINARY="$(abspath target/released/holdfast)" $(PYTHON_BIN)/pytest --quiet clients/tests/released_node.py
 
-tidy: ## check the house rules only: imports, names, sizes, banned calls
-	$(CARGO) test --package holdfast --test tidy
-
-docs: ## build the API documentation; warnings are errors
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items
-
-verify: fmt lint test-all docs ## every check that a commit must pass
-
-demo: ## start three nodes on this machine and run a small sale; ARGS="…" is passed on
-	$(CARGO) run -- demo --shop $(ARGS)
-
-bench: ## measure this machine with the load generator; ARGS="…" is passed on
-	$(CARGO) run --release -- bench $(ARGS)
-
-.PHONY: api-examples
-api-examples: ## record the examples of the API reference from temporary nodes
-	$(CARGO) build --bin holdfast
-	PYTHONPATH=examples/strategies tests/tools/record_examples.py "$(DEBUG_BINARY)"
-
-generated: ## regenerate: config, docs/openapi.json
-	REGENERATE=1 $(CARGO) test --package holdfast --test node shipped_file
-	REGENERATE=1 $(CARGO) test --package holdfast --test http checked_in
+audit: ## check the dependencies for advisories; needs cargo-audit and GitHub, or ARGS="--db DIR --no-fetch"
+	@$(CARGO) audit --version >/dev/null 2>&1 || \
+		{ echo "cargo-audit is missing: run cargo install --locked cargo-audit" >&2; exit 2; }
+	$(CARGO) audit $(ARGS)
