@@ -48,6 +48,18 @@ impl<'a> Ladder<'a> {
         }
     }
 
+    /// Runs the first known test of each patch without it, and sorts the faults by that test's
+    /// suite. Each patch then costs one build, which compiles few crates again.
+    pub(crate) fn prepare(&mut self, faults: &mut [Bug]) -> Result<(), String> {
+        let known = self.known.clone();
+        let first = |fault: &Bug| known.iter().find(|test| test.fault == *fault);
+        faults.sort_by_key(|fault| (fault.patch.is_some(), first(fault).map(|it| it.suite.name)));
+        for test in faults.iter().filter(|fault| fault.patch.is_some()).filter_map(first) {
+            self.baseline(test.suite, Tree::Copy(None), test.function)?;
+        }
+        Ok(())
+    }
+
     /// Tries the fault's known tests, then every suite from the lowest rung.
     pub(crate) fn catch(&mut self, fault: Bug) -> Result<Row, String> {
         let began = Instant::now();

@@ -144,7 +144,7 @@ fn run(options: &Options) -> Result<bool, String> {
     let mut known = known::tests(&bugs)?;
     bugs.retain(|bug| bug.patch.is_none() || !options.no_patches);
     known.retain(|test| options.has_rung_of(test.suite) && !options.climb);
-    let faults = match options.sample {
+    let mut faults = match options.sample {
         Some(count) => known::sample(&bugs, &known, count.get(), options.seed),
         None => chosen(&bugs, &options.only)?,
     };
@@ -158,6 +158,7 @@ fn run(options: &Options) -> Result<bool, String> {
     let out = PathBuf::from(OUT);
     std::fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
     let mut ladder = Ladder::new(&progress, options, known);
+    ladder.prepare(&mut faults)?;
     let mut rows: Vec<Row> = Vec::new();
     for fault in faults {
         let row = ladder.catch(fault)?;
