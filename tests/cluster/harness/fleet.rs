@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -383,9 +383,14 @@ impl Fleet {
         }
     }
 
-    /// Freezes a node with SIGSTOP, like a long pause of its machine.
+    /// Freezes a node with SIGSTOP, like a long pause of its machine, and waits until it has
+    /// stopped. On a busy machine its threads go on for tens of milliseconds after the signal.
     pub(crate) fn freeze(&self, id: usize) {
         self.signal(id, Signal::STOP);
+        let child = self.places[id - 1].child.as_ref().expect("it runs");
+        // `NOWAIT` leaves an exit for the child's owner to collect.
+        let changes = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(Pid::from_child(&child.0)), changes).expect("a child of ours");
     }
 
     /// Resumes a frozen node.
