@@ -65,7 +65,7 @@ impl Ledger {
         let places: Vec<_> = places.map(|place| place.map(ConvertedPlace::of)).collect();
         let places = places.iter().map(|place| place.as_ref().map(ConvertedPlace::borrowed));
         let mut prechecks = Vec::new();
-        self.precheck_all(places, prefetched, &mut prechecks);
+        self.precheck_all(&Vec::from_iter(places), prefetched, &mut prechecks);
         *foreseen = prechecks.roughly();
     }
 
@@ -78,7 +78,7 @@ impl Ledger {
     ) {
         // No hash depends on the options.
         let plain = |place: PlaceRef<'a>| place.with(engine::PlaceOptions::none());
-        self.prefetch_places(places.map(|place| place.map(plain)), prefetched);
+        self.prefetch_places(&Vec::from_iter(places.map(|place| place.map(plain))), prefetched);
     }
 
     /// Answers a query from applied state, at applied ledger time.

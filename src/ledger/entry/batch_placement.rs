@@ -229,13 +229,13 @@ impl Ledger {
     /// `None`.
     pub fn precheck_all<'a>(
         &self,
-        places: impl Iterator<Item = Option<PlaceRef<'a>>>,
+        places: &[Option<PlaceRef<'a>>],
         prefetched: &[Prefetched],
         prechecks: &mut Vec<Option<Precheck>>,
     ) {
         prechecks.clear();
         let mut run: Option<(PlacementRun<'a>, &Bucket)> = None;
-        let mut places = places.zip(prefetched).peekable();
+        let mut places = places.iter().copied().zip(prefetched).peekable();
         while let Some((place, prefetched)) = places.next() {
             prechecks.push(place.map(|place| {
                 if !run.as_ref().is_some_and(|(run, _)| run.accepts(&place)) {

@@ -11,10 +11,28 @@ use self::batch_placement::AnswerSink;
 use super::page::PageId;
 use super::page::value::encode_value_page;
 use super::{Answer, Commands, Ledger, LogIndex};
+use crate::payload::Unpacked;
 use crate::planted::{Fault, planted};
 
 #[doc(hidden)]
 impl Ledger {
+    /// Applies an entry of the log, and returns its answers if `is_answered`.
+    ///
+    /// The server's crate would compile the two generic functions below itself, and could not
+    /// inline the rules into them.
+    pub fn apply_payload(
+        &mut self,
+        index: LogIndex,
+        payload: &Unpacked<'_>,
+        is_answered: bool,
+    ) -> Vec<Answer> {
+        if is_answered {
+            return self.apply_entry(index, payload);
+        }
+        self.apply_without_answers(index, payload);
+        Vec::new()
+    }
+
     /// Applies one entry and returns one answer per command, in order.
     pub fn apply_entry(&mut self, index: LogIndex, batch: &impl Commands) -> Vec<Answer> {
         let mut answers = AnswerSink::kept(batch.count());

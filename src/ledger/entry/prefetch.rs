@@ -58,12 +58,13 @@ impl Ledger {
     /// Hashes placements and prefetches their memory. Fills `prefetched` with one element per
     /// input. Pass `None` for a command that is not a placement.
     #[doc(hidden)]
-    pub fn prefetch_places<'a>(
+    pub fn prefetch_places(
         &self,
-        places: impl Iterator<Item = Option<PlaceRef<'a>>>,
+        places: &[Option<PlaceRef<'_>>],
         prefetched: &mut Vec<Prefetched>,
     ) {
         let mut names = SmallVec::<[_; PREFETCH_MAX]>::new();
+        let places = places.iter().copied();
         self.hash_all(places.inspect(|place| names.extend(place.map(|it| it.name))), prefetched);
         let Some((first, last)) = names.first().zip(names.last()) else { return };
         let hashes = || prefetched.iter().filter_map(|prefetched| prefetched.0.as_ref());

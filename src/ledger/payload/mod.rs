@@ -12,7 +12,7 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use self::decode::Unpacked;
+pub use self::decode::Unpacked;
 pub use self::encode::EntryBuilder;
 pub use self::packed::{PackedCommand, PackedPlace, PackedPlaces, Packer, packed};
 use crate::codec::CodecError;

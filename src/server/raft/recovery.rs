@@ -28,7 +28,7 @@ pub fn replay(ledger: &mut Ledger, entries: Vec<LogEntry>) -> io::Result<()> {
         let entry = from_log(entry).map_err(io::Error::other)?;
         if let EntryPayload::Normal(payload) = &entry.payload {
             let batch = payload.decode().map_err(io::Error::other)?;
-            ledger.apply_without_answers(index, &batch);
+            ledger.apply_payload(index, &batch, false);
         }
     }
     Ok(())

@@ -72,16 +72,15 @@ impl Intake {
         // `collect` would copy the whole array, even for one statement.
         let mut places = SmallVec::<[_; PREFETCH_MAX]>::new();
         places.extend(statements.iter().map(QueuedStatement::placing));
-        let places = || places.iter().copied();
-        ledger.prefetch_places(places(), seen);
+        ledger.prefetch_places(&places, seen);
         let mut names = ledger.key_names();
         keys.clear();
         keys.extend(
-            places()
-                .zip(&*seen)
-                .map(|(place, seen)| Some(FlightKey::placing(names.of(place?.key_scope(), *seen)))),
+            places.iter().zip(&*seen).map(|(place, seen)| {
+                Some(FlightKey::placing(names.of((*place)?.key_scope(), *seen)))
+            }),
         );
-        ledger.precheck_all(places(), seen, prechecks);
+        ledger.precheck_all(&places, seen, prechecks);
     }
 }
 

@@ -152,8 +152,9 @@ fn run_of_placements_takes_no_promised_units() {
     let snipers: Vec<Command> = (0..9).map(|n| place(&format!("s{n}"), "k", 1)).collect();
     let promised = refused(Refusal::InsufficientStock { available: 0 });
     let (mut prefetched, mut prechecks) = (Vec::new(), Vec::new());
-    shard.ledger.prefetch_places(snipers.iter().map(Command::placing), &mut prefetched);
-    shard.ledger.precheck_all(snipers.iter().map(Command::placing), &prefetched, &mut prechecks);
+    let places = Vec::from_iter(snipers.iter().map(Command::placing));
+    shard.ledger.prefetch_places(&places, &mut prefetched);
+    shard.ledger.precheck_all(&places, &prefetched, &mut prechecks);
     assert_eq!(prechecks, vec![Some(Precheck::Answer(promised.clone())); 9]);
     assert_eq!(shard.apply(2, snipers), vec![promised; 9]);
 }

@@ -163,7 +163,7 @@ impl LoadedState {
         match &entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(payload) => {
-                self.ledger.apply_without_answers(position.index, &payload.decode()?);
+                self.ledger.apply_payload(position.index, &payload.decode()?, false);
             }
             EntryPayload::Membership(membership) => {
                 let (id, membership) = (Some(entry.log_id), membership.clone());

@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use holdfast_ledger::payload::Unpacked;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
     Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,
@@ -333,7 +334,7 @@ impl Replica {
     pub(super) fn apply_batch(
         &self,
         position: LogPosition,
-        batch: &impl Commands,
+        batch: &Unpacked<'_>,
         bytes: usize,
         answered: bool,
     ) -> Applied {
@@ -341,12 +342,7 @@ impl Replica {
         let mut guard = self.state.write();
         let state = &mut *guard;
         let (due, volumes) = (state.ledger.next_due(), state.ledger.history().version());
-        let answers = if answered {
-            state.ledger.apply_entry(position.index, batch)
-        } else {
-            state.ledger.apply_without_answers(position.index, batch);
-            Vec::new()
-        };
+        let answers = state.ledger.apply_payload(position.index, batch, answered);
         if let Some(events) = self.events.get() {
             events.append(position.index.0, |out| state.ledger.take_events(out));
         }

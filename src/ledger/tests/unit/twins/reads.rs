@@ -201,8 +201,9 @@ impl Twins {
         let places = Vec::from_iter(of_buyers.chain([nobody]));
         self.agree(name, |it| {
             let (mut prefetched, mut prechecks) = (Vec::new(), Vec::new());
-            it.prefetch_places(places.iter().copied().map(Some), &mut prefetched);
-            it.precheck_all(places.iter().copied().map(Some), &prefetched, &mut prechecks);
+            let all = Vec::from_iter(places.iter().copied().map(Some));
+            it.prefetch_places(&all, &mut prefetched);
+            it.precheck_all(&all, &prefetched, &mut prechecks);
             (prechecks, it.precheck_place(places[0], prefetched[0]))
         });
         let line = places[0].owned();
