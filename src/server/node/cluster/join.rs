@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use holdfast_client::{CallError, Client, ClientConfig, Credentials};
 use holdfast_ledger::access::AccessMark;
 use holdfast_ledger::{HomeRule, NodeId, Settings};
@@ -106,8 +107,19 @@ impl NodeController {
     }
 
     /// Like [`NodeController::join`], trusting the authorities of `credentials`.
+    ///
+    /// Boxed for the same reason as [`Node::start_with`](crate::node::Node::start_with).
     #[doc(hidden)]
-    pub async fn join_with(
+    pub fn join_with<'a>(
+        self: &'a Arc<NodeController>,
+        urls: &'a [String],
+        token: &'a str,
+        credentials: Credentials,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.join_cluster(urls, token, credentials))
+    }
+
+    async fn join_cluster(
         self: &Arc<NodeController>,
         urls: &[String],
         token: &str,

@@ -124,8 +124,8 @@ impl Node {
     /// Starts a node on its own threads, and returns once its data is loaded. The caller's tokio
     /// runtime then serves the peer port and runs phase changes.
     ///
-    /// The future is boxed so that this crate compiles it and the tasks that it starts. An
-    /// `async fn` is compiled where it is awaited, and the command line is less optimised.
+    /// The future is boxed so that only this crate compiles it. Each crate that awaits an
+    /// `async fn` compiles it again, with the tasks that it starts: here, all of Raft.
     #[doc(hidden)]
     pub fn start_with(config: NodeConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
         Box::pin(Node::assemble(config))
@@ -226,6 +226,15 @@ impl Node {
     /// Transfers leaderships, answers requests in flight and stops the node, within `http.drain_ms`
     /// plus two seconds.
     pub async fn shutdown(self) {
+        self.stop_boxed().await;
+    }
+
+    /// Boxed for the same reason as [`Node::start_with`].
+    fn stop_boxed(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.stop())
+    }
+
+    async fn stop(self) {
         if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
             crate::warn!("a leadership was not handed over in time");
         }
