@@ -2,7 +2,7 @@
 //! and for a forgotten or filed sale.
 //!
 //! The allocator counts for the whole process, so the tests here take turns. For a profile, run
-//! `KEPT_KEYS=20000 cargo test --test kept_keys -- --nocapture`.
+//! `KEPT_KEYS=20000 cargo test -p holdfast-ledger --test kept_keys -- --nocapture`.
 #![allow(missing_docs)]
 
 use std::sync::Mutex;

@@ -1,8 +1,8 @@
 //! The laws of the ledger under random sequences, against an independent model.
 //!
 //! Seeds are fixed and printed. To try others:
-//! `LAWS_SEED=7 LAWS_CASES=1000 cargo test --test ledger properties`. proptest shrinks a failure to
-//! a short sequence and prints it.
+//! `LAWS_SEED=7 LAWS_CASES=1000 cargo test -p holdfast-ledger --test ledger properties`. proptest
+//! shrinks a failure to a short sequence and prints it.
 //!
 //! Covers these faults of other systems:
 //! - Case L10: No operation but a hold or a lowering takes stock away (woocommerce/woocommerce

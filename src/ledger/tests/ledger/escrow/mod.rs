@@ -7,8 +7,8 @@
 //! item or region, and no holds on a deleted item. From every state, redelivery alone must reach S
 //! = A = R (sent, acknowledged, received). Each trap, a deliberately wrong rule, must be found.
 //!
-//! `ESCROW_MODEL_STATES=2000000 cargo test --test ledger escrow` raises the limit. The tests print
-//! the number of visited states.
+//! `ESCROW_MODEL_STATES=2000000 make escrow` raises the limit. The tests print the number of
+//! visited states.
 
 mod client;
 mod gate;

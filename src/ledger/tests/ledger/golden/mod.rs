@@ -1,8 +1,8 @@
 //! Golden scripts: each rule of the ledger as readable commands with their expected answers.
 //!
 //! Each file under `tests/golden/` is one rule; its name is the rule as a sentence. The language is
-//! described in `script.rs`. `GOLDEN=write cargo test --test ledger golden` rewrites the
-//! answers in the files, for an author who then reviews the difference.
+//! described in `script.rs`. `GOLDEN=write cargo test -p holdfast-ledger --test ledger golden`
+//! rewrites the answers in the files, for an author who then reviews the difference.
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
