@@ -24,14 +24,38 @@ fn units(command: &[&str]) -> BTreeSet<String> {
         .expect("cargo has built this test");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let mut graph: Value = serde_json::from_slice(&output.stdout).expect("the graph is JSON");
+    let linked = linked_units(&graph);
     let units = graph["units"].as_array_mut().expect("the graph has units");
-    let describe = |unit: &mut Value| {
+    let describe = |(number, unit): (usize, &mut Value)| {
         // The profiles `dev` and `test` share their output if only their names differ.
         unit["profile"]["name"] = Value::Null;
         let facts = ["pkg_id", "mode", "features", "profile"].map(|key| unit[key].to_string());
-        format!("{} {}", unit["target"]["kind"], facts.join(" "))
+        format!(
+            "{} {} linked={}",
+            unit["target"]["kind"],
+            facts.join(" "),
+            linked.contains(&number)
+        )
     };
-    units.iter_mut().map(describe).collect()
+    units.iter_mut().enumerate().map(describe).collect()
+}
+
+/// Returns the units that are linked into a program. A unit that only macros and build scripts use
+/// gets another setting of `lto`, which the graph does not show.
+fn linked_units(graph: &Value) -> BTreeSet<usize> {
+    let number = |value: &Value| value.as_u64().expect("the number of a unit") as usize;
+    let list = |value: &Value| value.as_array().expect("a list").clone();
+    let (mut open, mut linked) =
+        (Vec::from_iter(list(&graph["roots"]).iter().map(number)), BTreeSet::new());
+    while let Some(at) = open.pop() {
+        let unit = &graph["units"][at];
+        let is_for_host =
+            ["proc-macro", "custom-build"].iter().any(|it| unit["target"]["kind"][0] == *it);
+        if !is_for_host && linked.insert(at) {
+            open.extend(list(&unit["dependencies"]).iter().map(|it| number(&it["index"])));
+        }
+    }
+    linked
 }
 
 #[test]
