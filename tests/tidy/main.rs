@@ -25,6 +25,8 @@ mod released;
 mod senders;
 mod sizes;
 mod source;
+#[path = "../tools/ladder/switches.rs"]
+mod switches;
 mod tagged;
 mod text;
 mod tokens;

@@ -2,6 +2,7 @@
 
 use super::patch::{FOLDER, apply};
 use super::project::{COMPAT, PRODUCT, read, root, sources, texts};
+use super::switches::plant;
 use super::{Source, assert_none};
 
 /// The calls of `planted` in the product. This number may only fall.
@@ -34,8 +35,9 @@ fn every_patch_applies_and_names_its_laws_and_its_test() {
     let patches = texts(|path| path.starts_with(FOLDER) && path.ends_with(".patch"));
     assert!(!patches.is_empty(), "no patch in {FOLDER}");
     for (path, text) in patches {
-        if let Err(why) = apply(&text, |file| std::fs::read_to_string(root().join(file)).ok()) {
-            faults.push(format!("{path}: {why}; plant the same bug in today's code"));
+        let read = |file: &str| std::fs::read_to_string(root().join(file)).ok();
+        if let Err(why) = plant([(&*path, &*text)], read) {
+            faults.push(format!("{why}; plant the same bug in today's code"));
         }
         if !text.starts_with(|c: char| c.is_ascii_digit()) {
             faults.push(format!("{path}: begin with the broken law, as in `2: the bug`"));
@@ -58,4 +60,22 @@ fn patch_applies_only_where_its_whole_lines_occur_once() {
     }
     assert!(apply(patch, |_| None).is_err());
     assert!(apply("1: a bug\n", |_| None).is_err());
+}
+
+#[test]
+fn patch_gets_a_switch_only_in_a_body_that_can_have_one() {
+    let [two, three] = [2, 3].map(|it| format!("1: a bug\n--- a/f\n+++ b/f\n@@\n-1\n+{it}\n"));
+    let on = |head: &str, tail: &str| {
+        let text = format!("// \u{e4}\nfn g() {{}}\n{head} {{\n1\n}}{tail}");
+        plant([("two", &*two), ("three", &*three)], |_| Some(text.clone())).ok()?.remove("f")
+    };
+    let planted = on("impl A { fn f(_: impl B) -> u8", "}").expect("an ordinary method");
+    assert!(syn::parse_file(&planted).is_ok(), "{planted}");
+    let parts = ["fn g() {}", "\"two\"", "{\n2\n} else if", "\"three\"", "{\n3\n} else {\n1\n}"];
+    assert!(parts.map(|it| planted.find(it).expect(it)).is_sorted(), "{planted}");
+    for (head, tail) in
+        [("const fn f() -> u8", ""), ("fn f() -> impl B", ""), ("const F: u8 =", ";")]
+    {
+        assert_eq!(on(head, tail), None, "{head}");
+    }
 }

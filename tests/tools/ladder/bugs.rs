@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::{fmt, fs, io};
 
-use holdfast::server::planted::Fault;
+use holdfast::server::planted::{Fault, VARIABLE};
 
-use crate::{ROOT, patch};
+use crate::{ROOT, patch, switches};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Bug {
@@ -14,6 +14,13 @@ pub(crate) struct Bug {
     pub(crate) rule: &'static str,
     /// The text of the patch; `None` for a hook.
     pub(crate) patch: Option<&'static str>,
+}
+
+impl Bug {
+    /// Returns the environment variable that enables the bug if it holds the bug's name.
+    pub(crate) fn variable(self) -> &'static str {
+        if self.patch.is_some() { switches::VARIABLE } else { VARIABLE }
+    }
 }
 
 impl fmt::Display for Bug {

@@ -9,7 +9,6 @@ use crate::known::KnownTest;
 use crate::report::{Catch, Row};
 use crate::rungs::{SUITES, Suite};
 use crate::suites::{Failure, Outcome, Runner};
-use crate::tree::Tree;
 use crate::{OUT, Options, Progress};
 
 /// The time limit of a run without a fault.
@@ -48,18 +47,6 @@ impl<'a> Ladder<'a> {
         }
     }
 
-    /// Runs the first known test of each patch without it, and sorts the faults by that test's
-    /// suite. Each patch then costs one build, which compiles few crates again.
-    pub(crate) fn prepare(&mut self, faults: &mut [Bug]) -> Result<(), String> {
-        let known = self.known.clone();
-        let first = |fault: &Bug| known.iter().find(|test| test.fault == *fault);
-        faults.sort_by_key(|fault| (fault.patch.is_some(), first(fault).map(|it| it.suite.name)));
-        for test in faults.iter().filter(|fault| fault.patch.is_some()).filter_map(first) {
-            self.baseline(test.suite, Tree::Copy(None), test.function)?;
-        }
-        Ok(())
-    }
-
     /// Tries the fault's known tests, then every suite from the lowest rung.
     pub(crate) fn catch(&mut self, fault: Bug) -> Result<Row, String> {
         let began = Instant::now();
@@ -91,16 +78,10 @@ impl<'a> Ladder<'a> {
         suite: Suite,
         only: Option<&str>,
     ) -> Result<Option<Catch>, String> {
-        // A patch's baseline runs in the copy too, so that a flaw of the copy is no catch.
-        let (sound, faulty) = match fault.patch {
-            Some(_) => (Tree::Copy(None), Tree::Copy(fault.patch)),
-            None => (Tree::Checkout, Tree::Checkout),
-        };
-        let Some(baseline) = self.baseline(suite, sound, only)? else { return Ok(None) };
+        let Some(baseline) = self.baseline(suite, only)? else { return Ok(None) };
         self.progress.show(&format!("{fault}: {}", suite.name));
         let limit = baseline * SLOWDOWN_MAX + MARGIN;
-        let Outcome::Failed(failure) = self.runner.run(suite, faulty, Some(fault), only, limit)?
-        else {
+        let Outcome::Failed(failure) = self.runner.run(suite, Some(fault), only, limit)? else {
             return Ok(None);
         };
         let Failure { test, why, after, output } = failure;
@@ -110,7 +91,7 @@ impl<'a> Ladder<'a> {
         let again = if suite.is_partition() || test.starts_with('(') {
             None
         } else {
-            let outcome = self.runner.run(suite, faulty, Some(fault), Some(&test), limit)?;
+            let outcome = self.runner.run(suite, Some(fault), Some(&test), limit)?;
             Some(matches!(outcome, Outcome::Failed(_)))
         };
         if again == Some(false) {
@@ -121,19 +102,13 @@ impl<'a> Ladder<'a> {
     }
 
     /// Runs a suite or test without a fault, once. Returns its duration if it passes.
-    fn baseline(
-        &mut self,
-        suite: Suite,
-        tree: Tree,
-        only: Option<&str>,
-    ) -> Result<Option<Duration>, String> {
+    fn baseline(&mut self, suite: Suite, only: Option<&str>) -> Result<Option<Duration>, String> {
         let name = only.map_or(suite.name.to_owned(), |test| format!("{} {test}", suite.name));
-        let name = if tree == Tree::Checkout { name } else { format!("{name} (in the copy)") };
         if let Some(known) = self.baselines.get(&name) {
             return Ok(*known);
         }
         self.progress.show(&format!("building and running without a fault: {name}"));
-        let took = match self.runner.run(suite, tree, None, only, BASELINE_MAX)? {
+        let took = match self.runner.run(suite, None, only, BASELINE_MAX)? {
             Outcome::Passed(took) => Some(took),
             Outcome::Failed(Failure { test, why, .. }) => {
                 self.progress.print(&format!("NOT COUNTED: {test} fails without a fault: {why}"));

@@ -41,13 +41,12 @@ fn parse(line: &'static str, bugs: &[Bug]) -> Option<KnownTest> {
     })
 }
 
-/// Draws up to `count` hooks whose first known tests are in one unoptimised test binary, because
-/// a build takes far longer than the tests. A patch would need a build of its own.
+/// Draws up to `count` bugs whose first known tests are in one unoptimised test binary, because
+/// a build takes far longer than the tests.
 pub(crate) fn sample(bugs: &[Bug], tests: &[KnownTest], count: usize, seed: u64) -> Vec<Bug> {
     let mut first: Vec<&KnownTest> = bugs
         .iter()
         .copied()
-        .filter(|fault| fault.patch.is_none())
         .filter_map(|fault| tests.iter().find(|test| test.fault == fault))
         .filter(|test| matches!(test.suite.build, Build::Units(_) | Build::Test(..)))
         .collect();

@@ -7,9 +7,8 @@
 //! make ladder ARGS="--climb --to 6 --json"     # whole suites, without the partition suite
 //! ```
 //!
-//! A fault is a hook or a patch. `PLANTED_FAULT` selects a hook in every process that a test
-//! starts, so one build serves all hooks. Each patch is applied to a copy of the sources, and built
-//! there.
+//! A fault is a hook or a patch. An environment variable enables it in every process that a test
+//! starts, so one build of a copy of the sources serves all faults.
 //!
 //! A test catches a fault if it passes without it and fails twice with it. The ladder first tries
 //! the tests in `known.txt`. If they miss, it climbs the rungs from the cheapest. An uncaught fault
@@ -20,19 +19,19 @@
 
 mod bugs;
 mod catches;
+mod copy;
 mod known;
 mod patch;
 mod report;
 mod rungs;
 mod suites;
-mod tree;
+mod switches;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use holdfast::server::planted::VARIABLE;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use bugs::Bug;
@@ -50,15 +49,12 @@ struct Options {
     /// Only these faults, separated by commas (see --list).
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<String>,
-    /// Only this many hooks, whose known tests share one unoptimised build. They never climb.
+    /// Only this many faults, whose known tests share one unoptimised build. They never climb.
     #[arg(long, value_name = "N", conflicts_with_all = ["only", "climb"])]
     sample: Option<NonZeroUsize>,
     /// The seed that chooses the sample.
     #[arg(long, default_value_t = 0, requires = "sample")]
     seed: u64,
-    /// Leave out the patches, each of which needs a build of its own.
-    #[arg(long, conflicts_with = "only")]
-    no_patches: bool,
     /// The first rung.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
     from: u8,
@@ -136,13 +132,12 @@ fn list(bugs: &[Bug]) {
 }
 
 fn run(options: &Options) -> Result<bool, String> {
-    let mut bugs = bugs::all()?;
+    let bugs = bugs::all()?;
     if options.list {
         list(&bugs);
         return Ok(true);
     }
     let mut known = known::tests(&bugs)?;
-    bugs.retain(|bug| bug.patch.is_none() || !options.no_patches);
     known.retain(|test| options.has_rung_of(test.suite) && !options.climb);
     let mut faults = match options.sample {
         Some(count) => known::sample(&bugs, &known, count.get(), options.seed),
@@ -151,14 +146,18 @@ fn run(options: &Options) -> Result<bool, String> {
     if faults.is_empty() {
         return Err("these rungs have no known test in an unoptimised build".to_owned());
     }
-    if std::env::var_os(VARIABLE).is_some() {
-        return Err(format!("{VARIABLE} is set: a suite must first pass without a fault"));
+    if let Some(name) =
+        bugs.iter().map(|it| it.variable()).find(|it| std::env::var_os(it).is_some())
+    {
+        return Err(format!("{name} is set: a suite must first pass without a fault"));
     }
     let progress = Progress::new(faults.len() as u64);
     let out = PathBuf::from(OUT);
     std::fs::create_dir_all(&out).map_err(|error| format!("{}: {error}", out.display()))?;
+    copy::update(&bugs)?;
+    let suite = |fault: &Bug| Some(known.iter().find(|test| test.fault == *fault)?.suite);
+    faults.sort_by_key(|fault| suite(fault).map(|it| (it.rung, it.name)));
     let mut ladder = Ladder::new(&progress, options, known);
-    ladder.prepare(&mut faults)?;
     let mut rows: Vec<Row> = Vec::new();
     for fault in faults {
         let row = ladder.catch(fault)?;

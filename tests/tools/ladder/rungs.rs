@@ -7,8 +7,8 @@
 pub(crate) enum Build {
     /// The unit tests of the package of this name.
     Units(&'static str),
-    /// An integration test, by the names of its package and its own.
-    Test(&'static str, &'static str),
+    /// An integration test, by its name.
+    Test(&'static str),
     /// The simulator's tests.
     Simulated,
     /// The partition suite, against the planted binary.
@@ -33,7 +33,7 @@ impl Suite {
 }
 
 const fn test(rung: u8, name: &'static str) -> Suite {
-    Suite { rung, name, build: Build::Test("holdfast", name), args: "" }
+    Suite { rung, name, build: Build::Test(name), args: "" }
 }
 
 const fn units(name: &'static str, package: &'static str) -> Suite {
@@ -41,7 +41,7 @@ const fn units(name: &'static str, package: &'static str) -> Suite {
 }
 
 const fn ledger(rung: u8, name: &'static str, args: &'static str) -> Suite {
-    Suite { rung, name, build: Build::Test("holdfast-ledger", "ledger"), args }
+    Suite { rung, name, build: Build::Test("ledger"), args }
 }
 
 const fn partition(name: &'static str, args: &'static str) -> Suite {

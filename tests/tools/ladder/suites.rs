@@ -7,12 +7,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use holdfast::server::planted::VARIABLE;
-
-use crate::OUT;
 use crate::bugs::Bug;
 use crate::rungs::{Build, Suite};
-use crate::tree::Tree;
+use crate::{OUT, copy};
 
 /// The time that a test binary gets after its first failure, to print the reason.
 const REPORT_MAX: Duration = Duration::from_secs(45);
@@ -46,7 +43,7 @@ pub(crate) struct Runner {
     old_binary: Option<PathBuf>,
     /// Only the latest build is usable: the simulator's replaces the `holdfast` executable that
     /// other tests start, and cargo puts it back at their next build.
-    latest: Option<((Build, Tree), PathBuf)>,
+    latest: Option<(Build, PathBuf)>,
 }
 
 impl Runner {
@@ -54,29 +51,20 @@ impl Runner {
         Runner { old_binary, latest: None }
     }
 
-    fn build(&mut self, build: Build, tree: Tree) -> Result<PathBuf, String> {
-        if let Some((_, path)) = self.latest.as_ref().filter(|(latest, _)| *latest == (build, tree))
-        {
+    fn build(&mut self, build: Build) -> Result<PathBuf, String> {
+        if let Some((_, path)) = self.latest.as_ref().filter(|(latest, _)| *latest == build) {
             return Ok(path.clone());
         }
-        tree.prepare()?;
-        let test = "test --no-run --features planted --package";
         let path = match build {
-            Build::Units(package) => {
-                cargo(tree, &format!("{test} {package} --lib"), &package.replace('-', "_"))
-            }
-            Build::Test(package, name) => {
-                cargo(tree, &format!("{test} {package} --test {name}"), name)
-            }
+            Build::Units(package) => cargo("test --no-run --lib", &package.replace('-', "_")),
+            Build::Test(name) => cargo(&format!("test --no-run --test {name}"), name),
             Build::Simulated => {
-                let simulated = "--features sim --config tests/simulation/profile.toml";
-                cargo(tree, &format!("{test} holdfast {simulated} --test simulation"), "simulation")
+                let simulated = "--features holdfast/sim --config tests/simulation/profile.toml";
+                cargo(&format!("test --no-run --test simulation {simulated}"), "simulation")
             }
-            Build::Partition | Build::Mixed => {
-                cargo(tree, "build --package holdfast-jepsen", "holdfast-jepsen")
-            }
+            Build::Partition | Build::Mixed => cargo("build --bins", "holdfast-jepsen"),
         }?;
-        self.latest = Some(((build, tree), path.clone()));
+        self.latest = Some((build, path.clone()));
         Ok(path)
     }
 
@@ -84,7 +72,6 @@ impl Runner {
     pub(crate) fn run(
         &mut self,
         suite: Suite,
-        tree: Tree,
         fault: Option<Bug>,
         only: Option<&str>,
         within: Duration,
@@ -92,13 +79,13 @@ impl Runner {
         if suite.build == Build::Mixed && self.old_binary.is_none() {
             return Ok(Outcome::Skipped("it needs --old-binary".to_owned()));
         }
-        let mut command = Command::new(self.build(suite.build, tree)?);
-        command.env("CARGO_MANIFEST_DIR", tree.path());
-        let hook = fault.filter(|fault| fault.patch.is_none());
-        command.envs(hook.map(|hook| (VARIABLE, hook.name))).stdin(Stdio::null());
+        let program = self.build(suite.build)?;
+        let mut command = Command::new(&program);
+        command.env("CARGO_MANIFEST_DIR", copy::path());
+        command.envs(fault.map(|it| (it.variable(), it.name))).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         if !suite.is_partition() {
-            command.current_dir(tree.path()).args(only.unwrap_or(suite.args).split_whitespace());
+            command.current_dir(copy::path()).args(only.unwrap_or(suite.args).split_whitespace());
             return watch(command, within);
         }
         let out = format!("{OUT}/{}-{}", suite.name, fault.map_or("none", |it| it.name));
@@ -108,28 +95,28 @@ impl Runner {
         if suite.build == Build::Mixed {
             command.arg("--binary").args(&self.old_binary);
         }
-        let planted =
-            cargo(tree, "build --package holdfast --features planted --bin holdfast", "holdfast")?;
-        command.arg("--binary").arg(planted);
+        command.arg("--binary").arg(program.with_file_name("holdfast"));
         judge_partitions(command, within)
     }
 }
 
-/// Runs cargo and returns the executable that it built for the target of this name.
-fn cargo(tree: Tree, args: &str, target: &str) -> Result<PathBuf, String> {
+/// Runs cargo in the copy, and returns the executable that it built for the target of this name.
+fn cargo(args: &str, target: &str) -> Result<PathBuf, String> {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     for (name, _) in std::env::vars_os() {
         if SET_BY_CARGO_RUN.iter().any(|start| name.to_string_lossy().starts_with(start)) {
             command.env_remove(name);
         }
     }
-    if tree != Tree::Checkout {
-        // In a shared directory, cargo could take a patched build for the checkout's.
-        command.current_dir(tree.path()).env("CARGO_TARGET_DIR", tree.path().join("target"));
-        // Each patch changes a few lines.
-        command.env("CARGO_INCREMENTAL", "1");
-    }
-    command.args(args.split(' ')).args(["--quiet", "--message-format=json-render-diagnostics"]);
+    // The copy shares the dependencies that were compiled for the ladder itself. A wrapper gives
+    // the workspace's crates other file names, so cargo never takes them for the checkout's.
+    let ladder = std::env::current_exe().map_err(|error| error.to_string())?;
+    command.envs(ladder.ancestors().nth(3).map(|target| ("CARGO_BUILD_BUILD_DIR", target)));
+    command.env("RUSTC_WORKSPACE_WRAPPER", "env");
+    command.current_dir(copy::path()).env("CARGO_TARGET_DIR", copy::path().join("target"));
+    // A single package would compile the crates below it again, with fewer features.
+    command.args(args.split(' ')).args(["--workspace", "--features", "holdfast/planted"]);
+    command.args(["--quiet", "--message-format=json-render-diagnostics"]);
     let output =
         command.stderr(Stdio::inherit()).output().map_err(|error| format!("cargo: {error}"))?;
     String::from_utf8_lossy(&output.stdout)

@@ -1,41 +1,26 @@
-//! The sources that a suite is built from. A patch never touches the checkout or its builds.
+//! The copy of the sources that all suites are built from. A patch never touches the checkout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
 
-use crate::{OUT, ROOT, patch};
+use crate::bugs::Bug;
+use crate::{OUT, ROOT, switches};
 
 /// The file of the copy that lists the copied paths.
 const COPIED: &str = ".copied";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Tree {
-    Checkout,
-    /// A copy of the checkout, with this patch or none.
-    Copy(Option<&'static str>),
+pub(crate) fn path() -> PathBuf {
+    Path::new(ROOT).join(OUT).join("copy")
 }
 
-impl Tree {
-    pub(crate) fn path(self) -> PathBuf {
-        match self {
-            Tree::Checkout => PathBuf::from(ROOT),
-            Tree::Copy(_) => Path::new(ROOT).join(OUT).join("copy"),
-        }
-    }
-
-    /// Brings the copy up to date, which also takes the previous patch out.
-    pub(crate) fn prepare(self) -> Result<(), String> {
-        let read = |path: &str| fs::read_to_string(Path::new(ROOT).join(path)).ok();
-        let patched = match self {
-            Tree::Checkout => return Ok(()),
-            Tree::Copy(None) => BTreeMap::new(),
-            Tree::Copy(Some(text)) => patch::apply(text, read)?,
-        };
-        let to = self.path();
-        copy(&to, &patched).map_err(|error| format!("copying to {}: {error}", to.display()))
-    }
+/// Brings the copy up to date, with every patch behind its switch.
+pub(crate) fn update(bugs: &[Bug]) -> Result<(), String> {
+    let read = |path: &str| fs::read_to_string(Path::new(ROOT).join(path)).ok();
+    let patched = switches::plant(bugs.iter().filter_map(|it| Some((it.name, it.patch?))), read)?;
+    let to = path();
+    copy(&to, &patched).map_err(|error| format!("copying to {}: {error}", to.display()))
 }
 
 /// Writes only the files that differ, because cargo rebuilds by their times.
@@ -70,6 +55,7 @@ fn sources() -> io::Result<String> {
     git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
     let output = git.current_dir(ROOT).stderr(Stdio::inherit()).output().ok();
     let output = output.filter(|output| output.status.success());
-    let output = output.ok_or_else(|| io::Error::other("a patch needs git and a git checkout"))?;
+    let output =
+        output.ok_or_else(|| io::Error::other("the ladder needs git and a git checkout"))?;
     String::from_utf8(output.stdout).map_err(io::Error::other)
 }
