@@ -15,9 +15,10 @@ use super::{Source, assert_none};
 /// The line directly above the type's name.
 const MARK: &str = "// Released: its public shape is fixed.";
 
-/// The names that `pub use` takes from the engine. A type name has one meaning there.
+/// The names that `pub use` takes from the engine, each with the names under which it is released.
+/// A type name has one meaning in the engine.
 #[derive(Default)]
-struct Exports(BTreeSet<String>);
+struct Exports(BTreeMap<String, Vec<String>>);
 
 impl Exports {
     fn of(files: &[&Source]) -> Exports {
@@ -43,11 +44,11 @@ impl Visit<'_> for Exports {
     }
 
     fn visit_use_name(&mut self, name: &syn::UseName) {
-        self.0.insert(name.ident.to_string());
+        self.0.entry(name.ident.to_string()).or_default().push(name.ident.to_string());
     }
 
     fn visit_use_rename(&mut self, name: &syn::UseRename) {
-        self.0.insert(name.ident.to_string());
+        self.0.entry(name.ident.to_string()).or_default().push(name.rename.to_string());
     }
 }
 
@@ -67,7 +68,7 @@ fn wrong_marks(file: &Source, exports: &Exports) -> Vec<String> {
         && !file.is_in(COMPAT)
         && !file.is_test;
     for (number, name) in definitions(file) {
-        if !is_engine || !exports.0.contains(name) {
+        if !is_engine || !exports.0.contains_key(name) {
             continue;
         }
         let mut head = lines[..number - 1].iter().rev().take_while(|it| it.starts_with(['#', '/']));
@@ -109,11 +110,9 @@ fn missing_or_needless_mark_is_noticed() {
     }
 }
 
-/// Collects the public members of the marked types that the documentation shows.
-struct Members<'a> {
-    marked: &'a BTreeSet<&'a str>,
-    found: Vec<syn::Ident>,
-}
+/// Collects the public members that the documentation shows, each after the name of its type.
+#[derive(Default)]
+struct Members(Vec<(String, syn::Ident)>);
 
 fn is_hidden(attributes: &[syn::Attribute]) -> bool {
     let hides =
@@ -121,13 +120,12 @@ fn is_hidden(attributes: &[syn::Attribute]) -> bool {
     attributes.iter().any(|it| it.meta.require_list().is_ok_and(hides))
 }
 
-impl Visit<'_> for Members<'_> {
+impl Visit<'_> for Members {
     fn visit_item_impl(&mut self, block: &syn::ItemImpl) {
         let syn::Type::Path(owner) = &*block.self_ty else { return };
-        let is_marked = |it: &syn::PathSegment| self.marked.contains(&*it.ident.to_string());
-        if !owner.path.segments.last().is_some_and(is_marked) || is_hidden(&block.attrs) {
+        let Some(owner) = owner.path.segments.last().filter(|_| !is_hidden(&block.attrs)) else {
             return;
-        }
+        };
         for item in &block.items {
             if let syn::ImplItem::Fn(syn::ImplItemFn {
                 attrs,
@@ -139,22 +137,32 @@ impl Visit<'_> for Members<'_> {
                 && matches!(vis, syn::Visibility::Public(_))
                 && !is_hidden(attrs)
             {
-                self.found.push(ident.clone());
+                self.0.push((owner.ident.to_string(), ident.clone()));
             }
         }
     }
 }
 
+/// Returns all pairs of neighbouring names in a pin, so also `Type::<'a, T>::member`.
+fn pinned_pairs(pin: &str) -> impl Iterator<Item = [&str; 2]> {
+    let words = pin.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '\'');
+    let names = words.filter(|word| word.len() > 1 && !word.starts_with('\''));
+    names.clone().zip(names.skip(1)).map(Into::into)
+}
+
 fn unpromised_members(
     file: &Source,
-    marked: &BTreeSet<&str>,
-    pinned: &BTreeSet<&str>,
+    marked: &Exports,
+    pinned: &BTreeSet<[&str; 2]>,
 ) -> Vec<String> {
-    let mut members = Members { marked, found: Vec::new() };
+    let mut members = Members::default();
     members.visit_file(&syn::parse_file(&file.text).expect("the file parses"));
-    let unpinned = members.found.iter().filter(|name| !pinned.contains(&*name.to_string()));
+    let unpinned = members.0.iter().filter(|(owner, member)| {
+        let is_pinned = |name: &String| pinned.contains(&[name.as_str(), &member.to_string()]);
+        marked.0.get(owner).is_some_and(|names| !names.iter().any(is_pinned))
+    });
     let advice = "this would become part of a released type: add `#[doc(hidden)]`";
-    unpinned.map(|name| file.fault(name.span().start(), advice)).collect()
+    unpinned.map(|(_, member)| file.fault(member.span().start(), advice)).collect()
 }
 
 #[test]
@@ -168,25 +176,23 @@ fn released_types_show_only_released_members() {
         marked.extend(names.map(|(_, name)| name.as_str()));
     }
     let pins = texts(|path| path.ends_with(".pin"));
-    let segments = pins.iter().flat_map(|(_, text)| text.split("::"));
-    let pinned =
-        segments.filter_map(|it| it.split(|c: char| !c.is_alphanumeric() && c != '_').next());
-    let pinned = pinned.collect();
-    assert_none(files.iter().flat_map(|file| unpromised_members(file, &marked, &pinned)));
+    let pinned = pins.iter().flat_map(|(_, text)| pinned_pairs(text)).collect();
+    let mut exports = Exports::of(&sources(COMPAT));
+    exports.0.retain(|name, _| marked.contains(name.as_str()));
+    assert_none(files.iter().flat_map(|file| unpromised_members(file, &exports, &pinned)));
 }
 
 #[test]
 fn unpromised_member_is_noticed() {
+    let marked =
+        Exports::of(&[&Source::new("src/server/compat/a.rs", "pub use crate::A as Former;")]);
+    let pinned = pinned_pairs("Former::<'a, T>::old(a0); Other::new()").collect();
     for (code, count) in [
         ("impl A { pub fn new() {} pub const NEW: u8 = 1; pub fn old() {} }", 2),
         ("impl A { #[doc(hidden)] pub fn new() {} pub(crate) fn own() {} }", 0),
         ("#[doc(hidden)] impl A { pub fn new() {} } impl B { pub fn new() {} }", 0),
     ] {
         let file = Source::new("src/server/a.rs", code);
-        assert_eq!(
-            unpromised_members(&file, &["A"].into(), &["old"].into()).len(),
-            count,
-            "{code}"
-        );
+        assert_eq!(unpromised_members(&file, &marked, &pinned).len(), count, "{code}");
     }
 }
