@@ -275,6 +275,7 @@ target/released/holdfast: | released-source
 	SOURCE_COMMIT=$(RELEASED) $(CARGO) build --locked --manifest-path target/released/source/Cargo.toml \
 		--workspace --bin holdfast --example client_driver --target-dir target/released \
 		--config 'build.build-dir="$(abspath $(or $(CARGO_TARGET_DIR),target))"' \
+		--config profile.dev.build-override.overflow-checks=false \
 		$(foreach package,$(shell sed -n 's/^name = "\(holdfast.*\)"/\1/p' target/released/source/Cargo.lock), \
 			--config profile.dev.package.$(package).codegen-units=17 \
 			--config profile.dev.package.$(package).incremental=false)

@@ -62,6 +62,7 @@ fn linked_units(graph: &Value) -> BTreeSet<usize> {
 fn tests_compile_nothing_again_after_a_run() {
     let (run, test) = (units(&["build"]), units(&["test", "--workspace"]));
     assert!(!run.is_empty());
-    let advice = "the tests compile this differently; ask for the same in [dependencies]";
+    let advice = "the tests compile this differently; ask for the same features in [dependencies], \
+        and keep `build-override` different from the profile";
     assert_none(run.difference(&test).map(|unit| format!("Cargo.toml: {advice}: {unit}")));
 }
