@@ -137,7 +137,7 @@ impl Group {
                 if let EntryPayload::Normal(payload) = &entry.payload {
                     let batch = payload.decode().map_err(io::Error::other)?;
                     let index = index(position);
-                    ledger.apply_payload(index, &batch, true);
+                    ledger.apply_payload(index, &batch, false);
                     marks.note(index, &batch, &ledger);
                 }
                 if done % SLICE == SLICE - 1 {
