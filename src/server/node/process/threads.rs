@@ -226,36 +226,34 @@ impl Node {
     /// Transfers leaderships, answers requests in flight and stops the node, within `http.drain_ms`
     /// plus two seconds.
     pub async fn shutdown(self) {
-        self.stop_boxed().await;
+        self.stop().await;
     }
 
     /// Boxed for the same reason as [`Node::start_with`].
-    fn stop_boxed(self) -> BoxFuture<'static, ()> {
-        Box::pin(self.stop())
-    }
-
-    async fn stop(self) {
-        if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
-            crate::warn!("a leadership was not handed over in time");
-        }
-        self.stop.send_replace(true);
-        let threads = self.http;
-        let (done, joined) = tokio::sync::oneshot::channel();
-        // Detached, so that a stuck HTTP thread cannot block the exit.
-        std::thread::spawn(move || {
-            for thread in threads {
-                if thread.join().is_err() {
-                    crate::error!("an HTTP thread had panicked");
-                }
+    fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.drain()).await.is_err() {
+                crate::warn!("a leadership was not handed over in time");
             }
-            done.send(()).ok();
-        });
-        if runtime::timeout(self.drain_max + GRACE, joined).await.is_err() {
-            crate::warn!("requests were still in flight when the node stopped");
-        }
-        if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.stop()).await.is_err() {
-            crate::warn!("the shards did not stop in time");
-        }
+            self.stop.send_replace(true);
+            let threads = self.http;
+            let (done, joined) = tokio::sync::oneshot::channel();
+            // Detached, so that a stuck HTTP thread cannot block the exit.
+            std::thread::spawn(move || {
+                for thread in threads {
+                    if thread.join().is_err() {
+                        crate::error!("an HTTP thread had panicked");
+                    }
+                }
+                done.send(()).ok();
+            });
+            if runtime::timeout(self.drain_max + GRACE, joined).await.is_err() {
+                crate::warn!("requests were still in flight when the node stopped");
+            }
+            if runtime::timeout(SHUTDOWN_STEP_TIMEOUT, self.controller.stop()).await.is_err() {
+                crate::warn!("the shards did not stop in time");
+            }
+        })
     }
 }
 
