@@ -39,13 +39,7 @@ macro_rules! encodings {
                 if $(!$is_new(self) &&)? let Some(old) = self.clone().exactly() {
                     return old.serialize(serializer);
                 }
-                let bytes = write_tagged(&|out| {
-                    $(if let Some(former) = $former::of(self) {
-                        return former.serialize(out);
-                    })?
-                    engine::$name::serialize(self, out)
-                });
-                let bytes = Bytes::from(bytes.map_err(ser::Error::custom)?);
+                let bytes = Bytes::from(self.to_tagged().map_err(ser::Error::custom)?);
                 serializer.serialize_newtype_variant(stringify!($name), TAGGED, "Tagged", &bytes)
             }
         }
@@ -60,6 +54,16 @@ macro_rules! encodings {
         }
 
         impl engine::$name {
+            /// Encodes the tagged form. It is not generic, so no other crate compiles it.
+            fn to_tagged(&self) -> WriteResult<Vec<u8>> {
+                write_tagged(&|out| {
+                    $(if let Some(former) = $former::of(self) {
+                        return former.serialize(out);
+                    })?
+                    engine::$name::serialize(self, out)
+                })
+            }
+
             /// Decodes the tagged form from exactly these bytes.
             pub(crate) fn from_tagged(bytes: &[u8]) -> Result<Self, String> {
                 read_tagged(bytes, |reader| Self::deserialize(reader))$(.or_else(|error| {
