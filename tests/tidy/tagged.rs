@@ -16,7 +16,7 @@ use super::{Source, assert_none, enforce, finds};
 const LIST: &str = "tests/formats/tagged-names.txt";
 
 /// The files that write or read tagged values, with the types that they name first.
-const ROOTS: [(&str, &[&str]); 13] = [
+const ROOTS: [(&str, &[&str]); 14] = [
     ("bucket/pages.rs", &["Shelf"]),
     ("events/figures.rs", &["ShelfFigures"]),
     ("events/form.rs", &[]),
@@ -28,7 +28,8 @@ const ROOTS: [(&str, &[&str]); 13] = [
     ("link/pages.rs", &["PeerLink"]),
     ("lib.rs", &["StoredLimits"]),
     ("page/load.rs", &["Shelf"]),
-    ("page/tagged.rs", &[]),
+    ("page/tagged/mod.rs", &[]),
+    ("page/tagged/reader.rs", &[]),
     ("seats/pages.rs", &["SectionTail"]),
 ];
 

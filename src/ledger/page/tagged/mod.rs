@@ -4,9 +4,15 @@
 //! new format. Such a field must be omitted while it has its default: the digest covers the bytes
 //! that a loaded value encodes to.
 
+mod reader;
+#[cfg(test)]
+mod tests;
+
 use bytes::Bytes;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use self::reader::TaggedReader;
 
 /// A value that keeps this encoding within another, such as that of a `Singleton`.
 #[derive(Debug, Default)]
@@ -37,20 +43,14 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     read_tagged(bytes, |reader| T::deserialize(reader)).ok()
 }
 
-/// The only reader: each further one would compile the decoders of all types again.
-type TaggedReader<'a> = rmp_serde::Deserializer<rmp_serde::decode::ReadRefReader<'a, [u8]>>;
-
 /// As [`decode`], with the given decoder and the cause of a failure.
 pub(crate) fn read_tagged<T>(
     bytes: &[u8],
-    read: fn(&mut TaggedReader<'_>) -> Result<T, rmp_serde::decode::Error>,
+    read: fn(&mut TaggedReader<'_>) -> Result<T, serde::de::value::Error>,
 ) -> Result<T, String> {
-    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
+    let mut reader = TaggedReader::new(bytes);
     let value = read(&mut reader).map_err(|error| error.to_string())?;
-    // This reader does not show its position.
-    let next = u8::deserialize(&mut reader);
-    let is_at_end = matches!(next, Err(rmp_serde::decode::Error::InvalidMarkerRead(_)));
-    if is_at_end { Ok(value) } else { Err("bytes follow the value".to_owned()) }
+    if reader.peek().is_none() { Ok(value) } else { Err("bytes follow the value".to_owned()) }
 }
 
 /// For `skip_serializing_if` on a field that a later version has added.
