@@ -7,7 +7,7 @@ use futures_util::future::{join, join_all};
 use holdfast::api::Hold;
 use holdfast::server::ledger::SchemaVersion;
 use holdfast::server::runtime;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::call::{Ask, CallResult};
 use super::judge::parsed;
@@ -18,8 +18,10 @@ use super::trace::Trace;
 use super::verdict::Verdict;
 use super::world::World;
 
-const ROUNDS: usize = 8;
+const ROUNDS: usize = 16;
 const BUYERS: usize = 9;
+/// Well below the wait at a dry bucket.
+const REFUSAL_MAX: Duration = Duration::from_millis(100);
 
 /// Buyers reach the empty buckets of a new item while their leaders still cache the layout of its
 /// deleted predecessor. The buckets must pull stock for them all the same.
@@ -45,9 +47,26 @@ pub(super) fn stale_layout(seed: u64, trace: Trace) -> Verdict {
                 decided(&world, &release, &[200]).await?;
             }
             decided(&world, &Ask::new("DELETE", path), &[200]).await?;
+            if round % 2 == 1 {
+                plain_successor(&world, path, round % NODES).await?;
+            }
         }
         Ok(())
     })
+}
+
+/// A successor with one bucket has no layout that would replace the cached one. It must refuse a
+/// large request by its own stock.
+async fn plain_successor(world: &Arc<World>, path: &str, at: usize) -> Result<(), String> {
+    ask_until(world, at, Ask::put(path, json!({"total": 5})), &[201]).await?;
+    let place = Ask::post(format!("{path}/holds"), "k", json!({"quantity": 6, "buyer": "b"}));
+    let began = runtime::now();
+    let refusal: Value = parsed(&ask_until(world, at, place, &[409]).await?)?;
+    let took = runtime::now() - began;
+    if refusal["available_hint"] != 5 || took > REFUSAL_MAX {
+        return Err(format!("an item with 5 units answers after {took:?}: {refusal}"));
+    }
+    decided(world, &Ask::new("DELETE", path), &[200]).await.map(drop)
 }
 
 /// The leader of shard 1 misses the upgrade that makes revisions unique. A conditional deletion
