@@ -114,7 +114,7 @@ porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.
 	$(CARGO) build --package holdfast-jepsen
 	jepsen/porcupine/check "$(or $(CARGO_TARGET_DIR),target)/debug/holdfast-jepsen"
 
-# Tries known tests first: see tests/tools/ladder. ARGS=--climb runs whole suites, for hours.
+# Tries the known tests: see tests/tools/ladder. ARGS=--climb runs whole suites, for hours.
 ladder: ## enable each planted bug and report the test that catches it; ARGS="…" is passed on
 	$(CARGO) run --package holdfast --example ladder -- $(ARGS)
 

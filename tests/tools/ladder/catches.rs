@@ -19,9 +19,9 @@ const MARGIN: Duration = Duration::from_secs(300);
 
 pub(crate) struct Ladder<'a> {
     progress: &'a Progress,
-    /// The tests to try first.
+    /// The tests to try, without `--climb`.
     known: Vec<KnownTest>,
-    /// The suites to climb if those miss.
+    /// The suites to run, with `--climb`.
     suites: Vec<Suite>,
     runner: Runner,
     /// The duration of each suite or test without a fault; `None` if it did not pass.
@@ -36,7 +36,7 @@ impl<'a> Ladder<'a> {
         options: &Options,
         known: Vec<KnownTest>,
     ) -> Ladder<'a> {
-        let suites = if options.sample.is_some() { &[] } else { SUITES };
+        let suites = if options.climb { SUITES } else { &[] };
         Ladder {
             progress,
             known,
@@ -47,7 +47,7 @@ impl<'a> Ladder<'a> {
         }
     }
 
-    /// Tries the fault's known tests, then every suite from the lowest rung.
+    /// Tries the fault's known tests, or every suite from the lowest rung.
     pub(crate) fn catch(&mut self, fault: Bug) -> Result<Row, String> {
         let began = Instant::now();
         let mut catch = self.try_known(fault)?;

@@ -1,7 +1,7 @@
 //! Runs the tests against each planted bug and reports which test catches it.
 //!
 //! ```text
-//! make ladder                                  # every fault, known tests first
+//! make ladder                                  # every fault, by its known tests
 //! make ladder ARGS="--only no-sync,key-dropped"
 //! make ladder ARGS="--sample 4 --seed 7"       # a few that share one build
 //! make ladder ARGS="--climb --to 6 --json"     # whole suites, without the partition suite
@@ -10,9 +10,9 @@
 //! A fault is a hook or a patch. An environment variable enables it in every process that a test
 //! starts, so one build of a copy of the sources serves all faults.
 //!
-//! A test catches a fault if it passes without it and fails twice with it. The ladder first tries
-//! the tests in `known.txt`. If they miss, it climbs the rungs from the cheapest. An uncaught fault
-//! needs a new test, on the lowest rung that can detect it.
+//! A test catches a fault if it passes without it and fails twice with it. The ladder tries the
+//! tests in `known.txt`. With `--climb` it runs the rungs instead, from the cheapest. An uncaught
+//! fault needs a new test, on the lowest rung that can detect it.
 //!
 //! The table goes to stdout. `target/ladder` keeps `report.json` and each failing test's output.
 //! The exit code is 0 if every fault is caught and nothing failed without a fault.
@@ -49,7 +49,7 @@ struct Options {
     /// Only these faults, separated by commas (see --list).
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<String>,
-    /// Only this many faults, whose known tests share one unoptimised build. They never climb.
+    /// Only this many faults, whose known tests share one unoptimised build.
     #[arg(long, value_name = "N", conflicts_with_all = ["only", "climb"])]
     sample: Option<NonZeroUsize>,
     /// The seed that chooses the sample.
@@ -172,6 +172,9 @@ fn run(options: &Options) -> Result<bool, String> {
     }
     let missed = rows.iter().filter(|row| row.catch.is_none()).count();
     eprintln!("{} of {} faults are caught", rows.len() - missed, rows.len());
+    if missed > 0 && !options.climb {
+        eprintln!("Mend their known tests, or search for others with --climb --only NAMES.");
+    }
     if options.json {
         println!("{}", report::json(&rows, &ladder.broken));
     } else if options.markdown {
