@@ -149,3 +149,32 @@ fn line_is_listed_however_long_ago_its_shard_fell_behind() {
     shop.tick(0, AFTER_RETENTION);
     assert_eq!(recover(&mut shop), gap(Some(0), PARKING, "lost"));
 }
+
+#[test]
+fn line_in_a_bucket_away_from_its_home_ends_with_its_lost_cart() {
+    let (mut shop, spread) = (TestShop::new(1, &definition()), 4);
+    let Command::Define(mut define) = create(spread, 2, definition()) else { unreachable!() };
+    let regions = [("default", 0), ("us", 1)];
+    define.regions =
+        regions.map(|it| (it.0.into(), RegionPlan { quota: 1, floor: 0, buckets: 1 })).into();
+    let shards = regions.map(|(name, shard)| (name.into(), vec![ShardId(shard)])).into();
+    let created = shop.send(Command::DefineSpread(DefineSpread { define, shards }));
+    let Answer::Item { item: view, .. } = created else { panic!("{created:?}") };
+    let (home, item) = (view.home, view.number);
+    let copy = shop.0[0].desired_copy(ItemRef { home, item }, ShardId(1)).expect("a copy");
+    enter(&mut shop.0[1], START, Command::Configure(Box::new(copy)));
+    let to = BucketRef { home, item, bucket: BucketId(1) };
+    let stock = AcceptStock { to, from: BucketId(0), sent: 1, floor_sent: 0 };
+    enter(&mut shop.0[1], START, Command::AcceptStock(stock));
+
+    let (before, mut order) = (restarted(&mut shop.0[0]), order("ann", &[TICKET, spread]));
+    order.lines[0].region = Some("us".into());
+    let mut driver = shop.begin(&order, &[]);
+    shop.run(&mut driver, 1);
+    let line = enter(&mut shop.0[1], START, driver.pending().remove(0).1);
+    assert_eq!(shop.0[1].figures().units_held, 1, "{line:?}");
+    shop.0[0] = before;
+    assert_eq!(recover(&mut shop), []);
+    let Figures { units_held, units_sold, .. } = shop.0[1].figures();
+    assert_eq!((units_held, units_sold), (0, 0));
+}
