@@ -11,7 +11,6 @@ connection. Ratios are relative to the first binary. The profiles stay in `targe
 import ctypes
 import json
 import os
-import statistics
 import struct
 import sys
 from collections.abc import Callable
@@ -25,7 +24,8 @@ from typing import Any
 from servers import DIRECT, Failure, Process, free_ports, retry, run, run_main
 
 OUT = Path(__file__).resolve().parents[2] / "target/instructions"
-TURNS = 3
+# The interleaving of threads adds up to a fifth on a busy machine, so the lowest turn counts.
+TURNS = 6
 ITEMS = ["mug", "cap", "pen"]
 BATCH = 500
 # Slow timers, because idle work depends on the time that a run takes.
@@ -133,8 +133,8 @@ def main() -> None:
             turns[at].append(count(binary, OUT / f"binary-{at + 1}"))
             print(f"turn {turn}: {binary}", *map(round, turns[at][-1]), file=sys.stderr)
     for at, (step, _, _) in enumerate(WORKLOADS):
-        medians = [statistics.median(counts[at] for counts in own) for own in turns]
-        print(f"{step.__name__:6}", *(f"{it:10,.0f} ({it / medians[0]:.3f})" for it in medians))
+        lowest = [min(counts[at] for counts in own) for own in turns]
+        print(f"{step.__name__:6}", *(f"{it:10,.0f} ({it / lowest[0]:.3f})" for it in lowest))
 
 
 if __name__ == "__main__":
