@@ -1,12 +1,12 @@
-//! The parts of a run that were left out or achieved nothing, and the floors that notice them.
+//! The parts of a run that were left out or achieved nothing, and the minimums that notice them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::check::{Property, Report};
 use crate::history::{Action, Event, History};
 use crate::nemesis::{Fault, FaultTally};
-use crate::profile::{Floors, Profile};
-use crate::verdict::Floor;
+use crate::profile::{Minimums, Profile};
+use crate::verdict::Minimum;
 use crate::workload::Workload;
 use crate::workload::orders::features::{OrderFeature, OrderSupport};
 
@@ -41,54 +41,64 @@ impl Coverage {
         ))
     }
 
-    /// Returns the floors for the workloads that were started. A workload whose requests all fail
+    /// Returns the minimums for the workloads that were started. A workload whose requests all fail
     /// would otherwise pass, because its properties are demanded only of runs that reach them.
-    pub(crate) fn floors(&self, history: &History, report: &Report, wanted: &Floors) -> Vec<Floor> {
+    pub(crate) fn minimums(
+        &self,
+        history: &History,
+        report: &Report,
+        wanted: &Minimums,
+    ) -> Vec<Minimum> {
         let placements = history.seen(Action::Place).filter(|event| event.value.row.is_some());
         let active: BTreeSet<_> =
             placements.filter_map(|event| event.value.workload.as_deref()).collect();
         let names = self.workloads.iter().map(|workload| workload.name());
         let idle: Vec<_> = names.filter(|name| !active.contains(name)).collect();
-        let offers = Floor::at_least("offers to waiting holds", wanted.offers, report.offers);
+        let offers = Minimum::at_least("offers to waiting holds", wanted.offers, report.offers);
         let offers = self.workloads.contains(&Workload::Waiting).then_some(offers);
         let due = Property::OF_WORKLOADS.iter().filter(|(_, of)| self.workloads.contains(of));
         let fewest = due.map(|(property, _)| report.properties[property].checked).min();
         let checks = fewest.map(|got| {
-            Floor::at_least("checks of each stock-keeping law", wanted.stock_checks, got)
+            Minimum::at_least("checks of each stock-keeping law", wanted.stock_checks, got)
         });
         let has_changes =
             self.workloads.contains(&Workload::Orders) && self.orders.has(OrderFeature::Change);
         let fewest = Property::OF_CHANGES.iter().map(|it| report.properties[it].checked).min();
-        let changes = fewest
-            .filter(|_| has_changes)
-            .map(|got| Floor::at_least("checks of each law of changes", wanted.stock_checks, got));
-        let floors = offers
+        let changes = fewest.filter(|_| has_changes).map(|got| {
+            Minimum::at_least("checks of each law of changes", wanted.stock_checks, got)
+        });
+        let minimums = offers
             .into_iter()
             .chain(checks)
             .chain(changes)
-            .chain(self.old_order_floors(history, report, wanted))
-            .chain(self.order_floors(history, wanted));
+            .chain(self.old_order_minimums(history, report, wanted))
+            .chain(self.order_minimums(history, wanted));
         // One fault probes a tenant and a bucket on every shard.
         let probes = self.parted_shards.map(|shards| {
             let got = report.properties[&Property::ShardPausesAlone].checked;
-            Floor::at_least("probes while one shard is paused", 2 * shards, got)
+            Minimum::at_least("probes while one shard is paused", 2 * shards, got)
         });
-        floors.chain(probes).chain([Floor::none("workloads without a hold", &idle)]).collect()
+        minimums.chain(probes).chain([Minimum::none("workloads without a hold", &idle)]).collect()
     }
 
-    /// Returns a floor for each feature of orders that the cluster has.
-    fn order_floors(&self, history: &History, wanted: &Floors) -> Vec<Floor> {
+    /// Returns a minimum for each feature of orders that the cluster has.
+    fn order_minimums(&self, history: &History, wanted: &Minimums) -> Vec<Minimum> {
         let runs = self.workloads.contains(&Workload::Orders);
         let due = OrderFeature::NAMED.into_iter().filter(|it| runs && self.orders.has(it.0));
-        let floor = |(feature, name): (OrderFeature, _)| {
+        let minimum = |(feature, name): (OrderFeature, _)| {
             let events = history.events.iter().filter(|it| !Workload::OldOrders.owns(&it.value));
             let uses = events.filter(|event| feature.is_shown_by(event));
-            Floor::at_least(name, wanted.order_uses, uses.count() as u64)
+            Minimum::at_least(name, wanted.order_uses, uses.count() as u64)
         };
-        due.map(floor).collect()
+        due.map(minimum).collect()
     }
 
-    fn old_order_floors(&self, history: &History, report: &Report, wanted: &Floors) -> Vec<Floor> {
+    fn old_order_minimums(
+        &self,
+        history: &History,
+        report: &Report,
+        wanted: &Minimums,
+    ) -> Vec<Minimum> {
         if !self.workloads.contains(&Workload::OldOrders) {
             return Vec::new();
         }
@@ -96,9 +106,9 @@ impl Coverage {
         let fewest = checks.min().unwrap_or(0);
         let (filed, recalled) = rows_moved_during_faults(history);
         vec![
-            Floor::at_least("checks of each law of old orders", wanted.stock_checks, fewest),
-            Floor::at_least("rows filed during faults", wanted.moved_rows, filed),
-            Floor::at_least("rows recalled during faults", wanted.moved_rows, recalled),
+            Minimum::at_least("checks of each law of old orders", wanted.stock_checks, fewest),
+            Minimum::at_least("rows filed during faults", wanted.moved_rows, filed),
+            Minimum::at_least("rows recalled during faults", wanted.moved_rows, recalled),
         ]
     }
 
@@ -147,8 +157,8 @@ pub(crate) fn needing_more_shards(profile: &Profile) -> Vec<String> {
     profile.groups.iter().filter_map(describe).collect()
 }
 
-/// Returns the floor of `--no-skips` for tools that are installed but not allowed to work.
-pub(crate) fn tools_floor(scores: &BTreeMap<Fault, FaultTally>) -> Floor {
+/// Returns the minimum of `--no-skips` for tools that are installed but not allowed to work.
+pub(crate) fn tools_minimum(scores: &BTreeMap<Fault, FaultTally>) -> Minimum {
     let mut by_tool: BTreeMap<&str, FaultTally> = BTreeMap::new();
     for (fault, score) in scores {
         let Some(tool) = fault.tool() else { continue };
@@ -157,5 +167,5 @@ pub(crate) fn tools_floor(scores: &BTreeMap<Fault, FaultTally>) -> Floor {
         sum.skipped += score.skipped;
     }
     by_tool.retain(|_, sum| sum.effective == 0 && sum.skipped >= FAILED_ATTEMPTS);
-    Floor::none("tools that never had an effect", &Vec::from_iter(by_tool.into_keys()))
+    Minimum::none("tools that never had an effect", &Vec::from_iter(by_tool.into_keys()))
 }

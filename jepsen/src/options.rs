@@ -26,7 +26,7 @@ Output of a run: history.jsonl (see jepsen/README.md), verdict.json,
 timeline.html, and the nodes' logs.
 
 Verdicts and exit codes:
-  0  valid            no property was violated, and every floor was met
+  0  valid            no property was violated, and every minimum was met
   1  invalid          a property was violated: see verdict.json
   2  (usage)
   3  insufficient     the run did too little, or a starved machine made it miss a time limit

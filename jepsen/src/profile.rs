@@ -1,4 +1,4 @@
-//! Profiles: how long, how many nodes, which floors.
+//! Profiles: how long, how many nodes, which minimums.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ pub(crate) struct Pace {
 
 /// The minimum coverage for a `valid` verdict.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Floors {
+pub(crate) struct Minimums {
     pub(crate) operations: u64,
     pub(crate) faults: u64,
     pub(crate) kinds: u64,
@@ -54,7 +54,7 @@ pub(crate) struct Profile {
     pub(crate) pace: Pace,
     /// Workloads and their clients.
     pub(crate) groups: Vec<(Workload, u64)>,
-    pub(crate) floors: Floors,
+    pub(crate) minimums: Minimums,
     /// The buyers in the opening race. Zero skips the race.
     pub(crate) racers: u64,
     /// The size of each disk. It must hold the node's data twice, because damage is done to a copy.
@@ -65,7 +65,7 @@ const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-const FLOORS: Floors = Floors {
+const MINIMUMS: Minimums = Minimums {
     operations: 20_000,
     faults: 30,
     kinds: 8,
@@ -97,7 +97,7 @@ pub(crate) fn all() -> Vec<Profile> {
         calm: (ms(300), ms(900)),
         pace: Pace { generation: 260, idle: ms(60) },
         groups: groups(1),
-        floors: FLOORS,
+        minimums: MINIMUMS,
         racers: 1_500,
         disk_bytes: 224 << 20,
     };
@@ -106,7 +106,7 @@ pub(crate) fn all() -> Vec<Profile> {
         description: "3 nodes, a few faults, half a minute: does the suite itself work here?",
         faults_for: Duration::from_secs(20),
         racers: 0,
-        floors: Floors {
+        minimums: Minimums {
             operations: 1_000,
             faults: 2,
             kinds: 2,
@@ -116,7 +116,7 @@ pub(crate) fn all() -> Vec<Profile> {
             stock_checks: 1,
             order_uses: 0,
             moved_rows: 0,
-            ..FLOORS
+            ..MINIMUMS
         },
         ..usual.clone()
     };
@@ -128,7 +128,7 @@ pub(crate) fn all() -> Vec<Profile> {
         faults_for: Duration::from_secs(25 * 60),
         fault_lasts: (ms(1_500), ms(6_000)),
         long_fault_lasts: (ms(10_000), ms(60_000)),
-        floors: Floors {
+        minimums: Minimums {
             operations: 150_000,
             faults: 150,
             kinds: 12,
@@ -136,7 +136,7 @@ pub(crate) fn all() -> Vec<Profile> {
             member_changes: 20,
             order_uses: 10,
             moved_rows: 50,
-            ..FLOORS
+            ..MINIMUMS
         },
         racers: 10_000,
         disk_bytes: 512 << 20,

@@ -120,16 +120,16 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     let history = recorder.finish()?;
     let report = check::judge(&history);
     let figures = verdict::count(&history, &report);
-    let mut floors = verdict::floors(&figures, &report, &run_plan.profile.floors);
-    floors.extend(schedule.floors(&nemesis));
-    floors.extend(coverage.floors(&history, &report, &run_plan.profile.floors));
-    floors.extend(run_plan.no_skips.then(|| coverage::tools_floor(&nemesis.scores)));
+    let mut minimums = verdict::minimums(&figures, &report, &run_plan.profile.minimums);
+    minimums.extend(schedule.minimums(&nemesis));
+    minimums.extend(coverage.minimums(&history, &report, &run_plan.profile.minimums));
+    minimums.extend(run_plan.no_skips.then(|| coverage::tools_minimum(&nemesis.scores)));
     coverage.skipped.extend(coverage::needing_more_shards(&run_plan.profile));
     coverage.skipped.extend(coverage.missing_order_features());
     coverage.skipped.extend(unproven_faults(&nemesis, &cluster));
     let harness = worked.and(monitored).err().or(nemesis.broken.clone());
     let run_report = RunReport {
-        verdict: verdict::decide(&report, &floors, harness.as_deref()),
+        verdict: verdict::decide(&report, &minimums, harness.as_deref()),
         harness,
         profile: run_plan.profile.name.to_owned(),
         seed: run_plan.seed,
@@ -140,7 +140,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         binaries: run_plan.binaries.iter().map(|path| path.display().to_string()).collect(),
         skipped: coverage.skipped,
         figures,
-        floors,
+        minimums,
         faults: fault_counts(&nemesis),
         report,
     };

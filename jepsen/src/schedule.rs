@@ -13,7 +13,7 @@ use crate::prober::Prober;
 use crate::profile::Profile;
 use crate::rng::Rng;
 use crate::run::RunPlan;
-use crate::verdict::Floor;
+use crate::verdict::Minimum;
 
 /// The share of rounds that combine two faults.
 const PAIRS_PERCENT: u64 = 30;
@@ -23,7 +23,7 @@ const ALL_LONG_FROM: Duration = Duration::from_secs(600);
 /// The longest interval between two long faults.
 const LONG_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
-/// The attempts at `part-shard` before the first pass. A floor needs it, and a pass may not finish.
+/// The attempts at `part-shard` before the first pass. A minimum needs it, and a pass may not finish.
 const PART_SHARD_ATTEMPTS: u64 = 4;
 
 /// The faults that a run has yet to inject.
@@ -147,13 +147,13 @@ impl Schedule {
         }
     }
 
-    /// Returns the time for faults. A slow machine gets half as much again to reach their floors.
+    /// Returns the time for faults. A slow machine gets half as much again to reach their minimums.
     /// `count` says how often a fault has had an effect.
     fn length(&self, profile: &Profile, count: impl Fn(&Fault) -> u64 + Copy) -> Duration {
         let of_members = self.pool.iter().filter(|fault| fault.family() == Family::Members);
         let lacks = |got: u64, wanted| (1..wanted).contains(&got);
-        let is_short = lacks(Fault::ALL.iter().map(count).sum(), profile.floors.faults)
-            || lacks(of_members.map(count).sum(), profile.floors.member_changes);
+        let is_short = lacks(Fault::ALL.iter().map(count).sum(), profile.minimums.faults)
+            || lacks(of_members.map(count).sum(), profile.minimums.member_changes);
         if is_short { profile.faults_for * 3 / 2 } else { profile.faults_for }
     }
 
@@ -192,13 +192,16 @@ impl Schedule {
         }
     }
 
-    /// Returns the floors for the long faults and rollouts that were planned.
-    pub(crate) fn floors(&self, nemesis: &Nemesis) -> Vec<Floor> {
+    /// Returns the minimums for the long faults and rollouts that were planned.
+    pub(crate) fn minimums(&self, nemesis: &Nemesis) -> Vec<Minimum> {
         let proven =
             Fault::ALL.iter().filter(|fault| fault.is_long() && effective(nemesis, **fault) > 0);
-        let long =
-            Floor::at_least("kinds of long faults", self.long_wanted.into(), proven.count() as u64);
-        let rollouts = Floor::at_least("complete upgrades and downgrades", 2, self.rollouts);
+        let long = Minimum::at_least(
+            "kinds of long faults",
+            self.long_wanted.into(),
+            proven.count() as u64,
+        );
+        let rollouts = Minimum::at_least("complete upgrades and downgrades", 2, self.rollouts);
         [long].into_iter().chain(self.rolling.map(|_| rollouts)).collect()
     }
 }
@@ -234,18 +237,18 @@ mod tests {
     }
 
     #[test]
-    fn run_gets_overtime_only_while_it_approaches_a_floor_of_faults() {
+    fn run_gets_overtime_only_while_it_approaches_a_minimum_of_faults() {
         let profile = crate::profile::named("fast").expect("a profile");
-        let (usual, floors) = (profile.faults_for, &profile.floors);
+        let (usual, minimums) = (profile.faults_for, &profile.minimums);
         let schedule = Schedule::new(7, Fault::ALL.to_vec(), false, usual);
         let change = schedule.pool.iter().find(|it| it.family() == Family::Members);
-        let enough_kills = floors.faults - floors.member_changes;
+        let enough_kills = minimums.faults - minimums.member_changes;
         for (kills, changes, expected) in [
-            (enough_kills, floors.member_changes, usual),
-            (enough_kills - 1, floors.member_changes, usual * 3 / 2),
-            (floors.faults, floors.member_changes - 1, usual * 3 / 2),
+            (enough_kills, minimums.member_changes, usual),
+            (enough_kills - 1, minimums.member_changes, usual * 3 / 2),
+            (minimums.faults, minimums.member_changes - 1, usual * 3 / 2),
             // More time does not help faults that never work, or that were not chosen.
-            (floors.faults, 0, usual),
+            (minimums.faults, 0, usual),
             (0, 0, usual),
         ] {
             let count = |it: &Fault| {

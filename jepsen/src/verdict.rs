@@ -9,18 +9,18 @@ use serde::Serialize;
 use crate::check::{Property, Report};
 use crate::history::{Action, History, Kind};
 use crate::nemesis::{Family, Fault};
-use crate::profile::Floors;
+use crate::profile::Minimums;
 use crate::starvation::Starvation;
 
 /// The conclusion of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Verdict {
-    /// No property was violated, and every floor was met.
+    /// No property was violated, and every minimum was met.
     Valid,
     /// A property was violated.
     Invalid,
-    /// No violation was proven, but a floor was missed or a starved machine broke a time limit.
+    /// No violation was proven, but a minimum was missed or a starved machine broke a time limit.
     Insufficient,
     /// The suite could not do its work.
     HarnessFailure,
@@ -51,24 +51,24 @@ impl Verdict {
     }
 }
 
-/// A floor and whether it was reached.
+/// A minimum and whether it was reached.
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct Floor {
+pub(crate) struct Minimum {
     pub(crate) name: &'static str,
     pub(crate) wanted: String,
     pub(crate) got: String,
     pub(crate) met: bool,
 }
 
-impl Floor {
-    pub(crate) fn at_least(name: &'static str, wanted: u64, got: u64) -> Floor {
-        Floor { name, wanted: format!(">= {wanted}"), got: got.to_string(), met: got >= wanted }
+impl Minimum {
+    pub(crate) fn at_least(name: &'static str, wanted: u64, got: u64) -> Minimum {
+        Minimum { name, wanted: format!(">= {wanted}"), got: got.to_string(), met: got >= wanted }
     }
 
-    /// Returns a floor that is met if nothing was `found`.
-    pub(crate) fn none(name: &'static str, found: &[impl Borrow<str>]) -> Floor {
+    /// Returns a minimum that is met if nothing was `found`.
+    pub(crate) fn none(name: &'static str, found: &[impl Borrow<str>]) -> Minimum {
         let got = if found.is_empty() { "none".to_owned() } else { found.join(", ") };
-        Floor { name, wanted: "none".to_owned(), got, met: found.is_empty() }
+        Minimum { name, wanted: "none".to_owned(), got, met: found.is_empty() }
     }
 }
 
@@ -130,7 +130,8 @@ pub(crate) struct RunReport {
     /// faults that never took effect.
     pub(crate) skipped: Vec<String>,
     pub(crate) figures: Figures,
-    pub(crate) floors: Vec<Floor>,
+    #[serde(rename = "floors")]
+    pub(crate) minimums: Vec<Minimum>,
     pub(crate) faults: BTreeMap<String, FaultCount>,
     pub(crate) report: Report,
 }
@@ -200,15 +201,15 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
     figures
 }
 
-/// Compares the figures with the floors.
-pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec<Floor> {
-    let least = Floor::at_least;
+/// Compares the figures with the minimums.
+pub(crate) fn minimums(figures: &Figures, report: &Report, wanted: &Minimums) -> Vec<Minimum> {
+    let least = Minimum::at_least;
     let lacks_verb = |property: &Property| {
         Property::OF_VERBS
             .iter()
             .any(|(of, verb)| of == property && !figures.by_act.contains_key(&verb.name()))
     };
-    let most = |name, wanted: String, got: String, met| Floor { name, wanted, got, met };
+    let most = |name, wanted: String, got: String, met| Minimum { name, wanted, got, met };
     let allowed = figures.operations * wanted.unresolved_per_million / 1_000_000;
     let undecided = report.undecided.len() as u64;
     let undecided_max = report.searched_items * wanted.undecided_percent / 100;
@@ -247,7 +248,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
             report.unread.len().to_string(),
             report.unread.is_empty(),
         ),
-        Floor::none("properties never put to the test", &vacuous),
+        Minimum::none("properties never put to the test", &vacuous),
         most(
             "time limits missed while starved",
             "<= 0".to_owned(),
@@ -258,7 +259,7 @@ pub(crate) fn floors(figures: &Figures, report: &Report, wanted: &Floors) -> Vec
 }
 
 /// Decides the verdict. A violation takes precedence over everything else.
-pub(crate) fn decide(report: &Report, floors: &[Floor], harness: Option<&str>) -> Verdict {
+pub(crate) fn decide(report: &Report, minimums: &[Minimum], harness: Option<&str>) -> Verdict {
     if !report.broken().is_empty() {
         return Verdict::Invalid;
     }
@@ -269,7 +270,7 @@ pub(crate) fn decide(report: &Report, floors: &[Floor], harness: Option<&str>) -
     if harness.is_some() {
         return Verdict::HarnessFailure;
     }
-    if floors.iter().all(|floor| floor.met) { Verdict::Valid } else { Verdict::Insufficient }
+    if minimums.iter().all(|minimum| minimum.met) { Verdict::Valid } else { Verdict::Insufficient }
 }
 
 impl RunReport {
@@ -336,10 +337,10 @@ impl RunReport {
                 property.sentence()
             );
         }
-        let _ = writeln!(out, "\n{:<34} {:>10} {:>10}", "floor", "wanted", "got");
-        for floor in &self.floors {
-            let mark = if floor.met { "" } else { "  MISSED" };
-            let Floor { name, wanted, got, .. } = floor;
+        let _ = writeln!(out, "\n{:<34} {:>10} {:>10}", "minimum", "wanted", "got");
+        for minimum in &self.minimums {
+            let mark = if minimum.met { "" } else { "  MISSED" };
+            let Minimum { name, wanted, got, .. } = minimum;
             let _ = writeln!(out, "{name:<34} {wanted:>10} {got:>10}{mark}");
         }
         let _ = writeln!(out, "\n{:<20} {:>5} {:>8}", "fault", "done", "skipped");

@@ -55,23 +55,23 @@ fn real_time(indexed: &HistoryIndex<'_>, report: &mut Report) {
     }
     moments.sort_unstable();
     let mut highest: BTreeMap<u64, (u64, usize)> = BTreeMap::new();
-    let mut floors: BTreeMap<usize, (u64, usize)> = BTreeMap::new();
+    let mut known_before: BTreeMap<usize, (u64, usize)> = BTreeMap::new();
     for (_, moment, at) in moments {
         let op = indexed.ops[at];
         let commit = op.commit().expect("filtered above");
         if moment == 0 {
-            if let Some(floor) = highest.get(&commit.shard) {
-                floors.insert(at, *floor);
+            if let Some(known) = highest.get(&commit.shard) {
+                known_before.insert(at, *known);
             }
             continue;
         }
-        if let Some((floor, other)) = floors.remove(&at) {
+        if let Some((known, other)) = known_before.remove(&at) {
             // A new entry must follow every entry acknowledged before the request.
             let fresh = op.is_fresh_change();
-            let fits = commit.index > floor || (commit.index == floor && !fresh);
+            let fits = commit.index > known || (commit.index == known && !fresh);
             outcome.expect(fits, || {
                 let earlier = indexed.ops[other].show();
-                format!("index {floor} was answered before: {earlier}; then: {}", op.show())
+                format!("index {known} was answered before: {earlier}; then: {}", op.show())
             });
         }
         let highest = highest.entry(commit.shard).or_insert((commit.index, at));

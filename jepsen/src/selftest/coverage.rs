@@ -13,9 +13,9 @@ use crate::{check, profile};
 
 fn missed(history: &History, workloads: &[Workload]) -> Vec<&'static str> {
     let coverage = Coverage { workloads: workloads.to_vec(), ..Coverage::default() };
-    let wanted = profile::named("thin").expect("a profile").floors;
-    let floors = coverage.floors(history, &check::judge(history), &wanted);
-    floors.iter().filter(|floor| !floor.met).map(|floor| floor.name).collect()
+    let wanted = profile::named("thin").expect("a profile").minimums;
+    let minimums = coverage.minimums(history, &check::judge(history), &wanted);
+    minimums.iter().filter(|minimum| !minimum.met).map(|minimum| minimum.name).collect()
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn waiting_lists_count_as_tested_only_after_an_offer() {
 }
 
 #[test]
-fn workload_that_got_no_hold_misses_a_floor() {
+fn workload_that_got_no_hold_misses_a_minimum() {
     let history = world::history(7, OPERATIONS);
     assert!(missed(&history, &[]).is_empty());
     assert_eq!(missed(&history, &[Workload::Seats]), ["workloads without a hold"]);
@@ -45,9 +45,12 @@ fn stock_keeping_counts_as_tested_only_after_a_check_of_each_law() {
 #[test]
 fn pause_of_one_shard_counts_as_tested_only_after_a_proven_fault_with_every_probe() {
     let coverage = Coverage { parted_shards: Some(2), ..Coverage::default() };
-    let wanted = profile::named("thin").expect("a profile").floors;
+    let wanted = profile::named("thin").expect("a profile").minimums;
     let is_met = |history: History| {
-        coverage.floors(&history, &check::judge(&history), &wanted).iter().all(|floor| floor.met)
+        coverage
+            .minimums(&history, &check::judge(&history), &wanted)
+            .iter()
+            .all(|minimum| minimum.met)
     };
     let [whole, mut unproven, mut partial] = [(); 3].map(|()| pauses::history());
     unproven.events.iter_mut().for_each(|event| event.value.effective = Some(false));
@@ -64,12 +67,12 @@ fn no_skips_names_what_was_left_out() {
 }
 
 #[test]
-fn tool_that_fails_twice_and_never_works_misses_a_floor() {
+fn tool_that_fails_twice_and_never_works_misses_a_minimum() {
     let unusable = |tallies: &[(Fault, u64, u64)]| {
         let scores = tallies
             .iter()
             .map(|&(fault, effective, skipped)| (fault, FaultTally { effective, skipped }));
-        coverage::tools_floor(&BTreeMap::from_iter(scores)).got
+        coverage::tools_minimum(&BTreeMap::from_iter(scores)).got
     };
     assert_eq!(unusable(&[(Fault::SlowDisk, 0, 1), (Fault::SyncError, 0, 1)]), "strace");
     assert_eq!(unusable(&[(Fault::SlowDisk, 0, 2), (Fault::SyncError, 1, 0)]), "none");
@@ -77,7 +80,7 @@ fn tool_that_fails_twice_and_never_works_misses_a_floor() {
 }
 
 #[test]
-fn every_feature_of_orders_has_a_floor_or_is_reported_as_skipped() {
+fn every_feature_of_orders_has_a_minimum_or_is_reported_as_skipped() {
     let history = orders::history();
     let (report, wanted) = (check::judge(&history), profile::named("fast").expect("a profile"));
     let clusters =
@@ -86,8 +89,9 @@ fn every_feature_of_orders_has_a_floor_or_is_reported_as_skipped() {
         let (workloads, orders) =
             (vec![Workload::Orders], OrderSupport { shards, is_shop, schema });
         let coverage = Coverage { workloads, orders, ..Coverage::default() };
-        let floors = coverage.floors(&history, &report, &wanted.floors);
-        let is_met = |name| floors.iter().find(|floor| floor.name == name).map(|floor| floor.met);
+        let minimums = coverage.minimums(&history, &report, &wanted.minimums);
+        let is_met =
+            |name| minimums.iter().find(|minimum| minimum.name == name).map(|minimum| minimum.met);
         let skipped = coverage.missing_order_features();
         assert_eq!(skipped.len(), lines);
         for (_, name) in OrderFeature::NAMED {
@@ -108,13 +112,13 @@ fn orders_count_as_tested_only_after_a_check_of_each_law() {
 
 #[test]
 fn changes_count_as_tested_only_after_a_check_of_each_law_on_a_cluster_that_has_them() {
-    let wanted = profile::named("thin").expect("a profile").floors;
+    let wanted = profile::named("thin").expect("a profile").minimums;
     let is_met = |history: &History, shards| {
         let orders = OrderSupport { shards, is_shop: false, schema: 8 };
         let coverage =
             Coverage { workloads: vec![Workload::Orders], orders, ..Coverage::default() };
-        let floors = coverage.floors(history, &check::judge(history), &wanted);
-        floors.iter().find(|it| it.name == "checks of each law of changes").map(|it| it.met)
+        let minimums = coverage.minimums(history, &check::judge(history), &wanted);
+        minimums.iter().find(|it| it.name == "checks of each law of changes").map(|it| it.met)
     };
     assert_eq!(is_met(&changes::history(), 1), Some(true));
     for action in [Action::Change, Action::Ship, Action::OrdersToShip] {

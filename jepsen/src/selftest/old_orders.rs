@@ -133,20 +133,20 @@ fn rows(event: &mut Event) -> &mut Vec<HoldRow> {
     event.value.rows.as_mut().expect("the step is a list")
 }
 
-/// Returns the figure of a floor of the workload.
+/// Returns the figure of a minimum of the workload.
 fn reached(history: &History, name: &str) -> String {
     let coverage = Coverage { workloads: vec![Workload::OldOrders], ..Coverage::default() };
-    let wanted = profile::named("fast").expect("a profile").floors;
-    let floors = coverage.floors(history, &check::judge(history), &wanted);
-    floors.into_iter().find(|floor| floor.name == name).expect("the floor exists").got
+    let wanted = profile::named("fast").expect("a profile").minimums;
+    let minimums = coverage.minimums(history, &check::judge(history), &wanted);
+    minimums.into_iter().find(|minimum| minimum.name == name).expect("the minimum exists").got
 }
 
 #[test]
 fn old_orders_count_as_tested_only_after_a_check_of_each_law_and_the_final_reads() {
-    let (mut history, floor) = (history(), "checks of each law of old orders");
-    assert_eq!(reached(&history, floor), "2");
+    let (mut history, minimum) = (history(), "checks of each law of old orders");
+    assert_eq!(reached(&history, minimum), "2");
     history.events.retain(|event| !matches!(event.f, Action::Audit | Action::Hold));
-    assert_eq!(reached(&history, floor), "0");
+    assert_eq!(reached(&history, minimum), "0");
     assert_eq!(check::judge(&history).unread, ["the old orders", "mug"]);
 }
 

@@ -35,7 +35,7 @@ pub(super) fn draw(
     }
     match run_report {
         Some(run) => setting(page, run),
-        None => page.push_str("<p>Judged from the history alone, without floors.</p>\n"),
+        None => page.push_str("<p>Judged from the history alone, without minimums.</p>\n"),
     }
     page.push_str("<div class=\"panels\">\n");
     let title = format!("Done to the cluster: {} faults in {} s", figures.faults, figures.seconds);
@@ -55,9 +55,12 @@ fn setting(page: &mut String, run: &RunReport) {
     if let Some(why) = &run.harness {
         paragraph("bad", format!("The suite could not finish: {why}"));
     }
-    for floor in run.floors.iter().filter(|floor| !floor.met) {
-        let wanted = floor.wanted.replace(">=", "at least").replace("<=", "at most");
-        paragraph("bad", format!("Floor missed, {}: {}; needs {wanted}.", floor.name, floor.got));
+    for minimum in run.minimums.iter().filter(|minimum| !minimum.met) {
+        let wanted = minimum.wanted.replace(">=", "at least").replace("<=", "at most");
+        paragraph(
+            "bad",
+            format!("Minimum missed, {}: {}; needs {wanted}.", minimum.name, minimum.got),
+        );
     }
     if !run.skipped.is_empty() {
         paragraph("skip", format!("Skipped {}.", run.skipped.join("; ")));

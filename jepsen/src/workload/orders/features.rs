@@ -43,7 +43,7 @@ pub(crate) struct OrderSupport {
 }
 
 impl OrderSupport {
-    /// Returns the requirement that the cluster does not meet. The clients, the floors and the
+    /// Returns the requirement that the cluster does not meet. The clients, the minimums and the
     /// lines `SKIPPED` all follow this function.
     fn lacks(self, feature: OrderFeature) -> Option<&'static str> {
         use OrderFeature as F;
