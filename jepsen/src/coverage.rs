@@ -21,6 +21,7 @@ pub(crate) struct Coverage {
     /// The workloads that were started.
     pub(crate) workloads: Vec<Workload>,
     pub(crate) orders: OrderSupport,
+    pub(crate) shards: u64,
     /// The number of shards, if the fault `part-shard` is planned.
     pub(crate) parted_shards: Option<u64>,
 }
@@ -71,6 +72,7 @@ impl Coverage {
             .into_iter()
             .chain(checks)
             .chain(changes)
+            .chain(self.spread_minimums(report, wanted))
             .chain(self.old_order_minimums(history, report, wanted))
             .chain(self.order_minimums(history, wanted));
         // One fault probes a tenant and a bucket on every shard.
@@ -79,6 +81,18 @@ impl Coverage {
             Minimum::at_least("probes while one shard is paused", 2 * shards, got)
         });
         minimums.chain(probes).chain([Minimum::none("workloads without a hold", &idle)]).collect()
+    }
+
+    /// Within one shard, stock moves in a single entry and is never in transit.
+    fn spread_minimums(&self, report: &Report, wanted: &Minimums) -> Vec<Minimum> {
+        let due = Property::OF_SPREAD.into_iter().filter(|(property, _, workloads)| {
+            workloads.iter().any(|it| self.workloads.contains(it))
+                && (self.shards > 1 || *property != Property::TransitIsBounded)
+        });
+        let minimum = |(property, name, _)| {
+            Minimum::at_least(name, wanted.spread_checks, report.properties[&property].checked)
+        };
+        due.map(minimum).collect()
     }
 
     /// Returns a minimum for each feature of orders that the cluster has.

@@ -1,4 +1,5 @@
-//! The final phase: voids unsettled keys, then reads every item from its leader and each replica.
+//! The final phase: voids unsettled keys, buys the rest of the spread items, then reads every item
+//! from its leader and each replica.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -11,7 +12,7 @@ use crate::observer::Observer;
 use crate::recorder::Recorder;
 use crate::worker::{Context, Placed, Worker};
 use crate::workload::old_orders::OldOrders;
-use crate::workload::{Workload, orders, read_request};
+use crate::workload::{Workload, orders, read_request, spread};
 
 /// Attempts per read or void.
 const TRIES: u32 = 12;
@@ -20,6 +21,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The phase's timeout, and its increase per item.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 const PER_ITEM: Duration = Duration::from_millis(60);
+/// The further increase for buying the rest of an item.
+const PER_SPREAD_ITEM: Duration = Duration::from_secs(2);
 /// How long the replicas may take to reach the same index.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the last carts may take to expire, to end their lines and to deliver their returns.
@@ -36,7 +39,9 @@ pub(crate) async fn phase(
 ) -> Option<String> {
     // A thousand items take half a minute.
     let lists = items.len() + old_orders.local_lists().len();
-    let within = PHASE_TIMEOUT + PER_ITEM * u32::try_from(lists).unwrap_or(u32::MAX);
+    let buying: Duration =
+        items.iter().filter(|it| Workload::spreads(it)).map(|_| PER_SPREAD_ITEM).sum();
+    let within = PHASE_TIMEOUT + buying + PER_ITEM * u32::try_from(lists).unwrap_or(u32::MAX);
     let phase = settle_and_read(worker, context, observer, items, old_orders, now);
     match tokio::time::timeout(within, phase).await {
         Ok(done) => done,
@@ -55,6 +60,9 @@ async fn settle_and_read(
     let set_activity =
         |text: &str| text.clone_into(&mut now.lock().expect("the lock is not poisoned"));
     set_activity("voiding unsettled keys");
+    settle(worker, context).await;
+    set_activity("buying the rest of the spread items");
+    let unsold = Box::pin(sell_out(worker, items)).await;
     settle(worker, context).await;
     set_activity("waiting for the last carts to end");
     await_carts(worker, items).await;
@@ -88,7 +96,18 @@ async fn settle_and_read(
         }
     }
     observer.digests().await;
-    (!converged).then(|| format!("the replicas did not converge within {CONVERGENCE_TIMEOUT:?}"))
+    let diverged = format!("the replicas did not converge within {CONVERGENCE_TIMEOUT:?}");
+    unsold.or((!converged).then_some(diverged))
+}
+
+/// Buys the rest of each spread item. Stops at the first one that times out, and describes it.
+async fn sell_out(worker: &mut Worker, items: &[Value]) -> Option<String> {
+    for item in items.iter().filter(|item| Workload::spreads(item)) {
+        if Box::pin(spread::buy_the_rest(worker, item)).await.is_none() {
+            return Some(format!("{} did not sell out", item.item.as_deref().unwrap_or_default()));
+        }
+    }
+    None
 }
 
 /// Waits until carts and orders hold no units and owe no returns. The checker reports a line that

@@ -120,6 +120,12 @@ impl ClientGroup {
         items.pop()
     }
 
+    /// Returns the number of the current item, from 1, and whether this is its first turn.
+    pub(crate) fn generation(&self) -> (u64, bool) {
+        let state = self.state();
+        (state.generation, state.used == 1)
+    }
+
     /// Shares a hold with the other clients.
     pub(crate) fn share_hold(&self, item: &Value, hold: SharedHold) {
         let mut state = self.state();

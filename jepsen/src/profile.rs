@@ -26,6 +26,8 @@ pub(crate) struct Minimums {
     pub(crate) offers: u64,
     /// Checks of each property of stock keeping, changes or old orders whose workload runs.
     pub(crate) stock_checks: u64,
+    /// Checks of each property of spread items whose workload runs.
+    pub(crate) spread_checks: u64,
     /// Successful uses of each feature of orders that the cluster has.
     pub(crate) order_uses: u64,
     /// Rows that are filed, and rows that are recalled, during faults, if `old-orders` runs.
@@ -73,6 +75,7 @@ const MINIMUMS: Minimums = Minimums {
     member_changes: 4,
     offers: 20,
     stock_checks: 20,
+    spread_checks: 10,
     order_uses: 1,
     moved_rows: 5,
     unresolved_per_million: 1_000,
@@ -114,6 +117,7 @@ pub(crate) fn all() -> Vec<Profile> {
             member_changes: 0,
             offers: 1,
             stock_checks: 1,
+            spread_checks: 1,
             order_uses: 0,
             moved_rows: 0,
             ..MINIMUMS
@@ -134,6 +138,7 @@ pub(crate) fn all() -> Vec<Profile> {
             kinds: 12,
             leader_changes: 30,
             member_changes: 20,
+            spread_checks: 50,
             order_uses: 10,
             moved_rows: 50,
             ..MINIMUMS

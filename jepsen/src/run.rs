@@ -108,7 +108,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     let mut cluster = Cluster::bootstrap(plan).await?;
     let mut nemesis = Nemesis::new(Rng::new(run_plan.seed, "nemesis"), Arc::clone(&recorder));
     nemesis.now = Arc::clone(&now);
-    let mut coverage = Coverage::default();
+    let mut coverage = Coverage { shards: cluster.plan.shards, ..Coverage::default() };
     let mut schedule = Schedule::plan(run_plan, &cluster, &mut nemesis, &mut coverage.skipped);
     coverage.parted_shards = schedule.has(Fault::PartShard).then_some(cluster.plan.shards);
     let monitor = Monitor::start(&run_plan.scratch, Arc::clone(&recorder));
@@ -327,7 +327,7 @@ async fn supported_workloads(
             skipped.push(format!("workload {}: needs libfaketime", workload.name()));
             continue;
         }
-        if workload.is_spread() {
+        if Workload::SPREAD.contains(workload) {
             let input = workload.definition(format!("offered-{}", workload.name()), 0);
             if let Some(why) = unsupported_reason(worker, &fit_buckets(input, shards)).await? {
                 skipped.push(format!("workload {}: Holdfast answers {why}", workload.name()));

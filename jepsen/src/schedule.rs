@@ -23,7 +23,7 @@ const ALL_LONG_FROM: Duration = Duration::from_secs(600);
 /// The longest interval between two long faults.
 const LONG_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
-/// The attempts at `part-shard` before the first pass. A minimum needs it, and a pass may not finish.
+/// The attempts at `part-shard` before the first pass. A run needs one, and a pass may not finish.
 const PART_SHARD_ATTEMPTS: u64 = 4;
 
 /// The faults that a run has yet to inject.

@@ -130,7 +130,7 @@ impl<'a> HistoryIndex<'a> {
 
     fn define(&mut self, name: &'a str, op: Op<'a>) {
         let input = op.input();
-        let spread = Workload::ALL.iter().any(|w| w.owns(input) && w.is_spread());
+        let spread = Workload::spreads(input);
         let item = self.items.entry(name).or_default();
         item.total = input.total.unwrap_or(0);
         item.has_seats = input.seats.is_some();

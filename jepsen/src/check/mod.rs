@@ -22,6 +22,7 @@ pub(crate) mod search;
 mod seats;
 mod shelf;
 mod shipments;
+mod spread;
 mod steps;
 mod stock;
 mod time;
@@ -140,6 +141,7 @@ pub(crate) fn judge(history: &History) -> Report {
     chains::check(&indexed, &mut report);
     bundles::check(&indexed, &mut report);
     orders::check(&indexed, &mut report);
+    spread::check(&indexed, &mut report);
     old_orders::check(&indexed, &mut report);
     replay::check(&indexed, &mut report);
     replicas::check(&indexed, &mut report);

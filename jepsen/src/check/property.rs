@@ -92,6 +92,11 @@ properties! {
     OldUnitReturnsOnce: "each return or change of an old order acts once";
     OldStockAddsUp: "filing and recalling change no item's figures";
     ShardPausesAlone: "a shard pauses only its own tenants and buckets";
+    FloorIsKept: "no other region takes a floor that has arrived";
+    ClosedRegionRefuses: "a closed region grants nothing once every shard knows";
+    TransitIsBounded: "a bucket has at most 5 %, or one request, in transit";
+    SoldOutIsTrue: "a spread item's `sold-out` was true at most 100 ms before its request";
+    RestCanBeBought: "after the healing, a region can buy every unit that it may sell";
 }
 
 impl Property {
@@ -143,6 +148,15 @@ impl Property {
         Property::OldKeyNeverBuys,
         Property::OldUnitReturnsOnce,
         Property::OldStockAddsUp,
+    ];
+
+    /// The properties of spread items, each with its minimum and the workloads that exercise it.
+    pub(crate) const OF_SPREAD: [(Property, &str, &[Workload]); 5] = [
+        (Property::FloorIsKept, "checks of a region's floor", &[Workload::Regions]),
+        (Property::ClosedRegionRefuses, "checks of a closed region", &[Workload::ReLayout]),
+        (Property::TransitIsBounded, "checks of stock in transit", &Workload::SPREAD),
+        (Property::SoldOutIsTrue, "checks of a spread sold-out", &Workload::SPREAD),
+        (Property::RestCanBeBought, "checks of the last units", &Workload::SPREAD),
     ];
 
     /// The properties of stock keeping, each with the only workload that exercises it.

@@ -4,6 +4,7 @@
 //! had no effect) or `info` (unknown; the client continues as a new process). The file also holds
 //! observations, faults and final reads, so it suffices for checking.
 
+mod layout;
 mod rows;
 
 use std::collections::HashMap;
@@ -12,6 +13,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+#[cfg(test)]
+pub(crate) use self::layout::BucketRow;
+pub(crate) use self::layout::{LayoutRow, RegionRow};
 pub(crate) use self::rows::{HoldFacts, HoldRow, LineRow};
 
 /// One millisecond in the history's unit, ns.
@@ -255,6 +259,7 @@ value! {
     /// The idempotency key. For a void or a receipt, the placing key.
     key: String;
     buyer: String;
+    /// The buyer's region. On a read of the layout, the region that has just bought all it could.
     region: String;
     /// The id of the hold that the operation targets.
     hold: String;
@@ -323,6 +328,7 @@ value! {
     /// The hold in the response.
     row: HoldRow;
     rows: Vec<HoldRow>;
+    layout: Box<LayoutRow>;
     /// `committed`, `voided`, `not_found` or `in_flight`.
     receipt: String;
     replayed: bool;

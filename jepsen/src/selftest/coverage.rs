@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{OPERATIONS, changes, orders, pauses, stock_keeping, waiting, world};
+use super::{OPERATIONS, changes, orders, pauses, regions, stock_keeping, waiting, world};
 use crate::coverage::{self, Coverage};
 use crate::history::{Action, History};
 use crate::nemesis::{Fault, FaultTally};
@@ -12,7 +12,7 @@ use crate::workload::orders::features::{OrderFeature, OrderSupport};
 use crate::{check, profile};
 
 fn missed(history: &History, workloads: &[Workload]) -> Vec<&'static str> {
-    let coverage = Coverage { workloads: workloads.to_vec(), ..Coverage::default() };
+    let coverage = Coverage { workloads: workloads.to_vec(), shards: 3, ..Coverage::default() };
     let wanted = profile::named("thin").expect("a profile").minimums;
     let minimums = coverage.minimums(history, &check::judge(history), &wanted);
     minimums.iter().filter(|minimum| !minimum.met).map(|minimum| minimum.name).collect()
@@ -31,6 +31,14 @@ fn workload_that_got_no_hold_misses_a_minimum() {
     let history = world::history(7, OPERATIONS);
     assert!(missed(&history, &[]).is_empty());
     assert_eq!(missed(&history, &[Workload::Seats]), ["workloads without a hold"]);
+}
+
+#[test]
+fn each_law_of_spread_items_has_a_minimum() {
+    let (mut history, workloads) = (regions::history(), [Workload::ReLayout, Workload::Regions]);
+    assert!(missed(&history, &workloads[..1]).is_empty());
+    history.events.retain(|event| event.f != Action::Layout && event.error.is_none());
+    assert_eq!(missed(&history, &workloads)[..5], check::Property::OF_SPREAD.map(|it| it.1));
 }
 
 #[test]

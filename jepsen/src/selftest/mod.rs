@@ -9,6 +9,7 @@ mod old_orders;
 mod orders;
 mod output;
 mod pauses;
+mod regions;
 mod seats;
 mod spread;
 mod starved;
@@ -46,6 +47,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             orders::history(),
             changes::history(),
             pauses::history(),
+            regions::history(),
             old_orders::history(),
         ]
         .map(|history| (seed, history))
@@ -160,6 +162,11 @@ mutation_tests! {
     second_return_of_an_old_unit_is_found OldUnitReturnsOnce;
     wrong_stock_of_old_orders_is_found OldStockAddsUp;
     pause_of_the_wrong_shard_is_found ShardPausesAlone;
+    lent_floor_is_found FloorIsKept;
+    grant_of_a_closed_region_is_found ClosedRegionRefuses;
+    transfer_above_its_bound_is_found TransitIsBounded;
+    false_sold_out_of_a_spread_item_is_found SoldOutIsTrue;
+    stranded_unit_is_found RestCanBeBought;
     lost_hold_is_found NothingLost;
     second_end_of_a_hold_is_found HoldEndsOnce;
     confirm_after_expiry_is_found NoConfirmAfterExpiry;

@@ -365,8 +365,12 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         }
         Action::Delete => value.number = Some(number("number")?),
         Action::Move => value.sent = Some(number("sent")?),
-        Action::Pause | Action::Resume | Action::Close | Action::Relayout | Action::Layout => {
+        Action::Pause | Action::Resume | Action::Close => {
             value.revision = Some(number("revision")?)
+        }
+        Action::Relayout | Action::Layout => {
+            value.revision = Some(number("revision")?);
+            value.layout = Some(Box::deserialize(body).map_err(|error| error.to_string())?);
         }
         Action::Adjust if value.is_order() => {}
         Action::Adjust | Action::Count => value.total = Some(number("total")?),

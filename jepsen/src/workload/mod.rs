@@ -16,12 +16,10 @@ pub(crate) mod orders;
 mod recreate;
 mod retries;
 mod seats;
-mod spread;
+pub(crate) mod spread;
 mod storm;
 mod waiting;
 mod warehouse;
-
-use serde_json::json;
 
 use crate::group::{ClientGroup, SharedHold};
 use crate::hall;
@@ -84,6 +82,10 @@ impl Workload {
         Workload::OldOrders,
     ];
 
+    /// The workloads whose items all have several buckets. The sequential model covers none.
+    pub(crate) const SPREAD: [Workload; 3] =
+        [Workload::Buckets, Workload::Regions, Workload::ReLayout];
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Workload::LastUnit => "last-unit",
@@ -122,7 +124,7 @@ impl Workload {
             Workload::Storm => "mostly refusals, while single units are released and resold",
             Workload::Batches => "many placements in one request, each a decision of its own",
             Workload::Buckets => "an item spread over shards sells out",
-            Workload::Regions => "each region sells out its quota",
+            Workload::Regions => "regions sell their quotas, and borrow all but the floors",
             Workload::ReLayout => "regions sell while their quotas and floors change",
             Workload::Freshness => "one writer and linearizable readers, fastest during handovers",
             Workload::Operator => "a sale that is paused, resumed and closed while stock is moved",
@@ -165,10 +167,9 @@ impl Workload {
         }
     }
 
-    /// Returns whether all its items have several buckets, which the sequential model does not
-    /// cover.
-    pub(crate) fn is_spread(self) -> bool {
-        matches!(self, Workload::Buckets | Workload::Regions | Workload::ReLayout)
+    /// Returns whether a request or an item belongs to one of [`Workload::SPREAD`].
+    pub(crate) fn spreads(value: &Value) -> bool {
+        Workload::SPREAD.iter().any(|workload| workload.owns(value))
     }
 
     /// Returns whether the workload makes sense on this many shards. Regions can share a shard.
@@ -223,17 +224,13 @@ impl Workload {
             }
             Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
             Workload::Orders | Workload::OldOrders => generation / 8,
+            Workload::Buckets | Workload::Regions | Workload::ReLayout => generation / 6,
             Workload::LastUnit
             | Workload::Batches
             | Workload::Seats
             | Workload::Carts
             | Workload::Bundles => generation / 3,
-            Workload::LifeCycle
-            | Workload::Expiry
-            | Workload::Retries
-            | Workload::Buckets
-            | Workload::Regions
-            | Workload::ReLayout => generation / 2,
+            Workload::LifeCycle | Workload::Expiry | Workload::Retries => generation / 2,
         }
     }
 
@@ -272,13 +269,8 @@ impl Workload {
                 Value { total: Some(300), buckets: (generation % 2 == 1).then_some(3), ..plain }
             }
             Workload::Buckets => Value { total: Some(60), buckets: Some(3), ..plain },
-            Workload::Regions | Workload::ReLayout => {
-                let regions = json!({
-                    "eu": {"quota": 20, "floor": 5, "buckets": 1},
-                    "us": {"quota": 10, "floor": 2, "buckets": 1},
-                });
-                Value { total: Some(30), regions: Some(regions), ..plain }
-            }
+            Workload::Regions => spread::with_regions(plain, 1 + generation % 2),
+            Workload::ReLayout => spread::with_regions(plain, 1),
         }
     }
 
@@ -312,8 +304,8 @@ impl Workload {
             Workload::OldOrders => Box::pin(old_orders::turn(group, worker, client)).await,
             Workload::Storm => storm::turn(group, worker, item).await,
             Workload::Batches => batches::turn(group, worker, item).await,
-            Workload::Buckets => spread::turn(group, worker, item, &[]).await,
-            Workload::Regions => spread::turn(group, worker, item, &["eu", "us"]).await,
+            Workload::Buckets => Box::pin(spread::watched_turn(group, worker, item, &[])).await,
+            Workload::Regions => Box::pin(spread::regions_turn(group, worker, item)).await,
             Workload::ReLayout => Box::pin(spread::relayout_turn(group, worker, item)).await,
         }
     }
@@ -321,7 +313,10 @@ impl Workload {
 
 /// Limits a definition to one bucket for each shard. A single bucket is not named, because the
 /// checkers spare an item with `buckets` the search and the replay.
-pub(crate) fn fit_buckets(item: Value, shards: u64) -> Value {
+pub(crate) fn fit_buckets(mut item: Value, shards: u64) -> Value {
+    for (_, plan) in item.regions.iter_mut().filter_map(|it| it.as_object_mut()).flatten() {
+        plan["buckets"] = plan["buckets"].as_u64().unwrap_or(1).min(shards).into();
+    }
     let buckets = item.buckets.map(|buckets| buckets.min(shards)).filter(|buckets| *buckets > 1);
     Value { buckets, ..item }
 }

@@ -15,7 +15,7 @@ use nodes::{
 use order::{answered, from_the_past, leaders_back, time_back, time_leaps, two_leaders};
 use units::oversold_for_a_moment;
 
-use super::{changes, orders, stock_keeping};
+use super::{changes, orders, regions, stock_keeping};
 use crate::check::Property;
 use crate::check::index::FINAL;
 use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
@@ -44,6 +44,12 @@ const DRAIN_MUTATIONS: &[Mutation] = &[
     ("it led by its own word", drained_leads),
     ("it was elected", drained_elected),
     ("it was elected at once", drained_stands),
+];
+
+const ANSWER_MUTATIONS: &[Mutation] = &[
+    ("a read is stale", stale),
+    ("a hold was refused", denied),
+    ("a hold is unknown to its leader", unknown),
 ];
 
 /// Returns the mutations that break a property.
@@ -87,6 +93,11 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::OldUnitReturnsOnce => super::old_orders::RETURN_MUTATIONS.to_vec(),
         Property::OldStockAddsUp => super::old_orders::STOCK_MUTATIONS.to_vec(),
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
+        Property::FloorIsKept => regions::FLOOR_MUTATIONS.to_vec(),
+        Property::ClosedRegionRefuses => regions::CLOSING_MUTATIONS.to_vec(),
+        Property::TransitIsBounded => regions::TRANSIT_MUTATIONS.to_vec(),
+        Property::SoldOutIsTrue => regions::VERDICT_MUTATIONS.to_vec(),
+        Property::RestCanBeBought => regions::REST_MUTATIONS.to_vec(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {
             vec![("a hold is gone", gone), ("a sold hold is held again", undone)]
@@ -136,13 +147,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::StoppedSellsNothing => super::verbs::STOP_MUTATIONS.to_vec(),
         Property::MovesOnce => super::verbs::MOVE_MUTATIONS.to_vec(),
         Property::DeletionIsClean => super::verbs::DELETION_MUTATIONS.to_vec(),
-        Property::Linearizable => {
-            vec![
-                ("a read is stale", stale),
-                ("a hold was refused", denied),
-                ("a hold is unknown to its leader", unknown),
-            ]
-        }
+        Property::Linearizable => ANSWER_MUTATIONS.to_vec(),
     }
 }
 

@@ -1,0 +1,105 @@
+//! Quotas and escrow: floors, closed regions, stock in transit, and the last units of a sale.
+//!
+//! The checks use only real time, because an item's buckets lie in several logs. They cover the
+//! spread workloads, whose totals never change, whose holds never expire, and whose transfers are
+//! all automatic.
+
+mod regions;
+mod sell_out;
+
+use std::collections::BTreeMap;
+
+use super::index::HistoryIndex;
+use super::{Outcome, Property, Report};
+use crate::history::{Action, Kind, LayoutRow, Op, RegionRow, Value};
+use crate::workload::Workload;
+
+/// The default of `stock.transit_percent_max`.
+const TRANSIT_PERCENT: u64 = 5;
+
+/// A spread item with its operations, in the order of their invocations.
+struct SpreadItem<'a> {
+    definition: &'a Value,
+    total: u64,
+    ops: Vec<Op<'a>>,
+    layouts: Vec<(Op<'a>, &'a LayoutRow)>,
+    /// When each placing key was first sent. A retry may return the hold of that attempt.
+    first_sent: BTreeMap<Option<&'a str>, u64>,
+}
+
+pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
+    let creations = indexed.ops.iter().filter(|op| op.f() == Action::Create);
+    let spread = creations.map(Op::input).filter(|input| Workload::spreads(input));
+    let definitions: BTreeMap<_, _> =
+        spread.filter_map(|input| Some((input.item.as_deref()?, input))).collect();
+    for (name, definition) in definitions {
+        let ops = indexed.items[name].ops.iter().map(|at| indexed.ops[*at]);
+        let item = SpreadItem::new(definition, ops.collect());
+        regions::floors(&item, report.of(Property::FloorIsKept));
+        regions::closings(&item, report.of(Property::ClosedRegionRefuses));
+        transit(&item, report.of(Property::TransitIsBounded));
+        sell_out::verdicts(&item, report.of(Property::SoldOutIsTrue));
+        sell_out::rest(&item, &indexed.starvation, report.of(Property::RestCanBeBought));
+    }
+}
+
+impl<'a> SpreadItem<'a> {
+    fn new(definition: &'a Value, ops: Vec<Op<'a>>) -> SpreadItem<'a> {
+        let layouts = ops.iter().filter_map(|op| Some((*op, op.output()?.layout.as_deref()?)));
+        let latest_first = ops.iter().rev().filter(|op| op.f() == Action::Place);
+        SpreadItem {
+            definition,
+            total: definition.total.unwrap_or(0),
+            layouts: layouts.collect(),
+            first_sent: latest_first
+                .map(|op| (op.input().key.as_deref(), op.invoke.time))
+                .collect(),
+            ops,
+        }
+    }
+
+    fn calls(&self, action: Action) -> impl Iterator<Item = &Op<'a>> {
+        self.ops.iter().filter(move |op| op.f() == action)
+    }
+
+    /// Returns all terms that a bucket of the region may have had between two times: the newest
+    /// that every shard knew at `from`, and those of each change that could still follow them.
+    fn terms(&self, region: &str, from: u64, to: u64) -> Vec<RegionRow> {
+        let requested = |input: &Value| {
+            let plan = input.regions.as_ref().and_then(|regions| regions.get(region));
+            plan.map_or_else(RegionRow::default, |plan| RegionRow {
+                floor: plan["floor"].as_u64().unwrap_or(0),
+                // Only beside closed terms: a quota of 0 keeps a new region open.
+                closed: plan["quota"] == 0,
+            })
+        };
+        let settled =
+            self.layouts.iter().filter(|it| it.0.ended() <= from && it.1.behind.is_empty());
+        let revisions =
+            settled.map(|(op, layout)| (op.output().and_then(|it| it.revision), layout));
+        let (revision, known) = match revisions.max_by_key(|(revision, _)| *revision) {
+            Some((at, layout)) => (at, layout.regions.get(region).copied().unwrap_or_default()),
+            None => (None, RegionRow { closed: false, ..requested(self.definition) }),
+        };
+        let may_follow = |op: &&Op<'_>| {
+            op.kind() != Kind::Fail && op.input().revision >= revision && op.invoke.time < to
+        };
+        let changes = self.calls(Action::Relayout).filter(may_follow);
+        changes.map(|op| requested(op.input())).chain([known]).collect()
+    }
+}
+
+/// Checks each bucket that a reading shows with stock in transit. A stale reading counts too. So
+/// does any earlier request, because its transfer can outlast it.
+fn transit(item: &SpreadItem<'_>, outcome: &mut Outcome) {
+    for (op, layout) in &item.layouts {
+        let earlier = item.calls(Action::Place).filter(|it| it.invoke.time < op.ended());
+        let largest = earlier.filter_map(|it| it.input().quantity).fold(1, u64::max);
+        let bound = (item.total * TRANSIT_PERCENT).div_ceil(100).max(largest);
+        for units in layout.buckets.iter().map(|it| it.in_transit).filter(|units| *units > 0) {
+            outcome.expect(units <= bound, || {
+                format!("a bucket has {units} units in transit, above {bound}: {}", op.show())
+            });
+        }
+    }
+}

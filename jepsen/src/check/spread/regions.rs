@@ -1,0 +1,64 @@
+//! A region keeps the part of its floor that has arrived, and grants nothing once it is closed.
+
+use super::SpreadItem;
+use crate::check::Outcome;
+use crate::history::{Action, LayoutRow, Op};
+
+/// Compares each reading with all earlier ones. A check counts only if the floor protects a free
+/// unit.
+pub(super) fn floors(item: &SpreadItem<'_>, outcome: &mut Outcome) {
+    let is_current = |op: &Op<'_>| op.f() == Action::Layout && !op.is_local();
+    let readings = Vec::from_iter(item.layouts.iter().filter(|(op, _)| is_current(op)));
+    for (op, layout) in &readings {
+        for region in layout.regions.keys() {
+            let earlier = readings.iter().filter(|(first, _)| first.ended() < op.invoke.time);
+            let kept = earlier.map(|(first, then)| {
+                let terms = item.terms(region, first.invoke.time, op.ended());
+                (terms.iter().map(|it| it.floor).fold(arrived(then, region), u64::min), first)
+            });
+            let Some((kept, first)) = kept.max_by_key(|(units, _)| *units) else { continue };
+            let left = units_at_most(item.total, layout, region);
+            if kept > layout.taken(region).min(left) {
+                outcome.expect(left >= kept, || {
+                    let (first, op) = (first.show(), op.show());
+                    format!(
+                        "{region} has {left} of the {kept} units of its floor: {first}; then {op}"
+                    )
+                });
+            }
+        }
+    }
+}
+
+/// Returns the units that a floor certainly protects, if it is high enough. A sum over buckets
+/// could count a moving unit twice.
+fn arrived(layout: &LayoutRow, region: &str) -> u64 {
+    match layout.buckets_of(region).as_slice() {
+        [only] => only.units(),
+        several => several.iter().map(|it| it.units().min(it.floor)).max().unwrap_or(0),
+    }
+}
+
+/// Bounds a region's units at one moment of the reading. A sum over its buckets could miss a
+/// moving unit, but no unit of another region's bucket is its own.
+fn units_at_most(total: u64, layout: &LayoutRow, region: &str) -> u64 {
+    if let [only] = layout.buckets_of(region).as_slice() {
+        return only.units();
+    }
+    let others = layout.buckets.iter().filter(|it| it.region != region);
+    total.saturating_sub(others.map(|it| it.units()).max().unwrap_or(0))
+}
+
+/// Checks each answer to a key whose region was closed on every shard since its first attempt.
+pub(super) fn closings(item: &SpreadItem<'_>, outcome: &mut Outcome) {
+    for op in item.calls(Action::Place).chain(item.calls(Action::Void)) {
+        let since = item.first_sent.get(&op.input().key.as_deref());
+        let Some((region, since)) = op.input().region.as_ref().zip(since) else { continue };
+        let is_answered = op.output().and_then(|it| it.status).is_some_and(|status| status < 500);
+        if is_answered && item.terms(region, *since, op.ended()).iter().all(|it| it.closed) {
+            outcome.expect(op.row().is_none(), || {
+                format!("the closed region {region} granted a hold: {}", op.show())
+            });
+        }
+    }
+}

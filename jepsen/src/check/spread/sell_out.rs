@@ -1,0 +1,92 @@
+//! A `sold-out` is true, and no unit stays out of its buyers' reach.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use super::SpreadItem;
+use crate::check::Outcome;
+use crate::history::{Action, HoldRow, Kind, MS, Op, millis};
+use crate::starvation::Starvation;
+use crate::workload::spread::{REST_TIMEOUT, SOLD_OUT_AGE};
+
+/// Units that a key may have had during some time.
+struct Claim<'a> {
+    region: &'a str,
+    units: u64,
+    during: RangeInclusive<u64>,
+}
+
+/// Demands for each `sold-out` a moment, within its age, at which the region may have had no unit
+/// left to sell. Claims only grow where one begins, so those moments suffice.
+pub(super) fn verdicts(item: &SpreadItem<'_>, outcome: &mut Outcome) {
+    let claims = claims(item);
+    let plans = item.calls(Action::Relayout).map(Op::input).chain([item.definition]);
+    let planned = plans.filter_map(|it| it.regions.as_ref()?.as_object()).flat_map(|it| it.keys());
+    let regions: BTreeSet<&str> =
+        planned.map(String::as_str).chain(claims.iter().map(|it| it.region)).collect();
+    for op in item.calls(Action::Place).filter(|op| op.refusal() == Some("sold-out")) {
+        let (from, to) = (op.invoke.time.saturating_sub(millis(SOLD_OUT_AGE) * MS), op.ended());
+        let gone_from = |region: &str, moment: u64| {
+            let own = claims.iter().filter(|it| it.region == region && it.during.contains(&moment));
+            let floor = item.terms(region, from, to).iter().map(|it| it.floor).max();
+            let floor = floor.filter(|_| region != region_of(op)).unwrap_or(0);
+            out_of_reach(item, region, own.map(|it| it.units).sum(), floor)
+        };
+        let starts =
+            claims.iter().map(|it| *it.during.start()).filter(|it| (from..to).contains(it));
+        let gone = |moment| regions.iter().map(|region| gone_from(region, moment)).sum();
+        let left = item.total.saturating_sub(starts.map(gone).fold(gone(from), u64::max));
+        outcome.expect(left == 0, || format!("{left} units were for sale: {}", op.show()));
+    }
+}
+
+/// Returns a claim for each key that has a hold or may have one. It lasts from the first attempt
+/// until a release is acknowledged.
+fn claims<'a>(item: &SpreadItem<'a>) -> Vec<Claim<'a>> {
+    let key_of = |row: &'a HoldRow| row.reference.as_deref();
+    let mut keys = BTreeMap::new();
+    for op in item.calls(Action::Place).filter(|op| op.kind() != Kind::Fail) {
+        let key = op.input().key.as_deref();
+        let (region, units) = (region_of(op), op.input().quantity.unwrap_or(0));
+        keys.insert(key, Claim { region, units, during: item.first_sent[&key]..=u64::MAX });
+    }
+    for void in item.calls(Action::Void).filter(|op| op.is_ok() && op.row().is_none()) {
+        keys.remove(&void.input().key.as_deref());
+    }
+    for release in item.calls(Action::Release).filter(|op| op.is_ok()) {
+        if let Some(Claim { during, .. }) = keys.get_mut(&release.row().and_then(key_of)) {
+            *during = *during.start()..=release.ended().min(*during.end());
+        }
+    }
+    keys.into_values().collect()
+}
+
+/// Checks the reading that follows each region's last purchases. Held and sold units are at rest
+/// by then. Only the floors of regions that have not bought yet may keep a unit.
+pub(super) fn rest(item: &SpreadItem<'_>, starvation: &Starvation, outcome: &mut Outcome) {
+    let mut served = BTreeSet::new();
+    for (op, layout) in item.layouts.iter().filter(|(op, _)| op.input().region.is_some()) {
+        served.insert(region_of(op));
+        let gone = layout.regions.iter().map(|(region, terms)| {
+            let floor = if served.contains(region.as_str()) { 0 } else { terms.floor };
+            out_of_reach(item, region, layout.taken(region), floor)
+        });
+        let left = item.total.saturating_sub(gone.sum());
+        let limit_ms = millis(REST_TIMEOUT);
+        let starved = starvation.ms_before(op.invoke.time, limit_ms) >= limit_ms / 2;
+        outcome.expect_in_time(left == 0, starved, || {
+            format!("{} could not buy {left} units: {}", region_of(op), op.show())
+        });
+    }
+}
+
+/// Returns the most units that a region may keep from the others. Each bucket counts only its own
+/// units towards its share of the floor, so one of several may keep the whole floor free.
+fn out_of_reach(item: &SpreadItem<'_>, region: &str, taken: u64, floor: u64) -> u64 {
+    let buckets = item.definition.regions.as_ref().and_then(|it| it[region]["buckets"].as_u64());
+    if buckets > Some(1) { taken + floor } else { taken.max(floor) }
+}
+
+fn region_of<'a>(op: &Op<'a>) -> &'a str {
+    op.input().region.as_deref().unwrap_or("default")
+}

@@ -1,0 +1,51 @@
+//! An item's regions and buckets, as responses show them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// A reading of a layout. The regions and `behind` are read first, and then each bucket at a moment
+/// of its own.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LayoutRow {
+    pub(crate) regions: BTreeMap<String, RegionRow>,
+    /// The shards that may not know these regions yet.
+    pub(crate) behind: Vec<u64>,
+    pub(crate) buckets: Vec<BucketRow>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RegionRow {
+    pub(crate) floor: u64,
+    pub(crate) closed: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BucketRow {
+    pub(crate) region: String,
+    pub(crate) available: u64,
+    pub(crate) held: u64,
+    pub(crate) sold: u64,
+    /// The units that it has sent, and does not know to be accepted.
+    pub(crate) in_transit: u64,
+    /// Its share of the region's floor.
+    pub(crate) floor: u64,
+}
+
+impl LayoutRow {
+    pub(crate) fn buckets_of(&self, region: &str) -> Vec<&BucketRow> {
+        self.buckets.iter().filter(|bucket| bucket.region == region).collect()
+    }
+
+    /// Returns a region's held and sold units.
+    pub(crate) fn taken(&self, region: &str) -> u64 {
+        self.buckets_of(region).iter().map(|bucket| bucket.held + bucket.sold).sum()
+    }
+}
+
+impl BucketRow {
+    /// Returns the units that count towards a floor.
+    pub(crate) fn units(&self) -> u64 {
+        self.available + self.held + self.sold
+    }
+}
