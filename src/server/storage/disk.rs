@@ -297,7 +297,7 @@ pub(crate) fn create_zeroed(
     bytes: u64,
 ) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.create(path)?;
-    let zeros = vec![0_u8; ZERO_CHUNK_BYTES];
+    let zeros = vec![0_u8; bytes.min(ZERO_CHUNK_BYTES as u64) as usize];
     let mut at = 0;
     while at < bytes {
         let step = (bytes - at).min(ZERO_CHUNK_BYTES as u64);

@@ -134,6 +134,13 @@ impl LogFrameHeader {
         })
     }
 
+    /// Returns every valid header at an aligned offset, whatever lies between them. The bytes are
+    /// usually a segment's unused zeros.
+    pub(super) fn find_all(bytes: &[u8]) -> impl Iterator<Item = LogFrameHeader> {
+        let starts = memchr::memmem::find_iter(bytes, &MAGIC).filter(|at| at % ALIGN == 0);
+        starts.filter_map(|at| LogFrameHeader::read(&bytes[at..]).ok())
+    }
+
     /// Decodes the frame at the start of `bytes` into its header and payload.
     pub(super) fn read_frame(bytes: &[u8]) -> Result<(LogFrameHeader, &[u8]), &'static str> {
         let header = LogFrameHeader::read(bytes)?;

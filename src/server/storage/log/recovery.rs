@@ -14,7 +14,7 @@ use holdfast_ledger::ShardId;
 use holdfast_ledger::codec;
 use holdfast_ledger::planted::{Fault, planted};
 
-use super::frame::{ALIGN, FrameKind, HEADER_BYTES, LogFrameHeader, uuid_tag};
+use super::frame::{FrameKind, LogFrameHeader, uuid_tag};
 use super::index::ShardIndex;
 use super::segment::{
     FrameLocation, SegmentFiles, SegmentStart, ShardMark, segment_number, segment_path,
@@ -321,14 +321,9 @@ impl LogScanner<'_> {
     /// Collects the sync marks of all valid frame headers from offset `from` onwards.
     fn scan_for_sync_marks(&mut self, bytes: &[u8], from: usize) {
         let tag = uuid_tag(&self.uuid);
-        let mut at = from;
-        while at + HEADER_BYTES <= bytes.len() {
-            if let Ok(header) = LogFrameHeader::read(&bytes[at..])
-                && header.tag == tag
-            {
-                self.learn_synced(&header);
-            }
-            at += ALIGN;
+        let rest = bytes.get(from..).unwrap_or_default();
+        for header in LogFrameHeader::find_all(rest).filter(|header| header.tag == tag) {
+            self.learn_synced(&header);
         }
     }
 

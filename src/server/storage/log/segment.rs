@@ -242,9 +242,10 @@ pub(super) fn for_each_chunk(
     range: Range<u64>,
     mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
-    let mut buffer = vec![0; ZERO_CHUNK_BYTES];
+    let chunk_bytes = |at| range.end.saturating_sub(at).min(ZERO_CHUNK_BYTES as u64) as usize;
+    let mut buffer = vec![0; chunk_bytes(range.start)];
     for at in range.clone().step_by(ZERO_CHUNK_BYTES) {
-        let chunk = &mut buffer[..(range.end - at).min(ZERO_CHUNK_BYTES as u64) as usize];
+        let chunk = &mut buffer[..chunk_bytes(at)];
         file.read_exact_at(at, chunk)?;
         visit(at, chunk)?;
     }
