@@ -52,6 +52,10 @@ impl<'de> TaggedReader<'de> {
         decode::read_int(&mut self.rest).map_err(|_| expected("a number"))
     }
 
+    fn signed_number(&mut self) -> Result<i64, Error> {
+        decode::read_int(&mut self.rest).map_err(|_| expected("a number"))
+    }
+
     fn wide_number(&mut self) -> Result<u128, Error> {
         if self.peek() != Some(Marker::Bin8) {
             return self.number().map(u128::from);
@@ -116,6 +120,7 @@ impl<'de> Deserializer<'de> for &mut TaggedReader<'de> {
     scalars! {
         deserialize_bool => visit_bool(boolean);
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 => visit_u64(number);
+        deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 => visit_i64(signed_number);
         deserialize_u128 => visit_u128(wide_number);
         deserialize_str deserialize_string deserialize_identifier => visit_borrowed_str(text);
         deserialize_bytes deserialize_byte_buf => visit_borrowed_bytes(bytes);
@@ -130,7 +135,7 @@ impl<'de> Deserializer<'de> for &mut TaggedReader<'de> {
         deserialize_enum(&str, &[&str]) => visit_enum(variant);
     }
 
-    serde::forward_to_deserialize_any! { i8 i16 i32 i64 char unit ignored_any }
+    serde::forward_to_deserialize_any! { char unit ignored_any }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         let mut general = rmp_serde::Deserializer::new(self.rest.remaining_slice());
