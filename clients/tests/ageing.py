@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 from clusters import SLOW_DISK
-from test_clients import Shop, bound
+from servers import free_addresses, serve
+from test_clients import Shop
 from test_stock import eventually
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
@@ -30,8 +31,7 @@ class AgeingNode(ExitStack):
         if not found:
             pytest.skip("libfaketime is missing")
         self.binary, self.folder, self.library = binary, folder, str(found[0])
-        with ExitStack() as stack:
-            self.http, self.peer = bound(stack), bound(stack)
+        self.http, self.peer = free_addresses(2)
         self.urls, self.age_ms = [f"http://{self.http}"], 0
 
     def found(self, founding):
@@ -49,10 +49,9 @@ class AgeingNode(ExitStack):
         return subprocess.call([self.binary, *words], cwd=self.folder, env=self.environment())
 
     def serve(self, data):
-        keys = [f"node.data_dir={data}", f"http.listen={self.http}", f"peer.listen={self.peer}"]
-        command = [self.binary, "serve", *(f"--set={key}" for key in (*SLOW_DISK, *keys))]
-        node = subprocess.Popen(command, cwd=self.folder, env=self.environment())
-        self.callback(self.enter_context(node).kill)
+        keys, env = [f"node.data_dir={data}", *SLOW_DISK], self.environment()
+        node = serve(self.binary, self.http, self.peer, *keys, cwd=self.folder, env=env)
+        self.enter_context(node)
         # A proxy would turn a refused connection into an unknown outcome.
         eventually(self.is_listening, bool)
 

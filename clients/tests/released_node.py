@@ -8,7 +8,7 @@ from test_verdicts import sell_below_version_8
 
 @pytest.fixture(scope="module")
 def one_shard(start_cluster):
-    return start_cluster("node.schema_max=7", founding="--shards=1")
+    return start_cluster("node.schema_max=7", shards=1)
 
 
 @each_implementation

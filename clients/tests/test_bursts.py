@@ -13,6 +13,7 @@ import pytest
 from holdfast import Client, Done, Refused
 from holdfast.aio import AsyncClient
 from proxy import Proxy
+from servers import free_addresses, serve
 from test_clients import DRIVERS, HERE, Shop, bound
 from test_stock import eventually
 
@@ -121,7 +122,6 @@ def test_connection_that_a_dead_node_has_closed_leaves_no_doubt(start_cluster, p
     with Client(url, timeout=1) as client:
         eventually(lambda: client.confirm("hld_0", key="k"), lambda it: "problems" in str(it))
         processes[url].kill()
-        processes[url].wait()
         result = client.confirm("hld_0", key="k")
     assert isinstance(result, Refused) and result.reason == "unavailable"
 
@@ -136,16 +136,11 @@ def wiped(binary, start_cluster, tmp_path_factory):
     with Client(urls, token=token, timeout=60) as client:
         client.put_item("x", {"total": 9})
         client.request("PUT", "/admin/v1/access", {"mode": "required"}, key="require")
-    with ExitStack() as stack:
-        http, peer = bound(stack), bound(stack)
-    keys = [f"http.listen={http}", f"peer.listen={peer}", "node.data_dir=data"]
-    with subprocess.Popen([binary, "serve", *(f"--set={it}" for it in keys)], cwd=folder) as node:
-        try:
-            ready = [binary, "ready", "--live", "--url", f"http://{http}"]
-            eventually(lambda: subprocess.run(ready).returncode, lambda code: code == 0)
-            yield f"http://{http}", urls, token
-        finally:
-            node.kill()
+    http, peer = free_addresses(2)
+    with serve(binary, http, peer, "node.data_dir=data", cwd=folder):
+        ready = [binary, "ready", "--live", "--url", f"http://{http}"]
+        eventually(lambda: subprocess.run(ready).returncode, lambda code: code == 0)
+        yield f"http://{http}", urls, token
 
 
 @pytest.mark.parametrize("language", DRIVERS)

@@ -1,7 +1,6 @@
 """Changes of paid orders and the orders to ship with every client, and under killed leaders."""
 
 import json
-import os
 import subprocess
 import threading
 from contextlib import ExitStack, suppress
@@ -240,17 +239,14 @@ def killing(start_cluster, processes):
     def through_a_kill(act):
         leader = leader_of(nodes)
         process = processes[leader]
-        folder = os.readlink(f"/proc/{process.pid}/cwd")
         with Fatal(leader, threading.Barrier(1, process.kill)) as proxy:
             result = act(Client([proxy.url, *nodes], timeout=90, attempt_timeout=30))
         assert (process.wait(60), type(result)) == (-9, Done), result
-        processes[leader] = stack.enter_context(subprocess.Popen(process.args, cwd=folder))
-        stack.callback(processes[leader].kill)
+        process.start()
         Client(leader, timeout=90).request("GET", "/v1/items?consistency=linearizable")
         return result.hold
 
-    with ExitStack() as stack:
-        yield nodes, through_a_kill
+    return nodes, through_a_kill
 
 
 def test_one_id_changes_ships_and_returns_an_order_through_killed_leaders(killing):

@@ -2,14 +2,14 @@
 
 import asyncio
 import subprocess
-from contextlib import ExitStack
 
 import pytest
 from holdfast import Client
 from proxy import Proxy
+from servers import dev_node, free_addresses, serve
 from test_after_sale import each_implementation
 from test_catalogue import call, has, run
-from test_clients import Shop, bound
+from test_clients import Shop
 from test_stock import eventually
 
 X = [{"item": "x"}]
@@ -183,23 +183,13 @@ def test_payment_is_kept_while_a_sale_is_possible(shop_node, language, script, e
 def restored(binary, tmp_path_factory):
     """A node of several shards, restored with four paid orders. Its items are still paused."""
     folder = tmp_path_factory.mktemp("restored")
-    with ExitStack() as stack:
-        http, peer = bound(stack), bound(stack)
+    http, peer = free_addresses(2)
     url = f"http://{http}"
 
     def holdfast(*words):
         subprocess.run([binary, *words, "--url", url], cwd=folder, check=True)
 
-    def serve(stack, flag):
-        keys = [f"http.listen={http}", f"peer.listen={peer}"]
-        command = [binary, "serve", flag, *(f"--set={key}" for key in keys)]
-        node = stack.enter_context(subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE))
-        stack.callback(node.terminate)
-        return node
-
-    with ExitStack() as stack:
-        # The node takes orders once it has printed its URL.
-        serve(stack, "--dev").stdout.readline()
+    with dev_node(binary, f"--set=http.listen={http}", f"--set=peer.listen={peer}"):
         shop = Shop([url], 9, tenant="default")
         place(shop.client, "held", ORDER)
         shop.client.place_order(**ORDER | BRIEF, key="expired")
@@ -208,8 +198,7 @@ def restored(binary, tmp_path_factory):
     rows = [f"x,ann,{key},1,yes" for key in ("held", "expired", "lost")] + ["x,ann,unmarked,1,"]
     (folder / "paid.csv").write_text("\n".join(["item,buyer,key,quantity,as_order", *rows]))
     holdfast("restore", "backup", "--to=new", "--accept-loss", "--yes", "--sales=paid.csv")
-    with ExitStack() as stack:
-        serve(stack, "--set=node.data_dir=new")
+    with serve(binary, http, peer, "node.data_dir=new", cwd=folder):
         assert shop.figures() == {"held": 0, "sold": 4}
         yield shop
 

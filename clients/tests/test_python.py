@@ -16,6 +16,7 @@ import pytest
 from holdfast import Client, Held, HoldfastError, Refused, Unknown
 from holdfast.aio import AsyncClient, AsyncEvents
 from proxy import Proxy
+from servers import free_addresses, serve
 from test_catalogue import await_events, now
 from test_clients import OPENAPI, Shop, bound
 from test_stock import eventually
@@ -130,8 +131,7 @@ def secured(binary, tmp_path_factory):
     folder, token = tmp_path_factory.mktemp("secured"), "t" * 43
     (folder / "token").touch(0o600)
     (folder / "token").write_text(token)
-    with ExitStack() as stack:
-        http, peer = bound(stack), bound(stack)
+    http, peer = free_addresses(2)
     url = f"https://{http}"
     env = os.environ | {"HOLDFAST_URL": url, "HOLDFAST_CA": "ca/ca.pem"}
     env |= {"HOLDFAST_TOKEN_FILE": "token"}
@@ -140,15 +140,11 @@ def secured(binary, tmp_path_factory):
         return subprocess.run([binary, *line.split()], cwd=folder, env=env).returncode
 
     assert command("tls ca ca") == command("tls node ca --host 127.0.0.1 --to n") == 0
-    keys = [f"http.listen={http}", f"peer.listen={peer}", "node.data_dir=data"]
-    keys += ["http.tls_cert=n/node.pem", "http.tls_key=n/node.key"]
+    keys = ["node.data_dir=data", "http.tls_cert=n/node.pem", "http.tls_key=n/node.key"]
     keys += ["access.mode=required", "access.operator_token_file=token"]
-    with subprocess.Popen([binary, "serve", *(f"--set={it}" for it in keys)], cwd=folder) as node:
-        try:
-            eventually(lambda: command(f"cluster init --nodes {url}"), lambda code: code == 0)
-            yield url, {"ca_file": str(folder / "ca/ca.pem"), "token": token}
-        finally:
-            node.kill()
+    with serve(binary, http, peer, *keys, cwd=folder):
+        eventually(lambda: command(f"cluster init --nodes {url}"), lambda code: code == 0)
+        yield url, {"ca_file": str(folder / "ca/ca.pem"), "token": token}
 
 
 def test_secured_node_needs_the_authority_and_the_token(connect, secured, request):

@@ -292,7 +292,7 @@ def sell_below_version_8(urls, language):
 
 
 def test_clients_sell_before_the_schema_is_raised(start_cluster):
-    nodes = start_cluster("node.schema_max=7", founding="--shards=1")
+    nodes = start_cluster("node.schema_max=7", shards=1)
     for language in DRIVERS:
         sell_below_version_8(nodes, language)
 

@@ -1,4 +1,4 @@
-"""Temporary PostgreSQL and Holdfast servers on free loopback ports, for all Python examples."""
+"""Temporary PostgreSQL and Holdfast servers on free loopback ports, for examples and tests."""
 
 import json
 import os
@@ -90,6 +90,10 @@ def free_ports(count: int) -> list[int]:
                 _GIVEN_PORTS.add(port)
                 ports.append(port)
     return ports
+
+
+def free_addresses(count: int) -> list[str]:
+    return [f"127.0.0.1:{port}" for port in free_ports(count)]
 
 
 @contextmanager
@@ -196,6 +200,12 @@ class Process:
         self._child.kill()
         self._child.wait()
 
+    def wait(self, seconds: float) -> int | None:
+        """Returns the exit code, or `None` if the program still runs after that time."""
+        with suppress(subprocess.TimeoutExpired):
+            return self._child.wait(seconds)
+        return None
+
     def restart(self) -> None:
         """Sends SIGKILL and starts the program again. Raises `Failure` if it had ended already."""
         if self._child.poll() is not None:
@@ -211,6 +221,24 @@ def python(*command: object, **variables: str) -> Process:
     return Process(sys.executable, *command, env=env)
 
 
+def serve(binary: str | Path, http: str, peer: str, *settings: str, **options: Any) -> Process:
+    """Prepares a node on these addresses, with extra `key=value` settings."""
+    keys = [f"http.listen={http}", f"peer.listen={peer}", *settings]
+    return Process(binary, "serve", *(f"--set={key}" for key in keys), **options)
+
+
+@contextmanager
+def dev_node(binary: str | Path, *flags: str) -> Iterator[str]:
+    """Runs `serve --dev`, and yields its URL once it sells."""
+    command = [str(binary), "serve", "--dev", *flags]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
+        try:
+            assert node.stdout
+            yield node.stdout.readline().strip()
+        finally:
+            node.terminate()
+
+
 @dataclass
 class Cluster:
     """Running nodes. `urls` is separated by commas."""
@@ -220,11 +248,14 @@ class Cluster:
     urls: str
     nodes: list[Process]
     kills: int = 0
+    # The nodes' stderr, as for `subprocess`.
+    log: Any = subprocess.DEVNULL
 
     def call(self, *verb: str) -> Any:
         """Runs a verb of the command line and returns its JSON."""
-        command = [self.binary, "--json", "--url", self.urls, *verb]
-        return json.loads(run(*command, cwd=self.folder, env={}))
+        # With `--url`, `cluster init` would also ask whatever runs on the default port.
+        env = {"HOLDFAST_URL": self.urls}
+        return json.loads(run(self.binary, "--json", *verb, cwd=self.folder, env=env))
 
     def restart_next(self) -> None:
         """Kills and restarts one node, each in turn."""
@@ -258,11 +289,11 @@ class Cluster:
     @contextmanager
     def empty_node(self, *settings: str) -> Iterator[str]:
         """Runs a further node that belongs to no cluster yet. Yields its URL once it listens."""
-        http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+        http, peer = free_addresses(2)
         data = next(f"n{n}" for n in count() if not Path(self.folder, f"n{n}").exists())
-        keys = [f"node.data_dir={data}", f"http.listen={http}", f"peer.listen={peer}", *settings]
-        command = [self.binary, "serve", *(f"--set={key}" for key in keys)]
-        with Process(*command, cwd=self.folder, env={}, stderr=subprocess.DEVNULL) as node:
+        keys = [f"node.data_dir={data}", *settings]
+        node = serve(self.binary, http, peer, *keys, cwd=self.folder, env={}, stderr=self.log)
+        with node:
             self.nodes.append(node)
             retry(lambda: DIRECT.open(f"http://{http}/livez").close())
             yield f"http://{http}"
@@ -276,6 +307,7 @@ def cluster(
     shards: int | None = None,
     slots: int = 256,
     nodes: int = 3,
+    log: Any = subprocess.DEVNULL,
 ) -> Iterator[Cluster]:
     """Runs nodes with extra `key=value` settings. A number of `shards` replaces `--shop`."""
     if not (found := shutil.which(binary)):
@@ -283,7 +315,7 @@ def cluster(
     binary = os.path.abspath(found)
     with ExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="holdfast-", dir=parent))
-        running = Cluster(binary, folder, "", [])
+        running = Cluster(binary, folder, "", [], log=log)
         urls = ",".join(stack.enter_context(running.empty_node(*settings)) for _ in range(nodes))
         running.urls = urls
         Path(folder, "init.toml").write_text(f"[cluster]\nslots = {slots}\n")

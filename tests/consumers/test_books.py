@@ -8,7 +8,7 @@ import run_orders
 from consumer import consume_page
 from holdfast import Client, Done, Held
 from run_checkout import run_sale
-from servers import Process, cluster, free_ports, run, wait_until
+from servers import cluster, free_addresses, run, serve, wait_until
 
 
 def test_checkout_books_agree_and_each_undo_runs(binary: Path, tmp_path: Path) -> None:
@@ -72,10 +72,9 @@ def test_sale_lost_in_a_recovery_is_listed_as_unsettled(binary: Path, tmp_path: 
             sell(client, "lost")
             client.return_units(kept, key="return")
             consume_page(db, client)
-        http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+        http, peer = free_addresses(2)
         run(binary, "recover", "old", "--to=new", "--accept-loss", "--yes", cwd=tmp_path)
-        keys = ["node.data_dir=new", f"http.listen={http}", f"peer.listen={peer}"]
-        with Process(binary, "serve", *(f"--set={key}" for key in keys), cwd=tmp_path):
+        with serve(binary, http, peer, "node.data_dir=new", cwd=tmp_path):
             consume_page(db, Client(f"http://{http}", timeout=60))
         assert list(db.execute("SELECT reference FROM unsettled")) == [("lost",)]
         assert list(db.execute("SELECT state FROM orders WHERE hold = %s", [kept])) == [("sold",)]

@@ -9,7 +9,7 @@ from pathlib import Path
 from queue import Queue
 
 from holdfast import Client
-from servers import Process, cluster, free_ports, retry, run, wait_until
+from servers import cluster, free_addresses, retry, run, serve, wait_until
 from standardwebhooks import Webhook
 
 Requests = Queue[tuple[bytes, dict[str, str]]]
@@ -62,12 +62,12 @@ def test_delivery_needs_a_trusted_certificate_and_verifies(binary: Path, tmp_pat
 
 
 def test_node_without_authorities_names_that_cause(binary: Path, tmp_path: Path) -> None:
-    http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
+    http, peer = free_addresses(2)
     log, path = tmp_path / "log", "/v1/webhooks/orders"
     with receiver(binary, tmp_path / "ca", Requests()) as url, log.open("w") as stderr:
-        keys = [f"http.listen={http}", f"peer.listen={peer}", f"events.webhook_origins={url}"]
-        command = [binary, "serve", "--set=node.data_dir=n", *(f"--set={key}" for key in keys)]
-        with Process(*command, cwd=tmp_path, env={"SSL_CERT_FILE": "/dev/null"}, stderr=stderr):
+        keys = ["node.data_dir=n", f"events.webhook_origins={url}"]
+        env = {"SSL_CERT_FILE": "/dev/null"}
+        with serve(binary, http, peer, *keys, cwd=tmp_path, env=env, stderr=stderr):
             wait_until("a warning", lambda: "no certificate authorities" in log.read_text())
             init = ["cluster", "init", f"--nodes=http://{http}", f"--url=http://{http}"]
             retry(lambda: run(binary, *init, "--shards=1", cwd=tmp_path))
@@ -89,9 +89,8 @@ def test_recovery_stops_a_webhook_and_keeps_its_secret(binary: Path, tmp_path: P
             for node in nodes.nodes:
                 node.kill()
             nodes.call("recover", "n0", f"--to={tmp_path}/new", "--accept-loss")
-        http, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
-        keys += ["node.data_dir=new", f"http.listen={http}", f"peer.listen={peer}"]
-        with Process(binary, "serve", *(f"--set={key}" for key in keys), cwd=tmp_path):
+        http, peer = free_addresses(2)
+        with serve(binary, http, peer, "node.data_dir=new", *keys, cwd=tmp_path):
             client = Client(f"http://{http}", timeout=60)
             wait_until("a stop", lambda: client.request("GET", path)["reason"] == "other-cluster")
             client.request("PUT", path, {"url": url, "after": "now"}, key="retry")

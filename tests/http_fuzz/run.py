@@ -20,9 +20,6 @@ import json
 import os
 import pathlib
 import random
-import shutil
-import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -34,6 +31,9 @@ import urllib.request
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 SKIPPED = 77
+
+sys.path.append(str(ROOT / "examples/strategies"))
+from servers import cluster, run_main, wait_until
 
 
 def skip(why):
@@ -63,16 +63,6 @@ def environment(out):
     return env
 
 
-def free_ports(count):
-    held = [socket.socket() for _ in range(count)]
-    for one in held:
-        one.bind(("127.0.0.1", 0))
-    ports = [one.getsockname()[1] for one in held]
-    for one in held:
-        one.close()
-    return ports
-
-
 def call(url, method="GET", body=None, headers=()):
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(url, data=data, method=method, headers=dict(headers))
@@ -85,71 +75,9 @@ def call(url, method="GET", body=None, headers=()):
         return problem.code, problem.read().decode()
 
 
-class Cluster:
-    """Three nodes on the loopback. Ends those that it started, and no others."""
-
-    def __init__(self, binary, out, data):
-        self.nodes, self.urls = [], []
-        ports = free_ports(6)
-        for node in range(3):
-            http, peer = (f"127.0.0.1:{ports[node * 2 + at]}" for at in (0, 1))
-            settings = {
-                "node.data_dir": str(data / f"n{node + 1}"),
-                "http.listen": http,
-                "peer.listen": peer,
-                "log.ballast_bytes": "0",
-                "log.segment_bytes": "8388608",
-            }
-            words = [f"--set={key}={value}" for key, value in settings.items()]
-            log = open(out / f"n{node + 1}.log", "w")
-            # Their standard input ends with this process, however it ends, and they with it.
-            words.append("--stop-with-stdin")
-            child = subprocess.Popen(
-                [binary, "serve", *words], stdin=subprocess.PIPE, stderr=log, stdout=log
-            )
-            self.nodes.append(child)
-            self.urls.append(f"http://{http}")
-
-    def found(self, binary, out):
-        deadline = time.monotonic() + 60
-        words = [binary, "cluster", "init", "--nodes", ",".join(self.urls), "--shards", "2"]
-        # The command also asks the node of HOLDFAST_URL, or of its default, about wiped members.
-        own = dict(os.environ, HOLDFAST_URL=self.urls[0])
-        while True:
-            made = subprocess.run(
-                [*words, "--plan", out / "plan.json"], capture_output=True, text=True, env=own
-            )
-            if made.returncode == 0:
-                break
-            if time.monotonic() > deadline:
-                raise RuntimeError(f"cluster init: {made.stderr}")
-            time.sleep(0.2)
-        self.wait_ready(60)
-
-    def wait_ready(self, seconds):
-        deadline = time.monotonic() + seconds
-        for url in self.urls:
-            while True:
-                try:
-                    status, text = call(f"{url}/readyz")
-                except OSError as error:
-                    status, text = 0, str(error)
-                if status == 200:
-                    break
-                if time.monotonic() > deadline:
-                    raise RuntimeError(f"{url} is not ready: {text}")
-                time.sleep(0.1)
-
-    def end(self):
-        for node in self.nodes:
-            if node.poll() is None:
-                node.send_signal(signal.SIGTERM)
-        for node in self.nodes:
-            try:
-                node.wait(timeout=15)
-            except subprocess.TimeoutExpired:
-                node.kill()
-                node.wait()
+def wait_ready(urls):
+    for url in urls:
+        wait_until(f"{url} is ready", lambda: call(f"{url}/readyz")[0] == 200)
 
 
 def make_items(url):
@@ -171,10 +99,10 @@ def make_items(url):
             print(f"note: the item {name} could not be made: {status} {text[:200]}")
 
 
-def audit_items(cluster):
+def audit_items(urls):
     """Reads every item's audit of every tenant that the fuzzer may have used by default."""
     faults, cursor, seen = [], "", 0
-    url = cluster.urls[0]
+    url = urls[0]
     while True:
         status, text = call(f"{url}/v1/items?limit=100{cursor}")
         if status != 200:
@@ -193,11 +121,11 @@ def audit_items(cluster):
         cursor = "&cursor=" + urllib.parse.quote(page["next_cursor"], safe="")
 
 
-def members_are_left(cluster):
+def members_are_left(urls):
     """Undoes what was ordered: drained nodes may lead again, machines are awaited no more, and one
     that the fuzzer let in with a token is taken out. Tells when the three do not vote as they did.
     """
-    url, seen = cluster.urls[0], []
+    url, seen = urls[0], []
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
         status, text = call(f"{url}/admin/v1/nodes")
@@ -222,10 +150,10 @@ def members_are_left(cluster):
     return [f"the nodes 1, 2 and 3 do not vote as they did: {seen}"]
 
 
-def invariants(cluster):
+def invariants(urls):
     """Tells of a law that a node found broken."""
     faults = []
-    for url in cluster.urls:
+    for url in urls:
         _, text = call(f"{url}/metrics")
         for line in text.splitlines():
             name, _, value = line.rpartition(" ")
@@ -254,15 +182,16 @@ def main():
         del os.environ[name]
     os.environ["no_proxy"] = "*"
     print(f"seed {options.seed}, {options.seconds} s, {binary}", flush=True)
-    data = pathlib.Path(tempfile.mkdtemp(prefix="holdfast-fuzz-"))
-    cluster = Cluster(binary, out, data)
-    try:
-        cluster.found(binary, out)
-        make_items(cluster.urls[0])
+    settings = ["log.ballast_bytes=0", "log.segment_bytes=8388608"]
+    parent, log = pathlib.Path(tempfile.gettempdir()), open(out / "nodes.log", "w")
+    with log, cluster(parent, str(binary), *settings, shards=2, log=log) as running:
+        urls = running.urls.split(",")
+        wait_ready(urls)
+        make_items(urls[0])
         words = [
             env / "bin/schemathesis", "--config-file", HERE / "schemathesis.toml", "run",
             # `--url` overrides the document's `servers`, which could name another cluster.
-            f"{cluster.urls[0]}/openapi.json", "--url", cluster.urls[0],
+            f"{urls[0]}/openapi.json", "--url", urls[0],
             "--max-time", str(options.seconds), "--seed", str(options.seed),
             "--workers", "1", "--request-timeout", "35",
             "--warnings", "off", "--no-color",
@@ -270,14 +199,14 @@ def main():
         ]
         known = dict(os.environ, SCHEMATHESIS_HOOKS="hooks", PYTHONPATH=str(HERE))
         found = subprocess.run(words, env=known, cwd=out).returncode
-        ended = [at for at, node in enumerate(cluster.nodes, 1) if node.poll() is not None]
+        ended = [at for at, node in enumerate(running.nodes, 1) if node.wait(0) is not None]
         faults = [f"node {at} ended" for at in ended]
-        faults += members_are_left(cluster)
-        cluster.wait_ready(60)
+        faults += members_are_left(urls)
+        wait_ready(urls)
         # The fuzzer may have given this tenant a rate limit.
-        call(f"{cluster.urls[0]}/admin/v1/tenants/default", "PUT", {})
-        unbalanced, items = audit_items(cluster)
-        faults += unbalanced + invariants(cluster)
+        call(f"{urls[0]}/admin/v1/tenants/default", "PUT", {})
+        unbalanced, items = audit_items(urls)
+        faults += unbalanced + invariants(urls)
         for fault in faults:
             print(f"FAULT: {fault}")
         print(f"{items} items audited; schemathesis ended with {found}")
@@ -285,10 +214,7 @@ def main():
             again = f"--seed {options.seed} --seconds {options.seconds}"
             print(f"again: tests/http_fuzz/run.py {again}")
             sys.exit(1)
-    finally:
-        cluster.end()
-        shutil.rmtree(data, ignore_errors=True)
 
 
 if __name__ == "__main__":
-    main()
+    run_main(main)

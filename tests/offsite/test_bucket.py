@@ -3,11 +3,9 @@
 import os
 import re
 import secrets
-import subprocess
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
@@ -26,7 +24,7 @@ from fault_proxy import (
 )
 from holdfast import Client
 from seaweed import BUCKET, Seaweed, seaweed
-from servers import run, wait_until
+from servers import dev_node, run, wait_until
 
 ROOT = Path(__file__).parent.parent.parent
 PART_BYTES = 8 << 20
@@ -61,22 +59,11 @@ def small_node(binary: Path, shop_node: list[str]) -> str:
     return shop_node[0]
 
 
-@contextmanager
-def new_node(binary: Path) -> Iterator[str]:
-    command = [str(binary), "serve", "--dev", "--shards=1"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as node:
-        try:
-            assert node.stdout
-            yield node.stdout.readline().strip()
-        finally:
-            node.terminate()
-
-
 @pytest.fixture(scope="module")
 def large_node(binary: Path) -> Iterator[str]:
     """Another cluster, whose base needs two parts."""
     rows = [f'i{n},1,"{{""text"":""{secrets.token_hex(2000)}""}}"\n' for n in range(2200)]
-    with new_node(binary) as url:
+    with dev_node(binary, "--shards=1") as url:
         # On a busy machine, one import of all rows misses its deadline.
         for first in range(0, len(rows), 50):
             items = "item,total,metadata\n" + "".join(rows[first : first + 50])
@@ -285,7 +272,7 @@ def test_status_names_a_backup_that_has_stopped(site: Site) -> None:
     def findings() -> str:
         return "; ".join(finding["what"] for finding in site.call("status")["sale_findings"])
 
-    with new_node(site.binary) as url:
+    with dev_node(site.binary, "--shards=1") as url:
         site.env["HOLDFAST_URL"] = url
         cluster_id = site.call("status")["cluster_id"]
         report(timedelta(days=30))
