@@ -41,7 +41,7 @@
 #![allow(rustdoc::private_intra_doc_links, reason = "`make docs` shows the private items too")]
 #![cfg_attr(not(test), deny(clippy::arithmetic_side_effects, clippy::float_arithmetic))]
 
-// `tests/samples` names this crate as the server does.
+// The test kit names this crate as the other crates do.
 #[cfg(test)]
 extern crate self as holdfast_ledger;
 

@@ -18,6 +18,9 @@ pub mod config;
 pub mod duties;
 pub mod feed;
 pub mod http;
+#[cfg(test)]
+#[path = "../../tests/kit/ledger/mod.rs"]
+mod kit;
 pub mod logging;
 pub mod membership;
 pub mod node;
@@ -26,10 +29,6 @@ pub mod peer;
 pub mod raft;
 pub mod routing;
 pub mod runtime;
-#[cfg(test)]
-#[path = "../ledger/tests/samples/mod.rs"]
-#[cfg_attr(feature = "sim", allow(dead_code, reason = "that build has fewer tests"))]
-mod samples;
 pub mod service;
 pub mod shard;
 pub mod storage;

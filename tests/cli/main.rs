@@ -11,6 +11,8 @@ mod item_kinds;
 mod lifetimes;
 mod manual;
 mod members;
+#[path = "../kit/node.rs"]
+mod node;
 mod operator;
 mod order_changes;
 mod orders;

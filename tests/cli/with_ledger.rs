@@ -3,92 +3,18 @@
 
 use std::net::TcpListener;
 use std::process::{Command, Output};
-use std::sync::{Arc, Mutex};
 
-use futures_util::future::BoxFuture;
 use holdfast::server::http::{Connections, HttpState, Limits, router, serve};
-use holdfast::server::ledger::{
-    CommitPoint, LeaderId, Ledger, LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs,
-};
-use holdfast::server::raft::EntryBuilder;
-use holdfast::server::routing::MemberSpec;
-use holdfast::server::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
-use holdfast::server::shard::{Outcome, Reply, Request, ShardStatus, Statement};
 use serde_json::Value;
 
-/// 2026-05-01T09:30:00Z
-const START: UnixMs = UnixMs(1_777_627_800_000);
-const LEADER: LeaderId = LeaderId { term: 1, node: NodeId(1) };
-
-struct LedgerBackend(Mutex<(Ledger, u64)>);
-
-impl LedgerBackend {
-    fn reply(&self, request: Request) -> Reply {
-        let mut state = self.0.lock().expect("nobody panics while it answers");
-        let outcome = match request.statement {
-            Statement::Command(command) => {
-                state.1 += 1;
-                let index = LogIndex(state.1);
-                let mut entry = EntryBuilder::new(usize::MAX, SchemaVersion::NEWEST);
-                assert!(entry.push(&command));
-                let payload = entry.finish(START);
-                let batch = payload.decode().expect("a batch");
-                Outcome::Answered(state.0.apply_entry(index, &batch).remove(0))
-            }
-            Statement::Query { query, .. } => Outcome::Found(state.0.run_query(&query)),
-        };
-        let commit = CommitPoint { shard: ShardId(0), leader: LEADER, index: LogIndex(state.1) };
-        Reply { outcome, commit: Some(Arc::new(commit)), leader: Some(LEADER.node) }
-    }
-}
-
-impl NodeApi for LedgerBackend {
-    fn ask(&self, request: Request) -> BoxFuture<'static, Reply> {
-        Box::pin(std::future::ready(self.reply(request)))
-    }
-
-    fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
-        let replies = requests.into_iter().map(|request| self.reply(request)).collect();
-        Box::pin(std::future::ready(replies))
-    }
-
-    fn status(&self) -> NodeStatus {
-        NodeStatus {
-            cluster_id: Some("c0".repeat(16)),
-            node: LEADER.node,
-            shards: vec![ShardStatus { leader: Some(LEADER), ..ShardStatus::default() }],
-            schema: SchemaStatus { active: SchemaVersion::NEWEST, ..SchemaStatus::default() },
-            ..NodeStatus::default()
-        }
-    }
-
-    fn read_replica(&self, _: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
-        let state = self.0.lock().expect("nobody panics while it answers");
-        read(&state.0, LogIndex(state.1));
-    }
-
-    fn adopt(&self, _: Adopt) -> BoxFuture<'static, Result<Adopted, String>> {
-        Box::pin(std::future::ready(Err("not here".to_owned())))
-    }
-
-    fn begin(&self, _: Vec<MemberSpec>) -> BoxFuture<'static, Result<(), String>> {
-        Box::pin(std::future::ready(Err("not here".to_owned())))
-    }
-}
+use crate::node::LedgerBackend;
 
 /// Serves a fresh ledger and returns its URL.
 pub(crate) fn shop() -> String {
-    let settings = Settings {
-        shards: 1,
-        tag_key: [7; 16],
-        slots: 16,
-        sweep_max: 512,
-        receipt_retention_ms: 86_400_000,
-        sold_retention_ms: 86_400_000,
-    };
-    let ledger = Ledger::new(ShardId(0), settings);
-    let http_state =
-        HttpState::of_node(Arc::new(LedgerBackend(Mutex::new((ledger, 0)))), Limits::default());
+    let node = LedgerBackend::new();
+    // The commands would also call the other members.
+    node.set_status(|status| status.members.clear());
+    let http_state = HttpState::of_node(node, Limits::default());
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     std::thread::spawn(move || {
@@ -167,7 +93,7 @@ fn an_item_lives_and_ends_through_the_verbs() {
     assert_eq!(json(&url, "item list", 0)["items"][0]["item"], "x");
     assert_eq!(json(&url, "item audit x", 0)["conserved"], true);
     assert_eq!(json(&url, "audit", 0)["items"][0]["total"], 12);
-    assert_eq!(json(&url, "status", 0)["shards"][0]["leader"], 1);
+    assert_eq!(json(&url, "status", 0)["shards"][0]["leader"], 2);
     json(&url, "item close x", 0);
     json(&url, "item delete x", 0);
     json(&url, "item get x", 1);

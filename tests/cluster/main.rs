@@ -1,5 +1,10 @@
 //! Clusters of real processes on the loopback: races, kills, stops, resizing and upgrades.
 
+#![cfg_attr(
+    not(feature = "drills"),
+    allow(dead_code, unused_imports, reason = "the drills use more")
+)]
+
 mod access;
 mod backup;
 mod between;
@@ -8,11 +13,12 @@ mod cart_rules;
 mod carts;
 mod catalog;
 mod changes;
-#[path = "../dice/mod.rs"]
+#[path = "../kit/dice.rs"]
 mod dice;
 mod draw;
-#[path = "../draw_number/mod.rs"]
+#[path = "../kit/draw_number.rs"]
 mod draw_number;
+#[cfg(feature = "drills")]
 mod drills;
 mod events;
 mod formats;
@@ -31,6 +37,7 @@ mod movements;
 mod on_request;
 mod orders;
 mod race;
+#[cfg(feature = "drills")]
 mod released;
 mod replacements;
 mod resume;
@@ -41,7 +48,7 @@ mod seat_verbs;
 mod seats;
 mod shelf;
 mod shipments;
-#[path = "../skip/mod.rs"]
+#[path = "../kit/skip.rs"]
 mod skip;
 mod stock;
 mod tls;
@@ -49,4 +56,5 @@ mod total;
 mod waiting;
 mod webhooks;
 mod whole_carts;
+#[cfg(feature = "drills")]
 mod workload;

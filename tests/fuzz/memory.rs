@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast::server::config::NodeConfig;
-use holdfast::server::ledger::{Answer, Command, Define, Definition, ItemName, Place};
+use holdfast::server::ledger::{Answer, Command, Define, Definition, ItemName};
 use holdfast::server::node::{NodeController, NodeHandle};
 use holdfast::server::service::NodeApi;
 use holdfast::server::shard::{Consistency, Hop, Outcome, Request};
 use holdfast::server::storage::RealDisk;
 
+use crate::backend::kit;
 use crate::campaign::{MEMORY, TURN};
 use crate::node_parts::{adopt, eventually, free_address, parts, spawner};
 
@@ -31,13 +32,8 @@ fn define(number: usize) -> Command {
 
 /// Places four holds on each item.
 fn place(number: usize) -> Command {
-    Command::Place(Place {
-        name: name(number / 4),
-        buyer: Some(format!("buyer-{number}")),
-        key: format!("order-{number}"),
-        quantity: 1,
-        ..Place::default()
-    })
+    let (buyer, key) = (format!("buyer-{number}"), format!("order-{number}"));
+    Command::Place(kit::place(name(number / 4), Some(&buyer), &key, 1))
 }
 
 /// Applies the commands and returns the bytes that stay allocated for each.

@@ -1,6 +1,6 @@
 //! Consumers of events hop between nodes under faults, and must end with the ledger's own state.
 
-#[path = "../feed_reader/mod.rs"]
+#[path = "../kit/feed_reader.rs"]
 mod feed_reader;
 
 use std::sync::Arc;

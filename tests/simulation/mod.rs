@@ -13,7 +13,7 @@ pub(crate) mod call;
 pub(crate) mod carts;
 pub(crate) mod chain_model;
 pub(crate) mod cut;
-#[path = "../draw_number/mod.rs"]
+#[path = "../kit/draw_number.rs"]
 mod draw_number;
 pub(crate) mod draws;
 pub(crate) mod events;

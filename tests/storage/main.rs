@@ -6,10 +6,10 @@ mod checkpoint_faults;
 mod checkpoint_power;
 mod checkpoint_site;
 mod checkpoint_space;
-#[path = "../dice/mod.rs"]
+#[path = "../kit/dice.rs"]
 mod dice;
 mod identity;
-#[path = "../skip/mod.rs"]
+#[path = "../kit/skip.rs"]
 mod skip;
 mod wal_crash;
 mod wal_damage;

@@ -45,7 +45,7 @@ static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(|| {
 
 pub(super) fn root() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR");
-    here.map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from)
+    here.map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")), PathBuf::from).join("../..")
 }
 
 pub(super) fn read(path: &str) -> String {

@@ -5,15 +5,19 @@
 //! `KEPT_KEYS=20000 cargo test -p holdfast-ledger --test kept_keys -- --nocapture`.
 #![allow(missing_docs)]
 
+#[path = "../../../tests/kit/ledger/mod.rs"]
+mod kit;
+
 use std::sync::Mutex;
 
-use holdfast_ledger::payload::{EntryBuilder, packed};
 use holdfast_ledger::{
-    Answer, Command, Confirm, Define, HoldId, ItemName, KeyScope, Ledger, LogIndex, OrderBook,
-    PageKey, Place, Release, SchemaVersion, SetOrderBook, Settings, ShardId, Turn, UnixMs, Void,
+    Answer, Command, Confirm, Define, HoldId, ItemName, KeyScope, Ledger, OrderBook, Place,
+    Release, SchemaVersion, SetOrderBook, Settings, ShardId, Turn, Void,
 };
 use peak_alloc::PeakAlloc;
 use serde_json::json;
+
+use crate::kit::DAY_MS;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
@@ -22,16 +26,8 @@ static TURN: Mutex<()> = Mutex::new(());
 const KEY_BYTES_MAX: usize = 200;
 /// These keys fill the ledger's buffers. Only the further ones count.
 const FIRST_KEYS: usize = 120;
-const DAY_MS: u64 = 86_400_000;
 const ITEMS: [&str; 3] = ["mug", "cap", "pen"];
-const SETTINGS: Settings = Settings {
-    shards: 1,
-    tag_key: [7; 16],
-    slots: 4,
-    sweep_max: 512,
-    receipt_retention_ms: DAY_MS,
-    sold_retention_ms: 90 * DAY_MS,
-};
+const SETTINGS: Settings = Settings { tag_key: [7; 16], ..kit::settings(1) };
 
 #[derive(Debug, Clone, Copy)]
 enum Fate {
@@ -71,13 +67,10 @@ impl Shop {
     }
 
     fn send(&mut self, command: Command) -> Answer {
-        let mut builder = EntryBuilder::new(usize::MAX, SchemaVersion::NEWEST);
-        assert!(builder.push(&packed(command.clone())));
-        let payload = builder.finish(UnixMs(self.now_ms));
-        let index = LogIndex(self.ledger.applied().0 + 1);
-        let answer = self.ledger.apply_entry(index, &payload.decode().expect("an entry")).remove(0);
+        let (schema, ledger) = (SchemaVersion::NEWEST, &mut self.ledger);
+        let answer = kit::apply_in(schema, ledger, self.now_ms, vec![command]).remove(0);
         assert!(!matches!(answer, Answer::Refused(_)), "{answer:?}");
-        answer.expanded_for(&command)
+        answer
     }
 
     /// Gives a placement a new key, which is as long as a UUID.
@@ -120,15 +113,6 @@ impl Shop {
         }
         1
     }
-
-    fn checkpoint(&mut self, turn: Turn) -> Vec<(PageKey, Vec<u8>)> {
-        self.ledger.begin_cut(turn, true);
-        let steps = std::iter::repeat_with(|| self.ledger.take_cut(64));
-        let pages = steps.take_while(|pages| !pages.is_empty()).flatten();
-        let pages = pages.filter_map(|(key, page)| Some((key, page?))).collect();
-        self.ledger.end_cut(true);
-        pages
-    }
 }
 
 fn heap_bytes(ledger: Ledger) -> usize {
@@ -148,7 +132,7 @@ fn measure(fate: Fate, keys: usize) -> [usize; 3] {
     (0..keys / 10).for_each(|_| _ = shop.send(Command::Advance));
     let figures = shop.ledger.figures();
     assert_eq!((figures.holds_held, figures.holds_ended), (0, kept as u64), "{fate:?}");
-    let [_, pages] = [Turn::A, Turn::B].map(|turn| shop.checkpoint(turn));
+    let [_, pages] = [Turn::A, Turn::B].map(|turn| kit::checkpoint(&mut shop.ledger, turn, true));
     let stored = pages.iter().map(|(_, page)| page.len()).sum();
     let loaded = Ledger::load(ShardId(0), SETTINGS, pages.into_iter()).expect("its own pages");
     [stored, heap_bytes(shop.ledger), heap_bytes(loaded)]
@@ -202,7 +186,7 @@ fn measure_archived(orders: usize, history_ms: u64) -> [usize; 2] {
         (figures.holds_sold, figures.holds_ended, figures.units_sold),
         (0, 0, orders as u64)
     );
-    let [_, pages] = [Turn::A, Turn::B].map(|turn| shop.checkpoint(turn));
+    let [_, pages] = [Turn::A, Turn::B].map(|turn| kit::checkpoint(&mut shop.ledger, turn, true));
     let loaded = Ledger::load(ShardId(0), settings, pages.into_iter()).expect("its own pages");
     [heap_bytes(shop.ledger), heap_bytes(loaded)]
 }

@@ -14,6 +14,7 @@ use holdfast_ledger::{
 
 use super::entrance::Service;
 use super::peers::ForwardConversation;
+use crate::kit;
 use crate::raft::fixtures::{
     PATIENCE as LONG, Three, apply_on, define, eventually, item, run, until, uuid, within,
 };
@@ -150,14 +151,7 @@ impl Cluster {
 }
 
 fn place(key: &str) -> Statement {
-    Statement::from(Command::Place(Place {
-        name: item(1),
-        region: None,
-        buyer: None,
-        key: key.to_owned(),
-        quantity: 1,
-        ..Place::default()
-    }))
+    Statement::from(Command::Place(kit::place(item(1), None, key, 1)))
 }
 
 fn availability() -> Statement {

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use super::*;
 use crate::feed::{EventPage, FeedError, FeedEvent, FeedQuery};
+use crate::kit::{cursor, new_webhook};
 use crate::runtime::{self, Instant};
-use crate::samples::{cursor, new_webhook};
 
 const EVENT_BYTES: usize = 1_000;
 

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::clerk::{Clerk, has, lines_of, says, swap, units};
 use crate::backup::{checkpoint, exits};
-use crate::harness::Fleet;
+use crate::harness::{Fleet, Plan};
 use crate::homes::{reopen, tenant_on};
 use crate::orders::with;
 use crate::shipments::hand_over;
@@ -47,7 +47,7 @@ async fn answers_as_before(shop: Clerk<'_>, first: &Value) {
 
 #[tokio::test]
 async fn list_and_receipts_outlast_a_checkpoint_a_killed_leader_and_a_regroup() {
-    let mut plan = crate::workload::plan();
+    let mut plan = Plan::new(3, 3).brisk();
     plan.shards = 1;
     let (mut fleet, tenant) = (Fleet::start(plan).await, &tenant_on(2));
     let first = &Box::pin(trade(Clerk::of(&fleet, tenant))).await;

@@ -1,6 +1,6 @@
 //! A consumer of events ends with the ledger's own state, whatever happens to the nodes.
 
-#[path = "../../feed_reader/mod.rs"]
+#[path = "../../kit/feed_reader.rs"]
 mod feed_reader;
 
 use std::fs;

@@ -102,14 +102,10 @@ async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> Answe
     counts
 }
 
-async fn place(fleet: &Fleet, id: usize, item: &str, key: &str, body: &Value) -> Answer {
-    fleet.place(id, item, key, body).await
-}
-
 /// Places a hold that needs stock from several buckets. Retries, since a busy machine may time out.
 async fn gathered(fleet: &Fleet, item: &str, key: &str, body: &Value) -> Answer {
     wait_for("stock is gathered", SOON, async || {
-        let placed = place(fleet, 2, item, key, body).await;
+        let placed = fleet.place(2, item, key, body).await;
         match (placed.status, placed.slug()) {
             (201, _) => Ok(placed),
             (409, "insufficient-stock") => Err(placed.text),
@@ -149,13 +145,13 @@ async fn holds_of_every_bucket_are_reached_by_their_ids_and_keys_through_every_n
     for n in 0..24_usize {
         let id = 1 + n % 3;
         let (key, body) = (format!("k{n}"), json!({"quantity": 2, "buyer": format!("b{n}")}));
-        let placed = place(&fleet, id, "ticket", &key, &body).await;
+        let placed = fleet.place(id, "ticket", &key, &body).await;
         assert_eq!(placed.status, 201, "{placed:?}");
         let hold = placed.text_of("id").to_owned();
         for other in fleet.ids() {
             let read = fleet.read_hold(other, &hold).await;
             assert_eq!(read.text_of("state"), "held", "node {other}: {read:?}");
-            let again = place(&fleet, other, "ticket", &key, &body).await;
+            let again = fleet.place(other, "ticket", &key, &body).await;
             assert_eq!((again.status, again.text_of("id")), (200, hold.as_str()), "{again:?}");
             let receipt = format!("/v1/receipts/{key}?item=ticket&buyer=b{n}");
             let receipt = fleet.read(other, &receipt).await;
@@ -196,19 +192,19 @@ async fn retry_after_exhaustion_takes_no_second_unit() {
         holds.insert(n, placed.text_of("id").to_owned());
     }
     let body = json!({"quantity": 1, "buyer": "late"});
-    let late = place(&fleet, 2, "ticket", "late", &body).await;
+    let late = fleet.place(2, "ticket", "late", &body).await;
     assert_eq!((late.status, late.slug()), (409, "sold-out"), "{late:?}");
     assert_eq!(late.body["may_return"], json!(true), "{late:?}");
     // One unit is released. Each retry must return its original hold and leave that unit free.
     assert_eq!(fleet.release(3, &holds[&7], "r").await.status, 200);
     for n in (0..40_usize).filter(|n| *n != 7) {
         let body = json!({"quantity": 1, "buyer": format!("b{n}")});
-        let again = place(&fleet, 1 + (n + 1) % 3, "ticket", &format!("k{n}"), &body).await;
+        let again = fleet.place(1 + (n + 1) % 3, "ticket", &format!("k{n}"), &body).await;
         assert_eq!((again.status, again.text_of("id")), (200, holds[&n].as_str()), "{again:?}");
     }
     // The late buyer's key was not consumed. The verdict may be a moment old.
     let late = wait_for("the unit that came back is sold", SOON, async || {
-        let late = place(&fleet, 3, "ticket", "late", &body).await;
+        let late = fleet.place(3, "ticket", "late", &body).await;
         if late.status == 201 { Ok(late) } else { Err(late.text) }
     })
     .await;
@@ -224,9 +220,9 @@ async fn request_larger_than_any_buckets_rest_is_served_by_all_of_them_together(
     wait_spread(&fleet, "ticket").await;
     // Each of the four buckets has ten units.
     gathered(&fleet, "ticket", "all", &json!({"quantity": 39, "buyer": "b"})).await;
-    let two = place(&fleet, 2, "ticket", "two", &json!({"quantity": 2, "buyer": "c"})).await;
+    let two = fleet.place(2, "ticket", "two", &json!({"quantity": 2, "buyer": "c"})).await;
     assert_eq!((two.status, two.slug()), (409, "insufficient-stock"), "{two:?}");
-    let one = place(&fleet, 3, "ticket", "one", &json!({"quantity": 1, "buyer": "d"})).await;
+    let one = fleet.place(3, "ticket", "one", &json!({"quantity": 1, "buyer": "d"})).await;
     assert_eq!(one.status, 201, "{one:?}");
     let audit = settled_audit(&fleet, "ticket").await;
     assert_eq!((audit.number_of("held"), audit.number_of("available")), (40, 0));
@@ -453,7 +449,7 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
     assert_eq!(sold.status, 200, "it was opened again: {sold:?}");
     let gone = delete(1).await;
     assert_eq!(gone.status, 200, "{gone:?}");
-    let none = place(&fleet, 2, "ticket", "z", &json!({"quantity": 1, "buyer": "z"})).await;
+    let none = fleet.place(2, "ticket", "z", &json!({"quantity": 1, "buyer": "z"})).await;
     assert_eq!(none.status, 404, "{none:?}");
     // The recreated item does not know the deleted item's keys.
     put_spread(&fleet, "ticket", 8, 4).await;
@@ -475,7 +471,7 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
     let mut granted = 0;
     for n in 0..100_usize {
         let body = json!({"quantity": 1, "buyer": format!("b{n}"), "region": "eu"});
-        let placed = place(&fleet, 1 + n % 3, "ticket", &format!("k{n}"), &body).await;
+        let placed = fleet.place(1 + n % 3, "ticket", &format!("k{n}"), &body).await;
         match placed.status {
             201 => granted += 1,
             // On a slow disk, stock can take longer to arrive than a buyer waits.
@@ -485,9 +481,9 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
         }
     }
     assert_eq!(granted, 85, "all but what the other region keeps");
-    let kept =
-        place(&fleet, 2, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
-            .await;
+    let kept = fleet
+        .place(2, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
+        .await;
     assert_eq!(kept.status, 201, "{kept:?}");
 
     // A closed region refuses new holds and keeps its existing ones.
@@ -511,17 +507,17 @@ async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_cl
     assert_eq!(closed.status, 200, "every shard has answered: {closed:?}");
     assert_eq!(closed.body["regions"]["us"]["closed"], json!(true), "{closed:?}");
     let us = json!({"quantity": 1, "buyer": "u2", "region": "us"});
-    let refused = place(&fleet, 3, "ticket", "us2", &us).await;
+    let refused = fleet.place(3, "ticket", "us2", &us).await;
     assert_eq!((refused.status, refused.slug()), (409, "region-closed"), "{refused:?}");
-    let again =
-        place(&fleet, 1, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
-            .await;
+    let again = fleet
+        .place(1, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
+        .await;
     assert_eq!((again.status, again.text_of("id")), (200, kept.text_of("id")), "{again:?}");
     assert_eq!(fleet.release(2, kept.text_of("id"), "r").await.status, 200);
     // The closed region's stock is available to the other regions.
     let body = json!({"quantity": 15, "buyer": "rest", "region": "eu"});
     let rest = wait_for("what came back is sold", SOON, async || {
-        let rest = place(&fleet, 2, "ticket", "rest", &body).await;
+        let rest = fleet.place(2, "ticket", "rest", &body).await;
         if rest.status == 201 { Ok(rest) } else { Err(rest.text) }
     })
     .await;
@@ -614,7 +610,7 @@ async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_t
         let body = json!({"quantity": 1, "buyer": format!("last-{n}")});
         gathered(&fleet, "ticket", &format!("last-{n}"), &body).await;
     }
-    let none = place(&fleet, 1, "ticket", "none", &json!({"quantity": 1, "buyer": "none"})).await;
+    let none = fleet.place(1, "ticket", "none", &json!({"quantity": 1, "buyer": "none"})).await;
     assert_eq!((none.status, none.slug()), (409, "sold-out"), "{none:?}");
     fleet.settle().await;
 }
@@ -704,7 +700,7 @@ async fn last_unit_in_another_bucket_is_sold_to_exactly_one_of_fifty_at_once() {
         for buyer in 0..50 {
             let body = json!({"quantity": 1, "buyer": format!("buyer-{buyer}")});
             let again = wait_for("a buyer is told for good", SOON, async || {
-                let again = place(&fleet, 2, &item, &format!("key-{buyer}"), &body).await;
+                let again = fleet.place(2, &item, &format!("key-{buyer}"), &body).await;
                 if again.slug() == "insufficient-stock" { Err(again.text) } else { Ok(again) }
             })
             .await;
@@ -777,7 +773,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
     let none = async |key: &str| {
         let body = json!({"quantity": 1, "buyer": key, "region": "eu"});
         let none = wait_for("eu is sold out", SOON, async || {
-            let none = place(&fleet, 2, "ticket", key, &body).await;
+            let none = fleet.place(2, "ticket", key, &body).await;
             if none.slug() == "insufficient-stock" { Err(none.text) } else { Ok(none) }
         })
         .await;
@@ -805,7 +801,7 @@ async fn every_credit_ends_a_regions_sold_out_and_quotas_cover_holds() {
         let body = json!({"quantity": 1, "buyer": buyer, "region": "eu", "ttl_ms": ttl_ms});
         let key = format!("c{n}");
         wait_for(why, SOON, async || {
-            let placed = place(&fleet, id, "ticket", &key, &body).await;
+            let placed = fleet.place(id, "ticket", &key, &body).await;
             match (placed.status, placed.slug()) {
                 (201, _) => Ok(()),
                 (409, "sold-out" | "insufficient-stock") => Err(placed.text),
@@ -840,7 +836,7 @@ async fn what_is_taken_in_one_bucket_is_not_given_again_from_another() {
     for (key, quantity) in [("a", 13), ("b", 12)] {
         gathered(&fleet, "ticket", key, &json!({"quantity": quantity, "buyer": key})).await;
     }
-    let last = place(&fleet, 2, "ticket", "c", &json!({"quantity": 1, "buyer": "c"})).await;
+    let last = fleet.place(2, "ticket", "c", &json!({"quantity": 1, "buyer": "c"})).await;
     assert_eq!(last.slug(), "sold-out", "{last:?}");
     settled_audit(&fleet, "ticket").await;
 }

@@ -13,6 +13,7 @@ mod command;
 mod fleet;
 mod metrics;
 mod nodes;
+mod plan;
 #[path = "../../../src/cli/local_cluster/process.rs"]
 mod process;
 mod records;
@@ -30,8 +31,9 @@ pub(crate) use clock::Clock;
 pub(crate) use command::{
     Finished, binary, command, command_of, finish, holdfast, holdfast_with_cluster,
 };
-pub(crate) use fleet::{Fleet, Plan, try_again};
+pub(crate) use fleet::{Fleet, try_again};
 pub(crate) use metrics::Metrics;
+pub(crate) use plan::Plan;
 pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};
 pub(crate) use shop::{hold_path, place_line, place_path, verb_path};
 pub(crate) use sluice::Sluices;

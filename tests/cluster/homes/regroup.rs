@@ -15,7 +15,7 @@ const ALL: &str = "regroup n1/data n2/data n3/data";
 
 #[tokio::test]
 async fn refusals_leave_the_old_cluster_and_a_regroup_keeps_its_open_orders() {
-    let mut fleet = Fleet::start(crate::workload::plan()).await;
+    let mut fleet = Fleet::start(Plan::new(3, 3).brisk()).await;
     let (tenant, mut moved) = (&tenant_on(2), 0);
     let till = Till::of(&fleet, tenant);
     for item in ITEMS {

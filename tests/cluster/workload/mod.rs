@@ -50,14 +50,8 @@ pub(crate) fn seed() -> u64 {
     given.map_or(SEED, |text| text.parse().expect("the seed is a number"))
 }
 
-/// Returns the plan of a cluster for the workload. Its timers suit a busy machine.
 pub(crate) fn plan() -> Plan {
-    Plan::new(3, SHARDS)
-        .set("raft.heartbeat_ms", 100)
-        .set("raft.election_min_ms", 700)
-        .set("raft.election_max_ms", 1_000)
-        .set("raft.pause_after_ms", 800)
-        .set("stock.transit_percent_max", 50)
+    Plan::new(3, SHARDS).brisk()
 }
 
 /// The state that the customers and the operator share.

@@ -5,24 +5,19 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::compat::ledger::{
     Adjust, Answer, Change, Command, Confirm, Define, Definition, HoldId, HoldRules, ItemName,
-    Ledger, LogIndex, Place, Retire, SchemaVersion, Settings, ShardId, Turn, UnixMs,
+    Ledger, Place, Retire, SchemaVersion, Settings, ShardId, UnixMs,
 };
 use holdfast_ledger::compat::{EntryBuilder, packed};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::kit;
 
 /// The default lifetime of a hold.
 pub(crate) const TTL_MS: u64 = 600_000;
 /// Longer than any receipt is kept.
 pub(crate) const TWO_DAYS_MS: u64 = 2 * 86_400_000;
 
-pub(crate) const SETTINGS: Settings = Settings {
-    shards: 1,
-    tag_key: [7; 16],
-    slots: 16,
-    sweep_max: 512,
-    receipt_retention_ms: 86_400_000,
-    sold_retention_ms: 90 * 86_400_000,
-};
+pub(crate) const SETTINGS: Settings = Settings { tag_key: [7; 16], slots: 16, ..kit::settings(1) };
 
 pub(crate) struct Log {
     pub(crate) ledger: Ledger,
@@ -45,7 +40,7 @@ impl Log {
             assert!(builder.push(&packed(command)));
         }
         let payload = builder.finish(UnixMs(self.now_ms));
-        let index = LogIndex(self.ledger.applied().0 + 1);
+        let index = kit::next_index(&self.ledger);
         let answers = self.ledger.apply(index, &payload.batch().expect("a batch"));
         let record = (&payload, &answers, self.ledger.digest());
         let record = holdfast_ledger::codec::encode(&record).expect("within the limit");
@@ -108,12 +103,5 @@ pub(crate) fn confirm(hold: HoldId) -> Confirm {
 
 /// Replaces the ledger with one loaded from its pages, which must have the same digest.
 pub(crate) fn restart(log: &mut Log) {
-    log.ledger.begin_cut(Turn::A, true);
-    let steps = std::iter::repeat_with(|| log.ledger.take_cut(64));
-    let pages: BTreeMap<_, _> = steps.take_while(|pages| !pages.is_empty()).flatten().collect();
-    assert!(pages.values().flatten().all(|page| page.len() <= 16 << 10));
-    let pages = pages.into_iter().filter_map(|(key, page)| Some((key, page?)));
-    let loaded = Ledger::load(ShardId(0), SETTINGS, pages).expect("its own pages");
-    assert_eq!(loaded.digest(), log.ledger.digest());
-    log.ledger = loaded;
+    log.ledger = kit::reload(ShardId(0), &SETTINGS, &mut log.ledger);
 }

@@ -1,9 +1,10 @@
-//! The ledger: a script for each rule, random runs against a model, and the escrow model check.
+//! The ledger: a script for each rule, random runs against a model, and the logs of releases.
 
-#[path = "../../../../tests/dice/mod.rs"]
+#[path = "../../../../tests/kit/dice.rs"]
 mod dice;
-mod escrow;
 mod golden;
+#[path = "../../../../tests/kit/ledger/mod.rs"]
+mod kit;
 mod log;
 mod model;
 mod notation;

@@ -100,6 +100,18 @@ fn refused(refusal: &Refusal, name: Naming) -> String {
         Refusal::SoldOutWithList { may_return, waiting } => {
             format!("sold-out may_return={may_return} waiting={waiting}")
         }
+        Refusal::Line { line, item, why } => {
+            format!("line {} ({item}): {}", line + 1, refused(why, name))
+        }
+        Refusal::NotRenewed { hold, why } => {
+            format!("not-renewed {}: {}", name(&hold.id), refused(why, name))
+        }
+        Refusal::Final { why } => format!("final: {}", refused(why, name)),
+        Refusal::PartOfCart { cart } => format!("part-of-cart {}", name(cart)),
+        Refusal::PartOfBundle { cart } => format!("part-of-bundle {}", name(cart)),
+        Refusal::Emptied { hold } => format!("emptied: {}", view(hold, name)),
+        Refusal::OrderChanged { hold } => format!("order-changed: {}", view(hold, name)),
+        Refusal::LinesEnding => "lines-ending".to_string(),
         Refusal::NotReplaceable { hold, obstacle } => {
             format!("not-replaceable {} reason={}", name(hold), obstacle.word())
         }

@@ -18,25 +18,16 @@ use holdfast_ledger::SchemaVersion;
 use proptest::strategy::Strategy;
 use proptest::test_runner::{Config, RngAlgorithm, TestError, TestRng, TestRunner};
 
+use crate::kit::{number_from_environment, share_of};
 use crate::model::{buckets, crowds, exchange, hostile, sequences, spreads};
 
 /// One schema version for each set of ledger rules. Old logs replay by the first.
 const RULE_SETS: [SchemaVersion; 2] = [SchemaVersion(3), SchemaVersion(4)];
 
-fn number_from_environment(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).map_or(otherwise, |text| text.parse().expect("a number"))
-}
-
-/// Returns how many of a property's `cases` run. `make test` sets `LAWS_PERCENT`.
-fn chosen_of(cases: u64) -> u64 {
-    let share = cases * number_from_environment("LAWS_PERCENT", 100) / 100;
-    number_from_environment("LAWS_CASES", share)
-}
-
 /// Runs `cases` sequences from one seed; at least `floor` commands must have been answered.
 fn prove<S: Strategy>(cases: u64, floor: u64, strategy: S, run: impl Fn(&S::Value) -> u64) {
     let seed = number_from_environment("LAWS_SEED", 20_260_101);
-    let chosen = chosen_of(cases);
+    let chosen = share_of(cases);
     println!("LAWS_SEED={seed} LAWS_CASES={chosen}");
     let mut bytes = [0_u8; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
@@ -82,7 +73,7 @@ fn prove_all_kinds<S: Strategy<Value = Vec<T>>, T>(
     println!("{tally:?}");
     let rare = |kind: &&&str| tally.get(**kind).is_none_or(|n| *n < 5);
     let rare: Vec<_> = must.iter().filter(rare).collect();
-    assert!(chosen_of(cases) < cases || rare.is_empty(), "{rare:?}");
+    assert!(share_of(cases) < cases || rare.is_empty(), "{rare:?}");
 }
 
 /// Kinds of answers that the random sequences must have given often, or they prove little.

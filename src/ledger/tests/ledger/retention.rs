@@ -13,8 +13,8 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
+use crate::kit;
 use crate::log::{Log, SETTINGS, adjust, confirm, define, limited, name, place, retire};
-use crate::model::laws;
 
 const SEEDS: u64 = 6;
 const ENTRIES: usize = 300;
@@ -127,7 +127,7 @@ fn compare_replicas(seed: u64, schema: u16) -> usize {
             }
         }
         if shop.rng.random_ratio(1, 4) {
-            loaded.ledger = laws::reload(ShardId(0), &SETTINGS, &mut loaded.ledger);
+            loaded.ledger = kit::reload(ShardId(0), &SETTINGS, &mut loaded.ledger);
         }
         for query in shop.queries() {
             assert_eq!(
@@ -143,7 +143,7 @@ fn compare_replicas(seed: u64, schema: u16) -> usize {
 
 #[test]
 fn loaded_and_running_replicas_answer_alike_across_retention() {
-    let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = kit::share_of(SEEDS);
     for schema in 3..=SchemaVersion::NEWEST.0 {
         let forgotten: usize = (0..seeds).map(|seed| compare_replicas(seed, schema)).sum();
         assert!(forgotten as u64 >= 100 * seeds, "only {forgotten} holds were forgotten");

@@ -114,7 +114,7 @@ fn running_and_restarted_replica_forget_alike_after_a_new_retention() {
     shard.one(6 * HOUR_MS, limits(None, Some(3)));
     let settings = shard.ledger.context.settings.clone();
     let ledger = loaded(&whole(&mut shard.ledger), settings).expect("its own pages");
-    let mut restarted = Shard { ledger, index: shard.index };
+    let mut restarted = Shard { ledger };
     for replica in [&mut shard, &mut restarted] {
         replica.one(6 * HOUR_MS, Command::Advance);
     }

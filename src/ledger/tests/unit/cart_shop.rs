@@ -113,8 +113,7 @@ pub(super) fn void(order: &CartOrder) -> Command {
 }
 
 pub(super) fn one_of(number: usize, buyer: &str) -> Place {
-    let Command::Place(place) = place(buyer, "k", 1) else { unreachable!() };
-    Place { name: item(number), ..place }
+    kit::place(item(number), Some(buyer), "k", 1)
 }
 
 /// Orders one unit of each item. The first is the cart's own.
@@ -150,7 +149,7 @@ pub(super) fn restarted(ledger: &mut Ledger) -> Ledger {
         let owing: Vec<_> = it.context.carts.owing.keys().copied().collect();
         (it.digest(), owing, it.context.carts.unfinished.clone(), it.context.forget.clone())
     };
-    let loaded = load(ledger.context.shard, &whole(ledger));
+    let loaded = reloaded(ledger);
     assert_eq!(derived(&loaded), derived(ledger));
     loaded
 }

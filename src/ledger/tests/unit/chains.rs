@@ -162,7 +162,7 @@ impl ChainShop {
         self.shard.ledger.take_events(&mut notes);
         let filter = EventFilter { tenant: "t".into(), item: None, kinds: EventKinds::ALL };
         let key = settings().tag_key;
-        let entry = EntryEvents::parse(self.shard.index, &notes, &filter, &key);
+        let entry = EntryEvents::parse(self.shard.ledger.applied().0, &notes, &filter, &key);
         let events = entry.iter().flat_map(|entry| entry.events(0)).flatten();
         let of_holds = events.filter_map(|event| match event.data {
             EventData::Hold { view, .. } => Some((event.kind, view.id)),
@@ -240,7 +240,7 @@ fn hall() -> Vec<Command> {
 
 #[test]
 fn chain_has_one_live_hold_and_a_refused_replacement_changes_nothing() {
-    let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = kit::cases(SEEDS);
     let mut met = BTreeSet::new();
     for seed in 1..=seeds {
         println!("seed {seed}");

@@ -33,7 +33,7 @@ impl Fold {
             return;
         }
         let filter = EventFilter { tenant: "t".into(), item: None, kinds: EventKinds::ALL };
-        let (index, key) = (replicas[0].index, settings().tag_key);
+        let (index, key) = (replicas[0].ledger.applied().0, settings().tag_key);
         let entries = notes.each_ref().map(|notes| EntryEvents::parse(index, notes, &filter, &key));
         let [events, others] = entries.each_ref().map(|entry| {
             let events = entry.as_ref().expect("valid notes").events(0);
@@ -149,7 +149,8 @@ fn two_returns_in_one_entry_each_say_their_units() {
     shard.ledger.take_events(&mut notes);
     let kinds = EventKinds::parse("hold").expect("valid");
     let (filter, key) = (EventFilter { tenant: tenant(), item: None, kinds }, settings().tag_key);
-    let entry = EntryEvents::parse(shard.index, &notes, &filter, &key).expect("valid notes");
+    let entry =
+        EntryEvents::parse(shard.ledger.applied().0, &notes, &filter, &key).expect("valid notes");
     let units = entry.events(0).flatten().map(|event| {
         let EventData::Hold { view, returned, .. } = event.data else { panic!("not a hold") };
         (view.sold, returned)

@@ -5,7 +5,6 @@ use crate::cart::{CartDriver, CartOrder, CartSurvey, is_lost_line};
 use crate::draw::DrawRules;
 use crate::link::{LinkCounter, StockId};
 use crate::paid::Shards;
-use crate::payload::{EntryBuilder, packed};
 
 const SHARDS: u16 = 4;
 
@@ -23,8 +22,7 @@ fn creation(name: &ItemName) -> Define {
 }
 
 fn one_of(name: &ItemName) -> Place {
-    let (name, buyer) = (name.clone(), Some("ann".into()));
-    Place { name, buyer, key: "k".into(), quantity: 1, ..Place::default() }
+    kit::place(name.clone(), Some("ann"), "k", 1)
 }
 
 impl HomeShop {
@@ -37,15 +35,10 @@ impl HomeShop {
     }
 
     fn send(&mut self, shard: ShardId, command: Command) -> Answer {
-        let mut entry = EntryBuilder::new(usize::MAX, SchemaVersion::NEWEST);
-        assert!(entry.push(&packed(command.clone())));
-        let (entry, ledger) = (entry.finish(UnixMs(1_000)), &mut self.0[usize::from(shard.0)]);
-        let index = LogIndex(ledger.applied().0 + 1);
-        let answer = ledger.apply_entry(index, &entry.decode().expect("an entry")).remove(0);
-        let (digest, settings) = (ledger.digest(), ledger.context.settings.clone());
-        *ledger = Ledger::load(shard, settings, whole(ledger).into_iter()).expect("its pages");
-        assert_eq!(ledger.digest(), digest);
-        answer.expanded_for(&command)
+        let ledger = &mut self.0[usize::from(shard.0)];
+        let answer = kit::apply_in(SchemaVersion::NEWEST, ledger, 1_000, vec![command]).remove(0);
+        *ledger = reloaded(ledger);
+        answer
     }
 
     fn home(&self, name: &ItemName) -> &Ledger {

@@ -146,7 +146,6 @@ impl LinkedWorld {
         let before = sent_in_all(&links_of(&cluster.shard.ledger));
         cluster.shard.ledger = loaded(backup, cluster.settings.clone()).expect("its own pages");
         cluster.shard.ledger.set_lost_ids_aside(UnixMs(self.now));
-        cluster.shard.index = cluster.shard.ledger.applied().0;
         self.forgotten_sends += before - sent_in_all(&links_of(&cluster.shard.ledger));
     }
 
@@ -201,7 +200,7 @@ fn run(seed: u64) -> Result<(u64, u64), String> {
 
 #[test]
 fn linked_clusters_keep_their_stock_through_every_fault() {
-    let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |n| n.parse().expect("a number"));
+    let seeds = kit::cases(SEEDS);
     let runs = (1..=seeds).map(|seed| run(seed).unwrap_or_else(|why| panic!("seed {seed}: {why}")));
     let (sent, debts) = runs.fold((0, 0), |sum, run| (sum.0 + run.0, sum.1 + run.1));
     assert!(sent > seeds * 10 && debts > seeds, "too little happened: {sent} sent, {debts} owed");

@@ -19,14 +19,14 @@ mod duties;
 mod events;
 mod gate;
 mod homes;
+#[path = "../../../../tests/kit/ledger/mod.rs"]
+mod kit;
 mod link_model;
 mod links;
 mod orders;
 mod recoveries;
 mod retention;
 mod roster;
-#[path = "../samples/mod.rs"]
-mod samples;
 mod seats;
 mod shelf;
 mod stock;
@@ -132,14 +132,7 @@ fn of_other(command: Command) -> Command {
 }
 
 fn place(buyer: &str, key: &str, quantity: u64) -> Command {
-    Command::Place(Place {
-        name: name(),
-        region: None,
-        buyer: Some(buyer.into()),
-        key: key.into(),
-        quantity,
-        ..Place::default()
-    })
+    Command::Place(kit::place(name(), Some(buyer), key, quantity))
 }
 
 fn confirm(hold: HoldId, key: &str, quantity: Option<u64>, reacquire: bool) -> Command {
@@ -159,21 +152,18 @@ fn release(hold: HoldId, key: &str) -> Command {
     Command::Release(Release { hold, tenant: "t".into(), key: key.into(), reason: None })
 }
 
-/// A ledger with its log index.
+/// The ledger of shard 0, with reads of the item [`name`].
 pub(super) struct Shard {
     pub(super) ledger: Ledger,
-    index: u64,
 }
 
 impl Shard {
     pub(super) fn new(settings: Settings) -> Shard {
-        Shard { ledger: Ledger::new(ShardId(0), settings), index: 0 }
+        Shard { ledger: Ledger::new(ShardId(0), settings) }
     }
 
     fn apply(&mut self, stamp: u64, commands: Vec<Command>) -> Vec<Answer> {
-        self.index += 1;
-        let batch = Batch { stamp: UnixMs(stamp), commands };
-        batch.expand(self.ledger.apply_entry(LogIndex(self.index), &batch))
+        kit::apply(&mut self.ledger, stamp, commands)
     }
 
     pub(super) fn one(&mut self, stamp: u64, command: Command) -> Answer {
@@ -222,10 +212,12 @@ fn write(database: &mut Database, pages: Vec<(PageKey, Option<Vec<u8>>)>) {
 }
 
 fn whole(ledger: &mut Ledger) -> Database {
-    ledger.begin_cut(Turn::A, true);
-    let database = taken(ledger, 64);
-    ledger.end_cut(false);
-    database
+    kit::pages(ledger).into_iter().collect()
+}
+
+/// Returns the ledger that a restart would load.
+fn reloaded(ledger: &mut Ledger) -> Ledger {
+    kit::reload(ledger.context.shard, &ledger.context.settings.clone(), ledger)
 }
 
 /// Takes all pages of the current cut, `at_once` per call.

@@ -15,7 +15,6 @@ fn id_of_a_lost_hold_is_nobodys_for_good() {
         gone.push(placed(&mut shard, 1_020, "b"));
         shard.ledger = loaded(&left, settings()).expect("whole");
         shard.ledger.set_lost_ids_aside(shard.ledger.now());
-        shard.index = shard.ledger.applied().0;
     }
     let left = whole(&mut shard.ledger);
     let digest = shard.ledger.digest();

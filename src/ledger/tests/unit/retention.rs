@@ -67,10 +67,10 @@ fn restarted_replica_forgets_the_same_receipts_after_a_lifetime_was_raised() {
     let mut restarted = loaded(&database, settings()).expect("whole");
     let over = 3_600_000 + 3_000 + 3_600_000;
     for stamp in [over, over + 1, over + 7_000] {
-        shard.index += 1;
+        let index = kit::next_index(&shard.ledger);
         let batch = Batch { stamp: UnixMs(stamp), commands: vec![] };
         for ledger in [&mut restarted, &mut shard.ledger] {
-            ledger.apply_entry(LogIndex(shard.index), &batch);
+            ledger.apply_entry(index, &batch);
         }
         assert_eq!(restarted.digest(), shard.ledger.digest(), "at {stamp}");
     }

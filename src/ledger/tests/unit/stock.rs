@@ -28,9 +28,9 @@ fn a_broken_law_pauses_the_item_in_that_entry_and_nothing_stops() {
     let open = Command::SetMode(SetMode { name: name(), mode: Mode::Open });
     let batch = Batch { stamp: UnixMs(1_003), commands: vec![open, place("b", "k3", 1)] };
     let mut back = back;
-    shard.index += 1;
+    let index = kit::next_index(&shard.ledger);
     for ledger in [&mut back, &mut shard.ledger] {
-        let answers = ledger.apply_entry(LogIndex(shard.index), &batch);
+        let answers = ledger.apply_entry(index, &batch);
         let Answer::Item { item, replayed: true, .. } = &answers[0] else { panic!("{answers:?}") };
         assert!(item.invariant_broken);
         assert_eq!(answers[1], paused);

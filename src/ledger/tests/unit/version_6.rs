@@ -1,17 +1,12 @@
 //! The rules that schema version 6 changes for draws, carts and events.
 
 use super::cart_shop::{PARKING, SHIRT, START, TICKET, TestShop, extend, item, order};
+use super::kit::switch_rules;
 use super::*;
 use crate::draw::DrawRules;
-use crate::payload::EntryBuilder;
 
 const HOUR_MS: u64 = 3_600_000;
 const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::FIFTH, SchemaVersion::SIXTH];
-
-pub(super) fn switch_rules(ledger: &mut Ledger, version: SchemaVersion) {
-    let empty = EntryBuilder::new(usize::MAX, version).finish(UnixMs(0));
-    ledger.apply_entry(ledger.applied(), &empty.decode().expect("a batch"));
-}
 
 fn void(key: &str) -> Command {
     let (buyer, key) = (Some("ann".into()), key.into());

@@ -2,7 +2,7 @@
 
 use super::bundles::{sell, sold, sold_shop, unlimited};
 use super::cart_shop::*;
-use super::version_6::switch_rules;
+use super::kit::switch_rules;
 use super::*;
 use crate::cart::{LINES_MAX, LineReceipt, reconcile_returns};
 use crate::record::encoding::RECORD_BYTES_MAX;

@@ -146,7 +146,7 @@ impl ReplicaPair {
                 self.ids.extend((hold.name == name()).then_some(hold.id));
             }
         }
-        self.follower.apply_without_answers(LogIndex(self.leader.index), &batch);
+        self.follower.apply_without_answers(self.leader.ledger.applied(), &batch);
         if self.random.below(12) == 0 {
             let pages = whole(&mut self.follower);
             self.follower = loaded(&pages, self.settings.clone()).expect("its own pages");

@@ -1,6 +1,6 @@
 //! The webhook commands, and their pages at the limits.
 
-use super::samples::{cursor, new_webhook};
+use super::kit::{cursor, new_webhook};
 use super::*;
 use crate::webhooks::*;
 

@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn command_without_an_old_form_reaches_no_released_caller() {
         use new::Outcome::{Late, Unsupported};
-        let newer = || crate::samples::set_history(1);
+        let newer = || crate::kit::set_history(1);
         let request = |command: Command| new::Request {
             statement: command.into(),
             deadline: crate::compat::runtime::now(),

@@ -1,14 +1,12 @@
 //! A source of volumes, for tests.
 
 use holdfast_ledger::history::{HISTORY_MS_MAX, Sought, Volume};
-use holdfast_ledger::payload::{EntryBuilder, packed};
 use holdfast_ledger::{
-    Command, Define, ItemName, KeyScope, Ledger, LogIndex, SchemaVersion, Settings, ShardId,
-    UnixMs, Void,
+    Command, Define, ItemName, KeyScope, Ledger, SchemaVersion, Settings, ShardId, Void,
 };
 
+use crate::kit::{self, set_history};
 use crate::raft::fixtures;
-use crate::samples::set_history;
 
 /// A ledger that files voided keys, which are numbered from 0.
 pub(super) struct VolumeSource {
@@ -48,11 +46,8 @@ impl VolumeSource {
 
     /// Applies an entry, a day after the last.
     pub(super) fn apply(&mut self, commands: Vec<Command>) {
-        let mut entry = EntryBuilder::new(usize::MAX, SchemaVersion::NEWEST);
-        commands.into_iter().for_each(|command| assert!(entry.push(&packed(command))));
-        let payload = entry.finish(UnixMs(self.ledger.now().0 + 86_400_000));
-        let index = LogIndex(self.ledger.applied().0 + 1);
-        self.ledger.apply_entry(index, &payload.decode().expect("its own encoding"));
+        let at = self.ledger.now().0 + kit::DAY_MS;
+        kit::apply_in(SchemaVersion::NEWEST, &mut self.ledger, at, commands);
     }
 
     /// Makes a volume of the next few keys.

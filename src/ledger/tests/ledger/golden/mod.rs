@@ -142,6 +142,10 @@ fn every_command_and_every_refusal_of_the_ledger_has_a_script() {
         "ship",
         "count",
         "write_off",
+        "book",
+        "order",
+        "change",
+        "refund",
     ];
     let refusals = [
         "sold-out",
@@ -174,6 +178,10 @@ fn every_command_and_every_refusal_of_the_ledger_has_a_script() {
         "lower-in-steps",
         "hold-shipped",
         "not-replaceable",
+        "line",
+        "not-renewed",
+        "final",
+        "part-of-cart",
     ];
     let has = |start: String| all.lines().any(|line| line.starts_with(&start));
     for command in commands {

@@ -18,6 +18,8 @@
 //! lawless shop/x                the item's law may be broken from here on (units nobody sent)
 //! ```
 //!
+//! The other files of this folder describe their own lines, such as those of orders.
+//!
 //! After every entry the runner checks the laws on every item, including conservation across
 //! shards. It also checks that a reloaded ledger has the same digest, and that the precheck
 //! predicted a lone command's answer.
@@ -26,15 +28,20 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::*;
 
+use crate::kit;
 use crate::model::laws;
 use crate::notation;
 
 #[path = "options.rs"]
 mod options;
+#[path = "orders.rs"]
+mod orders;
 #[path = "shelf.rs"]
 mod shelf;
 #[path = "spread.rs"]
 mod spread;
+#[path = "transfers.rs"]
+mod transfers;
 
 /// A script's world: some shards' ledgers and the names that the script gave.
 pub(crate) struct World {
@@ -57,7 +64,6 @@ pub(crate) struct World {
 struct Shard {
     id: ShardId,
     ledger: Ledger,
-    index: u64,
 }
 
 /// One script line, split into a verb, positional arguments and `name=value` pairs.
@@ -108,7 +114,9 @@ impl<'a> Line<'a> {
     }
 
     fn item(&self) -> Result<ItemName, String> {
-        let (tenant, item) = self.place(0)?.split_once('/').ok_or("an item is tenant/item")?;
+        let Some((tenant, item)) = self.place(0)?.split_once('/') else {
+            return Ok(OrderBook::of(self.place(0)?).owned());
+        };
         Ok(ItemName { tenant: tenant.to_string(), item: item.to_string() })
     }
 }
@@ -141,7 +149,7 @@ impl World {
     /// Returns a world of one empty shard.
     pub(crate) fn new() -> World {
         let mut world = World {
-            settings: laws::settings(1),
+            settings: kit::settings(1),
             shards: Vec::new(),
             on: 0,
             at: UnixMs(0),
@@ -162,7 +170,6 @@ impl World {
             .map(|id| Shard {
                 id: ShardId(id),
                 ledger: Ledger::new(ShardId(id), self.settings.clone()),
-                index: 0,
             })
             .collect();
     }
@@ -174,13 +181,13 @@ impl World {
             "settings" => self.settings_line(&line)?,
             "schema" => {
                 let version = SchemaVersion(line.place(0)?.parse().map_err(|e| format!("{e}"))?);
-                self.shards.iter_mut().for_each(|it| laws::switch_rules(&mut it.ledger, version));
+                self.shards.iter_mut().for_each(|it| kit::switch_rules(&mut it.ledger, version));
             }
             "at" => self.at = UnixMs(number(line.place(0)?)?),
             "on" => self.on_line(&line)?,
             "restart" => {
                 let shard = &mut self.shards[self.on];
-                shard.ledger = laws::reload(shard.id, &self.settings, &mut shard.ledger);
+                shard.ledger = kit::reload(shard.id, &self.settings, &mut shard.ledger);
             }
             "lawless" => self.lawless.push(line.item()?),
             "corrupt" => {
@@ -206,6 +213,7 @@ impl World {
                 return Ok(vec![due.map_or("none".to_string(), |at| at.to_string())]);
             }
             "figures" => return Ok(vec![self.figures()]),
+            "lines" => return self.show_lines(&line),
             "image" => return self.name_image(&line),
             "hold" | "receipt" | "item" | "items" | "availability" | "audit" | "holds"
             | "sold_out" | "levels" | "duties" | "stock" => {
@@ -259,6 +267,11 @@ impl World {
         Ok(ShardId((home + steps) % self.settings.shards))
     }
 
+    fn name_hold(&mut self, name: String, id: HoldId) {
+        self.holds.retain(|(known, _)| *known != name);
+        self.holds.push((name, id));
+    }
+
     fn naming(&self) -> impl Fn(&HoldId) -> String + use<> {
         let holds = self.holds.clone();
         move |id| match holds.iter().find(|(_, known)| known == id) {
@@ -274,13 +287,10 @@ impl World {
             [only] if self.at <= shard.ledger.now() => Some(shard.ledger.precheck(only)),
             _ => None,
         };
-        shard.index += 1;
-        let batch = Batch { stamp: self.at, commands };
-        let answers = batch.expand(shard.ledger.apply_entry(LogIndex(shard.index), &batch));
-        assert_eq!(answers.len(), batch.commands.len(), "answered one for one");
+        let answers = kit::apply(&mut shard.ledger, self.at.0, commands.clone());
         match &precheck {
             Some(Precheck::Answer(known)) => {
-                let is_right = laws::is_as_prechecked(&batch.commands[0], known, &answers[0]);
+                let is_right = laws::is_as_prechecked(&commands[0], known, &answers[0]);
                 assert!(is_right, "the precheck differs: {known:?}, {:?}", answers[0]);
             }
             Some(Precheck::Admit(_)) => {
@@ -291,11 +301,13 @@ impl World {
         let home = shard.id;
         for (answer, name) in answers.iter().zip(names) {
             match (answer, name) {
-                (Answer::Hold { hold, .. }, Some(name)) => {
-                    self.holds.retain(|(known, _)| *known != name);
-                    self.holds.push((name, hold.id));
+                (Answer::Hold { hold, .. }, name) => {
+                    name.into_iter().for_each(|name| self.name_hold(name, hold.id));
+                    self.name_lines(hold);
                 }
-                (Answer::Item { item, .. }, _) => {
+                (Answer::Item { item, .. }, _)
+                    if item.name != OrderBook::of(&item.name.tenant).owned() =>
+                {
                     self.numbers.insert(item.name.clone(), (home, item.number));
                     if !self.items.contains(&item.name) {
                         self.items.push(item.name.clone());
@@ -304,7 +316,7 @@ impl World {
                 (_, _) => {}
             }
         }
-        for (command, answer) in batch.commands.iter().zip(&answers) {
+        for (command, answer) in commands.iter().zip(&answers) {
             if let (Command::Configure(configure), Answer::Copy(state)) = (command, answer) {
                 self.copies.insert((configure.item, home), *state);
             }
@@ -329,7 +341,7 @@ impl World {
             self.check_floors(name);
         }
         for shard in &mut self.shards {
-            laws::reload(shard.id, &self.settings, &mut shard.ledger);
+            kit::reload(shard.id, &self.settings, &mut shard.ledger);
         }
     }
 
@@ -418,16 +430,8 @@ impl World {
             "resume" => set(Mode::Open)?,
             "close" => set(Mode::Closed)?,
             "retire" => Command::Retire(Retire { name: line.item()? }),
-            "place" => Command::Place(Place {
-                name: line.item()?,
-                region: line.text("region"),
-                buyer: line.text("buyer"),
-                key,
-                quantity: line.number_or("qty", 1)?,
-                ttl_ms: line.number("ttl")?,
-                reference: line.text("ref"),
-                options: self.place_options(line)?,
-            }),
+            "place" => Command::Place(self.placement(line, key)?),
+            "book" | "order" | "change" | "refund" => self.on_orders(line, key)?,
             "extend" => {
                 let (hold, ttl_ms) = (self.hold(line)?, line.number("ttl")?);
                 Command::Extend(Extend { hold, tenant, key, ttl_ms })
@@ -443,13 +447,11 @@ impl World {
             }),
             "release" => {
                 let (hold, reason) = (self.hold(line)?, line.text("reason"));
-                Command::Release(Release { hold, tenant, key, reason })
+                let end = if line.flag("final") { Command::FinalRelease } else { Command::Release };
+                end(Release { hold, tenant, key, reason })
             }
-            "return" => {
-                let (hold, quantity) = (self.hold(line)?, line.number("qty")?);
-                Command::Return(Return { hold, tenant, key, quantity, ..Return::default() })
-            }
-            "ship" | "count" | "write_off" => self.shelf(line, key)?,
+            "ship" | "count" | "return" | "write_off" => self.shelf(line, key)?,
+            "void" if line.flag("final") => Command::FinalVoid(Void { scope: World::scope(line)? }),
             "void" => Command::Void(Void { scope: World::scope(line)? }),
             "advance" => Command::Advance,
             "open" | "send" | "move" | "accept" | "settle" | "claim" | "by_hand" => {
@@ -500,6 +502,7 @@ impl World {
             metadata: metadata.collect(),
             settings: ItemSettings {
                 waiting: line.flag("waiting").then(Default::default),
+                includes: line.parts(),
                 ..ItemSettings::default()
             },
             ..Definition::default()
@@ -537,65 +540,6 @@ impl World {
             change,
             reason: line.text("reason").unwrap_or_default(),
             only_free: false,
-        })
-    }
-
-    fn escrow(&self, line: &Line, key: String) -> Result<Command, String> {
-        let name = line.item()?;
-        let (home, known) = self.numbers.get(&name).copied().ok_or("define it first")?;
-        let item = ItemNumber(line.number_or("number", known.0)?);
-        let this = |word| {
-            Ok::<_, String>(BucketRef { home, item, bucket: BucketId(line.needed(word)? as u16) })
-        };
-        let that = |word| Ok::<_, String>(BucketId(line.needed(word)? as u16));
-        Ok(match line.verb {
-            "open" => Command::OpenBucket(OpenBucket {
-                bucket: this("bucket")?,
-                name,
-                region: RegionOrdinal(line.number_or("ordinal", 1)? as u16),
-                region_name: line.text("region").unwrap_or("eu".to_string()),
-                default_region: line.flag("default"),
-                place: (0, 1),
-                floor: line.number_or("floor", 0)?,
-                definition: World::definition(line)?,
-                revision: line.number_or("revision", 1)?,
-            }),
-            "send" | "move" | "claim" | "by_hand" => {
-                let keyed = matches!(line.verb, "claim" | "by_hand");
-                let send = SendStock {
-                    from: this("from")?,
-                    to: that("to")?,
-                    quantity: line.needed("qty")?,
-                    acked: line.number_or("acked", 0)?,
-                    if_sent: if keyed { 0 } else { line.needed("if_sent")? },
-                    same_region: line.flag("same_region"),
-                    bound: line.number_or("bound", 100)?,
-                };
-                let adjust = |change| {
-                    Command::Adjust(Adjust {
-                        name,
-                        key,
-                        change,
-                        reason: String::new(),
-                        only_free: false,
-                    })
-                };
-                match line.verb {
-                    "move" => Command::MoveStock(send),
-                    "claim" => adjust(Change::Claim(send)),
-                    "by_hand" => adjust(Change::Move(send)),
-                    _ => Command::SendStock(send),
-                }
-            }
-            "accept" => {
-                let (sent, floor_sent) = (line.needed("S")?, line.number_or("F", 0)?);
-                let (to, from) = (this("to")?, that("from")?);
-                Command::AcceptStock(AcceptStock { to, from, sent, floor_sent })
-            }
-            _ => {
-                let (from, to, accepted) = (this("from")?, that("to")?, line.needed("R")?);
-                Command::SettleStock(SettleStock { from, to, accepted })
-            }
         })
     }
 }

@@ -1,7 +1,8 @@
-//! Lines of the golden scripts about shipments and counts.
+//! Lines of the golden scripts about shipments, returns and counts.
 //!
 //! ```text
-//! ship A shipped=2
+//! ship A shipped=2                 an order takes `line_count=2` instead
+//! return A key=k qty=1 after_shipment
 //! count shop/x key=k on_hand=3 shipped=4 allowance=-1 revision=7    the current one by default
 //! write_off A key=k qty=1          a return that does not restock
 //! stock shop/x                     a query
@@ -18,13 +19,17 @@ impl World {
                 hold: self.hold(line)?,
                 tenant,
                 shipped: line.number("shipped")?,
-                line_count: None,
+                line_count: line.number("line_count")?.map(|it| it as usize),
                 unit_count: None,
             }),
             _ => {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);
                 let returned = Return { hold, tenant, key, quantity, ..Return::default() };
-                let options = ReturnOptions { write_off: true, ..ReturnOptions::default() };
+                let options = ReturnOptions {
+                    write_off: line.verb == "write_off",
+                    after_shipment: line.flag("after_shipment"),
+                    lines: false,
+                };
                 Command::Return(Return { options, ..returned })
             }
         })

@@ -6,6 +6,7 @@
 use holdfast_ledger::*;
 
 use super::laws;
+use crate::kit;
 
 const BUYERS: usize = 64;
 
@@ -14,23 +15,18 @@ struct Halves {
     shard: ShardId,
     ledger: Ledger,
     name: ItemName,
-    index: u64,
 }
 
 impl Halves {
     fn new() -> Halves {
         let name = ItemName { tenant: "t".into(), item: "x".into() };
         let shard = ShardId(1 - home_shard(name.borrowed(), 2).0);
-        let ledger = Ledger::new(shard, laws::settings(2));
-        Halves { shard, ledger, name, index: 0 }
+        let ledger = Ledger::new(shard, kit::settings(2));
+        Halves { shard, ledger, name }
     }
 
     fn ask(&mut self, command: Command) -> Answer {
-        self.index += 1;
-        let batch = Batch { stamp: UnixMs(1_000), commands: vec![command] };
-        let mut answers = self.ledger.apply_entry(LogIndex(self.index), &batch);
-        assert_eq!(answers.len(), 1);
-        answers.remove(0)
+        kit::apply(&mut self.ledger, 1_000, vec![command]).remove(0)
     }
 
     fn bucket(&self, number: u16) -> BucketRef {
@@ -58,19 +54,14 @@ impl Halves {
     }
 
     fn place(&mut self, buyer: usize, key: &str) -> Answer {
-        self.ask(Command::Place(Place {
-            name: self.name.clone(),
-            buyer: Some(format!("buyer-{buyer}")),
-            key: key.into(),
-            quantity: 1,
-            ..Place::default()
-        }))
+        let buyer = format!("buyer-{buyer}");
+        self.ask(Command::Place(kit::place(self.name.clone(), Some(&buyer), key, 1)))
     }
 
     /// Places one unit for each buyer. Returns the serving buckets, with `None` for a remote one.
     fn served(&mut self, key: &str) -> Vec<Option<u16>> {
         let bucket = |answer| match answer {
-            Answer::Placed(placed) => Some(placed.id.bucket.0),
+            Answer::Hold { hold, replayed: false } => Some(hold.id.bucket.0),
             Answer::Hold { hold, .. } => Some(hold.id.bucket.0),
             Answer::Refused(Refusal::NotOwner) => None,
             other => panic!("neither a hold nor elsewhere: {other:?}"),
@@ -113,7 +104,9 @@ pub(crate) fn a_buyer_is_served_by_no_other_bucket_than_its_own() {
     assert_eq!(halves.stock(1), 0);
     for (buyer, own) in both.iter().enumerate() {
         match halves.place(buyer, "another") {
-            Answer::Placed(placed) => assert_eq!((placed.id.bucket.0, *own), (2, Some(2))),
+            Answer::Hold { hold, replayed: false } => {
+                assert_eq!((hold.id.bucket.0, *own), (2, Some(2)))
+            }
             Answer::Refused(Refusal::InsufficientStock { available: 0 }) => {
                 assert_eq!(*own, Some(1), "buyer {buyer}: bucket 2 has stock");
             }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use holdfast_ledger::*;
 
 use super::laws;
+use crate::kit;
 
 const SHARD: ShardId = ShardId(0);
 
@@ -15,7 +16,6 @@ struct Crowd {
     settings: Settings,
     ledger: Ledger,
     name: ItemName,
-    index: u64,
 }
 
 impl Crowd {
@@ -24,11 +24,11 @@ impl Crowd {
             sweep_max,
             receipt_retention_ms: 3_600_000,
             sold_retention_ms: 86_400_000,
-            ..laws::settings(1)
+            ..kit::settings(1)
         };
         let name = ItemName { tenant: "t".into(), item: "x".into() };
         let ledger = Ledger::new(SHARD, settings.clone());
-        let mut crowd = Crowd { settings, ledger, name, index: 0 };
+        let mut crowd = Crowd { settings, ledger, name };
         let define = Command::Define(Define {
             name: crowd.name.clone(),
             total: Some(total),
@@ -41,19 +41,12 @@ impl Crowd {
     }
 
     fn entry(&mut self, at: u64, commands: Vec<Command>) -> Vec<Answer> {
-        self.index += 1;
-        let batch = Batch { stamp: UnixMs(at), commands };
-        batch.expand(self.ledger.apply_entry(LogIndex(self.index), &batch))
+        kit::apply(&mut self.ledger, at, commands)
     }
 
     fn place(&self, key: String, quantity: u64, ttl: u64) -> Command {
-        Command::Place(Place {
-            name: self.name.clone(),
-            key,
-            quantity,
-            ttl_ms: Some(ttl),
-            ..Place::default()
-        })
+        let place = kit::place(self.name.clone(), None, &key, quantity);
+        Command::Place(Place { ttl_ms: Some(ttl), ..place })
     }
 
     fn stock(&self) -> (u64, u64, u64) {
@@ -91,7 +84,7 @@ pub(crate) fn replicas_agree_on_ties() {
         let mut log = crowd.entry(0, places);
         let ids = holds(&log[..]);
         if restored {
-            crowd.ledger = laws::reload(SHARD, &crowd.settings, &mut crowd.ledger);
+            crowd.ledger = kit::reload(SHARD, &crowd.settings, &mut crowd.ledger);
         }
         for round in 0..40_u64 {
             let again = (0..9).map(|n| crowd.place(format!("r{round}.{n}"), 3, 500)).collect();
@@ -101,7 +94,7 @@ pub(crate) fn replicas_agree_on_ties() {
         let late = ids.iter().copied().map(confirm).collect();
         log.extend(crowd.entry(2_000, late));
         crowd.stock();
-        let mut pages = laws::pages(&mut crowd.ledger);
+        let mut pages = kit::pages(&mut crowd.ledger);
         pages.sort();
         ends.push((crowd.ledger.digest(), pages));
         logs.push(log);
@@ -123,7 +116,7 @@ pub(crate) fn abandoned_baskets_leave_nothing_behind() {
         assert_eq!(crowd.stock(), (0, 10, 0));
         crowd.entry(at + 200, vec![Command::Advance]);
         assert_eq!(crowd.stock(), (10, 0, 0));
-        let pages = laws::pages(&mut crowd.ledger).len();
+        let pages = kit::pages(&mut crowd.ledger).len();
         let records = crowd.ledger.figures().holds_ended;
         if round < 300 {
             (most_pages, most_records) = (pages.max(most_pages), records.max(most_records));
@@ -167,7 +160,7 @@ pub(crate) fn a_key_is_found_among_thousands_until_its_retention_ends() {
     for round in 0..20_u64 {
         let others = (0..500).map(|n| crowd.place(format!("o{round}.{n}"), 1, 1_000)).collect();
         crowd.entry(round * 10_000, others);
-        crowd.ledger = laws::reload(SHARD, &crowd.settings, &mut crowd.ledger);
+        crowd.ledger = kit::reload(SHARD, &crowd.settings, &mut crowd.ledger);
     }
     for at in [600_000, 3_600_000 + 10_000 - 1] {
         let receipt = Query::Receipt(KeyScope {

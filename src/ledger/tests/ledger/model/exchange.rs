@@ -11,6 +11,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::laws;
+use crate::kit;
 
 /// One step: an action, a pair of buckets and an amount.
 #[derive(Debug, Clone)]
@@ -68,7 +69,7 @@ pub(crate) fn run(steps: &[Turnover]) -> u64 {
 
 impl Exchange {
     fn open() -> Exchange {
-        let settings = Settings { sweep_max: 1, ..laws::settings(2) };
+        let settings = Settings { sweep_max: 1, ..kit::settings(2) };
         let name = ItemName { tenant: "t".into(), item: "x".into() };
         let home = home_shard(name.borrowed(), 2);
         let ids = [home, ShardId(1 - home.0)];
@@ -168,7 +169,7 @@ impl Exchange {
             90 => {
                 let shard = usize::from(step.pair % 2);
                 let (id, ledger) = &mut self.shards[shard];
-                *ledger = laws::reload(*id, &self.settings, ledger);
+                *ledger = kit::reload(*id, &self.settings, ledger);
                 // A reloaded ledger does not know its databases' contents, so it must write every
                 // page.
                 self.stores[shard].iter_mut().for_each(|store| store.1 = true);

@@ -12,6 +12,7 @@ use proptest::prelude::*;
 
 use super::laws;
 use super::sequences::nobodys_hold;
+use crate::kit;
 
 pub(super) fn units() -> BoxedStrategy<u64> {
     prop_oneof![
@@ -304,9 +305,9 @@ fn aim(command: &mut Command, guess: &Guess, holds: &[HoldId]) {
 /// are checked then.
 pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersion) -> u64 {
     let shard = ShardId(0);
-    let settings = Settings { sweep_max: 1, ..laws::settings(shards) };
-    let mut ledger = laws::ledger_of(shard, &settings, schema);
-    let mut never_loaded = laws::ledger_of(shard, &settings, schema);
+    let settings = Settings { sweep_max: 1, ..kit::settings(shards) };
+    let mut ledger = kit::ledger_of(shard, &settings, schema);
+    let mut never_loaded = kit::ledger_of(shard, &settings, schema);
     let (mut holds, mut names) = (Vec::new(), Vec::<ItemName>::new());
     for (at, shot) in shots.iter().enumerate() {
         let mut command = shot.command.clone();
@@ -346,7 +347,7 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
             };
         }
         if at % 64 == 63 {
-            ledger = laws::reload(shard, &settings, &mut ledger);
+            ledger = kit::reload(shard, &settings, &mut ledger);
         }
     }
     shots.len() as u64
@@ -357,7 +358,7 @@ pub(crate) fn run(shots: &[Shot], forged: bool, shards: u16, schema: SchemaVersi
 /// has a lasting effect only once the missing units have been added.
 pub(crate) fn break_a_law_and_resume() {
     let shard = ShardId(0);
-    let settings = laws::settings(1);
+    let settings = kit::settings(1);
     let mut ledger = Ledger::new(shard, settings.clone());
     let name = ItemName { tenant: "t".into(), item: "x".into() };
     let definition = Definition::default();
@@ -397,7 +398,7 @@ pub(crate) fn break_a_law_and_resume() {
         index += 1;
         let answers =
             ledger.apply_entry(LogIndex(index), &Batch { stamp: UnixMs(index), commands });
-        *ledger = laws::reload(shard, &settings, ledger);
+        *ledger = kit::reload(shard, &settings, ledger);
         answers
     };
     let answers = entry(&mut ledger, commands);

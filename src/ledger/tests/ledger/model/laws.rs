@@ -1,24 +1,10 @@
 //! Checks of the ledger's invariants.
 //!
-//! The checks use only the public API, recompute every sum, and panic with the figures. They change
-//! nothing in the ledger except to cut its pages.
+//! The checks use only the public API, recompute every sum, and panic with the figures.
 
 use holdfast_ledger::{
-    Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, PageKey, Query,
-    Refusal, SchemaVersion, Settings, ShardId, Turn, UnixMs,
+    Answer, Audit, BucketAudit, Command, Found, ItemName, ItemView, Ledger, Levels, Query, Refusal,
 };
-
-/// The default settings of test ledgers.
-pub(crate) fn settings(shards: u16) -> Settings {
-    Settings {
-        shards,
-        tag_key: *b"golden tag key..",
-        slots: 4,
-        sweep_max: 512,
-        receipt_retention_ms: 86_400_000,
-        sold_retention_ms: 90 * 86_400_000,
-    }
-}
 
 /// Returns whether a lone command was answered as prechecked. One difference is allowed: the gate
 /// refuses a change of total that reuses a running lowering's key, but an entry still applies it.
@@ -26,32 +12,6 @@ pub(crate) fn is_as_prechecked(command: &Command, known: &Answer, answer: &Answe
     let may_differ =
         matches!(known, Answer::Refused(Refusal::KeyReused { .. } | Refusal::LowerInSteps));
     known == answer || (may_differ && matches!(command, Command::Adjust(_)))
-}
-
-/// Returns all pages. The cut is not marked durable, so dirty pages stay dirty.
-pub(crate) fn pages(ledger: &mut Ledger) -> Vec<(PageKey, Vec<u8>)> {
-    ledger.begin_cut(Turn::A, true);
-    let mut pages = Vec::new();
-    loop {
-        let slice = ledger.take_cut(usize::MAX);
-        if slice.is_empty() {
-            break;
-        }
-        pages.extend(slice.into_iter().filter_map(|(key, page)| Some((key, page?))));
-    }
-    ledger.end_cut(false);
-    pages
-}
-
-/// Loads a second ledger from the pages of a whole cut; its digest must be the same.
-pub(crate) fn reload(shard: ShardId, settings: &Settings, ledger: &mut Ledger) -> Ledger {
-    let before = ledger.digest();
-    let loaded = Ledger::load(shard, settings.clone(), pages(ledger).into_iter());
-    let loaded = loaded.expect("the pages of a whole cut make a ledger");
-    assert_eq!(ledger.digest(), before, "looking at a ledger must not change it");
-    assert_eq!(loaded.digest(), before, "a loaded ledger has the digest that was saved");
-    assert_eq!(loaded.now(), ledger.now(), "ledger time is part of the ledger");
-    loaded
 }
 
 /// Returns an item's audit, after checking laws 1 and 2 on every bucket of this shard.
@@ -155,17 +115,4 @@ pub(crate) fn floors_add_up(item: &ItemView, levels: &[Levels]) {
         let floor = i128::from(region.floor);
         assert_eq!(shares + travels, floor, "the floor of {}: {levels:?}", region.name);
     }
-}
-
-/// Returns an empty ledger that follows the rules of this schema version.
-pub(crate) fn ledger_of(shard: ShardId, settings: &Settings, schema: SchemaVersion) -> Ledger {
-    let mut ledger = Ledger::new(shard, settings.clone());
-    switch_rules(&mut ledger, schema);
-    ledger
-}
-
-/// Applies an empty entry of a schema version, which takes neither time nor a log index.
-pub(crate) fn switch_rules(ledger: &mut Ledger, schema: SchemaVersion) {
-    let empty = holdfast_ledger::payload::EntryBuilder::new(usize::MAX, schema).finish(UnixMs(0));
-    ledger.apply_entry(ledger.applied(), &empty.decode().expect("a batch"));
 }

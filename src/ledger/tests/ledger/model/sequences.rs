@@ -12,6 +12,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::{Model, laws};
+use crate::kit;
 use crate::notation;
 
 /// One step: an action, random parameters and a delay.
@@ -65,10 +66,10 @@ fn names() -> [ItemName; 3] {
 /// Runs one sequence and returns how many answers of each kind were given.
 pub(crate) fn run(steps: &[Step], schema: SchemaVersion) -> Tally {
     let sweep_max = steps.first().map_or(1, |step| u32::from(step.wait % 4));
-    let settings = Settings { sweep_max, slots: 3, ..laws::settings(1) };
+    let settings = Settings { sweep_max, slots: 3, ..kit::settings(1) };
     let mut world = World {
-        first: laws::ledger_of(SHARD, &settings, schema),
-        second: laws::ledger_of(SHARD, &settings, schema),
+        first: kit::ledger_of(SHARD, &settings, schema),
+        second: kit::ledger_of(SHARD, &settings, schema),
         settings,
         model: Model { is_version_4: schema >= SchemaVersion(4), ..Model::default() },
         past: Vec::new(),
@@ -349,7 +350,7 @@ impl World {
     fn checkpoint(&mut self, step: &Step) {
         let pick = step.pick[4];
         if pick % 64 == 1 {
-            self.second = laws::reload(SHARD, &self.settings, &mut self.second);
+            self.second = kit::reload(SHARD, &self.settings, &mut self.second);
         }
         if let Some(mut cut) = self.cut.take() {
             let slice = self.first.take_cut(usize::from(pick % 3) + 1);

@@ -16,6 +16,7 @@ use proptest::prelude::*;
 
 use super::laws;
 use super::spread_model::{Bucket, Copy, Life, Region, Spread, State};
+use crate::kit;
 
 #[path = "spread_healing.rs"]
 mod healing;
@@ -65,11 +66,11 @@ struct World {
 
 /// Runs one sequence and returns how often each kind of answer was given.
 pub(crate) fn run(steps: &[Turn], schema: SchemaVersion) -> BTreeMap<String, u64> {
-    let settings = Settings { sweep_max: 4, ..laws::settings(SHARDS as u16) };
+    let settings = Settings { sweep_max: 4, ..kit::settings(SHARDS as u16) };
     let name = ItemName { tenant: "t".into(), item: "x".into() };
     let home = home_shard(name.borrowed(), SHARDS as u16).0;
     let shard = |at: usize| ShardId((home + at as u16) % SHARDS as u16);
-    let shards = (0..SHARDS).map(|at| laws::ledger_of(shard(at), &settings, schema)).collect();
+    let shards = (0..SHARDS).map(|at| kit::ledger_of(shard(at), &settings, schema)).collect();
     let mut world = World {
         schema,
         settings,
@@ -222,7 +223,7 @@ impl World {
             _ => {
                 let shard = usize::from(a) % SHARDS;
                 let id = self.shard(shard);
-                self.shards[shard] = laws::reload(id, &self.settings, &mut self.shards[shard]);
+                self.shards[shard] = kit::reload(id, &self.settings, &mut self.shards[shard]);
             }
         }
     }

@@ -17,9 +17,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use holdfast_ledger::codec;
-use holdfast_ledger::compat::ledger::{Answer, Command, Ledger, Refusal, ShardId, Turn};
+use holdfast_ledger::compat::ledger::{Answer, Command, Ledger, Refusal};
 
 use self::replay::{Outcome, RecordedEntry, SETTINGS};
+use crate::kit;
 
 fn recording() -> Vec<RecordedEntry> {
     codec::decode(include_bytes!("../../../../../tests/formats/entries.bin")).expect("a recording")
@@ -113,20 +114,8 @@ fn ledgers_that_are_loaded_from_their_pages_give_the_results_of_the_release() {
     for (number, entry) in recording().iter().enumerate() {
         let ledger = &mut ledgers[usize::from(entry.shard.0)];
         if ledger.applied().0.is_multiple_of(8) {
-            *ledger = reloaded(ledger, entry.shard);
+            *ledger = kit::reload(entry.shard, &SETTINGS, ledger);
         }
         apply_and_compare(ledger, number, entry);
     }
-}
-
-fn reloaded(ledger: &mut Ledger, shard: ShardId) -> Ledger {
-    ledger.begin_cut(Turn::A, true);
-    let mut pages = Vec::new();
-    while let cut = ledger.take_cut(64)
-        && !cut.is_empty()
-    {
-        pages.extend(cut.into_iter().filter_map(|(key, page)| Some((key, page?))));
-    }
-    pages.sort();
-    Ledger::load(shard, SETTINGS, pages.into_iter()).expect("its own pages")
 }

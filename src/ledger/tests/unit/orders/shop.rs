@@ -6,9 +6,8 @@ use crate::cart::{BundlePart, WholeLine};
 use crate::events::{EntryEvents, EventData, EventFilter, EventKinds};
 use crate::frozen::tests::assert_plain_forms_keep;
 use crate::item::lookup::first_bucket;
+use crate::seats::UnitChoice;
 use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use crate::seats::{UnitChoice, UnitIds};
-use crate::tests::whole_carts::RuledBatch;
 
 pub(super) const DAY: u64 = 86_400_000;
 
@@ -32,20 +31,8 @@ pub(super) fn bundle_of(parts: &[(&str, u64)]) -> Definition {
     bundle
 }
 
-/// Reads `item`, `item*quantity`, `first|second` or `hall:seat,seat`.
 pub(super) fn line(buyer: &str, text: &str) -> Place {
-    let (text, quantity) = text.split_once('*').unwrap_or((text, "1"));
-    let (text, seats) = text.split_once(':').unwrap_or((text, ""));
-    let mut items = Vec::from_iter(text.split('|').map(String::from));
-    let (name, quantity) = (named(&items.remove(0)), quantity.parse().expect("a number"));
-    let mut place =
-        Place { name, quantity, buyer: Some(buyer.into()), key: "k".into(), ..Place::default() };
-    place.options.alternatives = (!items.is_empty()).then(|| items.into());
-    if !seats.is_empty() {
-        place.quantity = seats.split(',').count() as u64;
-        place.options.choice = Some(UnitChoice::Named(UnitIds(seats.replace(',', "\n"))));
-    }
-    place
+    Place { buyer: Some(buyer.into()), ..kit::line("t", text) }
 }
 
 /// Compares the events of the last entry, and stops recording.
@@ -105,11 +92,8 @@ impl OrderShop {
     }
 
     pub(super) fn apply(&mut self, commands: Vec<Command>) -> Vec<Answer> {
-        let batch = Batch { stamp: UnixMs(self.now), commands };
-        let entry = RuledBatch(batch, self.version, self.sweeps);
-        let (settings, pages) = (self.ledger.context.settings.clone(), whole(&mut self.ledger));
-        let mut follower =
-            Ledger::load(ShardId(0), settings, pages.into_iter()).expect("its pages");
+        let entry = kit::RuledBatch::new(self.version, self.now, commands).sweeping(self.sweeps);
+        let mut follower = reloaded(&mut self.ledger);
         let (theirs, ours) = (&follower.context, &self.ledger.context);
         assert_eq!((&theirs.references, &theirs.forget), (&ours.references, &ours.forget));
         let [loaded, running] =
@@ -117,12 +101,9 @@ impl OrderShop {
         assert_eq!(loaded.orders, running.orders);
         follower.context.one_by_one = true;
         [&mut follower, &mut self.ledger].into_iter().for_each(Ledger::record_events);
-        follower.apply_without_answers(LogIndex(1), &entry);
-        let answers = entry.0.expand(self.ledger.apply_entry(LogIndex(1), &entry));
-        assert_eq!(follower.digest(), self.ledger.digest(), "{:?}", entry.0);
-        assert_eq!(follower.figures().invariant_broken, 0, "{:?}", entry.0);
+        let answers = entry.replicate(&mut self.ledger, &mut follower);
         assert_same_events([&mut follower, &mut self.ledger]);
-        entry.0.commands.iter().zip(&answers).for_each(assert_plain_forms_keep);
+        entry.batch.commands.iter().zip(&answers).for_each(assert_plain_forms_keep);
         answers
     }
 

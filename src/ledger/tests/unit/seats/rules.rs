@@ -265,7 +265,7 @@ fn damaged_pages_of_a_hall_never_panic() {
             damaged.get_mut(key).expect("the page")[at] = byte;
             let Ok(ledger) = loaded(&damaged, unswept()) else { continue };
             drop(ledger.hold_of_unit(name().borrowed(), "S.A.1"));
-            Shard { ledger, index: 9 }.one(900, place("bob", "k", 3));
+            Shard { ledger }.one(900, place("bob", "k", 3));
         }
     }
 }

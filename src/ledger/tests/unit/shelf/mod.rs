@@ -11,7 +11,6 @@ use std::collections::BTreeSet;
 use self::accounts::{ShelfAccounts, checked_audit};
 use super::*;
 use crate::events::MovementKind;
-use crate::payload::{EntryBuilder, packed};
 
 const DAY_MS: u64 = 86_400_000;
 
@@ -45,7 +44,6 @@ enum StockTake {
 
 struct Warehouse {
     ledger: Ledger,
-    shards: u16,
     schema: SchemaVersion,
     /// A replica that is loaded from its pages after every entry.
     replica: Option<Ledger>,
@@ -70,14 +68,6 @@ fn settings_of(shards: u16) -> Settings {
     Settings { shards, sweep_max: 512, receipt_retention_ms, sold_retention_ms, ..settings() }
 }
 
-fn reload(ledger: &mut Ledger, shards: u16) -> Ledger {
-    let before = (ledger.digest(), ledger.now());
-    let loaded = Ledger::load(ledger.context.shard, settings_of(shards), whole(ledger).into_iter());
-    let loaded = loaded.expect("its own pages");
-    assert_eq!((loaded.digest(), loaded.now()), before);
-    loaded
-}
-
 impl Warehouse {
     /// Opens with an item that is not tracked, and mostly has a waiting list.
     fn new(seed: u64, schema: SchemaVersion) -> Warehouse {
@@ -85,7 +75,6 @@ impl Warehouse {
         let empty = || Ledger::new(home_shard(name().borrowed(), shards), settings_of(shards));
         let mut warehouse = Warehouse {
             ledger: empty(),
-            shards,
             schema,
             replica: (seed <= 2).then(empty),
             now: 1_000,
@@ -111,17 +100,13 @@ impl Warehouse {
     }
 
     fn apply(&mut self, commands: Vec<Command>) -> Vec<Answer> {
-        let mut builder = EntryBuilder::new(usize::MAX, self.schema);
-        assert!(commands.iter().all(|command| builder.push(&packed(command.clone()))));
-        let (stamp, index) = (UnixMs(self.now), LogIndex(self.ledger.applied().0 + 1));
-        let payload = builder.finish(stamp);
-        let (entry, before) = (payload.decode().expect("a batch"), self.real_and_written_off());
-        let answers = self.ledger.apply_entry(index, &entry);
+        let before = self.real_and_written_off();
+        let answers = kit::apply_in(self.schema, &mut self.ledger, self.now, commands.clone());
         let figures = self.stock();
         self.accounts.follow(&mut self.ledger, &figures);
         if let Some(replica) = &mut self.replica {
-            assert_eq!(replica.apply_entry(index, &entry), answers);
-            *replica = reload(replica, self.shards);
+            assert_eq!(kit::apply_in(self.schema, replica, self.now, commands), answers);
+            *replica = reloaded(replica);
             assert_eq!(replica.digest(), self.ledger.digest());
         }
         if self.schema >= SchemaVersion(7) {
@@ -132,7 +117,7 @@ impl Warehouse {
                 "only a loss is written off"
             );
         }
-        Batch { stamp, commands }.expand(answers)
+        answers
     }
 
     /// Returns the units that the ledger believes to be on the shelf or shipped, and its losses.
@@ -441,7 +426,7 @@ impl Warehouse {
     /// Goes on with a ledger from the pages, whose digest `reload` compares.
     fn restart(&mut self) {
         let before = self.stock();
-        self.ledger = reload(&mut self.ledger, self.shards);
+        self.ledger = reloaded(&mut self.ledger);
         assert_eq!(self.stock(), before);
         checked_audit(&self.ledger, &before.0);
         self.ledger.record_events();
@@ -450,8 +435,7 @@ impl Warehouse {
 
 #[test]
 fn no_grant_exceeds_the_shelf_and_a_count_at_rest_is_exact() {
-    let setting = |name, default| std::env::var(name).map_or(default, |it| it.parse().expect(name));
-    let (first, cases) = (setting("LAWS_SEED", 1), setting("LAWS_CASES", 40));
+    let (first, cases) = (kit::number_from_environment("LAWS_SEED", 1), kit::cases(40));
     let mut seen = BTreeSet::new();
     for seed in first..first + cases {
         println!("LAWS_SEED={seed}");

@@ -6,7 +6,7 @@ use crate::cart::{CartDriver, CartOrder, CartSurvey};
 use crate::draw::DrawRules;
 use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use crate::seats::{UnitChoice, UnitFilter, UnitIds};
-use crate::tests::samples::{cursor, new_webhook};
+use crate::tests::kit::{cursor, new_webhook};
 use crate::webhooks::{WebhookId, WebhookProgress};
 
 const HOUR_MS: u64 = 3_600_000;

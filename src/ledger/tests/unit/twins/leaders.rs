@@ -2,7 +2,7 @@
 //! every state between two steps.
 
 use super::*;
-use crate::tests::samples::carry_duty;
+use crate::tests::kit::carry_duty;
 
 impl Market {
     pub(super) fn do_duties(&mut self) {

@@ -50,35 +50,6 @@ fn several_shards() -> Settings {
     Settings { shards: SHARDS, slots: 2, sweep_max: 1, ..settings() }
 }
 
-/// An entry of the newest schema version. Its budget is small, so loads meet unfinished clean-ups.
-struct BudgetedBatch(Batch);
-
-impl Commands for BudgetedBatch {
-    fn stamp(&self) -> UnixMs {
-        self.0.stamp
-    }
-
-    fn budget(&self) -> Option<EntryBudget> {
-        Some(EntryBudget { forgotten_records: 3, ..EntryBudget::proposed(self.count()) })
-    }
-
-    fn written_in(&self) -> Option<SchemaVersion> {
-        Some(SchemaVersion::NEWEST)
-    }
-
-    fn count(&self) -> usize {
-        self.0.count()
-    }
-
-    fn placing(&self, at: usize) -> Option<PlaceRef<'_>> {
-        self.0.placing(at)
-    }
-
-    fn other(&self, at: usize) -> Option<&Command> {
-        self.0.other(at)
-    }
-}
-
 /// The checkpoint from which a ledger is loaded.
 #[derive(Debug, Clone, Copy)]
 enum PageSource {
@@ -131,25 +102,27 @@ impl Twins {
         for command in &commands {
             self.agree(command, |it| it.precheck(command));
         }
-        let index = LogIndex(self.running.applied().0 + 1);
-        let entry = BudgetedBatch(Batch { stamp: UnixMs(now), commands });
+        let index = kit::next_index(&self.running);
+        let mut entry = kit::RuledBatch::new(SchemaVersion::NEWEST, now, commands);
+        // Loads must meet unfinished clean-ups.
+        entry.budget.forgotten_records = 3;
         let sums = movements::sums_of(&self.running);
         let [loaded, running] = [&mut self.loaded, &mut self.running].map(|ledger| {
             let (answers, mut events) = (ledger.apply_entry(index, &entry), Vec::new());
             ledger.take_events(&mut events);
-            (entry.0.expand(answers), events, ledger.digest())
+            (entry.batch.expand(answers), events, ledger.digest())
         });
-        assert_eq!(loaded, running, "loaded and running, entry {index}: {:?}", entry.0);
+        assert_eq!(loaded, running, "loaded and running, entry {index}: {:?}", entry.batch);
         movements::assert_explained(&sums, &running.1, &self.running);
         let is_noted = self.running.last_change() == Some(index);
-        assert!(is_noted || running.1.is_empty(), "events without a change: {:?}", entry.0);
+        assert!(is_noted || running.1.is_empty(), "events without a change: {:?}", entry.batch);
         self.agree("timers", |it| (it.next_due(), it.next_turn()));
-        entry.0.commands.iter().zip(&running.0).for_each(assert_both_forms_keep);
-        let mut all = self.past.iter().chain(&entry.0.commands);
+        entry.batch.commands.iter().zip(&running.0).for_each(assert_both_forms_keep);
+        let mut all = self.past.iter().chain(&entry.batch.commands);
         if all.all(|command| command.since() <= SchemaVersion::FIFTH) {
-            entry.0.commands.iter().zip(&running.0).for_each(assert_old_forms);
+            entry.batch.commands.iter().zip(&running.0).for_each(assert_old_forms);
         }
-        self.past.extend(entry.0.commands);
+        self.past.extend(entry.batch.commands);
         running.0
     }
 
@@ -212,7 +185,7 @@ fn compare_twins(seed: u64, regroups: &[usize], met: &mut BTreeMap<&'static str,
 
 #[test]
 fn loaded_ledger_answers_like_a_running_one_with_every_feature_on_every_shard() {
-    let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = kit::cases(SEEDS);
     let mut met = BTreeMap::new();
     (1..=seeds).for_each(|seed| compare_twins(seed, &[], &mut met));
     println!("{met:?}");

@@ -52,7 +52,7 @@ impl Market {
 
 #[test]
 fn regrouped_ledgers_keep_their_ids_and_retries_and_go_on_with_every_feature() {
-    let seeds = std::env::var("LAWS_CASES").map_or(2, |text| text.parse().expect("a number"));
+    let seeds = kit::cases(2);
     for seed in 1..=seeds {
         let first = STEPS * (4 + seed as usize % 3) / 10;
         compare_twins(seed, &[first, STEPS * 9 / 10], &mut BTreeMap::new());

@@ -15,35 +15,6 @@ use crate::seats::{UnitChoice, UnitIds};
 const CAP: usize = 4;
 const HALL: usize = 6;
 
-/// An entry of a schema version, with a budget of sweeps for its commands.
-pub(super) struct RuledBatch(pub(super) Batch, pub(super) SchemaVersion, pub(super) u32);
-
-impl Commands for RuledBatch {
-    fn stamp(&self) -> UnixMs {
-        self.0.stamp
-    }
-
-    fn budget(&self) -> Option<EntryBudget> {
-        Some(EntryBudget { swept_holds: self.2, ..EntryBudget::proposed(self.count()) })
-    }
-
-    fn written_in(&self) -> Option<SchemaVersion> {
-        Some(self.1)
-    }
-
-    fn count(&self) -> usize {
-        self.0.count()
-    }
-
-    fn placing(&self, at: usize) -> Option<PlaceRef<'_>> {
-        self.0.placing(at)
-    }
-
-    fn other(&self, at: usize) -> Option<&Command> {
-        self.0.other(at)
-    }
-}
-
 /// The first shard of a shop. A follower that has just restarted applies each entry too.
 struct LocalShop {
     shop: TestShop,
@@ -69,15 +40,9 @@ impl LocalShop {
     }
 
     fn apply(&mut self, commands: Vec<Command>) -> Vec<Answer> {
-        let entry =
-            RuledBatch(Batch { stamp: UnixMs(self.now), commands }, self.version, self.sweeps);
+        let entry = kit::RuledBatch::new(self.version, self.now, commands).sweeping(self.sweeps);
         let mut follower = restarted(self.ledger());
-        follower.context.settings = self.ledger().context.settings.clone();
-        follower.apply_without_answers(LogIndex(1), &entry);
-        let answers = entry.0.expand(self.ledger().apply_entry(LogIndex(1), &entry));
-        assert_eq!(follower.digest(), self.ledger().digest(), "{:?}", entry.0);
-        assert_eq!(follower.figures().invariant_broken, 0, "{:?}", entry.0);
-        answers
+        entry.replicate(self.ledger(), &mut follower)
     }
 
     fn send(&mut self, command: Command) -> Answer {

@@ -117,7 +117,7 @@ fn change_a_cart(local: &mut LocalShop, random: &mut Random) {
 
 #[test]
 fn whole_cart_equals_its_steps_and_never_owes() {
-    let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = kit::cases(SEEDS);
     let mut kinds = BTreeMap::<_, u64>::new();
     for seed in 1..=seeds {
         println!("seed {seed}");

@@ -25,20 +25,14 @@ pub(super) use self::sales::item;
 use super::pause::{apply_command, pause_all};
 use super::reconciliation::reconcile_shards;
 use super::transfers::reconcile;
+use crate::kit;
 
 const HOME: ShardId = ShardId(0);
 const OTHER: ShardId = ShardId(1);
 const ITEM: ItemRef = ItemRef { home: HOME, item: ItemNumber(1) };
 
 pub(super) fn settings(shards: u16) -> Settings {
-    Settings {
-        shards,
-        tag_key: [9; 16],
-        slots: 4,
-        sweep_max: 512,
-        receipt_retention_ms: 86_400_000,
-        sold_retention_ms: 7_776_000_000,
-    }
+    Settings { tag_key: [9; 16], ..kit::settings(shards) }
 }
 
 /// Two shards and every command applied to them.

@@ -2,12 +2,13 @@
 
 use holdfast_ledger::cart::{CartDriver, CartOrder, CartSurvey};
 use holdfast_ledger::{
-    Adjust, Answer, Batch, Change, Command, Define, Definition, Delete, Found, HoldState, ItemName,
-    ItemNumber, ItemSettings, Ledger, LogIndex, Mode, Place, PlaceOptions, Query, Release, SetMode,
-    ShardId, Turn, UnixMs, WaitingRules, home_shard,
+    Adjust, Answer, Change, Command, Define, Definition, Delete, Found, HoldState, ItemName,
+    ItemNumber, ItemSettings, Ledger, Mode, Place, PlaceOptions, Query, Release, SetMode, ShardId,
+    UnixMs, WaitingRules, home_shard,
 };
 
 use super::{HOME, OTHER, settings};
+use crate::kit;
 use crate::offline::recover::pause::apply_command;
 use crate::offline::recover::reconciliation::{reconcile_shards, set_lost_ids_aside};
 use crate::raft::fixtures::define;
@@ -86,11 +87,7 @@ fn assert_served_by_the_resume(mut ledgers: Vec<Ledger>, wall: UnixMs) {
     assert!(buyers > 0);
     reconcile_shards(&mut ledgers, &Default::default(), &Default::default()).expect("paused");
     set_lost_ids_aside(&mut ledgers, wall);
-    ledgers[0].begin_cut(Turn::A, true);
-    let cuts = std::iter::repeat_with(|| ledgers[0].take_cut(64));
-    let pages = cuts.take_while(|pages| !pages.is_empty()).flatten();
-    let pages = pages.filter_map(|(key, page)| Some((key, page?)));
-    let mut started = [Ledger::load(HOME, settings(2), pages).expect("its own pages")];
+    let mut started = [kit::reload(HOME, &settings(2), &mut ledgers[0])];
     apply_command(&mut started, HOME, Command::Advance);
     assert_eq!(waiting(&started), buyers, "before the resume");
     let resume = SetMode { name: item_on(HOME), mode: Mode::Open };
@@ -117,7 +114,7 @@ fn unit_of_a_released_cart_or_line_is_offered_only_after_the_resume() {
 fn unit_that_expires_by_the_time_of_another_shard_is_offered_only_after_the_resume() {
     let mut ledgers = shop();
     queue(&mut ledgers, 1);
-    ledgers[1].apply_entry(LogIndex(9), &Batch { stamp: LATER, commands: Vec::new() });
+    kit::apply(&mut ledgers[1], LATER.0, Vec::new());
     assert_served_by_the_resume(ledgers, LATER);
 }
 

@@ -2,19 +2,18 @@
 
 use holdfast_ledger::cart::CartOrder;
 use holdfast_ledger::{
-    Answer, Command, Definition, HoldState, Ledger, LogIndex, Mode, Place, Precheck, Refusal,
-    SchemaVersion, SetMode, ShardId,
+    Answer, Command, Definition, HoldState, Ledger, Mode, Place, Precheck, Refusal, SchemaVersion,
+    SetMode, ShardId,
 };
 
 use super::sales::{Shop, item, place};
+use crate::kit;
 use crate::offline::recover::pause::apply_command;
-use crate::raft::EntryBuilder;
 
 const DAY_MS: u64 = 86_400_000;
 
 pub(super) fn upgrade(ledger: &mut Ledger, version: SchemaVersion) {
-    let entry = EntryBuilder::new(usize::MAX, version).finish(ledger.now());
-    ledger.apply_entry(LogIndex(ledger.applied().0 + 1), &entry.decode().expect("a batch"));
+    kit::apply_in(version, ledger, 0, Vec::new());
 }
 
 pub(super) fn shop(total: u64, version: SchemaVersion) -> Shop {

@@ -6,19 +6,19 @@ use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartSurvey};
 use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use holdfast_ledger::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::{
-    Answer, Batch, BucketId, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId,
-    HoldState, HoldView, ItemName, ItemRef, ItemSettings, KeyScope, Ledger, LogIndex, Mode, NodeId,
-    Place, PlaceOptions, Query, RegionPlan, Release, SchemaVersion, SetMode, SetSection, ShardId,
-    UnixMs, Void, WaitingRules, home_shard,
+    Answer, BucketId, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId, HoldState,
+    HoldView, ItemName, ItemRef, ItemSettings, KeyScope, Ledger, Mode, NodeId, Place, PlaceOptions,
+    Query, RegionPlan, Release, SchemaVersion, SetMode, SetSection, ShardId, UnixMs, Void,
+    WaitingRules, home_shard,
 };
 
 use super::{HOME, OTHER, Scenario, settings};
 use crate::clock::WallClock;
+use crate::kit;
 use crate::offline::recover::pause::apply_command;
 use crate::offline::recover::reconciliation::{Reconciliation, reconcile_shards};
 use crate::offline::recover::transfers::gather;
 use crate::offline::recover::{PaidSale, RecoveryOptions, roster};
-use crate::raft::EntryBuilder;
 use crate::routing::MemberSpec;
 
 /// Two shards whose time is the present, so that their holds are live at the recovery.
@@ -31,8 +31,7 @@ pub(in crate::offline::recover) fn item(number: u16) -> ItemName {
 }
 
 pub(super) fn place(number: u16, buyer: &str, quantity: u64) -> Place {
-    let (name, buyer, key) = (item(number), Some(buyer.to_owned()), format!("order-{buyer}"));
-    Place { name, buyer, key, quantity, ..Place::default() }
+    kit::place(item(number), Some(buyer), &format!("order-{buyer}"), quantity)
 }
 
 fn seats(buyer: &str, ids: &str) -> Place {
@@ -76,8 +75,7 @@ impl Shop {
 
     pub(super) fn pass(&mut self, ms: u64) {
         for ledger in &mut self.0 {
-            let batch = Batch { stamp: UnixMs(ledger.now().0 + ms), commands: Vec::new() };
-            ledger.apply_entry(LogIndex(ledger.applied().0 + 1), &batch);
+            kit::apply(ledger, ledger.now().0 + ms, Vec::new());
         }
     }
 
@@ -417,8 +415,7 @@ fn upgrade_that_only_another_shard_remembers_is_repeated() {
     let mut shop = Shop::plain(1);
     shop.recover(&[]);
     assert_eq!(shop.0[0].schema(), SchemaVersion::FIRST);
-    let entry = EntryBuilder::new(usize::MAX, SchemaVersion::SIXTH).finish(UnixMs(0));
-    shop.0[1].apply_entry(LogIndex(99), &entry.decode().expect("a batch"));
+    kit::switch_rules(&mut shop.0[1], SchemaVersion::SIXTH);
     shop.recover(&[]);
     assert_eq!(shop.0[0].schema(), SchemaVersion::SIXTH);
     let own = MemberSpec { node: NodeId(4), ..MemberSpec::default() };

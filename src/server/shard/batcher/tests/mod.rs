@@ -16,6 +16,7 @@ use holdfast_ledger::{
 use tokio::sync::oneshot;
 
 use super::*;
+use crate::kit;
 use crate::raft::fixtures::{Alone, SHARD, define, item, run, until};
 use crate::shard::call::Addressed;
 use crate::shard::handle::{ShardHandle, assemble};
@@ -138,14 +139,7 @@ async fn one(answers: Answers) -> Outcome {
 }
 
 fn place_of(key: &str, quantity: u64) -> PlaceCommand {
-    PlaceCommand {
-        name: item(1),
-        region: None,
-        buyer: None,
-        key: key.to_owned(),
-        quantity,
-        ..PlaceCommand::default()
-    }
+    kit::place(item(1), None, key, quantity)
 }
 
 fn place(key: &str, quantity: u64) -> Command {

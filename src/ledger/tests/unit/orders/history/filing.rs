@@ -6,7 +6,7 @@ use super::*;
 use crate::history::{
     FiledHit, FiledHolds, HistoryPoint, IndexRange, RecordPlace, RowStatus, Sought, Volume,
 };
-use crate::tests::whole_carts::RuledBatch;
+use crate::tests::kit::RuledBatch;
 
 /// The size of a page of a search.
 const PAGE: usize = 2;
@@ -29,10 +29,6 @@ impl std::ops::Deref for FilingShop {
     fn deref(&self) -> &OrderShop {
         &self.plain
     }
-}
-
-fn reloaded(ledger: &mut Ledger) -> Ledger {
-    loaded(&whole(ledger), ledger.context.settings.clone()).expect("its own pages")
 }
 
 /// Returns the derived state on which later entries depend.
@@ -72,16 +68,16 @@ impl FilingShop {
             assert_eq!(derived(&self.follower), derived(&self.ledger), "before {command:?}");
         }
         self.last_index += 1;
-        let batch = Batch { stamp: UnixMs(self.now), commands: vec![command] };
-        let (entry, index) = (RuledBatch(batch, self.version, 99), LogIndex(self.last_index));
+        let entry = RuledBatch::new(self.version, self.now, vec![command]).sweeping(99);
+        let index = LogIndex(self.last_index);
         let [theirs, ours] = [&mut self.follower, &mut self.plain.ledger].map(|ledger| {
-            let answer = entry.0.expand(ledger.apply_entry(index, &entry)).remove(0);
+            let answer = entry.batch.expand(ledger.apply_entry(index, &entry)).remove(0);
             let volume = ledger.history().unsaved().next().cloned();
             ledger.drop_saved_volumes(volume.as_ref().map(Volume::name).as_slice());
             (answer, volume, ledger.digest())
         });
-        assert_eq!(theirs, ours, "{:?}", entry.0);
-        assert_eq!(self.ledger.figures().invariant_broken, 0, "{:?}", entry.0);
+        assert_eq!(theirs, ours, "{:?}", entry.batch);
+        assert_eq!(self.ledger.figures().invariant_broken, 0, "{:?}", entry.batch);
         if let Some(volume) = ours.1 {
             self.index.extend(self.plain.ledger.history().terms().keys_of(&volume));
             self.volumes.push(volume);

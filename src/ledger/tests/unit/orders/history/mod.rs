@@ -15,7 +15,7 @@ use super::*;
 use crate::Refusal::{HoldConfirmed, HoldNotFound, HoldReleased, HoldShipped};
 use crate::history::Sought;
 use crate::tests::cart_shop::{WHOLE, void};
-use crate::tests::samples::set_history;
+use crate::tests::kit::set_history;
 
 fn definition_of(item: &str, total: Option<u64>, definition: Definition) -> Command {
     Command::Define(Define { name: named(item), total, definition, ..Define::default() })

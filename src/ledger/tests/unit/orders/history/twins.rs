@@ -293,7 +293,7 @@ impl FilingTwins {
 
 #[test]
 fn ledger_that_files_and_recalls_answers_like_one_that_never_forgets() {
-    let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = kit::cases(SEEDS);
     let mut recalling = BTreeSet::new();
     for seed in 1..=seeds {
         println!("seed {seed}");

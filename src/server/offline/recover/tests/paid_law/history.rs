@@ -7,17 +7,17 @@ use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use holdfast_ledger::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::{
     Answer, Batch, BucketId, Command, Confirm, CopyAnswered, Define, DefineSpread, Definition,
-    Found, HoldView, ItemName, ItemRef, ItemSettings, Ledger, LogIndex, Place, Query, RegionPlan,
-    Release, Return, SchemaVersion, SetSection, ShardId, UnixMs, home_shard,
+    Found, HoldView, ItemName, ItemRef, ItemSettings, Ledger, Place, Query, RegionPlan, Release,
+    Return, SchemaVersion, SetSection, ShardId, UnixMs, home_shard,
 };
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::super::settings;
 use crate::clock::WallClock;
+use crate::kit;
 use crate::offline::recover::pause::apply_command;
 use crate::offline::recover::transfers::gather;
-use crate::raft::EntryBuilder;
 
 pub(super) const SHARDS: u16 = 3;
 pub(super) const TENANTS: [&str; 2] = ["north", "south"];
@@ -153,16 +153,15 @@ impl History {
     fn apply(&self, ledger: &mut Ledger, number: usize, command: Option<Command>) -> Vec<Answer> {
         let stamp = UnixMs(self.start.0 + STEP_MS * number as u64);
         let batch = Batch { stamp, commands: command.into_iter().collect() };
-        ledger.apply_entry(LogIndex(ledger.applied().0 + 1), &batch)
+        ledger.apply_entry(kit::next_index(ledger), &batch)
     }
 
     fn open_shop(&self) -> Vec<Ledger> {
         // Only version 7 has deficits and names substitutes.
         let version = [SchemaVersion::SIXTH, SchemaVersion::SEVENTH][self.orders.len() % 2];
-        let first = EntryBuilder::new(usize::MAX, version).finish(self.start);
         let open = |shard| {
             let mut ledger = Ledger::new(ShardId(shard), settings(SHARDS));
-            ledger.apply_entry(LogIndex(1), &first.decode().expect("a batch"));
+            kit::apply_in(version, &mut ledger, self.start.0, Vec::new());
             ledger
         };
         let mut ledgers: Vec<_> = (0..SHARDS).map(open).collect();

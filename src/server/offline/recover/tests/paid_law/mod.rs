@@ -15,6 +15,7 @@ use holdfast_ledger::{
 use self::history::{Dice, Fate, History, ITEMS, Order, SHARDS, TENANTS, includes, name, seats_of};
 use super::settings;
 use crate::clock::WallClock;
+use crate::kit;
 use crate::offline::recover::{ClusterRecovery, OldCluster, PaidSale, RecoveryOptions};
 use crate::storage::Identity;
 
@@ -292,7 +293,7 @@ fn sold(recovery: &ClusterRecovery, item: &ItemName) -> Units {
 
 #[test]
 fn every_paid_unit_is_recorded_once_or_all_its_items_stay_off_sale() {
-    let seeds = std::env::var("LAWS_CASES").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = kit::cases(SEEDS);
     let (mut rows, mut failed) = ([0; 4], BTreeMap::<String, Vec<u64>>::new());
     for seed in (1..=seeds).chain(RARE_SEEDS) {
         let Some(case) = Case::new(seed) else { continue };

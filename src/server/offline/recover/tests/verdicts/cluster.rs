@@ -9,16 +9,16 @@ use holdfast_ledger::order::ArchiveCursor;
 use holdfast_ledger::{
     Answer, Command, CommitPoint, DutyCursor, Homes, KeyScope, LeaderId, Ledger, LimitChange,
     LogIndex, NodeId, Precheck, Refusal, RestoredShard, SchemaVersion, SendStock, SetLimits,
-    ShardId, Turn, UnixMs,
+    ShardId, UnixMs,
 };
 
 use super::super::settings;
 use crate::clock::WallClock;
+use crate::kit::{self, carry_duty};
 use crate::offline::recover::reconciliation::reconcile_shards;
 use crate::offline::recover::{PaidSale, RecoveryOptions, SalesReport};
-use crate::raft::{EntryBuilder, PackedCommand, packed};
+use crate::raft::{PackedCommand, packed};
 use crate::routing::{Directory, MemberSpec, shard_of};
-use crate::samples::carry_duty;
 use crate::service::{Adopt, Adopted, NodeApi, NodeStatus, SchemaStatus};
 use crate::shard::{Outcome, Reply, Request, Role, ShardStatus, Statement};
 
@@ -137,15 +137,8 @@ impl ModelCluster {
 
     /// Returns the ledgers that a restart would load.
     pub(super) fn checkpoint(&self) -> Vec<Ledger> {
-        let copy = |(shard, ledger): (u16, &mut Ledger)| {
-            ledger.begin_cut(Turn::A, true);
-            let cuts = std::iter::repeat_with(|| ledger.take_cut(64));
-            let pages = cuts.take_while(|cut| !cut.is_empty()).flatten();
-            let mut pages = Vec::from_iter(pages.filter_map(|(key, page)| Some((key, page?))));
-            pages.sort();
-            Ledger::load(ShardId(shard), settings(self.homes.shards), pages.into_iter())
-                .expect("pages")
-        };
+        let settings = settings(self.homes.shards);
+        let copy = |(shard, ledger)| kit::reload(ShardId(shard), &settings, ledger);
         (0..).zip(&mut *self.ledgers()).map(copy).collect()
     }
 
@@ -233,10 +226,9 @@ impl ModelCluster {
     }
 
     fn apply(&self, ledger: &mut Ledger, stamp: UnixMs, command: &PackedCommand) -> Answer {
-        let mut entry = EntryBuilder::new(usize::MAX, self.schema);
-        assert!(command.since() <= self.schema && entry.push(command), "{command:?}");
-        let (entry, index) = (entry.finish(stamp), LogIndex(ledger.applied().0 + 1));
-        let answer = ledger.apply_entry(index, &entry.decode().expect("a batch")).remove(0);
+        assert!(command.since() <= self.schema, "{command:?}");
+        let commands = std::slice::from_ref(command);
+        let answer = kit::apply_packed(self.schema, ledger, stamp.0, commands).remove(0);
         assert_eq!(ledger.figures().invariant_broken, 0, "{command:?}");
         answer
     }

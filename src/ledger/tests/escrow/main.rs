@@ -12,6 +12,8 @@
 
 mod client;
 mod gate;
+#[path = "../../../../tests/kit/ledger/mod.rs"]
+mod kit;
 mod lands;
 mod relayout;
 mod scenes;

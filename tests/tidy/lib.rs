@@ -3,6 +3,8 @@
 //! Each rule is a function from a file to its faults. One test applies it to every file, and
 //! another proves that it rejects a bad sample. A fault gives its location and the remedy.
 
+#![cfg(test)]
+
 mod boundary;
 mod builds;
 mod calls;

@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use holdfast_ledger::*;
 
-use crate::model::laws;
+use crate::kit;
 
 #[path = "reading.rs"]
 mod reading;
@@ -196,7 +196,7 @@ impl Shelf {
     pub(crate) fn new(plan: Plan) -> Shelf {
         let shards = plan.buckets as u16;
         let sweep_max = if plan.unswept { 0 } else { 512 };
-        let settings = Settings { slots: 1, sweep_max, ..laws::settings(shards) };
+        let settings = Settings { slots: 1, sweep_max, ..kit::settings(shards) };
         let name = ItemName { tenant: "t".into(), item: "x".into() };
         let home = home_shard(name.borrowed(), shards).0;
         let (mut regions, mut infos, mut layout) = (BTreeMap::new(), Vec::new(), Vec::new());
@@ -364,7 +364,7 @@ impl Shelf {
         if let Some(known) = self.known.get(&(shard, digest)) {
             return *known;
         }
-        let pages = laws::pages(&mut ledger);
+        let pages = kit::pages(&mut ledger);
         let readings = [1, 2].map(|life| Rc::new(self.read_ledger(shard, &ledger, life)));
         let id = self.kept.len() as u32;
         self.kept.push(Kept { shard, pages, readings });

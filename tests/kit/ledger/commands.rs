@@ -1,12 +1,32 @@
-//! Commands that the unit tests of the ledger and of the server both send. Each crate includes this
-//! file, because a feature for tests would compile the ledger a second time.
+//! Commands that the tests of several crates send.
 
 use holdfast_ledger::events::EventCursor;
+use holdfast_ledger::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::webhooks::WebhookSpec;
 use holdfast_ledger::{
-    Answer, BucketRef, Command, CopyAnswered, Duty, LimitChange, SetLimits, SetWebhook,
-    SettleStock, ShardId,
+    Answer, BucketRef, Command, CopyAnswered, Duty, ItemName, LimitChange, Place, SetLimits,
+    SetWebhook, SettleStock, ShardId,
 };
+
+/// Returns a placement without options.
+pub(crate) fn place(name: ItemName, buyer: Option<&str>, key: &str, quantity: u64) -> Place {
+    Place { name, buyer: buyer.map(String::from), key: key.into(), quantity, ..Place::default() }
+}
+
+/// Reads a line of an order: `item`, `item*quantity`, `first|second` or `hall:seat,seat`.
+pub(crate) fn line(tenant: &str, text: &str) -> Place {
+    let (text, quantity) = text.split_once('*').unwrap_or((text, "1"));
+    let (text, seats) = text.split_once(':').unwrap_or((text, ""));
+    let mut items = Vec::from_iter(text.split('|').map(String::from));
+    let name = ItemName { tenant: tenant.into(), item: items.remove(0) };
+    let mut line = place(name, None, "k", quantity.parse().expect("a number"));
+    line.options.alternatives = (!items.is_empty()).then(|| items.into());
+    if !seats.is_empty() {
+        line.quantity = seats.split(',').count() as u64;
+        line.options.choice = Some(UnitChoice::Named(UnitIds(seats.replace(',', "\n"))));
+    }
+    line
+}
 
 pub(crate) fn set_history(ms: u64) -> Command {
     let change = LimitChange { history_ms: Some(ms), ..LimitChange::default() };
