@@ -9,22 +9,6 @@ CARGO ?= cargo
 # The last released commit. Its API, data and clients must keep working.
 RELEASED = 36325cb8
 
-# Filters on test names. `make test` skips the tests that match, and `make test-long` runs them.
-LONG = checkpoint_power:: targets:: drills::
-# `make test` leaves these to FULL=1: further states of laws that it checks, and the self-tests of
-# the partition suite's checker. It also runs only a share of the ledger's random sequences.
-FURTHER = selftest:: in_every_pair_of_states other_regions_trade_while
-# Many tests wait for timers or for other processes, so twice as many run as there are cores.
-RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
-TEST = $(CARGO) test --workspace --no-fail-fast -- --test-threads $(RUST_TEST_THREADS)
-# Runs tests that may skip themselves (tests/skip), then lists and counts those that did. A caller's
-# SKIP_LOG gets the list too.
-COUNTING_SKIPS = log=$$(mktemp); SKIP_LOG=$$log $(1); code=$$?; \
-	tee -a "$${SKIP_LOG:-/dev/null}" <"$$log"; echo "skipped tests: $$(wc -l <"$$log")"; \
-	rm "$$log"; exit $$code
-# Runs tests, and ends the output with the panic message of each one that failed.
-LISTING_PANICS = dir=$$(mktemp -d); { ( $(1) ); echo $$? >"$$dir/code"; } | tee "$$dir/output"; \
-	awk -f .ci/panics.awk "$$dir/output"; code=$$(cat "$$dir/code"); rm -r "$$dir"; exit $${code:-1}
 # A separate, optimised build: the feature puts every node on the simulator's runtime.
 SIM_TEST = $(CARGO) test --workspace --features holdfast/sim --config tests/simulation/profile.toml
 
@@ -67,22 +51,22 @@ deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE 
 verify: fmt lint test-all docs ## every check that a commit must pass
 
 test: ## the everyday tests: every law, and real clusters whose leader is killed; FULL=1 adds further cases
-	$(call LISTING_PANICS,LAWS_PERCENT=$(if $(FULL),100,25) $(TEST) $(addprefix --skip ,escrow:: $(LONG) $(if $(FULL),,$(FURTHER))))
+	CARGO="$(CARGO)" FULL=$(FULL) tests/run
 
 fmt: ## check the formatting
 	$(CARGO) fmt --all --check
 
 lint: ## clippy, for the real and for the simulated build
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --workspace --features holdfast/drills --all-targets -- -D warnings
 	$(CARGO) clippy --workspace --features holdfast/sim --lib --examples --test simulation --test api -- -D warnings
 
 fix: ## format, and repair what clippy can
 	$(CARGO) fmt --all
-	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --workspace --features holdfast/drills --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
 tidy: ## check the house rules only: imports, names, sizes, banned calls
-	$(CARGO) test --package holdfast --test tidy
+	$(CARGO) test --package holdfast-tidy
 
 api: ## compile a program that uses the whole public API of every release; part of `make test`
 	$(CARGO) test --workspace --test api
@@ -91,20 +75,23 @@ docs: ## build the API documentation; warnings are errors
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items
 
 ##@ Test the engine further
-.PHONY: test-all test-long sim escrow jepsen-fast porcupine ladder fuzz fuzz-bytes
+.PHONY: test-all test-long jepsen-selftest sim escrow jepsen-fast porcupine ladder fuzz fuzz-bytes
 
 test-all: FULL = 1
-test-all: test test-long sim escrow ## every test
+test-all: test test-long jepsen-selftest sim escrow ## every test
 
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
-	$(call LISTING_PANICS,$(call COUNTING_SKIPS,$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") $(TEST) $(LONG)))
+	CARGO="$(CARGO)" $(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") tests/run --long
+
+jepsen-selftest: ## check that the partition suite accepts true histories and rejects false ones
+	$(CARGO) test --workspace --bin holdfast-jepsen
 
 # More seeds: tests/tools/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
 	$(SIM_TEST) --test simulation $(ARGS)
 
 escrow: ## the exhaustive model check of transfers, in the simulator's build; ARGS="…" is passed on
-	$(SIM_TEST) --test ledger escrow:: $(ARGS)
+	$(SIM_TEST) --test escrow $(ARGS)
 
 # Real processes, partitions, power cuts: see jepsen/README.md for the requirements.
 jepsen-fast: build ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on
@@ -267,7 +254,7 @@ released-source:
 pin-api: released-source ## add the release's items to the program of `make api`, after RELEASED has changed
 	python3 tests/api/generate/pin.py target/released/source tests/api/pins/$(RELEASED).pin
 
-RELEASED_TEST = $(CARGO) test --workspace --test cluster -- --ignored released::
+RELEASED_TEST = $(CARGO) test --workspace --features holdfast/drills --test cluster -- --ignored released::
 
 # The release shares the compiled dependencies. Its own packages have today's names and versions, so
 # only another profile keeps their files apart; its programs go to a directory of their own.

@@ -78,7 +78,9 @@ impl<'a> Ladder<'a> {
         suite: Suite,
         only: Option<&str>,
     ) -> Result<Option<Catch>, String> {
-        let Some(baseline) = self.baseline(suite, only)? else { return Ok(None) };
+        // One run of the partition suite must keep all properties.
+        let part = only.filter(|_| !suite.is_partition());
+        let Some(baseline) = self.baseline(suite, part)? else { return Ok(None) };
         self.progress.show(&format!("{fault}: {}", suite.name));
         let limit = baseline * SLOWDOWN_MAX + MARGIN;
         let Outcome::Failed(failure) = self.runner.run(suite, Some(fault), only, limit)? else {

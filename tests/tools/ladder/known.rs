@@ -12,7 +12,7 @@ use crate::rungs::{Build, SUITES, Suite};
 pub(crate) struct KnownTest {
     pub(crate) fault: Bug,
     pub(crate) suite: Suite,
-    /// The test function; the partition suite has none.
+    /// The test function, or the property of the partition suite. `None` means any.
     pub(crate) function: Option<&'static str>,
 }
 

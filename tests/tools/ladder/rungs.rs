@@ -22,7 +22,7 @@ pub(crate) struct Suite {
     pub(crate) rung: u8,
     pub(crate) name: &'static str,
     pub(crate) build: Build,
-    /// Arguments that select the suite's tests or faults, separated by spaces.
+    /// The arguments of the partition suite, separated by spaces.
     pub(crate) args: &'static str,
 }
 
@@ -40,22 +40,18 @@ const fn units(name: &'static str, package: &'static str) -> Suite {
     Suite { rung: 1, name, build: Build::Units(package), args: "" }
 }
 
-const fn ledger(rung: u8, name: &'static str, args: &'static str) -> Suite {
-    Suite { rung, name, build: Build::Test("ledger"), args }
-}
-
 const fn partition(name: &'static str, args: &'static str) -> Suite {
     Suite { rung: 7, name, build: Build::Partition, args }
 }
 
 /// Every test binary except `tidy`, which runs no product code.
 pub(crate) const SUITES: &[Suite] = &[
-    ledger(1, "ledger", "--skip escrow::"),
+    test(1, "ledger"),
     units("ledger-unit", "holdfast-ledger"),
     units("server-unit", "holdfast-server"),
     units("cli-unit", "holdfast-cli"),
     units("client", "holdfast-client"),
-    ledger(2, "escrow", "escrow::"),
+    test(2, "escrow"),
     test(3, "storage"),
     test(3, "node"),
     test(3, "fuzz"),
@@ -70,6 +66,10 @@ pub(crate) const SUITES: &[Suite] = &[
     ),
     partition("waiting", "--profile thin --seconds 20 --faults none --workloads waiting"),
     partition("orders", "--profile thin --seconds 60 --shards 1 --faults none --workloads orders"),
+    partition(
+        "spread",
+        "--profile thin --seconds 15 --faults part-leader --workloads buckets,regions,re-layout",
+    ),
     partition("slow-network", "--profile thin --seconds 20 --faults delay-spike"),
     Suite {
         build: Build::Mixed,

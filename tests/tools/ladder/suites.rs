@@ -85,7 +85,7 @@ impl Runner {
         command.envs(fault.map(|it| (it.variable(), it.name))).stdin(Stdio::null());
         command.stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(0);
         if !suite.is_partition() {
-            command.current_dir(copy::path()).args(only.unwrap_or(suite.args).split_whitespace());
+            command.current_dir(copy::path()).args(only);
             return watch(command, within);
         }
         let out = format!("{OUT}/{}-{}", suite.name, fault.map_or("none", |it| it.name));
@@ -96,7 +96,7 @@ impl Runner {
             command.arg("--binary").args(&self.old_binary);
         }
         command.arg("--binary").arg(program.with_file_name("holdfast"));
-        judge_partitions(command, within)
+        judge_partitions(command, only, within)
     }
 }
 
@@ -115,7 +115,11 @@ fn cargo(args: &str, target: &str) -> Result<PathBuf, String> {
     command.env("RUSTC_WORKSPACE_WRAPPER", "env");
     command.current_dir(copy::path()).env("CARGO_TARGET_DIR", copy::path().join("target"));
     // A single package would compile the crates below it again, with fewer features.
-    command.args(args.split(' ')).args(["--workspace", "--features", "holdfast/planted"]);
+    command.args(args.split(' ')).args([
+        "--workspace",
+        "--features",
+        "holdfast/planted,holdfast/drills",
+    ]);
     command.args(["--quiet", "--message-format=json-render-diagnostics"]);
     let output =
         command.stderr(Stdio::inherit()).output().map_err(|error| format!("cargo: {error}"))?;
@@ -229,8 +233,13 @@ fn last_panic(output: &str) -> Option<String> {
 }
 
 /// Runs the partition suite. `invalid` fails. `valid` passes, and so does `insufficient`, because
-/// these short runs may miss their profile's minimum of operations or faults.
-fn judge_partitions(mut command: Command, within: Duration) -> Result<Outcome, String> {
+/// these short runs may miss their profile's minimum of operations or faults. With `only`, no other
+/// property counts.
+fn judge_partitions(
+    mut command: Command,
+    only: Option<&str>,
+    within: Duration,
+) -> Result<Outcome, String> {
     let began = Instant::now();
     let mut child = command.spawn().map_err(|error| format!("{command:?}: {error}"))?;
     let mut readers = Vec::new();
@@ -261,9 +270,11 @@ fn judge_partitions(mut command: Command, within: Duration) -> Result<Outcome, S
         Some(0 | 3) => Outcome::Passed(took),
         Some(1) => {
             let mut properties = verdict["report"]["properties"].as_object().into_iter().flatten();
-            let broken = properties.find(|(_, it)| it["violations"].as_u64() > Some(0));
-            let test = broken.map_or("verdict", |(name, _)| name).to_owned();
-            let why = broken.map(|(_, it)| it["examples"][0].to_string()).unwrap_or_default();
+            let broken = properties.find(|(name, it)| {
+                it["violations"].as_u64() > Some(0) && only.is_none_or(|only| only == *name)
+            });
+            let Some((name, it)) = broken else { return Ok(Outcome::Passed(took)) };
+            let (test, why) = (name.clone(), it["examples"][0].to_string());
             Outcome::Failed(Failure { test, why, after: took, output })
         }
         _ => Outcome::Skipped(format!("{status}: {}", output.lines().last().unwrap_or_default())),
