@@ -16,12 +16,15 @@ pub(super) const FLOOR_MUTATIONS: &[Mutation] = lies! {
     "a floor is lent": edit("eu is dry", |e| bucket(e, 2).available = 3);
     "a part of a floor is lent": edit("still arriving", |e| bucket(e, 2).available = 1);
     "the floor of two buckets is lent": edit("spread", |e| bucket(e, 2).available = 26);
+    "the floors are lost": edit("spread", |e| shown(e).regions.clear());
     "a refused change lowers a floor": edit("lower", |e| e.kind = Fail);
     "an outdated change lowers a floor": edit("lower", |e| e.value.revision = Some(0));
 };
 
 pub(super) const CLOSING_MUTATIONS: &[Mutation] = lies! {
     "a closed region grants": edit("closed", |e| e.value.row = Some(hold("closed", "us", 1)));
+    "a closing is lost": edit("closed everywhere", |e| _ = shown(e).regions.remove("us"));
+    "an open region refuses": edit("late", |e| e.error = Some("region-closed".to_owned()));
     "a shard lags unreported": edit("close", |e| shown(e).behind.clear());
     "a refused change opens a region": edit("open", |e| e.kind = Fail);
 };
@@ -39,6 +42,7 @@ pub(super) const VERDICT_MUTATIONS: &[Mutation] = lies! {
 
 pub(super) const REST_MUTATIONS: &[Mutation] = lies! {
     "a unit above a floor stays": edit("rest of eu", |e| bucket(e, 0).held = 26);
+    "a shard stays behind": edit("rest of us", |e| shown(e).behind.push(1));
     "a region cannot buy its floor": edit("rest of us", |e| bucket(e, 2).held = 2);
 };
 

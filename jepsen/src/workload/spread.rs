@@ -138,20 +138,21 @@ pub(crate) async fn buy_the_rest(worker: &mut Worker, item: &Value) -> Option<()
                 Placed::Nothing(_) | Placed::Unknown => worker.idle(SOLD_OUT_AGE).await,
             }
         }
-        Box::pin(settled_layout(worker, &Value { region, ..reading.clone() })).await?;
-        is_sold_out.then_some(())?;
+        let after = Box::pin(settled_layout(worker, &Value { region, ..reading.clone() })).await?;
+        (is_sold_out && after.behind.is_empty()).then_some(())?;
     }
     Some(())
 }
 
-/// Reads the layout until every shard knows it.
+/// Reads the layout until every shard knows it, or the time is up. Returns the last reading.
 async fn settled_layout(worker: &mut Worker, reading: &Value) -> Option<Box<LayoutRow>> {
     let began = Instant::now();
-    while began.elapsed() < REST_TIMEOUT {
-        match worker.call(Action::Layout, reading.clone()).await.value.layout {
-            Some(layout) if layout.behind.is_empty() => return Some(layout),
-            Some(_) | None => worker.idle(SOLD_OUT_AGE).await,
+    loop {
+        let layout = worker.call(Action::Layout, reading.clone()).await.value.layout;
+        if layout.as_ref().is_some_and(|it| it.behind.is_empty()) || began.elapsed() > REST_TIMEOUT
+        {
+            return layout;
         }
+        worker.idle(SOLD_OUT_AGE).await;
     }
-    None
 }

@@ -35,6 +35,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     for (name, definition) in definitions {
         let ops = indexed.items[name].ops.iter().map(|at| indexed.ops[*at]);
         let item = SpreadItem::new(definition, ops.collect());
+        regions::shown_terms(&item, report);
         regions::floors(&item, report.of(Property::FloorIsKept));
         regions::closings(&item, report.of(Property::ClosedRegionRefuses));
         transit(&item, report.of(Property::TransitIsBounded));
@@ -65,28 +66,30 @@ impl<'a> SpreadItem<'a> {
     /// Returns all terms that a bucket of the region may have had between two times: the newest
     /// that every shard knew at `from`, and those of each change that could still follow them.
     fn terms(&self, region: &str, from: u64, to: u64) -> Vec<RegionRow> {
-        let requested = |input: &Value| {
-            let plan = input.regions.as_ref().and_then(|regions| regions.get(region));
-            plan.map_or_else(RegionRow::default, |plan| RegionRow {
-                floor: plan["floor"].as_u64().unwrap_or(0),
-                // Only beside closed terms: a quota of 0 keeps a new region open.
-                closed: plan["quota"] == 0,
-            })
-        };
         let settled =
             self.layouts.iter().filter(|it| it.0.ended() <= from && it.1.behind.is_empty());
         let revisions =
             settled.map(|(op, layout)| (op.output().and_then(|it| it.revision), layout));
         let (revision, known) = match revisions.max_by_key(|(revision, _)| *revision) {
             Some((at, layout)) => (at, layout.regions.get(region).copied().unwrap_or_default()),
-            None => (None, RegionRow { closed: false, ..requested(self.definition) }),
+            None => (None, RegionRow { closed: false, ..requested(self.definition, region) }),
         };
         let may_follow = |op: &&Op<'_>| {
             op.kind() != Kind::Fail && op.input().revision >= revision && op.invoke.time < to
         };
         let changes = self.calls(Action::Relayout).filter(may_follow);
-        changes.map(|op| requested(op.input())).chain([known]).collect()
+        changes.map(|op| requested(op.input(), region)).chain([known]).collect()
     }
+}
+
+/// Returns the terms that a creation or a change asks for. A quota of 0 closes only a region that
+/// has had a higher one.
+fn requested(input: &Value, region: &str) -> RegionRow {
+    let plan = input.regions.as_ref().and_then(|regions| regions.get(region));
+    plan.map_or_else(RegionRow::default, |plan| RegionRow {
+        floor: plan["floor"].as_u64().unwrap_or(0),
+        closed: plan["quota"] == 0,
+    })
 }
 
 /// Checks each bucket that a reading shows with stock in transit. A stale reading counts too. So

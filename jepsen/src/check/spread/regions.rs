@@ -1,8 +1,32 @@
 //! A region keeps the part of its floor that has arrived, and grants nothing once it is closed.
 
-use super::SpreadItem;
-use crate::check::Outcome;
-use crate::history::{Action, LayoutRow, Op};
+use super::{SpreadItem, requested};
+use crate::check::{Outcome, Property, Report};
+use crate::history::{Action, Kind, LayoutRow, Op};
+
+/// The other checks trust a reading's terms, so they must be those of the request that made its
+/// revision. This covers the regions that began with a quota, and counts towards no minimum.
+pub(super) fn shown_terms(item: &SpreadItem<'_>, report: &mut Report) {
+    let first = item.definition.regions.as_ref().and_then(|it| it.as_object());
+    for (op, layout) in &item.layouts {
+        let changes = item.calls(Action::Relayout).filter(|it| it.kind() != Kind::Fail);
+        let mut makers = Vec::from_iter(changes.map(Op::input));
+        makers.retain(|it| it.revision < op.output().and_then(|shown| shown.revision));
+        let newest = makers.iter().map(|it| it.revision).max();
+        makers.retain(|it| Some(it.revision) == newest);
+        makers.extend(newest.is_none().then_some(item.definition));
+        for region in first.iter().flat_map(|it| it.keys()) {
+            let shown = layout.regions.get(region).copied().unwrap_or_default();
+            let why = || format!("nobody asked for these terms of {region}: {}", op.show());
+            if makers.iter().all(|it| requested(it, region).floor != shown.floor) {
+                report.of(Property::FloorIsKept).expect(false, why);
+            }
+            if makers.iter().all(|it| requested(it, region).closed != shown.closed) {
+                report.of(Property::ClosedRegionRefuses).expect(false, why);
+            }
+        }
+    }
+}
 
 /// Compares each reading with all earlier ones. A check counts only if the floor protects a free
 /// unit.
@@ -49,13 +73,17 @@ fn units_at_most(total: u64, layout: &LayoutRow, region: &str) -> u64 {
     total.saturating_sub(others.map(|it| it.units()).max().unwrap_or(0))
 }
 
-/// Checks each answer to a key whose region was closed on every shard since its first attempt.
+/// Checks each answer to a key whose region was closed on every shard since its first attempt,
+/// and that no open region calls itself closed.
 pub(super) fn closings(item: &SpreadItem<'_>, outcome: &mut Outcome) {
     for op in item.calls(Action::Place).chain(item.calls(Action::Void)) {
         let since = item.first_sent.get(&op.input().key.as_deref());
         let Some((region, since)) = op.input().region.as_ref().zip(since) else { continue };
         let is_answered = op.output().and_then(|it| it.status).is_some_and(|status| status < 500);
-        if is_answered && item.terms(region, *since, op.ended()).iter().all(|it| it.closed) {
+        let terms = item.terms(region, *since, op.ended());
+        if op.refusal() == Some("region-closed") && terms.iter().all(|it| !it.closed) {
+            outcome.expect(false, || format!("the open region {region} refused: {}", op.show()));
+        } else if is_answered && terms.iter().all(|it| it.closed) {
             outcome.expect(op.row().is_none(), || {
                 format!("the closed region {region} granted a hold: {}", op.show())
             });

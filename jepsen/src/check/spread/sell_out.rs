@@ -74,8 +74,9 @@ pub(super) fn rest(item: &SpreadItem<'_>, starvation: &Starvation, outcome: &mut
         let left = item.total.saturating_sub(gone.sum());
         let limit_ms = millis(REST_TIMEOUT);
         let starved = starvation.ms_before(op.invoke.time, limit_ms) >= limit_ms / 2;
-        outcome.expect_in_time(left == 0, starved, || {
-            format!("{} could not buy {left} units: {}", region_of(op), op.show())
+        outcome.expect_in_time(left == 0 && layout.behind.is_empty(), starved, || {
+            let (region, behind) = (region_of(op), &layout.behind);
+            format!("{region} could not buy {left} units; behind are {behind:?}: {}", op.show())
         });
     }
 }
