@@ -8,6 +8,7 @@ use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
+mod line;
 mod script;
 
 use script::World;
@@ -48,7 +49,10 @@ fn run(path: &Path) -> (String, Vec<String>) {
         let ran = catch_unwind(AssertUnwindSafe(|| world.run(command)));
         let got = match ran {
             Ok(Ok(got)) => got,
-            Ok(Err(why)) => vec![format!("not a line of a script: {why}")],
+            Ok(Err(why)) => {
+                faults.push(format!("{file}:{}: `{command}`: {why}", at + 1));
+                vec![format!("not a line of a script: {why}")]
+            }
             Err(panic) => {
                 let text = panic.downcast_ref::<String>().cloned();
                 let short = panic.downcast_ref::<&str>().map(|text| text.to_string());
@@ -103,6 +107,14 @@ fn a_script_with_a_wrong_answer_is_found() {
     let (_, faults) = run(&path);
     assert_eq!(faults.len(), 1, "{faults:?}");
     assert!(faults[0].starts_with("wrong.txt:2:"), "{faults:?}");
+}
+
+#[test]
+fn misspelt_option_is_no_line_of_a_script() {
+    for (option, word) in [("limt=2", "limt"), ("wating", "wating")] {
+        let answer = World::new().run(&format!("define shop/x total=1 {option}"));
+        assert_eq!(answer, Err(format!("`define` takes no `{word}`")));
+    }
 }
 
 #[test]

@@ -26,10 +26,7 @@ impl World {
     }
 
     fn place_options(&self, line: &Line) -> Result<PlaceOptions, String> {
-        let hold = |word: &str| {
-            let named = |name| Line { verb: word, places: vec![name], values: line.values.clone() };
-            line.values.get(word).map(|name| self.hold(&named(*name))).transpose()
-        };
+        let hold = |word| line.value(word).map(|name| self.hold_called(name, line)).transpose();
         let quantity = line.number_or("back", 1)?;
         let returns = hold("returns")?.map(|hold| ReturnedUnits {
             hold,

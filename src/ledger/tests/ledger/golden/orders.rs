@@ -1,12 +1,14 @@
 //! Lines of the golden scripts about orders. They need `schema 7` or later, and one shard.
 //!
 //! A tenant without an item means its orders, also in `void`, `receipt` and `pause`. The lines of
-//! an order `O` are called `O.1`, `O.2` and so on. The verbs of a hold work on both.
+//! an order `O` are called `O.1`, `O.2` and so on. The verbs of a hold work on both. An order
+//! shows `qty=1`, and `left` counts its extensions. A line shows its latest possible deadline.
 //!
 //! ```text
 //! book shop                                   opens the tenant's orders
 //! order shop lines=x*2,y|z key=k as=O         takes z if y is short; the options of `place` apply
 //! change O key=k back=x*1 lines=y final       takes units back from a paid order, and adds lines
+//! change O … write_off after_shipment         of the units that come back
 //! refund shop key=k buyer=ann                 records a refund
 //! lines O                                     a query
 //! define shop/kit total=5 includes=x*2,y      a bundle
@@ -19,7 +21,7 @@ use super::*;
 impl Line<'_> {
     /// Reads a list of goods as lines of `order`.
     fn goods(&self, name: &str, order: &Place) -> Vec<Place> {
-        let texts = self.values.get(name).into_iter().flat_map(|list| list.split(','));
+        let texts = self.value(name).into_iter().flat_map(|list| list.split(','));
         let line =
             |text| Place { buyer: order.buyer.clone(), ..kit::line(&order.name.tenant, text) };
         texts.map(line).collect()

@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::*;
 
+use super::line::{Line, number};
 use crate::kit;
 use crate::model::laws;
 use crate::notation;
@@ -66,85 +67,6 @@ struct Shard {
     ledger: Ledger,
 }
 
-/// One script line, split into a verb, positional arguments and `name=value` pairs.
-struct Line<'a> {
-    verb: &'a str,
-    places: Vec<&'a str>,
-    values: BTreeMap<&'a str, &'a str>,
-}
-
-impl<'a> Line<'a> {
-    fn parse(text: &'a str) -> Result<Line<'a>, String> {
-        let mut words = text.split_whitespace();
-        let verb = words.next().ok_or("an empty line is no command")?;
-        let mut line = Line { verb, places: Vec::new(), values: BTreeMap::new() };
-        for word in words {
-            match word.split_once('=') {
-                Some((name, value)) => {
-                    line.values.insert(name, value);
-                }
-                None => line.places.push(word),
-            }
-        }
-        Ok(line)
-    }
-
-    fn place(&self, at: usize) -> Result<&'a str, String> {
-        self.places.get(at).copied().ok_or(format!("`{}` wants {} words", self.verb, at + 1))
-    }
-
-    fn text(&self, name: &str) -> Option<String> {
-        self.values.get(name).map(|value| value.to_string())
-    }
-
-    fn number(&self, name: &str) -> Result<Option<u64>, String> {
-        self.values.get(name).map(|value| number(value)).transpose()
-    }
-
-    fn number_or(&self, name: &str, default: u64) -> Result<u64, String> {
-        Ok(self.number(name)?.unwrap_or(default))
-    }
-
-    fn needed(&self, name: &str) -> Result<u64, String> {
-        self.number(name)?.ok_or(format!("`{}` wants {name}=", self.verb))
-    }
-
-    fn flag(&self, name: &str) -> bool {
-        self.places.contains(&name)
-    }
-
-    fn item(&self) -> Result<ItemName, String> {
-        let Some((tenant, item)) = self.place(0)?.split_once('/') else {
-            return Ok(OrderBook::of(self.place(0)?).owned());
-        };
-        Ok(ItemName { tenant: tenant.to_string(), item: item.to_string() })
-    }
-}
-
-/// Reads `max`, `u64max`, or a sum such as `24h+5m+1`: numbers with an optional unit of time.
-fn number(text: &str) -> Result<u64, String> {
-    let mut sum = 0_u64;
-    for part in text.split('+') {
-        let digits = part.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let unit = match &part[digits.len()..] {
-            "" => 1,
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            "max" => {
-                sum += QUANTITY_MAX;
-                continue;
-            }
-            "umax" => return Ok(u64::MAX),
-            unit => return Err(format!("no such unit: {unit}")),
-        };
-        sum += unit * digits.parse::<u64>().map_err(|e| format!("{text}: {e}"))?;
-    }
-    Ok(sum)
-}
-
 impl World {
     /// Returns a world of one empty shard.
     pub(crate) fn new() -> World {
@@ -176,15 +98,26 @@ impl World {
 
     /// Runs one line and returns its answers. Setup lines have none.
     pub(crate) fn run(&mut self, text: &str) -> Result<Vec<String>, String> {
-        let line = Line::parse(text)?;
+        let foreseen = text.strip_prefix("foresee ");
+        let line = Line::parse(foreseen.unwrap_or(text))?;
+        let answers = if foreseen.is_some() {
+            let precheck = self.shards[self.on].ledger.precheck(&self.command(&line)?);
+            vec![notation::precheck(&precheck, &self.naming())]
+        } else {
+            self.execute(&line)?
+        };
+        line.check_all_read().map(|()| answers)
+    }
+
+    fn execute(&mut self, line: &Line) -> Result<Vec<String>, String> {
         match line.verb {
-            "settings" => self.settings_line(&line)?,
+            "settings" => self.settings_line(line)?,
             "schema" => {
                 let version = SchemaVersion(line.place(0)?.parse().map_err(|e| format!("{e}"))?);
                 self.shards.iter_mut().for_each(|it| kit::switch_rules(&mut it.ledger, version));
             }
             "at" => self.at = UnixMs(number(line.place(0)?)?),
-            "on" => self.on_line(&line)?,
+            "on" => self.on_line(line)?,
             "restart" => {
                 let shard = &mut self.shards[self.on];
                 shard.ledger = kit::reload(shard.id, &self.settings, &mut shard.ledger);
@@ -201,28 +134,22 @@ impl World {
                 let commands = self.entry.take().ok_or("`end` without `entry`")?;
                 return self.apply(commands);
             }
-            "foresee" => {
-                let (_, rest) = text.split_once("foresee").ok_or("unreachable")?;
-                let command = self.command(&Line::parse(rest)?)?;
-                let precheck = self.shards[self.on].ledger.precheck(&command);
-                return Ok(vec![notation::precheck(&precheck, &self.naming())]);
-            }
             "now" => return Ok(vec![self.shards[self.on].ledger.now().to_string()]),
             "next_due" => {
                 let due = self.shards[self.on].ledger.next_due();
                 return Ok(vec![due.map_or("none".to_string(), |at| at.to_string())]);
             }
             "figures" => return Ok(vec![self.figures()]),
-            "lines" => return self.show_lines(&line),
-            "image" => return self.name_image(&line),
+            "lines" => return self.show_lines(line),
+            "image" => return self.name_image(line),
             "hold" | "receipt" | "item" | "items" | "availability" | "audit" | "holds"
             | "sold_out" | "levels" | "duties" | "stock" => {
-                let query = self.query(&line)?;
+                let query = self.query(line)?;
                 let found = self.shards[self.on].ledger.run_query(&query);
                 return Ok(notation::found(&found, &self.naming()));
             }
             _ => {
-                let command = self.command(&line)?;
+                let command = self.command(line)?;
                 let named = (command, line.text("as"));
                 match &mut self.entry {
                     Some(entry) => entry.push(named),
@@ -245,7 +172,7 @@ impl World {
     }
 
     fn on_line(&mut self, line: &Line) -> Result<(), String> {
-        let name = line.values.get("item").copied().unwrap_or("shop/x");
+        let name = line.value("item").copied().unwrap_or("shop/x");
         let (tenant, item) = name.split_once('/').ok_or("an item is tenant/item")?;
         let name = ItemName { tenant: tenant.to_string(), item: item.to_string() };
         self.on = usize::from(self.shard_called(&name, line.place(0)?)?.0);
@@ -359,12 +286,15 @@ impl World {
         )
     }
 
-    /// Finds a hold by name. `tag=wrong`, `seq=+1` and `slot=+1` turn its id into a forged one.
     fn hold(&self, line: &Line) -> Result<HoldId, String> {
-        let name = line.place(0)?;
+        self.hold_called(line.place(0)?, line)
+    }
+
+    /// Finds a hold by name. `tag=wrong`, `seq=+1` and `slot=+1` turn its id into a forged one.
+    fn hold_called(&self, name: &str, line: &Line) -> Result<HoldId, String> {
         let known = self.holds.iter().find(|(known, _)| known == name);
         let mut id = known.ok_or(format!("no hold is called {name}"))?.1;
-        if line.values.get("tag") == Some(&"wrong") {
+        if line.value("tag") == Some(&"wrong") {
             id.tag ^= 1;
         }
         id.sequence += line.number_or("seq_plus", 0)?;
@@ -404,7 +334,7 @@ impl World {
             "holds" => Query::Holds {
                 name: line.item()?,
                 buyer: line.text("buyer"),
-                state: line.values.get("state").map(|word| state(word)).transpose()?,
+                state: line.value("state").map(|word| state(word)).transpose()?,
                 after: None,
                 limit,
             },
@@ -511,7 +441,7 @@ impl World {
 
     /// Parses `if_rev=now` or `if_rev=stale` into the item's current or an outdated revision.
     fn revision(&self, line: &Line, name: &ItemName) -> Result<Option<u64>, String> {
-        let Some(word) = line.values.get("if_rev") else { return Ok(None) };
+        let Some(word) = line.value("if_rev") else { return Ok(None) };
         let found = self.shards[self.on].ledger.run_query(&Query::Item(name.clone()));
         let Found::Item(item) = found else { return Err(format!("if_rev of {name}: {found:?}")) };
         let now = item.revision;

@@ -37,7 +37,7 @@ impl World {
 
     fn count(&self, line: &Line, key: String) -> Result<Count, String> {
         let signed = |name| {
-            let text = line.values.get(name).map(|it| it.replace("max", "9007199254740991"));
+            let text = line.value(name).map(|it| it.replace("max", "9007199254740991"));
             text.map(|text| text.parse::<i64>().map_err(|error| error.to_string())).transpose()
         };
         let shipped = line.number_or("shipped", 0)?;

@@ -97,7 +97,7 @@ impl World {
 
     /// Gives the image of a copy a name.
     pub(super) fn name_image(&mut self, line: &Line) -> Result<Vec<String>, String> {
-        let shard = self.shard_called(&line.item()?, line.values.get("to").ok_or("to which?")?)?;
+        let shard = self.shard_called(&line.item()?, line.value("to").ok_or("to which?")?)?;
         let image = self.image_now(self.item_ref(line)?, shard)?;
         let formatted = notation::found(&Found::Copy(Box::new(image.clone())), &self.naming());
         self.images.push((line.text("as").ok_or("as= is wanted")?, image));
@@ -114,7 +114,7 @@ impl World {
 
     fn answered(&self, line: &Line, name: &ItemName) -> Result<CopyAnswered, String> {
         let item = self.item_ref(line)?;
-        let shard = self.shard_called(name, line.values.get("from").ok_or("from which?")?)?;
+        let shard = self.shard_called(name, line.value("from").ok_or("from which?")?)?;
         let mut state = self.copies.get(&(item, shard)).copied().unwrap_or(CopyState::Applied {
             revision: 0,
             mode: Mode::Open,
