@@ -199,6 +199,8 @@ class Process:
     def kill(self) -> None:
         self._child.kill()
         self._child.wait()
+        if self._child.stdin:
+            self._child.stdin.close()
 
     def wait(self, seconds: float) -> int | None:
         """Returns the exit code, or `None` if the program still runs after that time."""
@@ -224,7 +226,9 @@ def python(*command: object, **variables: str) -> Process:
 def serve(binary: str | Path, http: str, peer: str, *settings: str, **options: Any) -> Process:
     """Prepares a node on these addresses, with extra `key=value` settings."""
     keys = [f"http.listen={http}", f"peer.listen={peer}", *settings]
-    return Process(binary, "serve", *(f"--set={key}" for key in keys), **options)
+    # The node ends with this process, however that ends.
+    flags = ["--stop-with-stdin", *(f"--set={key}" for key in keys)]
+    return Process(binary, "serve", *flags, stdin=subprocess.PIPE, **options)
 
 
 @contextmanager
