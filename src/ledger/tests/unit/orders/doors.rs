@@ -33,8 +33,8 @@ const SKIPS: Results = ["takes", "keeps", "keeps", "keeps", "keeps", "keeps", "k
 const RECORDS: Results =
     ["no pause", "takes", "closed", "no pause", "no pause", "no pause", "broken"];
 
-/// Counted units, seats, and a bundle. The modes reach the bundle through its part `a`.
-const ALL: &[&str] = &["a", "hall", "pass"];
+/// Counted units, seats, and two bundles. The modes reach `pass` through its part `a`.
+const ALL: &[&str] = &["a", "hall", "kit", "pass"];
 const SINGLE: &[&str] = &["a", "hall"];
 const COUNTED: &[&str] = &["a"];
 
@@ -45,33 +45,43 @@ const DOORS: &[(&str, Results, &[&str], Door)] = &[
     ("late confirm of a hold", BUYS, SINGLE, |s, it| vec![pay(&lapsed(s, it, held))]),
     ("larger replacement", BUYS, COUNTED, |s, it| vec![replace(&held(s, it), "a*2")]),
     ("late replacement", BUYS, COUNTED, |s, it| vec![replace(&lapsed(s, it, held), it)]),
+    ("larger exchange of a hold", BUYS, COUNTED, |s, _| exchange_hold(s, "a*2")),
     ("cart", BUYS, SINGLE, |_, it| vec![cart(it, "b")]),
     ("line of a cart", BUYS, SINGLE, |_, it| vec![cart("b", it)]),
     ("order", BUYS, ALL, |s, it| vec![basket(s, "ann", it).whole()]),
     ("batch of orders", BUYS, ALL, |s, it| BUYERS.map(|by| basket(s, by, it).whole()).into()),
     ("line from another shard", BUYS, SINGLE, line_by_steps),
     ("late confirm of an order", BUYS, ALL, |s, it| vec![pay(&lapsed(s, it, ordered))]),
-    ("renewal", BUYS, ALL, |s, it| vec![repeat_late(s, it, |it| it.reacquire = true)]),
+    ("renewal", BUYS, ALL, |s, it| repeat(s, it, 500, |it| it.reacquire = true)),
+    ("late start of a payment", BUYS, ALL, |s, it| repeat(s, it, 500, begin_payment)),
     ("edit that adds", BUYS, ALL, |s, it| edit(ordered(s, "c"), s, it)),
     ("late edit", BUYS, ALL, |s, it| edit(lapsed(s, it, ordered), s, it)),
     ("exchange", BUYS, ALL, |s, it| exchange(s, "b", it)),
     ("change that adds", BUYS, ALL, |s, it| change(s, "b", it)),
     ("equal replacement", KEEPS, SINGLE, |s, it| vec![replace(&held(s, it), it)]),
+    ("equal exchange of a hold", KEEPS, COUNTED, exchange_hold),
     ("edit that keeps", KEEPS, ALL, |s, it| edit(ordered(s, it), s, it)),
     ("exchange for the same", KEEPS, ALL, |s, it| exchange(s, it, it)),
     ("change for the same", KEEPS, ALL, |s, it| change(s, it, it)),
     ("extension of a hold", KEEPS, SINGLE, |s, it| vec![extend(held(s, it).id, 900)]),
+    ("extension of a cart", KEEPS, SINGLE, |s, it| vec![extend(s.grant(cart("b", it)).id, 900)]),
     ("extension of an order", KEEPS, ALL, |s, it| vec![extend(ordered(s, it).id, 900)]),
     ("confirm of a hold", PAYS, SINGLE, |s, it| vec![pay(&held(s, it))]),
+    ("confirm of a cart", FOLLOWS, SINGLE, |s, it| vec![pay(&s.grant(cart("b", it)))]),
+    ("start of a payment", FOLLOWS, ALL, |s, it| repeat(s, it, 0, begin_payment)),
     ("confirm of an order", FOLLOWS, ALL, |s, it| vec![pay(&ordered(s, it))]),
-    ("line with a second location", SKIPS, COUNTED, |s, _| vec![s.order("ann", "a|b").whole()]),
+    ("second location", SKIPS, COUNTED, |s, _| {
+        s.sell("bob", "b*4");
+        vec![s.order("ann", "b|a|c").whole()]
+    }),
+    ("first location", SKIPS, COUNTED, |s, _| vec![s.order("ann", "a|b").whole()]),
     ("offer", SKIPS, COUNTED, offer),
     ("recorded hold", RECORDS, COUNTED, |_, it| vec![Command::Place(paid(line("ann", it)))]),
     ("recorded order", RECORDS, COUNTED, |s, it| {
         let CartOrder { cart, lines } = s.order("ann", it);
         vec![CartOrder { cart: paid(cart), lines }.whole()]
     }),
-    ("recorded late order", RECORDS, COUNTED, |s, it| vec![repeat_late(s, it, |o| o.paid = true)]),
+    ("recorded late order", RECORDS, COUNTED, |s, it| repeat(s, it, 500, |it| it.paid = true)),
 ];
 
 const BUYERS: [&str; 4] = ["ann", "bob", "cy", "di"];
@@ -98,7 +108,9 @@ fn every_door_obeys_every_mode_of_its_item() {
 
 fn pass_through(door: Door, goods: &str, stop: Stop) -> String {
     let mut shop = OrderShop::new(4, &unlimited());
-    shop.define("pass", Some(4), bundle_of(&[("a", 1)]));
+    if !SINGLE.contains(&goods) {
+        shop.define(goods, Some(4), bundle_of(&[("a", 1)]));
+    }
     let (item, entry) = (if goods == "pass" { "a" } else { goods }, door(&mut shop, goods));
     stop(&mut shop, item);
     let (before, precheck) = (taken(&shop, item), shop.ledger.precheck(&entry[0]));
@@ -181,12 +193,29 @@ fn lapsed(
     hold
 }
 
-fn repeat_late(shop: &mut OrderShop, goods: &str, option: fn(&mut PlaceOptions)) -> Command {
+/// Repeats an order after some time, with a further option.
+fn repeat(
+    shop: &mut OrderShop,
+    goods: &str,
+    ms: u64,
+    option: fn(&mut PlaceOptions),
+) -> Vec<Command> {
     let mut order = shop.order("ann", goods);
     shop.grant(order.whole());
-    shop.wait(500, 99);
+    shop.wait(ms, 99);
     option(&mut order.cart.options);
-    order.whole()
+    vec![order.whole()]
+}
+
+fn begin_payment(options: &mut PlaceOptions) {
+    options.pay_within_ms = Some(900);
+}
+
+fn exchange_hold(shop: &mut OrderShop, goods: &str) -> Vec<Command> {
+    let (old, mut place) = (held(shop, "a"), line("ann", goods));
+    let hold = shop.grant(pay(&old)).id;
+    place.options.returns = Some(ReturnedUnits { hold, quantity: 1, ..Default::default() }.into());
+    vec![Command::Place(place)]
 }
 
 fn paid(mut place: Place) -> Place {
