@@ -29,7 +29,7 @@ fn restarted(database: &Database, settings: Settings, saved: &Ledger) -> Ledger 
 /// its start, and the loaded ledger must then behave like the original.
 #[test]
 fn a_cut_taken_while_writes_go_on_is_the_state_at_its_beginning() {
-    for seed in 1..=kit::share_of(12) {
+    for seed in 1..=kit::cases(12) {
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         // For some seeds, sales outlive receipts by many hours.
         let sold_retention_ms = if seed % 2 == 0 { 36_000_000 } else { 10_800_000 };

@@ -18,14 +18,13 @@ use holdfast_ledger::{HomeRule, Homes, SchemaVersion, ShardId};
 use serde_json::json;
 
 use self::run::{ModelRun, TTL};
-use crate::kit;
 
 const TENANT: &str = "north";
 const BUYER: &str = "ann";
 const SEEDS: u64 = 200;
 
-/// The events that all seeds must reach on any number of shards, and how often.
-const MINIMUMS: [(&str, usize); 14] = [
+/// The events that the seeds must reach on any number of shards, and how often.
+const FLOORS: [(&str, usize); 14] = [
     ("second caller", 200),
     ("lost request", 30),
     ("lost response", 30),
@@ -76,8 +75,8 @@ fn by_tenant() -> Homes {
     (2..).map(shop).find(|it| it.of_tenant(TENANT) != Some(ShardId(0))).expect("some number")
 }
 
-async fn keeps_its_laws(homes: Homes, is_spread: bool, further_minimums: &[(&str, usize)]) {
-    let seeds = kit::number_from_environment("VERDICT_SEEDS", kit::share_of(SEEDS));
+async fn keeps_its_laws(homes: Homes, is_spread: bool, further_floors: &[(&str, usize)]) {
+    let seeds = std::env::var("VERDICT_SEEDS").map_or(SEEDS, |it| it.parse().expect("a number"));
     let (mut reached, mut failures) = (BTreeMap::<&str, usize>::new(), Vec::new());
     for seed in 0..seeds {
         let mut run = ModelRun::new(homes, SchemaVersion::NEWEST, seed).stocked(is_spread).await;
@@ -91,8 +90,8 @@ async fn keeps_its_laws(homes: Homes, is_spread: bool, further_minimums: &[(&str
     }
     println!("{seeds} seeds reached {reached:?}");
     assert_eq!(failures, []);
-    for (event, minimum) in MINIMUMS.iter().chain(further_minimums).filter(|_| seeds >= SEEDS) {
-        assert!(reached.get(event) >= Some(minimum), "{event:?} is below {minimum}");
+    for (event, floor) in FLOORS.iter().chain(further_floors) {
+        assert!(reached.get(event) >= Some(floor), "{event:?} is below {floor}");
     }
 }
 
