@@ -114,12 +114,13 @@ fn cargo(args: &str, target: &str) -> Result<PathBuf, String> {
     command.envs(ladder.ancestors().nth(3).map(|target| ("CARGO_BUILD_BUILD_DIR", target)));
     command.env("RUSTC_WORKSPACE_WRAPPER", "env");
     command.current_dir(copy::path()).env("CARGO_TARGET_DIR", copy::path().join("target"));
-    // A single package would compile the crates below it again, with fewer features.
-    command.args(args.split(' ')).args([
-        "--workspace",
-        "--features",
-        "holdfast/planted,holdfast/drills",
-    ]);
+    // Any package but the lowest would compile the crates below it again, with fewer features.
+    let packages = if target == "holdfast_ledger" {
+        "--package holdfast-ledger --features planted"
+    } else {
+        "--workspace --features holdfast/planted,holdfast/drills"
+    };
+    command.args(args.split(' ')).args(packages.split(' '));
     command.args(["--quiet", "--message-format=json-render-diagnostics"]);
     let output =
         command.stderr(Stdio::inherit()).output().map_err(|error| format!("cargo: {error}"))?;
