@@ -73,8 +73,8 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
 /// Applies each mutation to many histories. The property must reject all of them.
 fn assert_rejected(property: Property, mutations: &[mutations::Mutation]) {
     assert!(!mutations.is_empty(), "no lie is known about {}", property.name());
-    for (name, mutation) in mutations {
-        let mut rejected = 0;
+    'mutations: for (name, mutation) in mutations {
+        let (mut rejected, mut last) = (0, Vec::new());
         for seed in 0..SEEDS_MAX {
             let mut history = world::history(seed, OPERATIONS);
             let mut rng = Rng::new(seed, name);
@@ -85,10 +85,14 @@ fn assert_rejected(property: Property, mutations: &[mutations::Mutation]) {
                 continue;
             }
             renumber(&mut history.events);
+            if history.events == last {
+                // A script is the same for every seed.
+                continue 'mutations;
+            }
             let report = check::judge(&history);
             let found = report.properties[&property].violations;
             assert!(found > 0, "{}: `{name}` is believed, seed {seed}", property.name());
-            rejected += 1;
+            (rejected, last) = (rejected + 1, history.events);
             if rejected == REJECTED {
                 break;
             }
