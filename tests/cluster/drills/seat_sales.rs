@@ -18,7 +18,9 @@ fn demo_sells_every_seat_although_the_leader_is_killed() {
 
 #[test]
 fn benchmarks_of_seats_and_carts_pass_their_own_verdicts() {
-    let small = "--cluster 1 --duration 1 --warm-up 0 --connections 2 --total 2000 --buyers 500";
+    // The buyers of a race queue at once, which outlasts the usual timeout on a busy machine.
+    let small = "--cluster 1 --duration 1 --warm-up 0 --connections 2 --total 2000 --buyers 500 \
+        --timeout-ms 60000";
     let seats = run(&format!("bench seats {small} --batch 10 --only single,batches,map,race"));
     assert_eq!(seats["race"]["seats_with_one_buyer"], 100);
     let bytes = |name: &str| seats["map"][name]["bytes"].as_u64().expect("a size");

@@ -9,13 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::harness::{
-    Answer, Caller, Fleet, Plan, SOON, holdfast, pass, place_path, rounds, try_again, verb_path,
-    wait_for,
+    Answer, Caller, Fleet, Plan, SOON, holdfast, pass, rounds, try_again, verb_path, wait_for,
 };
+use crate::race::race;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -66,40 +66,6 @@ async fn settled_audit(fleet: &Fleet, item: &str) -> Answer {
         if audit.body["in_transit"] == json!(0) { Ok(audit) } else { Err(audit.text) }
     })
     .await
-}
-
-type AnswerCounts = BTreeMap<String, usize>;
-
-/// Lets `buyers` place one unit each, `at_once` at a time, and counts the answers.
-async fn race(fleet: &Fleet, item: &str, buyers: usize, at_once: usize) -> AnswerCounts {
-    let next = Arc::new(AtomicUsize::new(0));
-    let nodes = fleet.all_http();
-    let mut tasks = JoinSet::new();
-    for task in 0..at_once {
-        let next = Arc::clone(&next);
-        let path = place_path(item);
-        let mut caller = Caller::new(nodes[task % nodes.len()]);
-        tasks.spawn(async move {
-            let mut counts = AnswerCounts::new();
-            loop {
-                let buyer = next.fetch_add(1, Ordering::AcqRel);
-                if buyer >= buyers {
-                    return counts;
-                }
-                let body = json!({"quantity": 1, "buyer": format!("buyer-{buyer}")});
-                let key = format!("key-{buyer}");
-                let answer = caller.post(&path, &key, &body).await.expect("an answer");
-                *counts.entry(format!("{} {}", answer.status, answer.slug())).or_default() += 1;
-            }
-        });
-    }
-    let mut counts = AnswerCounts::new();
-    while let Some(one) = tasks.join_next().await {
-        for (what, count) in one.expect("a buyer does not fall over") {
-            *counts.entry(what).or_default() += count;
-        }
-    }
-    counts
 }
 
 /// Places a hold that needs stock from several buckets. Retries, since a busy machine may time out.
