@@ -241,7 +241,7 @@ api-examples: ## record the examples of the API reference from temporary nodes
 	PYTHONPATH=examples/strategies tests/tools/record_examples.py "$(DEBUG_BINARY)"
 
 ##@ Releases
-.PHONY: released-source pin-api test-released audit
+.PHONY: released-source pin-api released-build test-released released-nodes released-clients audit
 
 released-source:
 	@git cat-file -e '$(RELEASED)^{commit}' || \
@@ -268,13 +268,20 @@ target/released/holdfast: | released-source
 			--config profile.dev.package.$(package).incremental=false)
 	cp target/released/debug/holdfast $@
 
-# With CI=true the released cases fail a skip. Those of installation need a git repository, and test
-# the release's packages instead of today's nodes.
-test-released: released-source $(PYTHON_BIN)/pytest typescript client-driver ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
+released-build: released-source $(PYTHON_BIN)/pytest typescript client-driver
 	@[ -x target/released/holdfast ] || $(MAKE) target/released/holdfast
+
+test-released: released-nodes released-clients ## run the last release's nodes and clients with today's nodes; BINARY=FILE is today's binary
+
+released-nodes: released-build
 	$(RELEASED_TEST) --list | grep ': test$$'
 	$(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") \
 		HOLDFAST_RELEASED_BINARY="$(abspath target/released/holdfast)" $(RELEASED_TEST)
+	BINARY="$(abspath target/released/holdfast)" $(PYTHON_BIN)/pytest --quiet clients/tests/released_node.py
+
+# With CI=true the released cases fail a skip. Those of installation need a git repository, and test
+# the release's packages instead of today's nodes.
+released-clients: released-build
 	ln -sfn "$(CURDIR)/.ci/node_modules" target/released/source/.ci/node_modules
 	$(MAKE) --directory target/released/source --assume-old=$(NODE_TOOLS) typescript
 	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
@@ -282,7 +289,6 @@ test-released: released-source $(PYTHON_BIN)/pytest typescript client-driver ## 
 	BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
 		CLIENTS_SOURCE="$(abspath target/released/source)" \
 		$(PYTHON_BIN)/pytest --quiet clients/tests/released_clients.py
-	BINARY="$(abspath target/released/holdfast)" $(PYTHON_BIN)/pytest --quiet clients/tests/released_node.py
 
 audit: ## check the dependencies for advisories; needs cargo-audit and GitHub, or ARGS="--db DIR --no-fetch"
 	@$(CARGO) audit --version >/dev/null 2>&1 || \
