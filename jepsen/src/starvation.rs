@@ -112,6 +112,11 @@ impl Starvation {
         self.0.iter().map(overlap).sum::<u64>() / MS
     }
 
+    /// Returns whether at least half of the `window_ms` before `time` were starved.
+    pub(crate) fn took_half_of(&self, time: u64, window_ms: u64) -> bool {
+        self.ms_before(time, window_ms) >= window_ms / 2
+    }
+
     /// Returns whether a wait that ended at `time` meets its limit once starved time is deducted.
     pub(crate) fn explains(&self, time: u64, waited_ms: u64, limit_ms: u64) -> bool {
         waited_ms.saturating_sub(self.ms_before(time, waited_ms)) <= limit_ms

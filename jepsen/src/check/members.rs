@@ -32,7 +32,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
 
 /// Returns whether the machine starved for half of the 10 s that nodes get to learn of a change.
 fn starved_before(indexed: &HistoryIndex<'_>, time: u64) -> bool {
-    indexed.starvation.ms_before(time, 10_000) >= 5_000
+    indexed.starvation.took_half_of(time, 10_000)
 }
 
 fn show(event: &Event) -> String {

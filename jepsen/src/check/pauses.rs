@@ -24,8 +24,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
                 probes.entry(probe).or_default().push(*op);
             }
         }
-        let limit_ms = millis(GRANT_TIMEOUT);
-        let starved = indexed.starvation.ms_before(stop.time, limit_ms) >= limit_ms / 2;
+        let starved = indexed.starvation.took_half_of(stop.time, millis(GRANT_TIMEOUT));
         for ((shard, item), attempts) in probes {
             let is_granted = attempts.iter().any(Op::is_ok);
             let describe = |finding| {

@@ -26,15 +26,18 @@ pub(super) fn verdicts(item: &SpreadItem<'_>, outcome: &mut Outcome) {
         planned.map(String::as_str).chain(claims.iter().map(|it| it.region)).collect();
     for op in item.calls(Action::Place).filter(|op| op.refusal() == Some("sold-out")) {
         let (from, to) = (op.invoke.time.saturating_sub(millis(SOLD_OUT_AGE) * MS), op.ended());
-        let gone_from = |region: &str, moment: u64| {
-            let own = claims.iter().filter(|it| it.region == region && it.during.contains(&moment));
+        let floor_of = |region: &str| {
             let floor = item.terms(region, from, to).iter().map(|it| it.floor).max();
-            let floor = floor.filter(|_| region != region_of(op)).unwrap_or(0);
+            floor.filter(|_| region != region_of(op)).unwrap_or(0)
+        };
+        let floors: Vec<_> = regions.iter().map(|region| (*region, floor_of(region))).collect();
+        let gone_from = |(region, floor): (&str, u64), moment: u64| {
+            let own = claims.iter().filter(|it| it.region == region && it.during.contains(&moment));
             out_of_reach(item, region, own.map(|it| it.units).sum(), floor)
         };
         let starts =
             claims.iter().map(|it| *it.during.start()).filter(|it| (from..to).contains(it));
-        let gone = |moment| regions.iter().map(|region| gone_from(region, moment)).sum();
+        let gone = |moment| floors.iter().map(|region| gone_from(*region, moment)).sum();
         let left = item.total.saturating_sub(starts.map(gone).fold(gone(from), u64::max));
         outcome.expect(left == 0, || format!("{left} units were for sale: {}", op.show()));
     }
@@ -72,8 +75,7 @@ pub(super) fn rest(item: &SpreadItem<'_>, starvation: &Starvation, outcome: &mut
             out_of_reach(item, region, layout.taken(region), floor)
         });
         let left = item.total.saturating_sub(gone.sum());
-        let limit_ms = millis(REST_TIMEOUT);
-        let starved = starvation.ms_before(op.invoke.time, limit_ms) >= limit_ms / 2;
+        let starved = starvation.took_half_of(op.invoke.time, millis(REST_TIMEOUT));
         outcome.expect_in_time(left == 0 && layout.behind.is_empty(), starved, || {
             let (region, behind) = (region_of(op), &layout.behind);
             format!("{region} could not buy {left} units; behind are {behind:?}: {}", op.show())
