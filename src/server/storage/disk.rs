@@ -280,6 +280,16 @@ impl DiskFile for RealFile {
 /// The size of the chunks in which zeros are written, in bytes.
 pub(crate) const ZERO_CHUNK_BYTES: usize = 256 << 10;
 
+/// The source of every write of zeros.
+pub(crate) static ZEROS: [u8; ZERO_CHUNK_BYTES] = [0; ZERO_CHUNK_BYTES];
+
+/// Returns the offset and the length of each chunk of a range, in bytes.
+pub(crate) fn chunks(range: std::ops::Range<u64>) -> impl Iterator<Item = (u64, usize)> {
+    let end = range.end;
+    let chunk = move |at: u64| (at, (end - at).min(ZERO_CHUNK_BYTES as u64) as usize);
+    range.step_by(ZERO_CHUNK_BYTES).map(chunk)
+}
+
 /// Returns whether a long file should be synced after the write of these bytes. With one sync at
 /// its end, the log's syncs would queue behind the whole file, and sales would stop for seconds.
 pub(crate) fn ends_sync_step(written: std::ops::Range<u64>) -> bool {
@@ -297,13 +307,10 @@ pub(crate) fn create_zeroed(
     bytes: u64,
 ) -> io::Result<Arc<dyn DiskFile>> {
     let file = disk.create(path)?;
-    let zeros = vec![0_u8; bytes.min(ZERO_CHUNK_BYTES as u64) as usize];
-    let mut at = 0;
-    while at < bytes {
-        let step = (bytes - at).min(ZERO_CHUNK_BYTES as u64);
-        file.write_at(at, &zeros[..usize::try_from(step).expect("a chunk fits in memory")])?;
-        at += step;
-        if ends_sync_step(at - step..at) && at < bytes {
+    for (at, length) in chunks(0..bytes) {
+        file.write_at(at, &ZEROS[..length])?;
+        let end = at + length as u64;
+        if ends_sync_step(at..end) && end < bytes {
             file.sync_data()?;
         }
     }

@@ -7,7 +7,7 @@ use super::Log;
 use super::recovery::ScannedLog;
 use super::segment::for_each_chunk;
 use super::synced::SyncedMark;
-use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::{Disk, DiskFile, ZEROS};
 
 /// Erases the torn tail, makes the scanned frames durable and removes obsolete files.
 pub(super) fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> io::Result<()> {
@@ -43,14 +43,11 @@ pub(super) fn repair(disk: &dyn Disk, dir: &Path, scanned: &mut ScannedLog) -> i
 
 /// Zeroes the file from offset `from` onwards. Returns whether any byte changed.
 fn write_zeros_from(file: &dyn DiskFile, from: u64) -> io::Result<bool> {
-    let mut zeros = Vec::new();
     let mut wrote = false;
     for_each_chunk(file, from..file.length()?, |at, chunk| {
-        if zeros.len() != chunk.len() {
-            zeros = vec![0; chunk.len()];
-        }
+        let zeros = &ZEROS[..chunk.len()];
         if chunk != zeros {
-            file.write_at(at, &zeros)?;
+            file.write_at(at, zeros)?;
             wrote = true;
         }
         Ok(())

@@ -17,7 +17,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::LogPosition;
-use crate::storage::disk::{Disk, DiskFile, ZERO_CHUNK_BYTES, create_zeroed};
+use crate::storage::disk::{Disk, DiskFile, chunks, create_zeroed};
 
 /// The location of a frame on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -242,10 +242,9 @@ pub(super) fn for_each_chunk(
     range: Range<u64>,
     mut visit: impl FnMut(u64, &[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
-    let chunk_bytes = |at| range.end.saturating_sub(at).min(ZERO_CHUNK_BYTES as u64) as usize;
-    let mut buffer = vec![0; chunk_bytes(range.start)];
-    for at in range.clone().step_by(ZERO_CHUNK_BYTES) {
-        let chunk = &mut buffer[..chunk_bytes(at)];
+    let mut buffer = vec![0; chunks(range.clone()).next().map_or(0, |(_, length)| length)];
+    for (at, length) in chunks(range) {
+        let chunk = &mut buffer[..length];
         file.read_exact_at(at, chunk)?;
         visit(at, chunk)?;
     }
