@@ -14,11 +14,14 @@ SLOW_DISK = ("log.hung_ms=60000", "log.dead_ms=120000")
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """With CI=true, a skipped test fails."""
+    """With CI=true, a skipped test fails. Otherwise it adds a line to SKIP_LOG."""
     report = yield
     if report.skipped and os.environ.get("CI") == "true":
         report.outcome = "failed"
         report.longrepr = f"with CI=true no test may be skipped: {report.longrepr}"
+    elif report.skipped and (path := os.environ.get("SKIP_LOG")):
+        with Path(path).open("a") as log:
+            print(f"SKIPPED {report.nodeid}", file=log)
     return report
 
 
