@@ -84,6 +84,7 @@ __all__ = [
     "Stock",
     "StockCause",
     "StockChange",
+    "Undeliverable",
     "UnitState",
     "Unknown",
     "Waiting",
@@ -104,6 +105,7 @@ _INTEGER_MAX = 2**53 - 1
 _ATTEMPT_SECONDS_MAX = 86_400.0
 _ANSWER_BYTES_MAX = 16 << 20
 _STOCK_ITEMS_MAX = 100
+_LOGGED_SALES_MAX = 5
 # Many proxies refuse a request line above 8 KiB.
 _QUERY_BYTES_MAX = 7_000
 _IDLE_SECONDS = 30.0
@@ -141,6 +143,14 @@ _LONG_POLL = re.compile(r"(/v1/events\?(?:.*&)?wait_ms=)([0-9]{1,5})(&.*|)")
 
 
 @dataclass(frozen=True)
+class Undeliverable:
+    """Paid units of an order whose item was deleted before they shipped."""
+
+    item: str
+    quantity: int
+
+
+@dataclass(frozen=True)
 class Hold:
     """Units set aside for a buyer. Times are RFC 3339 text.
 
@@ -152,6 +162,13 @@ class Hold:
     An order counts its `changes`, and a line has the number of the `change` that added it.
     In the `lines` of a paid order, `to_ship` is the units to send now.
     `kept_units` marks a line of which the return of the whole order or cart left units out.
+
+    In an order's `lines`, `billable` is the units that the buyer pays for now: 0 for a bundle's
+    part, and including units that an exchange passed on. It is `None` if the node cannot tell.
+    In the lists of orders and of unshipped holds, `short` is a line's units to ship that the shelf
+    does not cover, and 1 for an order that must wait.
+    `missing_lines` counts the lines that `lines` omits: they are forgotten, or of a deleted item.
+    The return of a whole order has a `warning` if it may not have done what the caller meant.
     """
 
     id: str
@@ -196,6 +213,11 @@ class Hold:
     ships: bool = True
     to_ship: int | None = None
     unit_count: int | None = None
+    billable: int | None = None
+    short: int = 0
+    missing_lines: int = 0
+    undeliverable: list[Undeliverable] = field(default_factory=list, hash=False)
+    warning: str | None = None
 
 
 @dataclass(frozen=True)
@@ -865,7 +887,8 @@ def _typed(kind: type[_T], body: Json, **more: object) -> _T:
 def _hold(body: Json) -> Hold:
     if "lines" in body:
         body = body | {"lines": [_hold(line) for line in body["lines"]]}
-    return _typed(Hold, body)
+    undeliverable = [_typed(Undeliverable, it) for it in body.get("undeliverable", ())]
+    return _typed(Hold, body, undeliverable=undeliverable)
 
 
 def _event(body: Json) -> Event:
@@ -1548,7 +1571,10 @@ class _BaseClient(ABC):
         """
         body = _members(quantity=quantity, units=units)
         body |= _flags(restock=restock, lines=lines, after_shipment=after_shipment)
-        return await self._change(hold_id, "return", body, key, again)
+        result = await self._change(hold_id, "return", body, key, again)
+        if isinstance(result, Done) and (warning := result.hold.warning):
+            logging.getLogger("holdfast").warning("the return of %s: %r", hold_id, warning)
+        return result
 
     async def change(
         self,
@@ -1821,8 +1847,16 @@ class _BaseClient(ABC):
         return _typed(Item, await self.request("POST", f"{_item_path(item)}/close"))
 
     async def delete_item(self, item: str, *, if_match: int | str | None = None) -> None:
-        """Erases an item that has no open holds, with its sales. Raises `HoldfastError`."""
-        await self.request("DELETE", _item_path(item), if_match=if_match)
+        """Erases an item that has no open holds, with its sales. Raises `HoldfastError`.
+
+        Logs a warning if paid sales were erased.
+        """
+        answer = await self.request("DELETE", _item_path(item), if_match=if_match)
+        if sales := answer.get("sales"):
+            count = f"more than {len(sales)}" if answer.get("more_sales") else len(sales)
+            ids = ", ".join(it["id"] for it in sales[:_LOGGED_SALES_MAX])
+            message = "deleting %r erased %s of its paid sales, beginning with %s"
+            logging.getLogger("holdfast").warning(message, item, count, ids)
 
     async def put_section(
         self, item: str, section: SectionDefinition | Section, *, if_match: int | str | None = None

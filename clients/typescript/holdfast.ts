@@ -73,6 +73,22 @@ export interface Hold {
   to_ship?: number;
   /** The units of a paid order that have shipped or are to ship. `Client.ship` compares it. */
   unit_count?: number;
+  /**
+   * In an order's `lines`: the units that the buyer pays for now. A bundle's part has 0, and units
+   * that an exchange passed on still count. Absent if the node cannot tell, which does not mean 0.
+   */
+  billable?: number;
+  /**
+   * In the lists of orders and of unshipped holds: a line's units to ship that the shelf does not
+   * cover, and 1 for an order that must wait.
+   */
+  short?: number;
+  /** The number of lines that `lines` omits: they are forgotten, or their item was deleted. */
+  missing_lines?: number;
+  /** An order's paid units whose item was deleted before they shipped. */
+  undeliverable?: { item: string; quantity: number }[];
+  /** This return of a whole order may not have done what the caller meant. */
+  warning?: string;
 }
 
 /**

@@ -91,7 +91,7 @@ pub use orders::{HoldDetails, HoldOrder, LineDetails, OrderLine, Selection, Sold
 pub use problem::{Problem, WAS_REMOVED};
 pub use purchase::{Purchase, PurchaseLine};
 pub use receipts::KeyReceipt;
-pub use reservation::{Reservation, ReservationState};
+pub use reservation::{Reservation, ReservationState, UndeliverableUnits};
 #[doc(hidden)]
 pub use returned::{is_cart, is_exchanged, is_restored_alone};
 pub use sections::{RowPlace, Section, SectionRow, UnitState};

@@ -86,6 +86,23 @@ pub struct Reservation {
     /// Within the `lines` of a paid order, the units to send now.
     #[serde(default, skip_serializing_if = "is_default")]
     pub to_ship: Option<u64>,
+    /// Within an order's `lines`, the units that the buyer pays for now. A bundle's part has 0, and
+    /// units that an exchange passed on still count. `None` if the node cannot tell.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub billable: Option<u64>,
+    /// In the lists of orders and of unshipped holds, a line's units to ship that the shelf does
+    /// not cover. It is 1 for an order that must wait.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub short: u64,
+    /// The number of lines that `lines` omits: they are forgotten, or their item was deleted.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missing_lines: usize,
+    /// An order's paid units whose item was deleted before they shipped.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub undeliverable: Vec<UndeliverableUnits>,
+    /// Says why this return of a whole order may not have done what the caller meant.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub warning: Option<String>,
     /// For a line, the id of its order, cart or bundle.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cart: Option<String>,
@@ -129,6 +146,16 @@ pub struct Reservation {
     /// Whether an earlier attempt or call had made this placement or change. False in a read.
     #[serde(skip)]
     pub replayed: bool,
+}
+
+/// Paid units of an order whose item was deleted before they shipped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct UndeliverableUnits {
+    /// The deleted item.
+    pub item: String,
+    /// The number of units.
+    pub quantity: u64,
 }
 
 /// The state of a [`Reservation`].
