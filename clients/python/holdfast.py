@@ -43,7 +43,7 @@ from collections.abc import (
 )
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, fields, replace
-from typing import Any, Concatenate, Literal, ParamSpec, TypedDict, TypeVar, cast
+from typing import Any, Concatenate, Literal, ParamSpec, TypedDict, TypeGuard, TypeVar, cast
 from urllib.parse import SplitResult, quote, urlsplit
 
 __all__ = [
@@ -129,6 +129,7 @@ _NEEDS_UPGRADE = (
     "`pay_within_ms` needs schema version 8: upgrade every node and run "
     "`holdfast cluster upgrade`, or repeat the checkout without it"
 )
+_FOREIGN = "the answer is not from Holdfast's API; check the URL and any gateway"
 _FLAG_DEFAULTS = {
     "restock": True,
     "lines": False,
@@ -139,6 +140,23 @@ _FLAG_DEFAULTS = {
 _LINE_MEMBER = re.compile(
     "item|quantity|units|category|section|row|adjacent|region|reference|buyer"
 )
+_STOCK_BATCH = "/v1/adjustments:batch"
+# Each name is a member that a node has in every success of these routes under /v1/.
+_MARKS = {
+    "extends_left": re.compile("POST (orders|sales|items/[^/]+/(holds|sales))|(GET|POST) holds/.+"),
+    "item": re.compile("[A-Z]+ items/[^/]+|POST items/[^/]+/(adjustments|pause|resume|close)"),
+    "state": re.compile("(GET|POST) receipts/.+"),
+    "items": re.compile("GET (items|stock)|POST adjustments"),
+    "holds": re.compile("GET holds"),
+    "orders": re.compile("GET orders"),
+    "events": re.compile("GET events"),
+    "hold": re.compile("(GET|PUT) order-book"),
+    "available": re.compile("GET items/[^/]+/availability"),
+    "adjustments": re.compile("GET items/[^/]+/adjustments"),
+    "movements": re.compile("GET items/[^/]+/movements"),
+    "sections": re.compile("GET items/[^/]+/(sections|units)"),
+    "rows": re.compile("(GET|PUT) items/[^/]+/sections/.+"),
+}
 _LONG_POLL = re.compile(r"(/v1/events\?(?:.*&)?wait_ms=)([0-9]{1,5})(&.*|)")
 
 
@@ -689,7 +707,8 @@ class Response:
 class HoldfastError(Exception):
     """A read, a change of an item or a `request` failed.
 
-    `reason` is a slug, `unavailable` or `outcome-unknown`.
+    `reason` is a slug, `unavailable` or `outcome-unknown`. It is like `http-404` if the answer to a
+    read is not Holdfast's.
     """
 
     def __init__(
@@ -703,7 +722,7 @@ class HoldfastError(Exception):
 
 @dataclass(frozen=True)
 class _Attempt:
-    """The result of one attempt. `retry` means that nothing was taken."""
+    """The result of one attempt. `retry` means that nothing was taken, unless `is_foreign`."""
 
     kind: Literal["ok", "refused", "retry", "unanswered"]
     detail: str = ""
@@ -716,6 +735,8 @@ class _Attempt:
     retry_after_s: int | None = None
     # The index of the node that was tried; `None` if the request never left the queue.
     node: int | None = None
+    # The answer may be that of a gateway, which may have passed the request on.
+    is_foreign: bool = False
 
     def refusal(self) -> Refused:
         return Refused(self.slug or "unavailable", self.detail, self.body, self.retry_after_s)
@@ -839,15 +860,12 @@ class _Queued:
 
 
 def _classify(
-    status: int, body: Json | None, replayed: bool, retry_after: str = "", etag: str | None = None
+    status: int, body: Json, replayed: bool, retry_after: str = "", etag: str | None = None
 ) -> _Attempt:
     if 200 <= status < 300:
-        if body is None:
-            return _Attempt("unanswered", f"{status} without a JSON body")
         return _Attempt("ok", body=body, replayed=replayed, status=status, etag=etag)
-    body = body or {}
     slug = str(body.get("type", "")).partition("/problems/")[2]
-    detail = f"{status} {slug}: {body.get('detail', '')}" if slug else f"HTTP status {status}"
+    detail = f"{status} {slug}: {body.get('detail', '')}"
     # Only Holdfast's own 503 promises that nothing was taken; a proxy's does not.
     if status >= 500 and not (status == 503 and slug):
         return _Attempt("unanswered", detail, body)
@@ -863,19 +881,49 @@ def _classify(
     return _Attempt("refused", detail, body, slug or f"http-{status}")
 
 
-def _batch_result(result: Json, member: str) -> _Attempt:
-    body = result.get("problem") or result.get(member)
-    return _classify(result["status"], body, result.get("replayed", False))
+def _is_own(call: _Call, status: int, body: object) -> TypeGuard[Json]:
+    """Returns whether a body is a node's answer to the call. Every release sends these members."""
+    if not isinstance(body, dict):
+        return False
+    if 200 <= status < 300:
+        route = f"{call.method} {call.path.partition('?')[0].removeprefix('/v1/')}"
+        return next((name in body for name, it in _MARKS.items() if it.fullmatch(route)), True)
+    return (
+        str(body.get("type")).startswith("/problems/")
+        and body.get("status") == status
+        and isinstance(body.get("retry_same_key"), bool)
+        # A node that got a mangled path has looked at neither the key nor the id.
+        and body.get("reason") != "unknown-path"
+    )
 
 
-def _answer(status: int, text: bytes, header: Callable[[str], str | None]) -> _Attempt:
+def _batch_result(call: _Call, whole: _Attempt, at: int, member: str) -> _Attempt:
+    with suppress(LookupError, TypeError):
+        result = whole.body["results"][at]
+        status, body = result["status"], result["problem" if "problem" in result else member]
+        if _is_own(call, status, body):
+            return _classify(status, body, result.get("replayed", False))
+    detail = f"HTTP status {whole.status}: {_FOREIGN}"
+    return _Attempt("refused", detail, slug=f"http-{whole.status}", is_foreign=True)
+
+
+def _answer(call: _Call, status: int, text: bytes, header: Callable[[str], str | None]) -> _Attempt:
     try:
         body = json.loads(text)
     except ValueError:
         body = None
-    body = body if isinstance(body, dict) else None
-    replayed = header("idempotent-replayed") == "true"
-    return _classify(status, body, replayed, header("retry-after") or "", header("etag"))
+    replayed, retry_after = header("idempotent-replayed") == "true", header("retry-after") or ""
+    if _is_own(call, status, body):
+        return _classify(status, body, replayed, retry_after, header("etag"))
+    # Only the status counts, and only for whether another attempt may help.
+    last = _classify(status, {}, False, retry_after)
+    if last.kind == "ok":
+        # A body that is no JSON object may be a node's that was cut short.
+        is_whole = isinstance(body, dict)
+        last = _Attempt("refused", slug=f"http-{status}") if is_whole else _Attempt("unanswered")
+    # The single calls that follow a rejected batch get their own answers.
+    falls_back = call.path == _STOCK_BATCH and last.kind == "refused"
+    return replace(last, detail=f"HTTP status {status}: {_FOREIGN}", is_foreign=not falls_back)
 
 
 def _typed(kind: type[_T], body: Json, **more: object) -> _T:
@@ -1722,6 +1770,7 @@ class _BaseClient(ABC):
 
         If a call that is in doubt is refused, a `final` repeat stores that refusal.
         """
+        doubt = doubt or last.is_foreign
         if last.kind in ("retry", "unanswered"):
             was_lost = last.kind == "unanswered"
             last, is_lost = await self._checked_call(call, deadline)
@@ -1781,19 +1830,19 @@ class _BaseClient(ABC):
     ) -> list[tuple[_Attempt, bool]]:
         """Sends one batch, and repeats alone each change that the batch has left undecided."""
         body = {"adjustments": [call.in_batch() for call in group]}
-        sender = self._sender(_Call("POST", "/v1/adjustments:batch", body), None)
+        sender = self._sender(_Call("POST", _STOCK_BATCH, body), None)
         whole, doubt = await self._retry(sender, time.monotonic() + self._timeout)
         doubt = doubt or again
         if whole.kind in ("retry", "unanswered"):
             return [(whole, doubt)] * len(group)
-        results, attempts = iter(whole.body.get("results", [])), []
+        attempts = []
         deadline = time.monotonic() + self._timeout
-        for call in group:
+        for at, call in enumerate(group):
             if whole.kind == "refused":
                 # An older node lacks the route, and a body limit may let single calls pass.
                 last, deadline = _UNSENT, time.monotonic() + self._timeout
             else:
-                last = _batch_result(next(results, {"status": 200}), "item")
+                last = _batch_result(call.alone(), whole, at, "item")
             attempts.append(await self._decide(call.alone(), doubt, deadline, last))
         return attempts
 
@@ -2101,13 +2150,13 @@ class _BaseClient(ABC):
             # A call that is in doubt loses nothing by a late attempt.
             send_by = deadline if doubt or is_urgent else deadline - time_to_answer
             last = await attempt(_Turn(deadline, send_by, doubt or is_urgent, frozenset(avoid)))
-            doubt = doubt or last.kind == "unanswered"
+            doubt = doubt or last.kind == "unanswered" or last.is_foreign
             is_temporary = last.kind in ("retry", "unanswered")
             if is_temporary and "type" in last.body:
                 answer = last.detail
             elif is_temporary and answer:
                 last = replace(last, detail=f"{answer} (then {last.detail})")
-            if doubt and not idempotent:
+            if last.kind == "unanswered" and not idempotent:
                 break
             if last.node is None:
                 if time.monotonic() + 0.002 >= send_by:
@@ -2166,8 +2215,10 @@ class _BaseClient(ABC):
                 # A body limit or a proxy's list of routes may let single calls pass.
                 queued.result = None if whole.kind == "refused" else whole
             return
-        for queued, r in zip(batch, whole.body.get("results", []), strict=False):
-            result = self._leave_if_failing(whole.node, _batch_result(r, "hold"))
+        for at, queued in enumerate(batch):
+            result = self._leave_if_failing(
+                whole.node, _batch_result(queued.call, whole, at, "hold")
+            )
             # Only the answer to a single call has `Retry-After`.
             queued.result = None if result.slug == "too-many-requests" else result
 
@@ -2283,7 +2334,7 @@ class _Checkout:
         if self._is_new or _is_lasting(refused):
             return await self._void(last)
         # An outage or a pause keeps the key: after a restore, its sale may yet be recorded.
-        is_unknown = doubt and not last.slug
+        is_unknown = last.is_foreign or (doubt and not last.slug)
         return Pending("outcome-unknown", last.detail) if is_unknown else _pending(refused)
 
     async def _place(self) -> tuple[_Attempt, bool]:
@@ -2617,7 +2668,7 @@ class _SocketClient(_BaseClient):
         else:
             with state.lock:
                 state.idle[node].append((time.monotonic(), connection))
-        return _answer(response.status, text, response.getheader)
+        return _answer(call, response.status, text, response.getheader)
 
     def _connect(self, url: SplitResult, until: float) -> http.client.HTTPConnection:
         timeout = min(max(until - time.monotonic(), 0.001), _CONNECT_SECONDS_MAX)

@@ -16,7 +16,7 @@ async function serve(t) {
   t.after(() => server.close().closeAllConnections());
   async function next() {
     const [{ url, headers, socket }, response] = (await requests.next()).value;
-    const answer = () => response.end('{"events":[],"next":"c"}');
+    const answer = () => response.end('{"events":[],"next":"c","extends_left":0}');
     return { url, headers, key: headers["idempotency-key"], answer, drop: () => socket.destroy() };
   }
   return { url: `http://127.0.0.1:${server.address().port}`, next };

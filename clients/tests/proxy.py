@@ -10,6 +10,7 @@ The last step repeats. Reads have their own `read_script`, and pass by default. 
     503 SLUG      answers with this problem without forwarding; without a slug, with HTML
     307           a redirection to the node
     429 SLUG S R  the same, with `Retry-After: S` and the reason R
+    gateway 404 B forwards the request, and answers with this status and the body B of `FOREIGN`
     stall         like pass, after `resume` is set
     cut           forwards the request, and sends half of its answer
     as-released   like pass, but a returned cart is `hold-released` and does not show its lines
@@ -24,6 +25,18 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 Request = namedtuple("Request", "method path headers body")
 PASSED = ("idempotent-replayed", "retry-after", "etag")
+FOREIGN = {
+    "json": {"message": "no route", "results": [7, {"status": 404, "problem": {}}]},
+    "rfc": {"type": "https://gw/problems/not-found", "retry_same_key": False},
+    "alike": {"type": "/problems/not-found", "retryable": False},
+    "final": {"final": True, "state": "voided"},
+    "path": {"type": "/problems/not-found", "retry_same_key": False, "reason": "unknown-path"},
+}
+
+
+def problem(status, slug, **more):
+    """Returns a problem with the members by which a client knows a node's."""
+    return {"type": f"/problems/{slug}", "status": status, "retry_same_key": status >= 500} | more
 
 
 class Proxy(ThreadingHTTPServer):
@@ -70,8 +83,7 @@ def as_released(status, body, headers):
     hold = answer.get("hold", answer)
     if hold["state"] == "returned":
         hold = {name: it for name, it in hold.items() if name not in ("lines", "line_count")}
-        problem = {"type": "/problems/hold-released", "status": 409, "hold": hold}
-        return 409, json.dumps(problem).encode(), {}
+        return 409, json.dumps(problem(409, "hold-released", hold=hold)).encode(), {}
     return status, body, headers
 
 
@@ -117,12 +129,17 @@ class Handler(BaseHTTPRequestHandler):
             self.close_connection = True
             status, body, headers = proxy.forward(request)
             self.answer(status, body, headers, sent=len(body) // 2)
+        elif step.startswith("gateway"):
+            _, status, name = step.split()
+            proxy.forward(request)
+            body = json.dumps(FOREIGN[name] | {"status": int(status)}).encode()
+            self.answer(int(status), body, {"retry-after": "1"} if status == "429" else {})
         elif step == "307":
             self.answer(307, b"", {"location": f"http://{proxy.node}{self.path}"})
         elif step[0].isdigit():
             status, slug, wait, reason = (step.split() + [None] * 3)[:4]
-            problem = {"type": f"/problems/{slug}", "status": int(status), "detail": "scripted"}
-            body = json.dumps(problem | {"reason": reason}).encode() if slug else b"<p>busy"
+            scripted = problem(int(status), slug, detail="scripted", reason=reason)
+            body = json.dumps(scripted).encode() if slug else b"<p>busy"
             self.answer(int(status), body, {"retry-after": wait} if wait else {})
         else:
             self.close_connection = True

@@ -7,7 +7,7 @@ from dataclasses import asdict
 
 import pytest
 from holdfast import Stock
-from proxy import Proxy
+from proxy import Proxy, problem
 from test_catalogue import await_events, call, has, now, run, total
 from test_clients import ROOT, Shop
 from test_seats import PARKING, ROWS, verdicts
@@ -143,7 +143,7 @@ class Undecided(Proxy):
         if request.path == BATCH:
             answer = json.loads(body)
             for at, (code, slug) in enumerate([(504, "outcome-unknown"), (503, "not-serving")]):
-                answer["results"][at] = {"status": code, "problem": {"type": f"/problems/{slug}"}}
+                answer["results"][at] = {"status": code, "problem": problem(code, slug)}
             body = json.dumps(answer).encode()
         return status, body, headers
 

@@ -82,7 +82,7 @@ def test_client_follows_no_redirection_and_no_proxy_variable(connect, nodes, mon
         for name in ["no_proxy", "NO_PROXY"]:
             monkeypatch.delenv(name, raising=False)
         client = connect(proxy.url, tenant=shop.tenant, **PATIENT)
-        assert client.place("x", key="k").reason == "http-307"
+        assert "307: the answer is not from Holdfast" in client.place("x", key="k").detail
     assert (other.requests, shop.figures()["held"]) == ([], 0)
 
 
@@ -281,3 +281,24 @@ def test_client_moves_to_another_loop_only_after_it_is_closed(nodes):
             return await client.place("x", key="k")
 
     assert asyncio.run(place()).replayed is False
+
+
+class WithWarnings(Proxy):
+    def forward(self, request):
+        status, body, headers = super().forward(request)
+        more = {"warning": "shipped", "undeliverable": [{"item": "cap", "quantity": 2}]}
+        more |= {"sales": [{"id": "hld_1"}], "more_sales": True}
+        return status, json.dumps(json.loads(body) | more).encode(), headers
+
+
+def test_warning_of_a_return_and_erased_sales_are_logged(connect, nodes, caplog):
+    shop = Shop(nodes, 1)
+    with WithWarnings(shop.node, ["pass"]) as proxy:
+        client = connect(proxy.url, tenant=shop.tenant, **PATIENT)
+        hold = client.return_units(shop.prepare("confirm", "k"), key="back").hold
+        client.delete_item("x")
+    assert (hold.billable, hold.undeliverable[0].quantity) == (None, 2)
+    assert caplog.messages == [
+        f"the return of {hold.id}: 'shipped'",
+        "deleting 'x' erased more than 1 of its paid sales, beginning with hld_1",
+    ]

@@ -8,7 +8,7 @@ import uuid
 import pytest
 from ageing import DAY, HOUR, MINUTE, AgeingNode, ms_of
 from holdfast import Client
-from proxy import Proxy
+from proxy import Proxy, problem
 from test_after_sale import each_implementation
 from test_catalogue import call, run, total
 from test_checkout import (
@@ -186,8 +186,7 @@ class RefusedUntilVoid(Proxy):
     def forward(self, request):
         if any(it.path.endswith("/void") for it in self.requests):
             return super().forward(request)
-        problem = {"type": "/problems/sold-out", "status": 409, "line": 0}
-        return 409, json.dumps(problem).encode(), {}
+        return 409, json.dumps(problem(409, "sold-out", line=0)).encode(), {}
 
 
 @pytest.mark.parametrize(

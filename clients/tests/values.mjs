@@ -225,7 +225,8 @@ async function scripted(t, ...answers) {
 }
 
 test("an abort ends a wait for events or for a rate limit", { timeout: 30_000 }, async (t) => {
-  const limit = [429, { type: "/problems/too-many-requests" }, { "retry-after": "600" }];
+  const problem = { type: "/problems/too-many-requests", status: 429, retry_same_key: true };
+  const limit = [429, problem, { "retry-after": "600" }];
   const delays = t.mock.method(globalThis, "setTimeout").mock;
   for (const [answers, isWaiting] of [
     [[], (paths) => paths.length > 0],
@@ -257,7 +258,7 @@ test("a feed outlasts its timeout, and its cursor follows empty pages", async (t
 });
 
 test("an unanswered deletion is repeated only with a revision", async (t) => {
-  const { paths, url } = await scripted(t, null, null, [200, {}]);
+  const { paths, url } = await scripted(t, null, null, [200, { item: "x" }]);
   const client = new Client(url);
   await assert.rejects(client.deleteItem("x"), { reason: "outcome-unknown" });
   assert.equal(paths.length, 1);

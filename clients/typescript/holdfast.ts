@@ -608,7 +608,10 @@ export interface HoldfastResponse {
   replayed: boolean;
 }
 
-/** A call without an `outcome` failed. `reason` is a slug, `unavailable` or `outcome-unknown`. */
+/**
+ * A call without an `outcome` failed. `reason` is a slug, `unavailable` or `outcome-unknown`. It is
+ * like `http-404` if the answer to a read is not Holdfast's.
+ */
 export class HoldfastError extends Error {
   readonly reason: string;
   readonly problem: Json;
@@ -665,6 +668,24 @@ const BEFORE_SENDING = ["connect", "getaddrinfo"];
 const NO_DESCRIPTOR = ["EMFILE", "ENFILE"];
 /** The codes of a failed TLS handshake, before which no request is sent. */
 const TLS_REFUSED = /CERT|^UNABLE_TO_VERIFY_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
+const FOREIGN = "the answer is not from Holdfast's API; check the URL and any gateway";
+const STOCK_BATCH = "/v1/adjustments:batch";
+/** Each name is a member that a node has in every success of these routes under /v1/. */
+const MARKS = Object.entries({
+  extends_left: "POST (orders|sales|items/[^/]+/(holds|sales))|(GET|POST) holds/.+",
+  item: "[A-Z]+ items/[^/]+|POST items/[^/]+/(adjustments|pause|resume|close)",
+  state: "(GET|POST) receipts/.+",
+  items: "GET (items|stock)|POST adjustments",
+  holds: "GET holds",
+  orders: "GET orders",
+  events: "GET events",
+  hold: "(GET|PUT) order-book",
+  available: "GET items/[^/]+/availability",
+  adjustments: "GET items/[^/]+/adjustments",
+  movements: "GET items/[^/]+/movements",
+  sections: "GET items/[^/]+/(sections|units)",
+  rows: "(GET|PUT) items/[^/]+/sections/.+",
+}).map(([name, routes]) => ({ name, routes: new RegExp(`^(${routes})$`) }));
 const LONG_POLL = /^(\/v1\/events\?(?:.*&)?wait_ms=)(\d{1,5})(&.*|)$/;
 const LONE_SURROGATE = /\p{Surrogate}/u;
 
@@ -686,7 +707,7 @@ const CHANGES = {
 const EXCHANGE_FLAGS = { restock: true, after_shipment: false };
 const RETURN_FLAGS = { ...EXCHANGE_FLAGS, lines: false };
 
-/** The result of one attempt. `retry` means that nothing was taken. */
+/** The result of one attempt. `retry` means that nothing was taken, unless `isForeign`. */
 interface Attempt {
   kind: "ok" | "refused" | "retry" | "unanswered";
   detail: string;
@@ -699,6 +720,8 @@ interface Attempt {
   retryAfterS?: number | undefined;
   /** The index of the node that was tried; absent if the request never left the queue. */
   node?: number;
+  /** The answer may be that of a gateway, which may have passed the request on. */
+  isForeign?: boolean;
 }
 
 /** The times and the rank of one attempt. */
@@ -772,14 +795,45 @@ function asText(value: unknown): string {
   return typeof value === "string" ? value : "";
 }
 
-function classify(status: number, json: unknown, replayed: boolean, headers?: Headers): Attempt {
-  const body = asObject(json) ?? {};
+/** Returns whether a body is a node's answer to the call. Every release sends these members. */
+function isOwn({ method, path }: Call, status: number, json: unknown): json is Json {
+  const body = asObject(json);
+  if (!body) return false;
   if (status >= 200 && status < 300) {
-    if (body !== json) return attempt("unanswered", `${status} without a JSON body`);
+    const route = `${method} ${path.replace(/^\/v1\/|\?.*/g, "")}`;
+    const mark = MARKS.find(({ routes }) => routes.test(route));
+    return !mark || mark.name in body;
+  }
+  return (
+    asText(body.type).startsWith("/problems/") &&
+    body.status === status &&
+    typeof body.retry_same_key === "boolean" &&
+    // A node that got a mangled path has looked at neither the key nor the id.
+    body.reason !== "unknown-path"
+  );
+}
+
+function answered(call: Call, { status, headers }: Response, json: unknown): Attempt {
+  const replayed = headers.get("idempotent-replayed") === "true";
+  if (isOwn(call, status, json)) return classify(status, json, replayed, headers);
+  // Only the status counts, and only for whether another attempt may help.
+  let last = classify(status, {}, false, headers);
+  if (last.kind === "ok") {
+    // A body that is no JSON object may be a node's that was cut short.
+    const slug = `http-${status}`;
+    last = asObject(json) ? attempt("refused", "", { slug }) : attempt("unanswered", "");
+  }
+  // The single calls that follow a rejected batch get their own answers.
+  const fallsBack = call.path === STOCK_BATCH && last.kind === "refused";
+  return { ...last, detail: `HTTP status ${status}: ${FOREIGN}`, isForeign: !fallsBack };
+}
+
+function classify(status: number, body: Json, replayed: boolean, headers?: Headers): Attempt {
+  if (status >= 200 && status < 300) {
     return attempt("ok", "", { body, replayed, status, etag: headers?.get("etag") ?? undefined });
   }
   const slug = asText(body.type).split("/problems/")[1] ?? "";
-  const detail = slug ? `${status} ${slug}: ${asText(body.detail)}` : `HTTP status ${status}`;
+  const detail = `${status} ${slug}: ${asText(body.detail)}`;
   // Only Holdfast's own 503 promises that nothing was taken; a proxy's does not.
   if (status >= 500 && !(status === 503 && slug)) return attempt("unanswered", detail, { body });
   const staysPaused =
@@ -803,9 +857,12 @@ function refusal({ slug, detail, body, retryAfterS }: Attempt): Refused {
   return { outcome: "refused", reason: slug || "unavailable", detail, problem: body, ...wait };
 }
 
-function batchResult(whole: Attempt, at: number, name: string): Attempt {
-  const own = asObject(asObject(whole.body.results)?.[at]) ?? { status: 200 };
-  return classify(Number(own.status), own.problem ?? own[name], own.replayed === true);
+function batchResult(call: Call, whole: Attempt, at: number, name: string): Attempt {
+  const own = asObject(asObject(whole.body.results)?.[at]) ?? {};
+  const [status, body] = [Number(own.status), own.problem ?? own[name]];
+  if (isOwn(call, status, body)) return classify(status, body, own.replayed === true);
+  const detail = `HTTP status ${whole.status}: ${FOREIGN}`;
+  return attempt("refused", detail, { slug: `http-${whole.status}`, isForeign: true });
 }
 
 /** Returns the successful attempt of an adjustment or a count, or else its outcome. */
@@ -1687,7 +1744,7 @@ export class Client {
       own?.kind === "ok" || own?.kind === "refused"
         ? { last: own, doubt: false }
         : await this.#checkedCall(call, deadline);
-    const doubt = again || isLost || own?.kind === "unanswered";
+    const doubt = again || isLost || own?.kind === "unanswered" || own?.isForeign === true;
     // A 404 with `line` is about that line's item, which may yet be created.
     const storable = "line" in last.body ? LASTING : [409, 410, 422];
     const mayAct = doubt && storable.includes(Number(last.body.status)) && !endsKey(last);
@@ -1741,8 +1798,7 @@ export class Client {
     for (let start = 0; start < calls.length; start += BATCH_MAX) {
       const group = calls.slice(start, start + BATCH_MAX);
       const body = { adjustments: group.map(({ entry }) => entry) };
-      const path = "/v1/adjustments:batch";
-      const batch = await this.#call({ method: "POST", path, body, repeatable: true });
+      const batch = await this.#call({ method: "POST", path: STOCK_BATCH, body, repeatable: true });
       batch.doubt ||= Boolean(again);
       const settling = group.map(async (call, at) => {
         const result = stockResult(call.key, await this.#settle(call, batch, at));
@@ -1758,7 +1814,7 @@ export class Client {
   async #settle(call: StockCall, batch: Attempts, at: number): Promise<Attempts> {
     if (batch.last.kind === "retry" || batch.last.kind === "unanswered") return batch;
     // An older node lacks the route, and a body limit may let single calls pass.
-    const own = batch.last.kind === "ok" ? batchResult(batch.last, at, "item") : undefined;
+    const own = batch.last.kind === "ok" ? batchResult(call, batch.last, at, "item") : undefined;
     return this.#decide(call, batch.doubt, own);
   }
 
@@ -2129,12 +2185,12 @@ export class Client {
       // A call that is in doubt loses nothing by a late attempt.
       const sendBy = doubt || isUrgent ? deadline : deadline - timeToAnswer;
       last = await send({ deadline, sendBy, isUrgent: doubt || isUrgent, avoid });
-      doubt ||= last.kind === "unanswered";
+      doubt ||= last.kind === "unanswered" || last.isForeign === true;
       if (last.kind === "retry" || last.kind === "unanswered") {
         if ("type" in last.body) answer = last.detail;
         else if (answer) last = { ...last, detail: `${answer} (then ${last.detail})` };
       }
-      if (doubt && !repeatable) break;
+      if (last.kind === "unanswered" && !repeatable) break;
       if (last.node === undefined) {
         if (performance.now() + 2 >= sendBy) break;
       } else if (lacksToken(last)) {
@@ -2195,7 +2251,8 @@ export class Client {
         // A body limit or a proxy's list of routes may let single calls pass.
         queued.resolve(this.#send(queued.call, queued.turn));
       } else if (whole.kind === "ok" && whole.node !== undefined) {
-        const result = this.#leaveIfFailing(whole.node, batchResult(whole, at, "hold"));
+        const own = batchResult(queued.call, whole, at, "hold");
+        const result = this.#leaveIfFailing(whole.node, own);
         // Only the answer to a single call has `Retry-After`.
         const isLimited = result.slug === "too-many-requests";
         queued.resolve(isLimited ? this.#send(queued.call, queued.turn) : result);
@@ -2240,9 +2297,7 @@ export class Client {
       const { signal } = controller;
       const response = await fetch(url + path, { ...request, signal, redirect: "manual" });
       const json: unknown = await response.json().catch(() => undefined);
-      const replayed = response.headers.get("idempotent-replayed") === "true";
-      const result = classify(response.status, json, replayed, response.headers);
-      return this.#leaveIfFailing(node, result);
+      return this.#leaveIfFailing(node, answered(call, response, json));
     } catch (error) {
       const cause = asObject(asObject(error)?.cause ?? error) ?? {};
       const detail = `${url}: ${asText(cause.message) || asText(cause.code)}`;
@@ -2356,7 +2411,8 @@ class Checkout {
     if (MAY_HAVE_SALE.includes(refused.reason)) return pending(refused);
     if (this.#isNew || isLasting(refused)) return this.#void(last);
     // An outage or a pause keeps the key: after a restore, its sale may yet be recorded.
-    return pending(doubt && !last.slug ? { ...refused, reason: "outcome-unknown" } : refused);
+    const isUnknown = last.isForeign === true || (doubt && !last.slug);
+    return pending(isUnknown ? { ...refused, reason: "outcome-unknown" } : refused);
   }
 
   async #place(): Promise<Attempts> {

@@ -97,7 +97,8 @@ export class Attempts {
       const receipt = await this.outage.guard((client) =>
         client.request("POST", path, { item, buyer }, key),
       );
-      return (receipt.hold as Hold | undefined)?.id;
+      if (receipt.hold || receipt.state === "voided") return (receipt.hold as Hold | undefined)?.id;
+      throw new HoldfastError("outcome-unknown", "the answer to a void is not Holdfast's", {});
     } catch (error) {
       if (error instanceof HoldfastError && error.reason === "not-found") return undefined;
       throw error;

@@ -53,17 +53,18 @@ export function isRefused(result: { outcome: string }, ...reasons: string[]): re
   return result.outcome === "refused" && reasons.includes((result as Refused).reason);
 }
 
-const UNREACHABLE = ["unavailable", "outcome-unknown", "too-many-requests"];
+/** A reason like `http-404` stands for the answer of a gateway. */
+const UNREACHABLE = /^(unavailable|outcome-unknown|too-many-requests|http-\d+)$/;
 
 /** Returns whether Holdfast has given a definite no, which concerns only this call. */
 export function isDefinite(error: unknown): boolean {
-  return error instanceof HoldfastError && !UNREACHABLE.includes(error.reason);
+  return error instanceof HoldfastError && !UNREACHABLE.test(error.reason);
 }
 
 /** Returns whether the result of a call stands for a missing answer. */
 export function isUnanswered(result: unknown): boolean {
   const { outcome, reason = "" } = (result ?? {}) as { outcome?: string; reason?: string };
-  return outcome === "unknown" || (outcome === "refused" && UNREACHABLE.includes(reason));
+  return outcome === "unknown" || (outcome === "refused" && UNREACHABLE.test(reason));
 }
 
 /** Logs an error with its remedy, and returns that text. */

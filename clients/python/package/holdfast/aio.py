@@ -243,7 +243,7 @@ class AsyncClient(_BaseClient):
             return _Attempt("retry", f"{url.netloc}: {error}")
         except (_Broken, aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
             return _Attempt("unanswered", f"{url.netloc}: {str(error) or 'timed out'}")
-        return _answer(response.status, bytes(text), response.headers.get)
+        return _answer(call, response.status, bytes(text), response.headers.get)
 
 
 class AsyncEvents(_BaseEvents):

@@ -148,6 +148,9 @@ mod tests {
     #[derive(Default)]
     struct FakeNodes(Mutex<Vec<(String, bool)>>);
 
+    const TLS_REQUIRED: &str =
+        r#"{"type":"/problems/tls-required","status":403,"retry_same_key":false}"#;
+
     impl Transport for FakeNodes {
         fn send(
             &self,
@@ -157,8 +160,8 @@ mod tests {
             assert!(!format!("{request:?}").contains("secret"));
             let (status, body) = match request.node.as_str() {
                 "https://a:1" => (307, ""),
-                "http://c:1" => (403, r#"{"type":"/problems/tls-required"}"#),
-                _ => (200, ""),
+                "http://c:1" => (403, TLS_REQUIRED),
+                _ => (200, r#"{"item":"x"}"#),
             };
             self.0.lock().push((request.node, request.headers.contains_key(AUTHORIZATION)));
             let headers =

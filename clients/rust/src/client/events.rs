@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::encoding::{not_a, query_of};
 use super::request::ClientRequest;
-use super::{CallError, Client, ListedHold, Reservation, StockCause};
+use super::{CallError, Client, ListedHold, Problem, Reservation, StockCause, judge};
 use crate::api::Timestamp;
 use crate::runtime::sleep;
 
@@ -253,9 +253,14 @@ impl Events {
             return Ok(false);
         }
         let (path, follow) = (self.query.path(), self.query.follow);
-        ClientRequest::new(Method::GET, &path, None, Bytes::new()).check()?;
+        let request = ClientRequest::new(Method::GET, &path, None, Bytes::new());
+        request.check()?;
         let body = loop {
-            let wait_s = match self.client.get(&path).await {
+            let deadline = self.client.deadline() + request.wait();
+            let outcome = self.client.retry(&request, deadline).await;
+            let follow =
+                follow && !outcome.problem.as_deref().is_some_and(Problem::is_foreign_rejection);
+            let wait_s = match judge(request.clone(), outcome, Problem::settles) {
                 // A 200 that is no page comes from a proxy, not from a node.
                 Ok(answer) if follow && !answer.body["next"].is_string() => None,
                 Err(CallError::Unavailable(_) | CallError::Invalid(_)) if follow => None,
@@ -357,7 +362,8 @@ mod tests {
         let (mut events, feed) = reader(EventQuery::default(), Vec::new());
         assert!(events.next().now_or_never().is_none());
         // The client gives up at once on a 421.
-        let expired = (410, json!({"type": "/problems/cursor-expired"}));
+        let kind = "/problems/cursor-expired";
+        let expired = (410, json!({"type": kind, "status": 410, "retry_same_key": false}));
         feed.answers.lock().extend([(421, Value::Null), page(&["a"], "c1", false), expired]);
         assert_eq!(events.next().await.unwrap().unwrap().id, "a");
         assert!(matches!(events.next().await, Err(CallError::Refused(no)) if no.status == 410));

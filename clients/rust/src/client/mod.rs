@@ -40,6 +40,7 @@ mod order_change;
 mod orders;
 mod paid;
 mod problem;
+mod provenance;
 mod purchase;
 mod receipts;
 mod request;
@@ -123,7 +124,7 @@ pub enum CallError {
     /// No attempt reached a node that could serve it. The call had no effect.
     #[error("no node could act in time: {0}")]
     Unavailable(String),
-    /// An attempt was sent and not answered: it may still take effect.
+    /// An attempt was sent and not answered by Holdfast: it may still take effect.
     #[error("the outcome is unknown: {last}")]
     Unknown {
         /// The key to retry with, if the call had one.
@@ -284,7 +285,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`CallError`]; a read that is not answered is `Unavailable`.
+    /// [`CallError`]; a read that Holdfast does not answer is `Unavailable`.
     pub async fn get(&self, path: &str) -> Result<Answered, CallError> {
         let request = ClientRequest::new(Method::GET, path, None, Bytes::new());
         let deadline = self.deadline() + request.wait();

@@ -5,6 +5,7 @@ use std::fmt;
 use serde_json::{Map, Value};
 
 use super::Incoming;
+use super::provenance::is_own_problem;
 use crate::api::REASON_LOADING;
 
 /// The phrase that follows `node 3 ` in the problem detail of a removed node.
@@ -12,6 +13,8 @@ pub const WAS_REMOVED: &str = "was removed from the cluster";
 /// Phrases that start the retry advice in a problem's detail. The client removes the advice, which
 /// covers only the last attempt.
 const ADVICE: [&str; 3] = ["; nothing was taken", " Nothing was taken", " Retry with"];
+/// Ends the detail of an answer that is not provably Holdfast's.
+const FOREIGN: &str = "the answer is not from Holdfast's API; check the URL and any gateway";
 
 /// An error response: a refusal, a temporary failure or an unknown outcome.
 #[derive(Debug, Clone, PartialEq)]
@@ -30,11 +33,35 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Parses a response whose status is not 2xx.
+    /// Parses a response whose status is not 2xx. One that is not provably Holdfast's has the slug
+    /// `about:blank` and no members.
     pub fn read(answer: &Incoming) -> Problem {
         let members = serde_json::from_slice(&answer.body).unwrap_or_default();
         let retry_after_s = answer.header("retry-after").and_then(|text| text.parse().ok());
-        Problem::from_members(answer.status.as_u16(), members, retry_after_s)
+        let status = answer.status.as_u16();
+        let problem = Problem::from_members(status, members, retry_after_s);
+        if is_own_problem(status, &problem.members) {
+            return problem;
+        }
+        let detail = match problem.cause() {
+            "" => FOREIGN.to_owned(),
+            cause => format!("{cause} ({FOREIGN})"),
+        };
+        Problem { detail, ..Problem::from_members(status, Map::new(), retry_after_s) }
+    }
+
+    /// Returns whether the answer may be that of a gateway, which may have passed the request on.
+    pub(super) fn is_foreign(&self) -> bool {
+        self.slug == "about:blank"
+    }
+
+    /// Returns whether a gateway has rejected the request, so that a retry would not help.
+    pub(super) fn is_foreign_rejection(&self) -> bool {
+        self.is_foreign() && self.status >= 300 && !self.is_temporary()
+    }
+
+    pub(super) fn is_temporary(&self) -> bool {
+        self.outcome_unknown() || self.nothing_taken_yet()
     }
 
     /// Builds a problem from its JSON members, such as one result of a batch.
@@ -73,7 +100,7 @@ impl Problem {
     pub fn outcome_unknown(&self) -> bool {
         self.slug == "outcome-unknown"
             || (self.status >= 500 && !matches!(self.status, 501 | 503))
-            || (self.status == 503 && self.slug == "about:blank")
+            || (self.status == 503 && self.is_foreign())
     }
 
     /// Returns whether the attempt had no effect and a retry with the same key may soon succeed.
@@ -119,7 +146,7 @@ impl Problem {
     /// limit or a token.
     pub(super) fn is_lasting(&self) -> bool {
         matches!(self.status, 404 | 409 | 410 | 413 | 422)
-            && self.slug != "about:blank"
+            && !self.is_foreign()
             && self.reason_code() != Some("schema-version")
     }
 

@@ -14,8 +14,10 @@ use tokio::sync::SemaphorePermit;
 
 use super::batcher::{BatchOperation, Batched};
 use super::connector::TLS_REJECTED;
+use super::provenance::is_own_success;
 use super::request::ClientRequest;
 use super::slots::Lane;
+use super::stock_batch::STOCK_BATCH;
 use super::transport::header;
 use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
 use crate::api;
@@ -50,7 +52,7 @@ pub(super) struct RetryOutcome {
     /// run out, a write with an unanswered attempt is `Unknown`, and all else is `Unavailable`.
     pub(super) result: Result<Incoming, CallError>,
     pub(super) unanswered: bool,
-    /// The temporary problem on which the attempts ran out. It says nothing about the key.
+    /// The temporary or foreign problem that ended the attempts. It says nothing about the key.
     pub(super) problem: Option<Box<Problem>>,
 }
 
@@ -63,6 +65,8 @@ struct RetryState {
     answer: Option<String>,
     problem: Option<Box<Problem>>,
     unanswered: bool,
+    /// Whether a gateway may have answered. That leaves doubt, but forbids no further attempt.
+    met_gateway: bool,
     /// Whether any node has accepted a connection.
     reached: bool,
     /// The nodes that cannot serve the request before its deadline.
@@ -81,8 +85,13 @@ struct UnknownToken {
 }
 
 impl RetryState {
+    fn is_in_doubt(&self) -> bool {
+        self.unanswered || self.met_gateway
+    }
+
     fn into_outcome(self, request: &ClientRequest) -> RetryOutcome {
-        let RetryState { mut last, problem, unanswered, .. } = self;
+        let unanswered = self.is_in_doubt();
+        let RetryState { mut last, problem, .. } = self;
         if last.is_empty() {
             last.push_str("the deadline left no time for an attempt");
         }
@@ -116,7 +125,7 @@ enum Passage<'a> {
     Alone(SemaphorePermit<'a>),
 }
 
-/// A failure after which another attempt may succeed.
+/// An attempt that has ended without the cluster's decision.
 enum AttemptFailure {
     Retry {
         last: String,
@@ -126,9 +135,11 @@ enum AttemptFailure {
     Temporary(Box<Problem>),
     /// A rate limit refused the attempt.
     Limited(Box<Problem>),
+    /// The answer is not Holdfast's, and a retry would get the same.
+    Foreign(Box<Problem>),
     /// The connection could not be opened.
     Unreachable(String),
-    /// The address belongs to a removed node or a peer port, or its TLS settings do not match.
+    /// The address belongs to a removed node, or its TLS settings do not match.
     WrongEndpoint(String),
     UnknownToken(UnknownToken),
 }
@@ -178,10 +189,10 @@ impl Client {
             let failure = match Box::pin(self.attempt(&request, passage, &node, deadline)).await {
                 Attempt::Crowded => continue,
                 Attempt::Done(result) => {
-                    return RetryOutcome { result, unanswered: state.unanswered, problem: None };
+                    return RetryOutcome { result, unanswered: state.is_in_doubt(), problem: None };
                 }
                 Attempt::Redirect(leader) if redirects < REDIRECTS_MAX => {
-                    state.reached = true;
+                    (state.reached, state.met_gateway) = (true, true);
                     redirects += 1;
                     state.last = format!("redirected to {leader}");
                     self.shared.addresses.learn(request.route.as_deref(), &leader);
@@ -197,7 +208,7 @@ impl Client {
             let pause = self.record(&mut state, failure, &node, until);
             if let Some(refusal) = self.refusal_of_token(&mut state, &node) {
                 let result = Err(CallError::Refused(refusal));
-                return RetryOutcome { result, unanswered: state.unanswered, problem: None };
+                return RetryOutcome { result, unanswered: state.is_in_doubt(), problem: None };
             }
             let Some(pause) = pause else { break };
             let is_unreachable = !state.reached && now() - started >= config.unreachable_within;
@@ -261,8 +272,17 @@ impl Client {
                 state.last = format!("{node}: {}", problem.reason());
                 state.answer = Some(state.last.clone());
                 state.unanswered |= problem.outcome_unknown();
+                state.met_gateway |= problem.is_foreign();
                 state.problem = Some(problem);
                 return Some(Duration::from_secs(wait_s.unwrap_or(0)).min(pause_max));
+            }
+            AttemptFailure::Foreign(problem) => {
+                (state.last, state.met_gateway) = (format!("{node}: {problem}"), true);
+                // A peer port answers 421 too, and another address may serve.
+                if !problem.comes_from_the_wrong_place() {
+                    state.problem = Some(problem);
+                    return None;
+                }
             }
             AttemptFailure::WrongEndpoint(reason) => state.last = reason,
             AttemptFailure::UnknownToken(answer) => {
@@ -276,6 +296,7 @@ impl Client {
             AttemptFailure::Limited(problem) => {
                 let wait = Duration::from_secs(problem.retry_after_s.unwrap_or(0));
                 let is_everywhere = problem.limits_every_node();
+                state.met_gateway |= problem.is_foreign();
                 state.last = format!("{node}: {}", problem.reason());
                 state.answer = Some(state.last.clone());
                 state.problem = Some(problem);
@@ -414,28 +435,28 @@ impl Client {
     fn classify(&self, request: &ClientRequest, node: &str, answer: Incoming) -> Attempt {
         if answer.status.is_redirection() {
             let leader = answer.headers.get(LOCATION).and_then(|value| value.to_str().ok());
-            return match leader.and_then(|url| self.shared.addresses.learned_url(url)) {
-                Some(leader) => Attempt::Redirect(leader),
-                None => Attempt::Failed(AttemptFailure::Retry {
-                    last: format!("{node}: a redirect without an address"),
-                    unanswered: false,
-                }),
-            };
+            if let Some(leader) = leader.and_then(|url| self.shared.addresses.learned_url(url)) {
+                return Attempt::Redirect(leader);
+            }
         }
         if let Some(leader) = answer.header(api::HEADER_LEADER) {
             self.shared.addresses.learn(request.route.as_deref(), leader);
         }
-        if answer.status.is_success() {
+        if answer.status.is_success() && is_own_success(request, &answer.body) {
             return Attempt::Done(Ok(answer));
         }
         let problem = Problem::read(&answer);
+        // The single calls that follow a rejected batch get their own answers.
+        if problem.is_foreign() && !problem.is_temporary() && request.path != STOCK_BATCH {
+            return Attempt::Failed(AttemptFailure::Foreign(Box::new(problem)));
+        }
         if problem.comes_from_the_wrong_place() {
             return Attempt::Failed(AttemptFailure::WrongEndpoint(format!("{node}: {problem}")));
         }
         if problem.status == 429 && problem.nothing_taken_yet() {
             return Attempt::Failed(AttemptFailure::Limited(Box::new(problem)));
         }
-        if problem.outcome_unknown() || problem.nothing_taken_yet() {
+        if problem.is_temporary() {
             return Attempt::Failed(AttemptFailure::Temporary(Box::new(problem)));
         }
         Attempt::Done(Err(CallError::Refused(problem)))

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::adjustments::{adjusted, adjustment};
+use super::provenance::is_own_problem;
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
 use super::stock::counted;
@@ -18,6 +19,7 @@ use crate::runtime::Instant;
 
 /// The most changes in one request. So many valid ones always fit a node's default body limit.
 const CHANGES_MAX: usize = 500;
+pub(super) const STOCK_BATCH: &str = "/v1/adjustments:batch";
 
 /// One change of [`Client::adjust_many`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,7 +110,7 @@ impl Client {
         for group in changes.chunks(CHANGES_MAX) {
             let entries: Vec<Value> = group.iter().map(StockChange::entry).collect();
             let body = json!({ "adjustments": entries }).to_string().into();
-            let request = ClientRequest::new(Method::POST, "/v1/adjustments:batch", None, body);
+            let request = ClientRequest::new(Method::POST, STOCK_BATCH, None, body);
             let batch = self.retry(&request, self.deadline()).await;
             let body = batch.result.as_ref().ok().map(|answer| &answer.body[..]);
             let body: Value = serde_json::from_slice(body.unwrap_or_default()).unwrap_or_default();
@@ -131,7 +133,7 @@ impl Client {
     ) -> Result<Answered, CallError> {
         let unanswered = batch.unanswered || change.again;
         let status = result["status"].as_u64().and_then(|status| u16::try_from(status).ok());
-        if let Some(status @ 200..300) = status {
+        if let Some(status @ 200..300) = status.filter(|_| result["item"]["item"].is_string()) {
             let (body, replayed) = (result["item"].clone(), result["replayed"] == true);
             return Ok(Answered {
                 status,
@@ -155,9 +157,10 @@ impl Client {
                 let status = status.unwrap_or(StatusCode::BAD_GATEWAY.as_u16());
                 let members = result["problem"].as_object().cloned().unwrap_or_default();
                 let problem = Problem::from_members(status, members, None);
-                if problem.outcome_unknown() || problem.nothing_taken_yet() {
-                    let again = unanswered || problem.outcome_unknown();
-                    return self.send_adjustment(request, again, deadline).await;
+                let is_lost =
+                    problem.outcome_unknown() || !is_own_problem(status, &problem.members);
+                if is_lost || problem.nothing_taken_yet() {
+                    return self.send_adjustment(request, unanswered || is_lost, deadline).await;
                 }
                 CallError::Refused(problem)
             }

@@ -182,7 +182,7 @@ async fn refusal_is_voided_exactly_if_the_failed_batch_may_have_arrived() {
         (Ok(response(503, &Value::Null)), 1),
         (Ok(response(200, &json!({"results": []}))), 1),
         (Err(Failure::NotSent("closed".into())), 0),
-        (Ok(response(503, &json!({"type": "/problems/overloaded"}))), 0),
+        (Ok(response(503, &json!(api::Problem::new(ProblemKind::Overloaded, "busy")))), 0),
     ] {
         let (client, node) = busy_client(Some(result.clone()));
         assert_eq!(place_all(&client, &["a", "short"]).await, ["a", "insufficient-stock"]);

@@ -34,7 +34,8 @@ fn order(state: &str) -> Value {
 }
 
 fn expired() -> (u16, Value) {
-    (410, json!({"type": "/problems/hold-expired", "hold": order("expired")}))
+    let kind = "/problems/hold-expired";
+    (410, json!({"type": kind, "status": 410, "retry_same_key": false, "hold": order("expired")}))
 }
 
 async fn steps_of(answers: Vec<(u16, Value)>) -> String {
@@ -58,7 +59,9 @@ async fn expired_order_is_placed_again_and_released_before_its_refund() {
     let late = vec![held, expired(), expired(), released.clone()];
     assert_eq!(steps_of(late).await, "orders confirm orders release refund");
 
-    let sold_out = (409, json!({"type": "/problems/sold-out", "line": 0}));
-    let found = vec![sold_out, (200, json!({"hold": order("expired")})), expired(), released];
+    let kind = "/problems/sold-out";
+    let sold_out = (409, json!({"type": kind, "status": 409, "retry_same_key": false, "line": 0}));
+    let receipt = json!({"state": "committed", "hold": order("expired")});
+    let found = vec![sold_out, (200, receipt), expired(), released];
     assert_eq!(steps_of(found).await, "orders void orders release refund");
 }
