@@ -289,6 +289,15 @@ pub struct HoldDetails {
     /// For a paid order with its lines, the units that have shipped or are to ship.
     #[serde(skip_serializing_if = "is_default")]
     pub unit_count: Option<u64>,
+    /// As [`super::Reservation::missing_lines`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub missing_lines: usize,
+    /// As [`super::Reservation::undeliverable`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub undeliverable: Vec<super::UndeliverableUnits>,
+    /// As [`super::Reservation::warning`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub warning: Option<String>,
 }
 
 /// A line as its cart shows it.
@@ -327,6 +336,12 @@ pub struct LineDetails {
     /// Within the `lines` of a paid order, the units to send now.
     #[serde(default, skip_serializing_if = "is_default")]
     pub to_ship: Option<u64>,
+    /// As [`super::Reservation::billable`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub billable: Option<u64>,
+    /// As [`super::Reservation::short`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub short: u64,
 }
 
 impl Client {
