@@ -177,7 +177,7 @@ async fn removed_nodes_are_given_up_at_once_when_nobody_else_is_known() {
     assert!(why.contains("was removed from the cluster"), "{why}");
     assert_eq!((one.got().len(), two.got().len()), (1, 1));
     assert!(now() - begun < SECONDS, "{:?}", now() - begun);
-    let serving = Scripted::start(vec![json(200, "{}")]);
+    let serving = Scripted::start(vec![json(200, r#"{"item":"x"}"#)]);
     let read = client_of(&[one.url(), serving.url()]).get("/v1/items/x").await;
     assert!(read.is_ok(), "another one serves: {read:?}");
 }
@@ -190,7 +190,7 @@ async fn the_port_where_nodes_speak_is_given_up_at_once_when_nobody_else_is_know
     let Err(CallError::Unavailable(why)) = read else { panic!("{read:?}") };
     assert!(why.contains("421 about:blank: the API is at"), "{why}");
     assert_eq!(peers.got().len(), 1);
-    let serving = Scripted::start(vec![json(200, "{}")]);
+    let serving = Scripted::start(vec![json(200, r#"{"item":"x"}"#)]);
     let read = client_of(&[peers.url(), serving.url()]).get("/v1/items/x").await;
     assert!(read.is_ok(), "another one serves: {read:?}");
 }
@@ -416,7 +416,7 @@ async fn value_that_cannot_be_sent_as_it_is_meant_is_invalid_before_any_request(
 
 #[tokio::test]
 async fn endless_timeouts_do_not_overflow() {
-    let server = Scripted::start(vec![json(200, "{}")]);
+    let server = Scripted::start(vec![json(200, r#"{"item":"x"}"#)]);
     let mut config = ClientConfig::new([server.url()]);
     (config.operation_within, config.attempt_within) = (Duration::MAX, Duration::MAX);
     let read = Client::new(config).expect("a right URL").get("/v1/items/x").await;
@@ -425,7 +425,7 @@ async fn endless_timeouts_do_not_overflow() {
 
 #[tokio::test]
 async fn retry_of_a_wait_for_events_waits_only_for_the_rest() {
-    let server = Scripted::start(vec![Step::Silence, json(200, "{}")]);
+    let server = Scripted::start(vec![Step::Silence, json(200, r#"{"events":[]}"#)]);
     let read = hasty_client(&server, BRIEF).get("/v1/events?wait_ms=200&limit=5").await;
     assert!(read.is_ok(), "{read:?}");
     let lines: Vec<_> = server.got().into_iter().map(|got| got.line).collect();

@@ -59,14 +59,14 @@ fn ending_an_item_names_its_holds_and_waits() {
 #[test]
 fn survey_that_fails_is_reported_and_does_not_prevent_closing() {
     let mut steps = Vec::from_iter((0..5).map(|_| problem(501, "not-implemented")));
-    steps.push(answer(200, r#"{"state":"closed"}"#));
+    steps.push(answer(200, r#"{"item":"x","state":"closed"}"#));
     let closed = run(&Scripted::start(steps).url(), "item close x", 0);
     assert_eq!(closed["affects"]["unchecked"], json!(["stock", "rules", "bundles", "orders"]));
 }
 
 #[test]
 fn change_that_a_shard_lacks_is_no_success() {
-    let stored = |status| answer(status, r#"{"revision":1,"state":"paused"}"#);
+    let stored = |status| answer(status, r#"{"item":"x","revision":1,"state":"paused"}"#);
     let transfer = "item transfer x --from 0 --to 1 --quantity 1";
     for line in ["item pause x", "item resume x", "item set x --ttl-ms 5000", transfer] {
         let lagging = Scripted::start((0..99).map(|_| stored(202)).collect());
@@ -79,7 +79,7 @@ fn change_that_a_shard_lacks_is_no_success() {
 
 #[test]
 fn item_that_stays_paused_is_not_resumed() {
-    let server = Scripted::start(vec![answer(200, r#"{"paused_reason":"invariant"}"#)]);
+    let server = Scripted::start(vec![answer(200, r#"{"item":"x","paused_reason":"invariant"}"#)]);
     assert!(stderr(&server.url(), "item resume x", 1).contains("stays paused"));
 }
 

@@ -537,7 +537,7 @@ fn a_batch_exits_by_its_worst_result() {
 fn over_the_limit(reason: &str) -> Step {
     let detail = "The limit is reached; nothing was taken. Retry with the same key in 60 s.";
     let body = serde_json::json!({"type": "/problems/too-many-requests", "reason": reason,
-        "detail": detail});
+        "status": 429, "retry_same_key": true, "detail": detail});
     Step::Answer(429, vec![("retry-after", "60".into())], body.to_string())
 }
 

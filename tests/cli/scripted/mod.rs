@@ -124,15 +124,22 @@ fn read_request(reader: &mut BufReader<&TcpStream>) -> Option<Got> {
     Some(Got { line, headers, body: String::from_utf8_lossy(&body).into_owned() })
 }
 
-/// An answer with a JSON body.
+/// An answer with a JSON body. A problem gets the members that a node always sends.
 pub(crate) fn json(status: u16, body: &str) -> Step {
-    Step::Answer(status, vec![("content-type", "application/json".into())], body.to_owned())
+    let mut body = body.to_owned();
+    if let Ok(serde_json::Value::Object(mut members)) = serde_json::from_str(&body)
+        && members.contains_key("type")
+    {
+        members.entry("status").or_insert(status.into());
+        members.entry("retry_same_key").or_insert(false.into());
+        body = serde_json::Value::from(members).to_string();
+    }
+    Step::Answer(status, vec![("content-type", "application/json".into())], body)
 }
 
 /// A problem response in Holdfast's format.
 pub(crate) fn problem(status: u16, slug: &str) -> Step {
-    let body = format!(r#"{{"type":"/problems/{slug}","status":{status},"detail":"as scripted"}}"#);
-    Step::Answer(status, vec![("content-type", "application/problem+json".into())], body)
+    json(status, &format!(r#"{{"type":"/problems/{slug}","detail":"as scripted"}}"#))
 }
 
 /// A hold in this state.
