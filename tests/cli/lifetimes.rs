@@ -31,6 +31,9 @@ fn lifetime_that_spares_orders_is_answered_with_the_command_that_limits_them() {
     assert_eq!(rules["hold"], expected);
     let note = messages(&url, "item create drop --total 5 --max-lifetime-ms 120000");
     assert!(note.contains("--hold-for-payment") && note.contains("14 d"), "{note}");
+    let note = messages(&url, "order rules --max-lifetime-ms 604800000");
+    assert!(note.contains(r#""drop" (120000 ms)"#) && note.contains("7200000 ms"), "{note}");
+    assert_eq!(messages(&url, "order rules --max-lifetime-ms 120000"), "");
 }
 
 #[test]
