@@ -11,6 +11,7 @@ use super::entry::slot_order::SlotOrder;
 use super::events::recorder::EventRecorder;
 use super::item::ItemKey;
 use super::key::hashes::SlotHasher;
+use super::order::erased::ErasedLine;
 use super::order::references::ReferenceIndex;
 use super::order::unshipped::ShippingIndex;
 use super::page::digest::DigestSum;
@@ -41,6 +42,8 @@ pub(super) struct LedgerContext {
     pub(super) carts: CartIndex,
     pub(super) references: ReferenceIndex,
     pub(super) shipping: ShippingIndex,
+    /// Collects the unshipped lines while a deleted item's records are being erased.
+    pub(super) erased_lines: Option<Vec<ErasedLine>>,
     /// Buckets with unacknowledged transfers.
     pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
@@ -97,6 +100,7 @@ impl LedgerContext {
             carts: CartIndex::default(),
             references: ReferenceIndex::default(),
             shipping: ShippingIndex::default(),
+            erased_lines: None,
             unsettled: BTreeSet::new(),
             items_with_duties: BTreeSet::new(),
             window_events: BTreeSet::new(),

@@ -26,6 +26,7 @@ use super::history::Recalled;
 use super::key::hashes::KeyHashes;
 use super::key::usage::OperationKeys;
 use super::order::OrderPosition;
+use super::order::erased::ErasedLine;
 use super::order::references::ReferenceShare;
 use super::page::{PageId, PageKind};
 use super::record::parts::OwnedParts;
@@ -435,6 +436,9 @@ impl Bucket {
             context.shipping.remove(self.key, OrderPosition::of(at, &record));
         } else if record.awaits_shipment() {
             context.shipping.note(at, &record, false);
+            if let Some(erased) = &mut context.erased_lines {
+                erased.extend(ErasedLine::of(&record));
+            }
         }
         let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));

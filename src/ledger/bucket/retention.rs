@@ -85,11 +85,17 @@ impl Ledger {
             };
             let retention = self.retention((key.home, key.item));
             let rule = self.retain_rule((key.home, key.item));
+            let erased_lines = (retention.retired && self.has_v9_rules()).then(Vec::new);
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
+            self.context.erased_lines = erased_lines;
             let done = bucket.forget_some((retention, rule), budget, &mut self.context);
             budget = budget.saturating_sub(done.max(1));
             let over = retention.retired && retention.erase_after <= self.context.now.0;
-            if over && bucket.is_forgotten() {
+            let is_empty = bucket.is_forgotten();
+            for line in self.context.erased_lines.take().into_iter().flatten() {
+                self.note_erased_line((key.home, key.item), &line);
+            }
+            if over && is_empty {
                 budget = budget.saturating_sub(self.erase_bucket(key, budget));
             }
             self.schedule_forgetting(key);

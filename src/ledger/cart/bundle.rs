@@ -125,7 +125,7 @@ impl RecordPart for BundleLine {
 #[serde(default)]
 pub struct BundleFacts {
     pub(super) expansion: Option<Expansion>,
-    pub(super) line: Option<BundleLine>,
+    pub(crate) line: Option<BundleLine>,
     pub(super) returns: Option<ReturnDebt>,
     /// The hold's returns after shipment.
     #[serde(skip_serializing_if = "is_default")]
@@ -138,7 +138,7 @@ impl BundleFacts {
         let (expansion, line, returns) = (parts.get(), parts.get(), parts.get());
         let facts = BundleFacts { expansion, line, returns, ..BundleFacts::default() };
         (facts != BundleFacts::default())
-            .then(|| Box::new(BundleFacts { came_back: record.came_back_totals(), ..facts }))
+            .then(|| Box::new(BundleFacts { came_back: record.parcel_totals(), ..facts }))
     }
 
     /// Returns whether the hold is a line that was added for a bundle.

@@ -12,6 +12,10 @@ impl LineSet {
         self.0 |= u32::try_from(line).map_or(0, |line| 1_u128.unbounded_shl(line));
     }
 
+    pub(crate) fn contains(self, line: usize) -> bool {
+        u32::try_from(line).is_ok_and(|line| self.0.unbounded_shr(line) & 1 == 1)
+    }
+
     pub(crate) fn union(self, other: LineSet) -> LineSet {
         LineSet(self.0 | other.0)
     }
@@ -22,7 +26,7 @@ impl LineSet {
 
     /// Iterates over the lines' numbers, in ascending order.
     pub(crate) fn lines(self) -> impl Iterator<Item = usize> {
-        (0..u128::BITS as usize).filter(move |line| self.0 >> line & 1 == 1)
+        (0..u128::BITS as usize).filter(move |line| self.contains(*line))
     }
 }
 

@@ -47,7 +47,7 @@ fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Optio
         let parts = hold.bundle_parts().into_iter();
         let seen = parts.filter_map(|part| seen_by(ledgers, &hold, part, after_shipment));
         let proven = seen.fold(known, |most, seen| most.with(seen, u64::max));
-        if after_shipment && proven.units() > hold.shipped() {
+        if after_shipment && proven.units() > hold.shipped().max(known.units()) {
             // Named units ship together.
             let shipped = hold.facts.as_ref()?.units.is_none().then_some(proven.units());
             let ship = Ship {
@@ -90,7 +90,7 @@ fn seen_by(
         true if record.operations.len() > 0 => return None,
         // Such a part restocks the units that its bundle has written off.
         true if bundle.ships() && !record.ships() => return None,
-        true => record.came_back_totals(),
+        true => record.parcel_totals(),
         false => unshipped,
     };
     Some(seen.scaled(part.each, |units, each| units.checked_div(each).unwrap_or(0)))

@@ -169,7 +169,7 @@ impl CartProgress {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinePart {
     pub cart: HoldId,
-    /// The latest deadline that the cart can get. Shown as the line's deadline.
+    /// The latest deadline that the cart can get. A cart's line shows it as its own.
     pub latest: UnixMs,
 }
 
@@ -210,6 +210,10 @@ pub(super) fn line_key(cart: &HoldId, number: usize) -> String {
     let mut keys = LineKeys::of(cart);
     keys.nth(number);
     keys.key
+}
+
+pub(super) fn line_number(key: &str) -> Option<u8> {
+    key.split_once(KEY_SEPARATOR)?.1.parse().ok()
 }
 
 /// Returns whether `key` has the form of a line's key.

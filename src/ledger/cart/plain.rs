@@ -233,6 +233,8 @@ impl HoldView {
             added_by: None,
             never_ships: false,
             leaves_lines: false,
+            exchanged: None,
+            erased: None,
         } = self.facts.as_deref()?
         else {
             return None;

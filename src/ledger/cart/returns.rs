@@ -221,7 +221,7 @@ impl HoldView {
                 (at, ReturnLine { line, totals, parcels, bundle_never_ships: false })
             }));
         }
-        let shipped = if came_back.units() > 0 { self.shipped() } else { 0 };
+        let shipped = if came_back.units() > 0 { self.shipped().max(came_back.units()) } else { 0 };
         for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0 || shipped > 0)
         {
             let [totals, came_back] =

@@ -35,8 +35,8 @@ impl Handler for LinesReturned {
     fn check(returned: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let hold = ledger.hold(&returned.hold, &returned.tenant)?;
         let is_open = |debt: &ReturnDebt| {
-            let is_all =
-                debt.owed == returned.owed && hold.record.came_back() == returned.came_back;
+            let came_back = hold.record.parcel_totals().units();
+            let is_all = debt.owed == returned.owed && came_back == returned.came_back;
             !debt.is_delivered && (is_all || planted(Fault::LateReturnReceipt))
         };
         let Some(debt) = hold.record.parts.get().filter(is_open) else {

@@ -112,7 +112,7 @@ impl ReturnLine {
         line.record.parts = shipment.as_ref().map_or(line.record.parts, |it| it.1.borrowed());
         let [written_off, restocked] =
             PARCELS.map(|options| self.parcel_of(&line, options, ledger).map_or(0, |it| it.0));
-        let restocked = restocked.min(line.record.with_buyer().saturating_sub(written_off));
+        let restocked = restocked.min(ledger.in_parcels(&line).saturating_sub(written_off));
         let unshipped = self.change_of(&line, ledger).map(|it| it.0).unwrap_or_default();
         unshipped.with(ReturnTotals { restocked, written_off }, u64::saturating_add)
     }
@@ -127,7 +127,8 @@ impl ReturnLine {
     /// Plans the shipment that a part has not heard of.
     fn shipment_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<ShipPlan> {
         let shipped = self.parcels.shipped.min(hold.record.shippable());
-        (shipped > hold.record.shipped()).then(|| ledger.plan_shipment(hold, shipped))
+        let is_due = shipped > hold.record.shipped() && !ledger.follows_parcels(hold);
+        is_due.then(|| ledger.plan_shipment(hold, shipped))
     }
 
     /// Returns the shipped units that a part gives back with these options, and its new parts.
@@ -139,9 +140,9 @@ impl ReturnLine {
     ) -> Option<(u64, Option<OwnedParts>)> {
         let due = self
             .share_of(hold, self.parcels.came_back)
-            .with(hold.record.came_back_totals(), u64::saturating_sub);
+            .with(hold.record.parcel_totals(), u64::saturating_sub);
         let due = if options.write_off { due.written_off } else { due.restocked };
-        let units = Some(due.min(hold.record.with_buyer())).filter(|units| *units > 0)?;
+        let units = Some(due.min(ledger.in_parcels(hold))).filter(|units| *units > 0)?;
         ledger.check_returnable(hold, units, options).ok()?;
         let (seats, totals) =
             (hold.return_units(units, None).ok()?, ReturnTotals::of(units, options.write_off));

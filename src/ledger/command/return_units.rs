@@ -109,7 +109,7 @@ impl Return {
         if record.status_at(ledger.context.now.0) != RecordStatus::Sold {
             return ledger.ended(&hold);
         }
-        let all = record.returnable(options);
+        let all = ledger.returnable(&hold, options);
         let units = quantity.unwrap_or(all);
         if units > record.sold {
             return infeasible("quantity", Obstacle::Sold(record.sold));

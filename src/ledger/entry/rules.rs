@@ -42,6 +42,13 @@
 //! | the floors of empty slots | one for each | one for the bucket |
 //! | the buyer of an edit | that of the old order | any |
 //! | `from` and the credit of a short item | takes it in its turn | takes it last |
+//!
+//! | | up to version 8 | version 9 |
+//! |---|---|---|
+//! | an exchange of a line | names its successor | also counts the units |
+//! | an unshipped line of a deleted item | is erased | also leaves a note in its order |
+//! | a bundle that never ships, in a parcel | leaves its shipped parts sold | takes them back |
+//! | a part that never ships, in a parcel | ships, and then comes back | only comes back |
 
 use serde::{Deserialize, Serialize};
 
@@ -108,6 +115,11 @@ impl Ledger {
     #[inline]
     pub fn has_v8_rules(&self) -> bool {
         *self.rules_version.get() >= SchemaVersion::EIGHTH
+    }
+
+    /// Returns whether this shard has switched to the rules of schema version 9.
+    pub fn has_v9_rules(&self) -> bool {
+        *self.rules_version.get() >= SchemaVersion::NINTH
     }
 
     /// Sets the rules and the budget for the entry that is about to be applied.

@@ -5,7 +5,9 @@ use serde::{Deserialize, Serialize};
 use super::replace::{Predecessor, Successor};
 use crate::bucket::Bucket;
 use crate::cart::{AttachedLine, BundleFacts, CartPart, LinePart};
+use crate::order::billing::ExchangedUnits;
 use crate::order::change::{AddedBy, OrderChanges};
+use crate::order::erased::ErasedLines;
 use crate::order::payment::PayBy;
 use crate::order::renewal::Renews;
 use crate::page::tagged::is_default;
@@ -58,6 +60,11 @@ pub struct HoldFacts {
     /// Only in the answer to an order's shipment: whether the buyer waits for further units.
     #[serde(skip_serializing_if = "is_default")]
     pub leaves_lines: bool,
+    /// The units that a line has given to exchanges, if they were counted.
+    #[serde(skip_serializing_if = "is_default")]
+    pub exchanged: Option<u64>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub erased: Option<Box<ErasedLines>>,
 }
 
 impl HoldFacts {
@@ -84,9 +91,18 @@ impl HoldFacts {
             added_by,
             never_ships,
             leaves_lines,
+            exchanged,
+            erased,
         } = self;
         let is_changed = changes.is_some() || added_by.is_some();
-        if pay_by.is_some() || renews.is_some() || is_changed || *never_ships || *leaves_lines {
+        if exchanged.is_some() || erased.is_some() {
+            SchemaVersion::NINTH
+        } else if pay_by.is_some()
+            || renews.is_some()
+            || is_changed
+            || *never_ships
+            || *leaves_lines
+        {
             SchemaVersion::EIGHTH
         } else if *came_back > 0 || replaced_by.is_some() || lines.is_some() {
             SchemaVersion::SEVENTH
@@ -122,8 +138,10 @@ impl HoldRecord<'_> {
             facts.pay_by = self.parts.get().map(|PayBy(at)| UnixMs(at));
             facts.renews = self.parts.get().map(|Renews(id)| id);
             facts.changes = self.parts.get().map(Box::new);
+            facts.erased = self.parts.get().map(Box::new);
         } else if facts.line.is_some() {
             facts.added_by = self.parts.get().map(|AddedBy(change)| change);
+            facts.exchanged = self.parts.get().map(|ExchangedUnits(units)| units);
         }
         facts.never_ships = !self.ships();
         facts.bundle = BundleFacts::of(self);

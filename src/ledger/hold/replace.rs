@@ -333,7 +333,11 @@ impl Ledger {
         let seats = old.return_units(units, named).map_err(within_returns)?;
         self.check_returnable(old, units, returned.options()).map_err(within_returns)?;
         let totals = ReturnTotals::of(units, returned.write_off);
-        let parts = self.parts_after_return(old, seats, totals, returned.options());
+        let mut parts = self.parts_after_return(old, seats, totals, returned.options());
+        let is_counted = self.has_v9_rules() && record.parts.has::<LinePart>();
+        if let Some(total) = record.exchanged_with(units).filter(|_| is_counted) {
+            record.parts.amend(&mut parts, &total);
+        }
         let effect = HoldEffect::Return { units };
         Ok(Succession { at: old.address(), effect, parts, budget: None })
     }

@@ -2,20 +2,39 @@
 
 use super::transitions::HoldRef;
 use crate::cart::{RecordAddress, ReturnTotals};
-use crate::record::HoldRecord;
 use crate::record::parts::OwnedParts;
-use crate::shelf::shipments::CameBack;
+use crate::shelf::shipments::{CameBack, Unsent};
 use crate::validate::{Checked, invalid, refuse};
 use crate::{Answer, Ledger, Refusal, ReturnOptions};
 
-impl HoldRecord<'_> {
-    /// Returns the units that a return with these options can take.
-    pub(crate) fn returnable(&self, options: ReturnOptions) -> u64 {
-        if options.after_shipment { self.with_buyer() } else { self.unshipped() }
-    }
-}
-
 impl Ledger {
+    /// Returns the units that a return with these options can take.
+    pub(crate) fn returnable(&self, hold: &HoldRef<'_>, options: ReturnOptions) -> u64 {
+        if options.after_shipment { self.in_parcels(hold) } else { hold.record.unshipped() }
+    }
+
+    /// Returns the units that can come back with a parcel. In a bundle, those that never ship come
+    /// back with the others.
+    pub(crate) fn in_parcels(&self, hold: &HoldRef<'_>) -> u64 {
+        let record = &hold.record;
+        if !self.follows_parcels(hold) {
+            return record.with_buyer();
+        } else if record.is_part() {
+            return record.sold;
+        }
+        let bundle = self.full_view(hold);
+        let sets = bundle.bundle_parts().into_iter().filter_map(|site| {
+            let part = self.line_hold(&bundle.line_of(site)).filter(|it| it.record.ships())?;
+            Some(part.record.with_buyer().div_ceil(site.each.max(1)))
+        });
+        sets.fold(record.with_buyer(), u64::max).min(record.sold)
+    }
+
+    /// Returns whether a hold can have [`Unsent`] units.
+    pub(crate) fn follows_parcels(&self, hold: &HoldRef<'_>) -> bool {
+        !hold.record.ships() && hold.record.is_bundled() && self.has_v9_rules()
+    }
+
     /// Refuses unless a sold hold can give back `units` in this way.
     pub(crate) fn check_returnable(
         &self,
@@ -23,7 +42,7 @@ impl Ledger {
         units: u64,
         options: ReturnOptions,
     ) -> Checked<()> {
-        let most = hold.record.returnable(options);
+        let most = self.returnable(hold, options);
         if (1..=most).contains(&units) {
             if options.write_off { hold.item.check_write_off() } else { Ok(()) }
         } else if !options.after_shipment {
@@ -49,8 +68,14 @@ impl Ledger {
     ) -> Option<OwnedParts> {
         let record = &hold.record;
         if options.after_shipment {
-            let totals = record.came_back_totals().with(units, u64::saturating_add);
+            let out = if self.follows_parcels(hold) { record.with_buyer() } else { u64::MAX };
+            let sent = ReturnTotals::of(units.units().min(out), options.write_off);
+            let totals = record.came_back_totals().with(sent, u64::saturating_add);
             record.parts.amend(&mut parts, &CameBack(totals));
+            if sent != units {
+                let all = record.parcel_totals().with(units, u64::saturating_add);
+                record.parts.amend(&mut parts, &Unsent(all.with(totals, u64::saturating_sub)));
+            }
         }
         if let Some(debt) = record.debt_after(units, options) {
             record.parts.amend(&mut parts, &debt);

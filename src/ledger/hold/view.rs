@@ -109,6 +109,11 @@ impl HoldView {
         self.facts.as_ref().map_or(0, |facts| facts.came_back)
     }
 
+    /// Returns the shipped units that have not come back.
+    pub fn with_buyer(&self) -> u64 {
+        self.shipped().saturating_sub(self.came_back())
+    }
+
     /// Returns the limit of [`HoldView::shipped`]: the sold units, and those that came back.
     pub fn shippable(&self) -> u64 {
         self.sold.saturating_add(self.came_back())

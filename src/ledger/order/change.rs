@@ -256,7 +256,7 @@ impl Ledger {
             })
         };
         let able = Vec::from_iter(named().filter(|OrderedLine { hold, .. }| {
-            hold.record.returnable(returned.options_for(hold)) > 0 && has_seats(hold)
+            self.returnable(hold, returned.options_for(hold, self)) > 0 && has_seats(hold)
         }));
         if able.len() > 1 {
             let ids = Vec::from_iter(able.iter().map(|line| line.hold.id(self).to_string()));
@@ -278,7 +278,7 @@ impl Ledger {
         credits: &mut OrderHandover,
     ) -> Checked<LineReturn> {
         let (units, options, sold) =
-            (returned.quantity, returned.options_for(line), line.record.sold);
+            (returned.quantity, returned.options_for(line, self), line.record.sold);
         validate::quantity("quantity", units)?;
         let named = returned.units.as_ref().map(|ids| line.unit_bits(ids, units)).transpose()?;
         if named.is_none() && units > sold {
@@ -350,8 +350,8 @@ impl Ledger {
 
 impl ChangedUnits {
     /// A shop sends one option for a whole parcel, also for the gift card that paid for it.
-    fn options_for(&self, line: &HoldRef<'_>) -> ReturnOptions {
-        let may_be_out = line.record.ships() || line.record.with_buyer() > 0;
+    fn options_for(&self, line: &HoldRef<'_>, ledger: &Ledger) -> ReturnOptions {
+        let may_be_out = line.record.ships() || ledger.in_parcels(line) > 0;
         let after_shipment = self.after_shipment && may_be_out;
         ReturnOptions { write_off: self.write_off, after_shipment, lines: false }
     }

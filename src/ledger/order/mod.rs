@@ -19,9 +19,13 @@
 //! | `change.rs` | the change of a paid order | yes |
 //! | `shipping.rs`, `returns.rs` | the shipment and the return of an order | for one command |
 //! | `unshipped.rs` | the list of the orders to ship | yes |
+//! | `erased.rs` | the unshipped lines of deleted items | yes |
+//! | `billing.rs` | the units that the buyer pays for | no |
 
+pub(super) mod billing;
 mod book;
 pub(super) mod change;
+pub(super) mod erased;
 pub(super) mod handover;
 mod late;
 mod locations;
@@ -40,6 +44,7 @@ pub use self::locations::LOCATIONS_MAX;
 pub use self::payment::PAYMENT_MS_MAX;
 pub use self::references::{FoundOrders, OrderPosition};
 pub use self::rows::ArchiveCursor;
+pub use crate::shelf::cover::ShelfCover;
 
 /// The most lines of one order, parts included. A line's key has two digits.
 pub const ORDER_LINES_MAX: usize = 100;

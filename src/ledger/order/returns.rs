@@ -114,7 +114,7 @@ impl Ledger {
     fn empty_part(&mut self, at: RecordAddress, mut options: ReturnOptions) {
         let Some(part) = self.hold_at(at) else { return };
         (options.lines, options.write_off) = (false, options.write_off && part.record.ships());
-        let units = part.record.returnable(options);
+        let units = self.returnable(&part, options);
         if self.check_returnable(&part, units, options).is_ok() {
             let totals = ReturnTotals::of(units, options.write_off);
             let parts = self.parts_after_return(&part, None, totals, options);

@@ -6,7 +6,7 @@ use crate::cart::{BundleLine, CartPart, LinePart, LineRef, RecordAddress, line_k
 use crate::hold::transitions::HoldRef;
 use crate::item::StoredItem;
 use crate::record::summary::RecordSummary;
-use crate::{HoldId, Ledger};
+use crate::{HoldId, Ledger, UnixMs};
 
 /// The kind of a record.
 #[derive(Debug, Clone, Copy)]
@@ -145,6 +145,12 @@ impl Ledger {
             let lines = Vec::from_iter(order.holds(self).map(|line| line.address()));
             std::iter::once(at).chain(lines).for_each(|at| self.settle_at_once(at));
         }
+    }
+
+    /// Returns the deadline of the order with this id, unless that is filed or on another shard.
+    #[doc(hidden)]
+    pub fn deadline_of_order(&self, id: HoldId) -> Option<UnixMs> {
+        self.head_summary_at(id.address()).map(|head| UnixMs(head.expires_at))
     }
 
     /// As [`Ledger::head_at`], and decodes only the summary.

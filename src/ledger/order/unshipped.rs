@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use super::erased::ErasedLines;
 use super::typed::OrderRef;
 use super::{FoundOrders, OrderBook, OrderPosition};
-use crate::cart::{LinePart, RecordAddress};
+use crate::cart::{LinePart, LineRef, RecordAddress};
 use crate::compact::BlockSet;
 use crate::item::lookup::first_bucket;
 use crate::record::summary::RecordSummary;
@@ -52,14 +53,15 @@ impl ShippingIndex {
 }
 
 impl OrderRef<'_> {
-    /// A line on another shard counts as unshipped until the order's own shipment.
+    /// An erased line, or one on another shard, counts as unshipped until the order's own shipment.
     fn awaits_shipment(self, ledger: &Ledger) -> bool {
         let record = &self.head.record;
-        record.status == RecordStatus::Sold
-            && self.line_refs(ledger).any(|line| match line.site.shard == ledger.context.shard {
-                true => ledger.line_hold(&line).is_some_and(|it| it.record.awaits_shipment()),
-                false => record.shipped() == 0,
-            })
+        let awaits = |line: LineRef| match line.site.shard == ledger.context.shard {
+            true => ledger.line_hold(&line).is_some_and(|it| it.record.awaits_shipment()),
+            false => record.shipped() == 0,
+        };
+        let has_erased = record.parts.has::<ErasedLines>() && record.shipped() == 0;
+        record.status == RecordStatus::Sold && (has_erased || self.line_refs(ledger).any(awaits))
     }
 }
 

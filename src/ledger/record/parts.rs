@@ -37,6 +37,9 @@ pub(crate) enum PartTag {
     NeverShips = 18,
     AddedBy = 19,
     Recalled = 20,
+    Exchanged = 21,
+    ErasedLines = 22,
+    Unsent = 23,
 }
 
 impl PartTag {
@@ -47,7 +50,7 @@ impl PartTag {
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 20;
+const TAG_MAX: u8 = 23;
 const _: () = assert!((TAG_MAX as u32) < u32::BITS, "each tag needs a bit");
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.

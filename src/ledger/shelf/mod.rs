@@ -10,6 +10,7 @@
 //! count brings the `shipped` that its caller read before counting. Units that ship in between are
 //! then missing from the shelf once or twice, but never not at all.
 
+pub(super) mod cover;
 mod deficit;
 pub(super) mod shipments;
 mod write_off;

@@ -35,6 +35,15 @@ impl RecordPart for CameBack {
     const TAG: PartTag = PartTag::CameBack;
 }
 
+/// The record part with the running totals of the units that never ship, and came back together
+/// with a parcel: a ticket with its cap, or the voucher of a gift set.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Unsent(pub(crate) ReturnTotals);
+
+impl RecordPart for Unsent {
+    const TAG: PartTag = PartTag::Unsent;
+}
+
 /// The record part of a cart or a line whose item had `ships: false` at its placement.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct NeverShips;
@@ -63,6 +72,12 @@ impl HoldRecord<'_> {
         self.parts.get::<CameBack>().map(|totals| totals.0).unwrap_or_default()
     }
 
+    /// Returns the totals of all returns after shipment, including the [`Unsent`] units.
+    pub(crate) fn parcel_totals(&self) -> ReturnTotals {
+        let Unsent(unsent) = self.parts.get().unwrap_or_default();
+        self.came_back_totals().with(unsent, u64::saturating_add)
+    }
+
     /// Returns the shipped units that were returned.
     pub(crate) fn came_back(&self) -> u64 {
         self.came_back_totals().units()
@@ -77,6 +92,11 @@ impl HoldRecord<'_> {
     /// even if it never ships, so that its recall changes no figure.
     pub(crate) fn off_shelf(&self) -> u64 {
         if self.compacted && self.parts.has::<Recalled>() { self.sold } else { self.with_buyer() }
+    }
+
+    /// Returns the sold units that its bucket does not count as shipped.
+    pub(crate) fn on_shelf(&self) -> u64 {
+        self.sold.saturating_sub(self.off_shelf())
     }
 
     /// Returns the running total of shipments once every sold unit has left.
@@ -124,7 +144,7 @@ impl Bucket {
 
     /// Returns whether a count would find sold units of this record.
     pub(crate) fn has_on_shelf(&self, record: &HoldRecord<'_>) -> bool {
-        self.keeps_unshipped() && record.off_shelf() < record.sold
+        self.keeps_unshipped() && record.on_shelf() > 0
     }
 
     fn keeps_unshipped(&self) -> bool {

@@ -109,7 +109,7 @@ impl Maintenance {
             let has_leftovers = ledger.has_v6_rules() && ledger.has_records_to_forget();
             self.leftovers_since = has_leftovers.then(|| self.leftovers_since.unwrap_or(now));
             let is_overdue = self.leftovers_since.is_some_and(|at| now - at >= CLEAN_UP_AFTER);
-            let clean_up = is_overdue.then(|| ledger.now());
+            let clean_up = (is_overdue || ledger.is_erasing_unshipped()).then(|| ledger.now());
             [ledger.next_due(), ledger.next_turn(), clean_up].into_iter().flatten().min()
         };
         let leader = self.shard.group().leadership().map(|leadership| leadership.id);

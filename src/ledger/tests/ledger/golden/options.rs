@@ -31,7 +31,7 @@ impl World {
         let returns = hold("returns")?.map(|hold| ReturnedUnits {
             hold,
             quantity,
-            units: None,
+            after_shipment: line.flag("after_shipment"),
             ..ReturnedUnits::default()
         });
         Ok(PlaceOptions {

@@ -11,10 +11,13 @@
 //! change O … write_off after_shipment         of the units that come back
 //! refund shop key=k buyer=ann                 records a refund
 //! lines O                                     a query
-//! define shop/kit total=5 includes=x*2,y      a bundle
+//! bill O                                      a query: the billable and the undeliverable units
+//! to_ship shop                                a query: each order's units to ship, and short ones
+//! define shop/kit total=5 includes=x*2,y      a bundle; `no_shipping` is `ships: false`
 //! ```
 
 use holdfast_ledger::cart::{BundlePart, CartOrder, WholeLine};
+use holdfast_ledger::order::ShelfCover;
 
 use super::*;
 
@@ -80,12 +83,45 @@ impl World {
 
     /// Answers the query `lines`.
     pub(super) fn show_lines(&self, line: &Line) -> Result<Vec<String>, String> {
-        let query = Query::Hold { id: self.hold(line)?, tenant: World::tenant(line) };
-        let found = self.shards[self.on].ledger.run_query(&query);
-        let Found::Hold(order) = found else { return Err(format!("no order: {found:?}")) };
+        let order = self.order(line)?;
         let show =
             |it: &HoldView| format!("{}: {}", it.name.item, notation::view(it, &self.naming()));
         Ok(self.lines_of(&order).iter().map(show).collect())
+    }
+
+    /// Answers the query `bill`.
+    pub(super) fn show_bill(&self, line: &Line) -> Result<Vec<String>, String> {
+        let (order, mut words) = (self.order(line)?, Vec::new());
+        for line in self.lines_of(&order) {
+            let units = order.billable(&line).map_or("unknown".to_owned(), |it| it.to_string());
+            words.push(format!("{}={units}", line.name.item));
+        }
+        let erased = order.erased_lines().into_iter().flat_map(|it| &it.goods);
+        words.extend(erased.map(|(item, units)| format!("undeliverable:{item}={units}")));
+        Ok(vec![words.join(" ")])
+    }
+
+    /// Answers the query `to_ship`.
+    pub(super) fn show_orders_to_ship(&self, line: &Line) -> Result<Vec<String>, String> {
+        let (ledger, mut cover) = (&self.shards[self.on].ledger, ShelfCover::default());
+        let show = |order: &HoldView| {
+            let lines = self.lines_of(order);
+            let (waits, short) = order.shortfall(&lines, |it| cover.short(ledger, it));
+            let mut text = self.naming()(&order.id) + if waits { " waits" } else { "" };
+            for (line, short) in lines.iter().zip(short) {
+                let short = if short > 0 { format!("(short {short})") } else { String::new() };
+                text += &format!(" {}={}{short}", line.name.item, line.units_to_ship());
+            }
+            text
+        };
+        Ok(ledger.unshipped_orders(line.place(0)?, None, 100).orders.iter().map(show).collect())
+    }
+
+    fn order(&self, line: &Line) -> Result<HoldView, String> {
+        let query = Query::Hold { id: self.hold(line)?, tenant: World::tenant(line) };
+        let found = self.shards[self.on].ledger.run_query(&query);
+        let Found::Hold(order) = found else { return Err(format!("no order: {found:?}")) };
+        Ok(*order)
     }
 
     fn lines_of(&self, order: &HoldView) -> Vec<HoldView> {

@@ -141,6 +141,8 @@ impl World {
             }
             "figures" => return Ok(vec![self.figures()]),
             "lines" => return self.show_lines(line),
+            "bill" => return self.show_bill(line),
+            "to_ship" => return self.show_orders_to_ship(line),
             "image" => return self.name_image(line),
             "hold" | "receipt" | "item" | "items" | "availability" | "audit" | "holds"
             | "sold_out" | "levels" | "duties" | "stock" => {
@@ -433,6 +435,7 @@ impl World {
             settings: ItemSettings {
                 waiting: line.flag("waiting").then(Default::default),
                 includes: line.parts(),
+                ships: line.flag("no_shipping").then_some(false),
                 ..ItemSettings::default()
             },
             ..Definition::default()

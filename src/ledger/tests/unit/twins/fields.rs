@@ -77,6 +77,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         // Of one entry only, or a switch.
         touched_buckets: _,
         touched_items: _,
+        erased_lines: _,
         shares_floors: _,
         budget: _,
         swept: _,

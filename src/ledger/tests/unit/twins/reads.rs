@@ -77,6 +77,7 @@ impl Twins {
             Vec::from_iter(items.cloned())
         });
         self.agree("links and leftovers", |it| (it.linked_items(), it.has_records_to_forget()));
+        self.agree("erasures", |it| (it.has_v9_rules(), it.is_erasing_unshipped()));
         self.agree("deficits", |it| (Vec::from_iter(it.deficits()), it.tracked_items()));
         self.agree("opening balance", |it| {
             let sales = it.sales_by_bucket().map(|(key, gone, kept)| (key, gone, kept.count()));
@@ -220,7 +221,7 @@ impl Twins {
         let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
         let name = stored.record.name.borrowed();
         let bucket = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
-        self.agree(item, |it| it.name_at(bucket));
+        self.agree(item, |it| (it.name_at(bucket), it.is_erasing(bucket)));
         self.agree(item, |it| (it.is_bucket_of(name, bucket), it.has_named_units(name, item.item)));
     }
 
@@ -262,7 +263,7 @@ impl Twins {
         let at =
             (BucketRef { home: id.home, item: id.item, bucket: id.bucket }, id.slot, id.sequence);
         self.agree(id, |it| it.lines_elsewhere(at));
-        self.agree(id, |it| it.order_elsewhere(at));
+        self.agree(id, |it| (it.order_elsewhere(at), it.deadline_of_order(id)));
         self.agree(id, |it| it.lines_that_may_keep(&id, tenant, it.now()));
         for line in hold.lines() {
             self.agree(id, |it| it.keeps_line(&line, it.now()));

@@ -109,7 +109,7 @@ fn full_disk_fails_a_checkpoint_transfer_and_not_the_shard() {
 #[test]
 fn skipped_checkpoint_is_acknowledged_only_after_its_entries_are_synced() {
     run(async {
-        let follower = TestFollower::with_hung_disk(ENDLESS_LEASE).await;
+        let follower = Box::pin(TestFollower::with_hung_disk(ENDLESS_LEASE)).await;
         let (mut server, _) = follower.receive_checkpoint().await;
         let mut installed = pin!(server.serve(kind::SNAPSHOT_END, &[]));
         // Each round lets the page worker and the core finish one step of the installation.
@@ -127,7 +127,7 @@ fn skipped_checkpoint_is_acknowledged_only_after_its_entries_are_synced() {
 #[test]
 fn heartbeat_does_not_wait_for_a_slow_disk() {
     run(async {
-        let follower = TestFollower::with_hung_disk(ENDLESS_LEASE).await;
+        let follower = Box::pin(TestFollower::with_hung_disk(ENDLESS_LEASE)).await;
         assert_eq!(follower.append(Vec::new()).await, Ok(()));
         follower.disk.set_hung(false);
         follower.group.shutdown().await;
@@ -139,7 +139,7 @@ fn heartbeat_does_not_wait_for_a_slow_disk() {
 fn heartbeat_is_refused_while_entries_wait_longer_than_a_lease_for_the_disk() {
     run(async {
         let lease = Duration::from_millis(250);
-        let follower = TestFollower::with_hung_disk(lease).await;
+        let follower = Box::pin(TestFollower::with_hung_disk(lease)).await;
         let lease_end = runtime::now() + lease;
         until("the end of the lease", || runtime::now() > lease_end).await;
         let refusal = follower.append(Vec::new()).await.expect_err("the disk hangs");
