@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::access::{OPERATOR, call, id_of, secured, shop, token};
+use crate::access::{OPERATOR, call, id_of, run, secured, shop, token};
 use crate::catalog::{count, import, sell};
 use crate::harness::{Browser, Buying, Fleet, Plan, SOON, seed, verb_path, wait_for};
 use crate::history::{self, OldShop};
@@ -406,7 +406,7 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
     browser.press("\n").await;
     let text = browser.sees("1 further order to ship.").await;
     for expected in [
-        "Sold, with 1 change: the buyer has 3 units.",
+        "o20 · Sold, with 1 change: the buyer has 2 units and 1 line without shipping.",
         "Returned: 1 × medium\n",
         &format!("Added: 2 × {MARKUP}\n"),
         &format!("To ship: 2 × {MARKUP}\n"),
@@ -424,9 +424,22 @@ async fn changed_order_is_one_card_among_the_orders_to_ship() {
     browser.sees("0 further orders to ship.").await;
     open(&browser, &fleet, "order/o20").await;
     let text = browser.sees("1 order with this number.").await;
-    assert!(text.contains("3 units, 2 shipped.") && !text.contains("To ship:"), "{text}");
+    assert!(
+        text.contains("2 units, all shipped, and 1 line") && !text.contains("To ship:"),
+        "{text}"
+    );
     open(&browser, &fleet, "item/ticket").await;
     browser.sees("Shipping\nnot needed").await;
+
+    let revision = fleet.read(1, "/v1/items/medium").await.body["revision"].clone();
+    run(&fleet, &format!("item count medium --on-hand 18 --shipped 0 --if-match {revision}"));
+    open(&browser, &fleet, "ship").await;
+    let text = browser.sees("20 orders to ship.").await;
+    let marks = ["must wait", "Short: 1 × medium", "holdfast order ship"];
+    assert_eq!(marks.map(|it| text.matches(it).count()), [2, 2, 18], "{text}");
+    run(&fleet, "item delete medium --yes");
+    browser.type_at("ship-refresh", "\n").await;
+    browser.sees("Paid, and deleted before it shipped: 1 × medium").await;
 }
 
 #[tokio::test]

@@ -8,7 +8,8 @@ import { badge, clock, count, el, linkTo, plural, table, verbatim } from "./dom.
  *   wait_ms?: number, offered_at?: string, replaces?: string, cart?: string, line_count?: number,
  *   lines?: Hold[], included?: boolean, gathering?: boolean, returning?: boolean,
  *   came_back?: number, replaced_by?: string, order?: boolean, changes?: number, change?: number,
- *   ships?: boolean, to_ship?: number, unit_count?: number, successor?: Hold, predecessor?: Hold,
+ *   ships?: boolean, to_ship?: number, unit_count?: number, short?: number,
+ *   undeliverable?: {item: string, quantity: number}[], successor?: Hold, predecessor?: Hold,
  *   whole?: Hold}} Hold The page adds the last three members.
  */
 
@@ -58,7 +59,7 @@ function successorLine({ order, item, buyer, state, replaced_by, successor }) {
 }
 
 /** Sums up what a changed order has lost and gained, and what is to ship. @param {Hold} hold */
-function summaryLines({ id, changes, lines = [], line_count, unit_count }) {
+function summaryLines({ id, changes, lines = [], line_count, unit_count, short, undeliverable }) {
   /** @param {string} label @param {(line: Hold) => number | boolean | undefined} units */
   const summary = (label, units) => {
     const names = lines.filter(units).flatMap((line, at) => [at ? "; " : "",
@@ -66,11 +67,15 @@ function summaryLines({ id, changes, lines = [], line_count, unit_count }) {
     return names.length ? el("p", el("b", `${label}: `), ...names) : [];
   };
   const command = `holdfast order ship ${id} --line-count ${line_count} --unit-count ${unit_count}`;
+  const erased = undeliverable?.flatMap(({ item, quantity }, at) =>
+    [at ? "; " : "", `${count(quantity)} × `, verbatim(item)]);
   return [
     summary("Returned", (line) => changes && !line.included && line.quantity - line.sold),
     summary("Added", (line) => line.change && !line.included && line.quantity),
     summary("To ship", (line) => line.to_ship),
-    unit_count && lines.some((line) => line.to_ship)
+    summary("Short", (line) => line.short),
+    erased ? el("p", el("b", "Paid, and deleted before it shipped: "), ...erased) : [],
+    unit_count && !short && lines.some((line) => line.to_ship)
       ? el("p", el("b", "Before the parcel leaves: "), el("code", command)) : [],
   ].flat();
 }
@@ -85,10 +90,17 @@ function holdSentence(hold) {
   const [whole, noun] = hold.order ? ["order", "order"] : ["cart", "hold"];
   // A bundle stands for its parts.
   const ordered = parts.filter((part) => part === hold || !part.included);
+  // The quantity of a line that never ships may be cents, so the sentence counts only the line.
+  const unsent = ordered.filter((part) => hold.order && part.ships === false && !part.units);
+  const goods = ordered.filter((part) => !unsent.includes(part));
   /** @param {(part: Hold) => number} figure */
-  const total = (figure) => ordered.reduce((units, part) => units + figure(part), 0);
+  const total = (figure) => goods.reduce((units, part) => units + figure(part), 0);
+  /** @param {string | 0} first @param {Hold[]} lines */
+  const beside = (first, lines) =>
+    [first, lines.length && `${plural(lines.length, "line")} without shipping`]
+      .filter(Boolean).join(" and ");
   const [quantity, sold] = [total((part) => part.quantity), total((part) => part.sold)];
-  const units = plural(quantity, "unit");
+  const units = beside(quantity && plural(quantity, "unit"), unsent);
   const shipped = total((part) => (part.shipped ?? 0) - (part.came_back ?? 0));
   if (hold.gathering) return `The ${whole} is still gathering its lines. Search again in a moment.`;
   if (hold.returning) return "A return is under way and has not reached every line yet.";
@@ -100,12 +112,14 @@ function holdSentence(hold) {
   if (hold.state === "sold" && parts.some(({ state }) => state === "held")) {
     return "Sold: the confirmation has not reached every line yet.";
   }
-  if (sold) {
+  if (ordered.some((part) => part.sold)) {
     const share = sold === quantity || hold.changes
-      ? plural(sold, "unit") : `${count(sold)} of ${units}`;
+      ? plural(sold, "unit") : `${count(sold)} of ${plural(quantity, "unit")}`;
     const changes = hold.changes ? `, with ${plural(hold.changes, "change")}` : "";
     const shipping = shipped === sold ? ", all shipped" : `, ${count(shipped)} shipped`;
-    return `Sold${changes}: the buyer has ${share}${shipped ? shipping : ""}.`;
+    const kept = unsent.filter((part) => part.sold);
+    const sent = shipped ? shipping + (kept.length ? "," : "") : "";
+    return `Sold${changes}: the buyer has ${beside(sold && share + sent, kept)}.`;
   }
   if (parts.some((part) => part.sold)) return "Returned, but some parts of a bundle stay sold.";
   // An order stays sold when its lines come back one by one.
@@ -167,7 +181,10 @@ export function holdCard(hold) {
   }).flatMap(([name, value]) => value ? el("span", el("span.quiet", `${name} `), value) : []);
   const heads = ["Item", "Seats", "State", "#Asked for", "#Sold", "#Shipped", "#Came back",
     hold.order ? "#Returned" : "#Returned or not bought"];
-  return el("li.card.hold", el("h3", holdSentence(hold)), ...predecessorLine(hold),
+  const number = hold.order && reference ? [verbatim(reference), " · "] : [];
+  const waits = hold.short ? [" ", badge("warn", "must wait")] : [];
+  return el("li.card.hold", el("h3", ...number, holdSentence(hold), ...waits),
+    ...predecessorLine(hold),
     ...withItsLines(hold).flatMap(successorLine), ...summaryLines(hold),
     el("p.counts", ...facts), table(heads, partsOf(hold).map(holdCells)));
 }
