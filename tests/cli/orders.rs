@@ -83,7 +83,7 @@ fn order_is_edited_exchanged_and_returned_by_its_number_and_the_books_follow() {
     assert_eq!((id(&shop.order(exchange)), &new["state"]), (id(&new), &json!("sold")));
     let (first, line, order, new) = (id(&first), id(&order["lines"][0]), id(&order), id(&new));
     let shown = shop.says(&format!("order show {order}"), 0, &[first]);
-    assert_eq!(row(&shown, line), [line, "M", "sold", "2", "1", "2", "1", new]);
+    assert_eq!(row(&shown, line), [line, "M", "sold", "2", "1", "2", "1", new, "2"]);
     shop.says("order find o7", 0, &[first, order, new]);
     shop.says("order return o7", 1, &[order, new]);
     shop.says("order exchange o7 --return M=1 --line L=1", 1, &["several lines", line]);

@@ -317,6 +317,9 @@ impl HoldArgs {
             let read = format!("holdfast hold get {}", hold.id);
             return Ok(Some(format!("the lines are still coming back. Before a refund: {read}")));
         }
+        if let Some(warning) = &hold.warning {
+            console.message(&format!("warning: {warning}"));
+        }
         let is_partial = !hold.stayed_sold.is_empty() || (was_for_all && hold.sold > 0);
         Ok(is_partial.then(|| "some units are still sold: refund only the returned ones".into()))
     }

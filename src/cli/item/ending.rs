@@ -90,6 +90,9 @@ impl Ending {
         let mut body = with_wait_notice(console, Box::pin(self.send(&client, item))).await?;
         if console.is_json() && body.is_object() {
             body["affects"] = json!(dependents);
+        } else if let Some(members) = body.as_object_mut() {
+            // The survey has named them.
+            members.retain(|name, _| name != "sales" && name != "more_sales");
         }
         console.object(&body);
         Ok(())

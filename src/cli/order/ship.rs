@@ -5,9 +5,10 @@ use holdfast_client::{ChangeCall, Client, PAGE_ORDERS_MAX, Reservation, Reservat
 use serde_json::{Value, json};
 
 use super::lookup::{OrderArg, OrderStage, is_emptied};
-use super::view::{line_row, note_unshipped, print_with_exchanges};
+use super::view::{line_row, note_undeliverable, note_unshipped, print_with_exchanges};
 use crate::CliError;
 use crate::hold::{ALREADY_DONE, send_change};
+use crate::output::format::counted;
 use crate::output::{Console, present, rows};
 use crate::request::{PageArgs, next_cursor, repeatable};
 use crate::response::decode;
@@ -79,18 +80,23 @@ pub(super) async fn list(
     let picks = Vec::from_iter(orders.iter().flat_map(pick_rows));
     let mut columns =
         vec!["id", "reference", "buyer", "line_count", "unit_count", "item", "to_ship"];
-    columns.extend(present(&picks, &["units", "included"]));
+    columns.extend(present(&picks, &["units", "included", "short"]));
     console.data(&body, || rows(&picks, &columns));
+    orders.iter().for_each(|order| note_undeliverable(console, order));
+    if let waiting @ 1.. = orders.iter().filter(|order| order.short > 0).count() {
+        let orders = counted(waiting, "order");
+        console.message(&format!("note: {orders} should wait, because units are `short`"));
+    }
     if let Some(next) = next_cursor(&body) {
         console.message(&format!("more: --cursor {next}"));
     }
     Ok(())
 }
 
-/// Returns a row for each line to pack. An order with a line on another shard may have none, and
-/// still needs its `ship`.
+/// Returns a row for each line to pack. An order with an erased or a distant line may have none,
+/// and still needs its `ship`.
 fn pick_rows(order: &Reservation) -> Vec<Value> {
-    let lines = order.lines.iter().filter(|line| line.to_ship > Some(0));
+    let lines = order.lines.iter().filter(|line| line.to_ship > Some(0) || line.short > 0);
     let mut picks = Vec::from_iter(lines.map(line_row));
     picks.resize(picks.len().max(1), Value::Null);
     for pick in &mut picks {

@@ -50,6 +50,16 @@ pub(crate) fn print_hold(console: Console, hold: &Value) {
                 .message("some lines are missing: never placed, forgotten, or of a deleted item");
         }
     }
+    note_undeliverable(console, &order);
+}
+
+/// Names the paid units whose item was deleted before they shipped.
+pub(super) fn note_undeliverable(console: Console, order: &Reservation) {
+    let goods = listed(order.undeliverable.iter().map(|it| format!("{}={}", it.item, it.quantity)));
+    if !goods.is_empty() {
+        let id = &order.id;
+        console.message(&format!("note: {id} has paid, unshipped units of deleted items: {goods}"));
+    }
 }
 
 /// Prints an order and its exchanges. With `--json`, those are the member `exchanges`.
@@ -92,8 +102,17 @@ pub(super) fn order_table<'a>(orders: impl IntoIterator<Item = &'a Reservation>)
 
 pub(super) fn line_table<'a>(lines: impl IntoIterator<Item = &'a Reservation>) -> Table {
     let lines = Vec::from_iter(lines.into_iter().map(line_row));
-    let optional =
-        ["shipped", "came_back", "to_ship", "ships", "units", "included", "change", "replaced_by"];
+    let optional = [
+        "shipped",
+        "came_back",
+        "to_ship",
+        "ships",
+        "units",
+        "included",
+        "change",
+        "replaced_by",
+        "billable",
+    ];
     let mut columns = vec!["id", "item", "state", "quantity", "sold"];
     columns.extend(present(&lines, &optional));
     rows(&lines, &columns)
@@ -101,13 +120,15 @@ pub(super) fn line_table<'a>(lines: impl IntoIterator<Item = &'a Reservation>) -
 
 pub(super) fn line_row(line: &Reservation) -> Value {
     let if_any = |units: u64| (units > 0).then_some(units);
+    let usual = if line.included { 0 } else { line.sold };
     json!({
         "id": line.id, "item": line.item, "state": line.state, "quantity": line.quantity,
         "sold": line.sold, "shipped": if_any(line.shipped), "came_back": if_any(line.came_back),
         "units": (!line.units.is_empty()).then_some(&line.units),
         "included": line.included.then_some("yes"), "replaced_by": line.replaced_by,
         "to_ship": line.to_ship.and_then(if_any), "ships": (!line.ships).then_some("no"),
-        "change": line.change,
+        "change": line.change, "short": if_any(line.short),
+        "billable": line.billable.filter(|units| line.to_ship.is_some() && *units != usual),
     })
 }
 

@@ -83,7 +83,7 @@ routes! {
     ListItems GET "/v1/items" list_items Tenant(READ) => items::{list, list_doc};
     ReadItem GET "/v1/items/{item}" read_item Tenant(READ) => items::{read, read_doc};
     DeleteItem DELETE "/v1/items/{item}" delete_item Tenant(CONFIGURE)
-        => items::{delete, delete_doc};
+        => items::deletion::{delete, delete_doc};
     AdjustItem POST "/v1/items/{item}/adjustments" adjust_item Tenant(CONFIGURE)
         => adjustments::{adjust, adjust_doc};
     PauseItem POST "/v1/items/{item}/pause" pause_item Tenant(CONFIGURE)

@@ -93,7 +93,7 @@ pub fn router(state: &Arc<HttpState>) -> Router {
                 "There is no such path. A slash within a name or key must be written %2F. All \
                  calls are in /docs and /openapi.json."
             };
-            let failure = HttpError::new(ProblemKind::NotFound, detail);
+            let failure = HttpError::new(ProblemKind::NotFound, detail).with_reason("unknown-path");
             std::future::ready(failure.into_response(request.uri()))
         })
         .method_not_allowed_fallback(move |request: Request| {

@@ -118,7 +118,11 @@ impl Gateway {
     }
 
     /// Reads the local replica of a shard. Returns `None` if the node has none.
-    pub(super) fn read_local<T>(&self, shard: ShardId, read: impl Fn(&Ledger) -> T) -> Option<T> {
+    pub(super) fn read_local<T>(
+        &self,
+        shard: ShardId,
+        mut read: impl FnMut(&Ledger) -> T,
+    ) -> Option<T> {
         let mut result = None;
         self.node.read_replica(shard, &mut |ledger, _| result = Some(read(ledger)));
         result

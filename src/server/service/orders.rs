@@ -1,7 +1,7 @@
 //! Opens, resumes and searches order books. `carts` places the orders.
 
 use futures_util::future::try_join_all;
-use holdfast_ledger::order::{FoundOrders, OrderPosition};
+use holdfast_ledger::order::{FoundOrders, OrderPosition, ShelfCover};
 use holdfast_ledger::{
     Answer, BucketRef, Command, HoldId, HoldView, Ledger, Mode, OrderBook, Refusal, SetMode,
     SetOrderBook,
@@ -102,6 +102,23 @@ impl Gateway {
         self.read_local(self.home_of(OrderBook::of(tenant)), |it| {
             it.unshipped_orders(tenant, after, limit)
         })
+    }
+
+    /// Returns a function that runs `ShelfCover::short` on this node's replicas.
+    pub(crate) fn shelf_cover(&self) -> impl FnMut(&HoldView) -> u64 {
+        let mut cover = ShelfCover::default();
+        move |sale| {
+            let home = self.home_of(sale.name.borrowed());
+            self.read_local(home, |it| cover.short(it, sale)).unwrap_or(0)
+        }
+    }
+
+    /// Gives a line the deadline of its order, if this node's replica has that.
+    pub(crate) fn align_deadline(&self, hold: &mut HoldView) {
+        let Some(line) = hold.facts.as_ref().and_then(|facts| facts.line) else { return };
+        let home = self.home_of(OrderBook::of(&hold.name.tenant));
+        let deadline = self.read_local(home, |it| it.deadline_of_order(line.cart)).flatten();
+        hold.expires_at = deadline.unwrap_or(hold.expires_at);
     }
 
     /// Returns the lines of each order. Reads those that are not attached from their shards.

@@ -7,6 +7,7 @@
 pub(crate) mod clerk;
 mod features;
 mod lasting;
+mod money;
 mod refusals;
 pub(crate) mod restore;
 mod shipping;
@@ -50,6 +51,11 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     features::choice_takes_the_credit_of_a_short_item_last,
     features::draws_and_spread_items_stay_out_of_changes,
     features::events_and_movements_tell_one_change,
+    money::line_has_the_deadline_of_its_order,
+    money::every_page_marks_the_units_that_the_shelf_lacks,
+    money::deletion_names_its_sales_and_their_orders_say_so,
+    money::order_waits_if_it_cannot_list_its_erased_lines,
+    money::return_warns_if_a_card_may_have_paid_for_a_parcel,
     refusals::only_a_paid_order_of_the_tenant_changes,
     refusals::return_names_one_line_and_units_that_it_has,
     refusals::key_acts_once_and_shows_the_present_order,

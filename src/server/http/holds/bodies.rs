@@ -7,7 +7,9 @@ use serde::{Serialize, Serializer};
 use utoipa::ToSchema;
 
 use crate::http::access::positions::{Position, Positions};
+use crate::http::request::HttpCall;
 use crate::http::response::time;
+use crate::http::state::HttpState;
 
 /// The state of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -48,7 +50,8 @@ pub(crate) struct HoldBody {
     region: String,
     /// The time of the placement.
     placed_at: Timestamp,
-    /// The hold's deadline. While the hold is `waiting`, the end of its wait.
+    #[doc = "The hold's deadline. While the hold is `waiting`, the end of its wait. A line has its \
+             order's deadline; in an event or a cart, the latest one that it can get."]
     expires_at: Timestamp,
     /// The ledger time left until the deadline, in ms; 0 unless the hold is `held` or `waiting`.
     expires_in_ms: u64,
@@ -177,6 +180,40 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     to_ship: Option<u64>,
+    #[doc = "Within an order's `lines`: the units that the buyer pays for now. They include \
+             exchanged units, and no part that its bundle pays for. Absent if an exchange from \
+             before schema version 9 leaves them unknown."]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    billable: Option<u64>,
+    #[doc = "In the lists of orders and of unshipped sales: the units that cannot be sent yet, \
+             because the shelf covers only older sales, or because a deletion has broken their \
+             bundle. It is 1 for an order that should therefore wait. Absent for none."]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    short: Option<u64>,
+    /// The number of an order's lines that `lines` omits: forgotten ones, or of deleted items.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    missing_lines: Option<usize>,
+    /// An order's paid units whose item was deleted before they shipped. Needs schema version 9.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false, max_items = 100)]
+    undeliverable: Vec<UndeliverableBody>,
+    /// Only in the answer to an order's return: an effect that the caller may not have meant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub warning: Option<&'static str>,
+}
+
+/// The unshipped units of a line whose item was deleted.
+#[derive(Debug, Clone, PartialEq, Serialize, ToSchema)]
+#[schema(as = Undeliverable)]
+pub(crate) struct UndeliverableBody {
+    /// The name that the item had.
+    item: String,
+    /// The units that had not shipped.
+    quantity: u64,
 }
 
 impl HoldBody {
@@ -201,12 +238,33 @@ impl HoldBody {
             body.offered_at = facts.wait.and_then(|wait| wait.offered_at).map(Timestamp);
             (body.adjacent, body.ahead) = (facts.adjacent, facts.ahead);
             body.units = facts.units;
+            let goods = facts.erased.into_iter().flat_map(|it| it.goods);
+            body.undeliverable
+                .extend(goods.map(|(item, quantity)| UndeliverableBody { item, quantity }));
             if let Some(bundle) = facts.bundle {
                 (body.included, body.returning) = (bundle.is_part(), bundle.is_returning());
                 body.stayed_sold = bundle.stayed_sold();
             }
         }
         body
+    }
+
+    /// Returns the holds of a list, in which a line stands without its order.
+    pub(crate) fn of_each(
+        state: &HttpState,
+        call: &HttpCall,
+        holds: Vec<HoldView>,
+    ) -> Vec<HoldBody> {
+        let show = |mut hold| {
+            state.gateway.align_deadline(&mut hold);
+            HoldBody::new(hold, call.positions())
+        };
+        holds.into_iter().map(show).collect()
+    }
+
+    /// Sets the units that cannot be sent yet.
+    pub(crate) fn mark_short(&mut self, units: u64) {
+        self.short = (units > 0).then_some(units);
     }
 
     /// Returns the short form of a hold inside a problem. A waiting hold is `held` there, so that
@@ -228,15 +286,22 @@ impl HoldBody {
     ) -> HoldBody {
         let is_paid_order = !view.has_own_units() && view.sells_lines() == Some(true);
         let is_sold = view.state == HoldState::Sold;
-        let show = |line: HoldView| {
+        let of_order = lines.as_deref().filter(|_| !view.has_own_units());
+        let show = |mut line: HoldView| {
             let to_ship = is_paid_order.then(|| if is_sold { line.units_to_ship() } else { 0 });
-            HoldBody { to_ship, ..HoldBody::new(line, positions) }
+            let mut billable = None;
+            if !view.has_own_units() {
+                (line.expires_at, billable) = (view.expires_at, view.billable(&line));
+            }
+            HoldBody { to_ship, billable, ..HoldBody::new(line, positions) }
         };
+        let missing = of_order.map(|lines| view.sites().count().saturating_sub(lines.len()));
         let may_have_kept = lines.as_deref().filter(|_| view.bundle().is_some());
         let numbers = may_have_kept.map(|lines| view.numbers_of(lines)).unwrap_or_default();
-        let mut body = HoldBody::new(view, positions);
-        body.unit_count = lines.as_deref().filter(|_| is_paid_order).map(HoldView::unit_count);
-        body.lines = lines.map(|lines| lines.into_iter().map(show).collect());
+        let unit_count = lines.as_deref().filter(|_| is_paid_order).map(HoldView::unit_count);
+        let lines = lines.map(|lines| lines.into_iter().map(show).collect());
+        let mut body = HoldBody { unit_count, lines, ..HoldBody::new(view, positions) };
+        body.missing_lines = missing.filter(|count| *count > 0 && !body.gathering);
         // A line that is a bundle passes a return on by itself.
         for line in body.lines.iter().flatten() {
             body.returning |= line.returning;
@@ -306,6 +371,11 @@ impl HoldBody {
             change: None,
             ships: None,
             to_ship: None,
+            billable: None,
+            short: None,
+            missing_lines: None,
+            undeliverable: Vec::new(),
+            warning: None,
         }
     }
 }

@@ -74,14 +74,18 @@ impl<'a> CartWriter<'a> {
 
     fn write_lines(&self, out: &mut Vec<u8>) {
         let cart = self.cart;
-        let (id, times) = (cart.id.text(), HoldTimes::of(cart.placed_at, cart.deadline_of_lines()));
-        let is_paid_order = !cart.has_own_units() && cart.state == HoldState::Sold;
+        let is_order = !cart.has_own_units();
+        let deadline = if is_order { cart.expires_at } else { cart.deadline_of_lines() };
+        let (id, times) = (cart.id.text(), HoldTimes::of(cart.placed_at, deadline));
         out.push(b'[');
         for line in cart.plain_lines().into_iter().flatten() {
             self.begin_hold(line, false, (&times, 0), out);
             quoted(id.as_bytes(), after(br#","cart":"#, out));
-            if is_paid_order {
+            if is_order && cart.state == HoldState::Sold {
                 number(line.sold, after(br#","to_ship":"#, out));
+                number(line.sold, after(br#","billable":"#, out));
+            } else if is_order {
+                number(line.quantity, after(br#","billable":"#, out));
             }
             out.extend_from_slice(b"},");
         }

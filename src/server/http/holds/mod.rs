@@ -104,7 +104,11 @@ impl HoldResult {
         positions: Positions,
     ) -> Option<HoldBody> {
         let has_open = lines.as_ref().is_none_or(|it| it.iter().any(|it| it.units_to_ship() > 0));
-        let mut body = HoldBody::with_lines(*self.hold?, lines, positions);
+        let hold = *self.hold?;
+        let is_whole_return = self.action == HoldAction::Return && !hold.has_own_units();
+        let returned = is_whole_return.then(|| lines.clone().or_else(|| hold.attached_lines()));
+        let mut body = HoldBody::with_lines(hold, lines, positions);
+        body.warning = returned.flatten().as_deref().and_then(transitions::warning_of_return);
         // An order's exchange is not among its lines.
         body.lines_not_shipped = self.leaves_lines && (has_open || body.order);
         Some(body)
@@ -420,7 +424,9 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let tenant = call.tenant()?.to_owned();
     let query = Query::Hold { id: call.hold()?, tenant };
     match state.find(call, query, consistency).await? {
-        (Found::Hold(hold), origin) => {
+        (Found::Hold(mut hold), origin) => {
+            await_orders(state, call, std::slice::from_ref(&*hold), &origin).await?;
+            state.gateway.align_deadline(&mut hold);
             let lines = state.gateway.read_lines(&hold, consistency, call.deadline()?).await;
             let lines = lines.map_err(|reply| HttpError::from(reply).for_read())?;
             let body = HoldBody::with_lines(*hold, lines, call.positions());
@@ -523,12 +529,26 @@ async fn page(
     all.sort_by_key(|hold| hold.id);
     any_more |= response::truncate_page(&mut all, limit).is_some();
     let next_cursor = all.last().filter(|_| any_more).map(|hold| hold.id.to_string());
-    let holds = all.into_iter().map(|hold| HoldBody::new(hold, call.positions())).collect();
+    await_orders(state, call, &all, &last_origin).await?;
+    let holds = HoldBody::of_each(state, call, all);
     let page = HoldPage { holds, next_cursor, omits_old_sales };
     if shards.len() > 1 {
         last_origin = Origin::default();
     }
     Ok((page, last_origin))
+}
+
+/// Lets this node's replica, which has the deadlines of orders, catch up with a read of lines.
+async fn await_orders(
+    state: &HttpState,
+    call: &HttpCall,
+    holds: &[HoldView],
+    origin: &Origin,
+) -> Result<(), HttpError> {
+    if holds.iter().any(|hold| hold.facts.as_ref().is_some_and(|facts| facts.line.is_some())) {
+        state.gateway.still_lags(origin, call.deadline()?).await;
+    }
+    Ok(())
 }
 
 fn state_of(text: &str) -> Result<HoldState, HttpError> {

@@ -111,9 +111,12 @@ pub(super) async fn list(
         }
         break found;
     };
-    let holds = found.holds.into_iter().map(|hold| HoldBody::new(hold, call.positions()));
+    let to_pack = found.holds.iter().filter(|_| only_unshipped);
+    let short = Vec::from_iter(to_pack.map(state.gateway.shelf_cover()));
+    let mut holds = HoldBody::of_each(state, call, found.holds);
+    holds.iter_mut().zip(short).for_each(|(hold, units)| hold.mark_short(units));
     let next_cursor = found.next.map(|point| SearchCursor { meaning, point }.text());
-    response::ok(&HoldPage { holds: holds.collect(), next_cursor, omits_old_sales: false })
+    response::ok(&HoldPage { holds, next_cursor, omits_old_sales: false })
 }
 
 /// Returns the reading of the parameter `item` that names an item.

@@ -116,7 +116,9 @@ pub(crate) async fn conclude(
 ) -> Result<Conclusion, HttpError> {
     let (origin, mut lines) = (Origin::of(&reply), None);
     if let Outcome::Answered(answer) = &mut reply.outcome {
-        if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
+        if let Answer::Hold { hold, .. } = answer {
+            state.gateway.align_deadline(hold);
+        } else if let Answer::Refused(Refusal::HoldReleased { hold }) = answer
             && (hold.is_returned_cart() || hold.pays_for_others())
         {
             lines = Box::pin(state.gateway.settle_lines(hold, deadline)).await;
@@ -163,6 +165,19 @@ pub(crate) async fn conclude(
         shortage::review(state, StockRequest::Reacquire(confirm), failure, deadline).await;
     }
     result.map(|(answer, origin)| Conclusion { answer, origin, lines })
+}
+
+/// Returns the warning for the return of a whole order that has left it with these lines.
+pub(super) fn warning_of_return(lines: &[HoldView]) -> Option<&'static str> {
+    let keeps_goods =
+        lines.iter().any(|it| (it.ships() && it.with_buyer() > 0) || it.is_exchanged());
+    let may_have_paid = |line: &HoldView| {
+        !line.ships() && !line.is_part() && !line.is_exchanged() && line.sold == 0
+    };
+    (keeps_goods && lines.iter().any(may_have_paid)).then_some(
+        "Shipped or exchanged units stay sold, but the lines that never ship came back in full. \
+         If a gift card or a voucher paid for those units, take that amount from it again.",
+    )
 }
 
 /// Returns the limit on extensions of a hold whose seats, lines or wait lower it. The handler has

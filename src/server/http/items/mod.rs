@@ -1,4 +1,4 @@
-//! Item routes: create, read, list, pause, resume, close and delete.
+//! Item routes: create, read, list, pause, resume and close.
 
 pub(super) mod adjustment_batch;
 pub(super) mod adjustments;
@@ -6,6 +6,7 @@ pub(super) mod audit;
 pub(super) mod bodies;
 pub(super) mod bundles;
 pub(super) mod conditions;
+pub(super) mod deletion;
 pub(super) mod draw;
 pub(super) mod joint_adjustment;
 pub(super) mod layout;
@@ -20,7 +21,7 @@ pub(super) mod transfers;
 
 use axum::http::{StatusCode, header};
 use axum::response::Response;
-use holdfast_client::api::{self, ProblemKind, UNITS_MAX};
+use holdfast_client::api::{ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
     Answer, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
     Mode, Query, RegionPlan, SchemaVersion, SetMode,
@@ -292,31 +293,4 @@ fn set_mode_doc(summary: &'static str) -> RouteDoc {
         .returns::<ItemBody>(200, "The updated item.")
         .returns::<ItemBody>(202, PROPAGATING)
         .or(&[ProblemKind::ItemClosed, ProblemKind::Validation])
-}
-
-/// `DELETE /v1/items/{item}`
-pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    call.query(&[])?;
-    call.optional_fields()?.finish()?;
-    let name = call.item()?;
-    let item = name.item.clone();
-    state.gateway.wait_before_deletion(name.borrowed(), call.deadline()?).await;
-    let if_revision = conditions::revision(state, call).await?;
-    let steps = state.item_steps(call)?;
-    let (number, origin) = if let Some(revision) = if_revision
-        && state.has_schema(SchemaVersion::DELETE_AT_REVISION, call.deadline()?).await?
-    {
-        steps.delete_at_revision(name, revision).await?
-    } else {
-        steps.delete(name, if_revision).await?
-    };
-    let gone = api::DeletedItem { item, number: number.0 };
-    Ok(response::json(StatusCode::OK, &gone, &origin))
-}
-
-pub(crate) fn delete_doc() -> RouteDoc {
-    RouteDoc::change("items", "Deletes an item that has no open holds")
-        .conditional()
-        .returns::<api::DeletedItem>(200, "Deleted.")
-        .or(&[ProblemKind::StockCommitted, ProblemKind::Validation])
 }

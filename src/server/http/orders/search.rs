@@ -4,7 +4,7 @@
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::order::OrderPosition;
-use holdfast_ledger::{OrderBook, Query};
+use holdfast_ledger::{HoldView, OrderBook, Query};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -71,7 +71,16 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     };
     let lines =
         state.gateway.lines_of_all(&found.orders, consistency, deadline).await.map_err(failed)?;
-    let body = |(order, lines)| HoldBody::with_lines(order, lines, call.positions());
+    let mut cover = state.gateway.shelf_cover();
+    let body = |(order, lines): (HoldView, Option<Vec<HoldView>>)| {
+        let shown = lines.as_deref().unwrap_or_default();
+        let (mut waits, short) = order.shortfall(shown, &mut cover);
+        waits |= shown.len() < order.sites().count() && state.gateway.is_losing_lines(&order);
+        let mut body = HoldBody::with_lines(order, lines, call.positions());
+        body.mark_short(waits.into());
+        body.lines.iter_mut().flatten().zip(short).for_each(|(line, units)| line.mark_short(units));
+        body
+    };
     let orders = found.orders.into_iter().zip(lines).map(body).collect();
     let next_cursor = found.next.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence));
     Ok(response::json(StatusCode::OK, &OrderPage { orders, next_cursor }, &origin))

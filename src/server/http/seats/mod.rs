@@ -45,8 +45,8 @@ pub(super) async fn holder(
     let consistency = parameters.consistency(Consistency::Leader)?;
     let read = |home| state.gateway.hold_of_unit(home, name.borrowed(), &unit);
     let hold = read_at_home(state, call, name, consistency, read).await?;
-    let show = |hold| HoldBody::new(hold, call.positions());
-    let holds = hold.map(|hold| *hold).filter(is_wanted).map(show).into_iter().collect();
+    let found = Vec::from_iter(hold.map(|hold| *hold).filter(is_wanted));
+    let holds = HoldBody::of_each(state, call, found);
     Ok((HoldPage { holds, next_cursor: None, omits_old_sales: false }, Origin::default()))
 }
 

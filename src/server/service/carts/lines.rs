@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_ledger::cart::LineRef;
-use holdfast_ledger::{Answer, Command, HoldView, NameRef};
+use holdfast_ledger::{Answer, BucketRef, Command, HoldId, HoldView, NameRef};
 
 use super::pause;
 use crate::runtime::{self, Instant};
-use crate::service::gateway::{FailedReply, Gateway};
+use crate::service::gateway::{FailedReply, Gateway, Origin};
 use crate::shard::{Consistency, Outcome, Reply};
 
 /// The longest that a decided request waits for its lines. It covers an election.
@@ -131,6 +131,22 @@ impl Gateway {
         let deadline = (deadline - DELETION_WAIT).min(runtime::now() + DELETION_WAIT);
         let is_busy = |on| self.read_local(on, |it| it.has_unfinished_carts(name)) == Some(true);
         while self.node.shards().into_iter().any(is_busy) && pause(deadline).await {}
+    }
+
+    /// Returns whether a deletion has yet to leave its note in an order.
+    pub(crate) fn is_losing_lines(&self, order: &HoldView) -> bool {
+        order
+            .sites()
+            .any(|at| self.read_local(at.shard, |it| it.is_erasing(at.bucket)) == Some(true))
+    }
+
+    /// Waits briefly until the orders show the deletion of a line's item, which `origin` has done.
+    pub(crate) async fn await_erasure(&self, line: &HoldView, origin: &Origin, deadline: Instant) {
+        let (HoldId { home, item, bucket, .. }, deadline) = (line.id, settle_deadline(deadline));
+        let (shard, key) = (self.home_of(line.name.borrowed()), BucketRef { home, item, bucket });
+        self.still_lags(origin, deadline).await;
+        let is_busy = || self.read_local(shard, |it| it.is_erasing(key)) == Some(true);
+        while is_busy() && pause(deadline).await {}
     }
 
     pub(in crate::service) fn local_line(&self, line: &LineRef) -> Option<HoldView> {
