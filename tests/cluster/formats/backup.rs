@@ -169,7 +169,7 @@ async fn backup_of_each_version_is_restored_to_its_known_contents() {
     std::os::unix::fs::symlink(formats().join(REOPENED), fleet.dir().join("backup"))
         .expect("a link");
     exits(&fleet, "backup verify backup", 0);
-    for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8"] {
+    for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8", "backup-v9"] {
         Box::pin(is_restored(name)).await;
     }
 }

@@ -8,6 +8,7 @@
 
 mod after_sale;
 pub(crate) mod backup;
+mod billing;
 mod changes;
 mod doors;
 mod history;
@@ -25,10 +26,10 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_fo
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u16 = 8;
+const NEWEST: u16 = 9;
 /// The data directories of one shard.
-const SAMPLES: [&str; 10] =
-    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8"];
+const SAMPLES: [&str; 11] =
+    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9"];
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
@@ -228,6 +229,9 @@ async fn make(name: &str) {
             Box::pin(verdicts::add_records(&fleet, round)).await;
             Box::pin(changes::add_records_of_one_shard(&fleet, round)).await;
         }
+        if version >= 9 {
+            Box::pin(billing::add_records(&fleet, round)).await;
+        }
         if round == 0 {
             purge_log(&fleet).await;
         }
@@ -248,6 +252,9 @@ async fn make(name: &str) {
     if version >= 8 {
         reads.extend(verdicts::note_reads(&fleet).await);
         reads.extend(changes::note_reads(&fleet).await);
+    }
+    if version >= 9 {
+        reads.extend(billing::note_reads(&fleet).await);
     }
     fleet.terminate(1);
     fleet.wait_exit(1, SOON).await;
