@@ -113,8 +113,10 @@ impl Ledger {
         let (mut plan, has_later) = (OrderShipment::default(), awaits_shipment(&lines, count));
         plan.leaves_lines = has_later || exchanged.iter().any(|it| it.record.awaits_shipment());
         for line in covered() {
+            let units =
+                line.hold.record.sold.saturating_add(line.hold.record.parcel_totals().units());
             for (hold, each) in [(line.hold, 1)].iter().chain(&line.parts) {
-                let share = line.hold.record.shippable().saturating_mul(*each);
+                let share = units.saturating_mul(*each);
                 let total = share.min(hold.record.shippable());
                 if hold.record.ships() && total > hold.record.shipped() {
                     plan.records.push(self.plan_shipment(hold, total));
