@@ -154,7 +154,7 @@ impl Ledger {
     }
 
     /// As [`Ledger::head_at`], and decodes only the summary.
-    pub(super) fn head_summary_at(&self, at: RecordAddress) -> Option<RecordSummary> {
+    pub(crate) fn head_summary_at(&self, at: RecordAddress) -> Option<RecordSummary> {
         self.buckets.get(&at.0).filter(|bucket| bucket.is_book)?.slot(at.1)?.summary(at.2)
     }
 

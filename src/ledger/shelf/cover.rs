@@ -9,11 +9,13 @@ use crate::bucket::Bucket;
 use crate::cart::LinePart;
 use crate::{BucketRef, HoldState, HoldView, Ledger};
 
-/// A sale's place in the queue of its item: its time, its order, and its own slot and sequence.
+/// A sale's place in the queue of its item: its order's time and id, and its own slot and sequence.
 /// The order comes before the line, so two orders have the same sequence at each of their items.
 type ClaimRank = (u64, Option<(u16, u64)>, (u16, u64));
 
-fn rank(placed_at: u64, line: Option<LinePart>, own: (u16, u64)) -> ClaimRank {
+fn rank(home: &Ledger, placed_at: u64, line: Option<LinePart>, own: (u16, u64)) -> ClaimRank {
+    let order = line.and_then(|it| home.head_summary_at(it.cart.address()));
+    let placed_at = order.map_or(placed_at, |it| it.placed_at);
     (placed_at, line.map(|it| (it.cart.slot, it.cart.sequence)), own)
 }
 
@@ -30,8 +32,8 @@ impl ShelfCover {
         let (units, (key, slot, sequence)) = (sale.units_to_ship(), sale.id.address());
         let Some(bucket) = home.buckets.get(&key).filter(|_| units > 0) else { return 0 };
         let line = sale.facts.as_ref().and_then(|facts| facts.line);
-        let own = rank(sale.placed_at.0, line, (slot, sequence));
-        match *self.ends.entry(key).or_insert_with(|| bucket.first_uncovered()) {
+        let own = rank(home, sale.placed_at.0, line, (slot, sequence));
+        match *self.ends.entry(key).or_insert_with(|| bucket.first_uncovered(home)) {
             Some((first, left)) if first == own => units.saturating_sub(left),
             Some((first, _)) if first < own => units,
             Some(_) | None => 0,
@@ -64,7 +66,7 @@ impl HoldView {
 }
 
 impl Bucket {
-    fn first_uncovered(&self) -> Option<(ClaimRank, u64)> {
+    fn first_uncovered(&self, home: &Ledger) -> Option<(ClaimRank, u64)> {
         let real = self.wanted().saturating_sub(self.shelf_allowance()).max(0).unsigned_abs();
         if real >= self.stock.sold {
             return None;
@@ -77,7 +79,7 @@ impl Bucket {
         for (slot, records) in self.holds.slots.iter().filter(|(_, it)| it.shipped < it.units.1) {
             let sales = records.records_from(0).filter(|(_, it)| it.awaits_shipment());
             queue.extend(sales.map(|(sequence, it)| {
-                (rank(it.placed_at, it.parts.get(), (slot, sequence)), it.on_shelf())
+                (rank(home, it.placed_at, it.parts.get(), (slot, sequence)), it.on_shelf())
             }));
         }
         queue.sort_unstable();
