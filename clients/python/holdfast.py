@@ -1906,6 +1906,8 @@ class _BaseClient(ABC):
             ids = ", ".join(it["id"] for it in sales[:_LOGGED_SALES_MAX])
             message = "deleting %r erased %s of its paid sales, beginning with %s"
             logging.getLogger("holdfast").warning(message, item, count, ids)
+        elif answer.get("more_sales"):
+            logging.getLogger("holdfast").warning("deleting %r may have erased paid sales", item)
 
     async def put_section(
         self, item: str, section: SectionDefinition | Section, *, if_match: int | str | None = None

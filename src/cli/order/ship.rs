@@ -49,6 +49,13 @@ impl ShipOrderArgs {
         let mut answers = Vec::new();
         for order in &orders {
             answers.push(ship(order).await?);
+            for Reservation { item, short, .. } in order.lines.iter().filter(|it| it.short > 0) {
+                console.message(&format!(
+                    "warning: the shelf lacks {short} of {item:?} for this order, and they now \
+                     count as shipped. Unless they have really left, lower the allowance by as many \
+                     until they do, or the next count sells them again"
+                ));
+            }
             if orders.len() > 1 {
                 console.message(&format!("{} has shipped", order.id));
             }

@@ -107,8 +107,9 @@ impl HoldResult {
         let hold = *self.hold?;
         let is_whole_return = self.action == HoldAction::Return && !hold.has_own_units();
         let returned = is_whole_return.then(|| lines.clone().or_else(|| hold.attached_lines()));
+        let warning = returned.flatten().and_then(|it| transitions::warning_of_return(&hold, &it));
         let mut body = HoldBody::with_lines(hold, lines, positions);
-        body.warning = returned.flatten().as_deref().and_then(transitions::warning_of_return);
+        body.warning = warning;
         // An order's exchange is not among its lines.
         body.lines_not_shipped = self.leaves_lines && (has_open || body.order);
         Some(body)

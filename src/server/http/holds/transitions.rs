@@ -168,9 +168,10 @@ pub(crate) async fn conclude(
 }
 
 /// Returns the warning for the return of a whole order that has left it with these lines.
-pub(super) fn warning_of_return(lines: &[HoldView]) -> Option<&'static str> {
-    let keeps_goods =
-        lines.iter().any(|it| (it.ships() && it.with_buyer() > 0) || it.is_exchanged());
+pub(super) fn warning_of_return(order: &HoldView, lines: &[HoldView]) -> Option<&'static str> {
+    // An erased line may have shipped.
+    let keeps_goods = (lines.len() < order.sites().count() && order.came_back() == 0)
+        || lines.iter().any(|it| (it.ships() && it.with_buyer() > 0) || it.is_exchanged());
     let may_have_paid = |line: &HoldView| {
         !line.ships() && !line.is_part() && !line.is_exchanged() && line.sold == 0
     };
