@@ -44,10 +44,17 @@ impl ReadyArgs {
     }
 }
 
+/// A node answers in plain words, and a gateway with JSON or HTML.
+fn is_foreign(body: &[u8]) -> bool {
+    matches!(body.trim_ascii_start().first(), Some(b'{' | b'<'))
+}
+
 /// Returns the reason why a node fails the check, or `None` if it passes.
 async fn probe(global: &GlobalArgs, url: &str, path: &str) -> Result<Option<String>, CliError> {
     let reason = match global.client_for(&[url.to_owned()])?.probe(path).await {
-        Ok(response) if response.status.is_success() => return Ok(None),
+        Ok(response) if response.status.is_success() && !is_foreign(&response.body) => {
+            return Ok(None);
+        }
         Ok(response) => {
             let text = String::from_utf8_lossy(&response.body);
             let text: String = text.trim().chars().take(REASON_CHARS_MAX).collect();

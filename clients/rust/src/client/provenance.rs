@@ -37,6 +37,8 @@ fn mark(request: &ClientRequest) -> Option<&'static str> {
         }
         ("receipts", ..) => "\"state\"",
         ("order-book", ..) => "\"hold\"",
+        ("webhooks", None, _) => "\"webhooks\"",
+        ("webhooks", _, None) => "\"name\"",
         ("events", None, _) => "\"events\"",
         ("items" | "stock" | "adjustments", None, _) => "\"items\"",
         ("items", _, Some("adjustments")) if is_read => "\"adjustments\"",
