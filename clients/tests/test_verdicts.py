@@ -347,7 +347,7 @@ def test_program_of_the_manual_sells_through_a_killed_leader(start_cluster, proc
         # One node's replica may lag.
         eventually(
             lambda: program["client"].stock(["boots"])["boots"],
-            lambda boots: (boots.available, boots.held, boots.sold) == (3, 1, 1),
+            lambda boots: (boots.available, boots.held, boots.sold) == (5, 0, 0),
         )
     assert processes[leader].wait(60) == -9
     assert capsys.readouterr().out.splitlines() == re.findall(r"(?m)^# (.*)$", text)

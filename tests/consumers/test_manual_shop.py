@@ -49,6 +49,7 @@ class Order:
     id: str
     cents: int
     card: str | None = None
+    is_reported: bool = False
     lines: list[Line] = field(default_factory=list)
 
     def add(self, lines):
@@ -80,8 +81,15 @@ class History:
         return self.client.stock([item])[item]
 
     def report(self, kind, number, cents):
-        assert kind == "refund", (kind, number, cents)
-        self.orders[number].cents -= cents
+        if kind == "check" and self.deleted:
+            self.orders[number].is_reported = True
+        else:
+            assert kind == "refund", (kind, number, cents)
+            self.orders[number].cents -= cents
+
+    def pay_back(self, order):
+        with patch.dict(self.shop["PRICES"], dict.fromkeys(PRICES, 10)):  # a later sale
+            self.shop["pay_back"](order.id)
 
     def pick(self, is_wanted):
         """Returns a random order with one of its lines. Raises `StopIteration` if none fits."""
@@ -134,7 +142,7 @@ class History:
     def take_back(self, order, returned):
         changed = self.client.change(order.id, key=next(self.keys), returns=[returned])
         assert isinstance(changed, Done), changed
-        self.shop["pay_back"](order.id)
+        self.pay_back(order)
 
     def cancel_units(self):
         order, line = self.pick(lambda it: it.unsent)
@@ -150,10 +158,10 @@ class History:
 
     def return_the_rest_by_hand(self):
         order, _ = self.pick(lambda it: it.unsent and it.item not in NEVER_SHIP)
-        # The buyer would keep the cap of a ticket, and no return reaches an erased ticket.
-        if not any(it.item == "vip" or it.item in self.deleted for it in order.lines):
+        # The buyer would keep the cap of a ticket.
+        if not any(it.item == "vip" for it in order.lines):
             assert isinstance(self.client.return_units(order.id, key=next(self.keys)), Done)
-            self.shop["pay_back"](order.id)
+            self.pay_back(order)
             for line in order.lines:
                 line.unsent = 0
 
@@ -169,7 +177,7 @@ class History:
         order, _ = self.pick(lambda it: it.sent)
         returned = self.client.return_units(order.id, key=next(self.keys), after_shipment=True)
         assert isinstance(returned, Done), returned
-        self.shop["pay_back"](order.id)
+        self.pay_back(order)
         for line in order.lines:
             self.shelf.update(contents(line.item, line.sent))
         order.lines.clear()
@@ -181,15 +189,19 @@ class History:
         wish = {"item": line.item} | {name: it for name, it in given.items() if name != "hold"}
         terms = {"key": key, "buyer": key, "reference": key, "returns": given, "confirm": True}
         if isinstance(new := self.client.place_order([wish], **terms), Held):
-            self.shop["book"](new.hold, key, self.shop["worth"](new.hold.lines))
+            self.shop["book"](new.hold, key, PRICES[line.item] * units)
             self.orders[key] = Order(new.hold.id, PRICES[line.item] * units)
             self.orders[key].add(new.hold.lines)
             order.cents -= self.orders[key].cents
             line.unsent -= units
-        self.shop["pay_back"](order.id)
+        self.pay_back(order)
+
+    def is_stranded(self, line):
+        """Only the staff can settle the deleted cap of a deleted ticket."""
+        return line.item == "vip" and {"vip", "cap"} <= self.deleted
 
     def send(self, line):
-        parcel = contents(line.item, line.unsent)
+        parcel = contents(line.item, 0 if self.is_stranded(line) else line.unsent)
         self.shelf.subtract(parcel)
         assert not -self.shelf, "a parcel has units that were not on the shelf"
         if parcel:
@@ -222,13 +234,25 @@ class History:
         self.client.close_item(self.pick(bool)[1].item)
 
     def delete(self):
-        item = self.dice.choice([it for it in TOTALS if it not in self.deleted])
+        waits = self.dice.random() < 0.7
+        sold = self.pick(lambda it: it.unsent or not waits)[1].item
+        item = self.dice.choice(
+            [it for it in (sold, *PARTS.get(sold, ())) if it not in self.deleted]
+        )
         named = self.client.request("DELETE", f"/v1/items/{item.replace('/', '%2F')}")
         self.deleted.add(item)
         for line in (it for order in self.orders.values() for it in order.lines if it.item == item):
             assert not line.sent + line.unsent or line.id in [it["id"] for it in named["sales"]]
             self.done["undeliverable"] += bool(line.unsent and item not in NEVER_SHIP)
             line.unsent *= item in NEVER_SHIP
+
+    def delete_card(self):
+        order, _ = self.pick(bool)
+        if order.card:
+            order.cents += CARD_CENTS - self.stock(order.card).available
+            self.client.delete_item(order.card)
+            self.deleted.add(order.card)
+            order.card = None
 
     def cancel_broken_bundles(self):
         """Does as the staff do with the orders that still wait when every shelf is full."""
@@ -240,10 +264,11 @@ class History:
                 for line in (it for it in order.lines if it.id == short.id):
                     assert self.deleted & set(PARTS[line.item])
                     line.unsent = 0
-            self.shop["pay_back"](order.id)
+            self.pay_back(order)
 
     def run(self):
         rare = [self.close, self.delete, self.delete, self.pack_after_a_crash, self.send_all_back]
+        rare += [self.delete_card]
         usual = [self.buy] * 3 + [self.buy_more, self.cancel_units, self.cancel_the_rest]
         usual += [self.send_units_back, self.pass_on, self.ship_a_line_by_hand, self.pack]
         usual += [self.count_teapots, self.repeat_callback, self.return_the_rest_by_hand]
@@ -263,7 +288,8 @@ class History:
             kept = sum(PRICES[it.item] * (it.sent + it.unsent) for it in order.lines)
             assert order.cents + by_card == kept, (number, order)
             for line in order.lines:
-                assert not contents(line.item, line.unsent), (number, line)
+                is_reported = order.is_reported and self.is_stranded(line)
+                assert is_reported or not contents(line.item, line.unsent), (number, line)
                 each = {line.item: 1} | PARTS.get(line.item, {})
                 sold.update({it: n * (line.sent + line.unsent) for it, n in each.items()})
         # The parts of a deleted bundle stay sold.
@@ -286,4 +312,4 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary):
             history = History(url, seed, done)
             history.run()
             history.check()
-    assert len(+done) == 17, done
+    assert len(+done) == 18, done
