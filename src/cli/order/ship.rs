@@ -52,8 +52,8 @@ impl ShipOrderArgs {
             for Reservation { item, short, .. } in order.lines.iter().filter(|it| it.short > 0) {
                 console.message(&format!(
                     "warning: the shelf lacks {short} of {item:?} for this order, and they now \
-                     count as shipped. Unless they have really left, lower the allowance by as many \
-                     until they do, or the next count sells them again"
+                     count as shipped. Unless they have really left, lower the allowance by as \
+                     many until they do, or the next count sells them again"
                 ));
             }
             if orders.len() > 1 {
