@@ -10,6 +10,7 @@ use super::cart::index::CartIndex;
 use super::entry::slot_order::SlotOrder;
 use super::events::recorder::EventRecorder;
 use super::item::ItemKey;
+use super::item::recovery_pause::PausedItems;
 use super::key::hashes::SlotHasher;
 use super::order::erased::ErasedLine;
 use super::order::references::ReferenceIndex;
@@ -48,6 +49,7 @@ pub(super) struct LedgerContext {
     pub(super) unsettled: BTreeSet<BucketRef>,
     /// Items at home whose copies are behind, or that are being lowered or deleted.
     pub(super) items_with_duties: BTreeSet<ItemKey>,
+    pub(super) paused_items: PausedItems,
     /// Items by the moment at which their sale opens or closes next.
     pub(super) window_events: BTreeSet<(u64, ItemKey)>,
     pub(super) waiting: WaitLists,
@@ -103,6 +105,7 @@ impl LedgerContext {
             erased_lines: None,
             unsettled: BTreeSet::new(),
             items_with_duties: BTreeSet::new(),
+            paused_items: PausedItems::default(),
             window_events: BTreeSet::new(),
             waiting: WaitLists::default(),
             touched_buckets: Vec::new(),

@@ -23,13 +23,13 @@ use crate::{
 #[serde(default)]
 pub struct WholeLine {
     pub item: String,
-    pub(super) quantity: u64,
+    pub(crate) quantity: u64,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) region: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) reference: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) choice: Option<UnitChoice>,
+    pub(crate) choice: Option<UnitChoice>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) bundle: Option<Box<BundleRole>>,
     #[serde(skip_serializing_if = "is_default")]

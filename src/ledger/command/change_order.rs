@@ -142,11 +142,11 @@ impl ChangeOrder {
             units: 0,
         });
         if let Some(known) = &known {
-            check_retry(ledger.operation_conflict(acts.arguments, known, &head.record))?;
-            if known.arguments == acts.arguments {
+            if known.arguments == acts.arguments || ledger.repeats_change(order, self, known.key) {
                 let hold = ledger.view_with_lines(&head);
                 return answer_now(Answer::Hold { hold, replayed: true });
             }
+            check_retry(ledger.operation_conflict(acts.arguments, known, &head.record))?;
             let why = ledger.plan_change(order, self).err().and_then(|it| lasting(&it));
             return refuse(Refusal::Final { why: why.unwrap_or(Box::new(Refusal::KeyVoided)) });
         } else if !head.record.has_room_for_change() {

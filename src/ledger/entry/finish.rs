@@ -83,6 +83,7 @@ impl Ledger {
             item.touched = false;
             context.totals.count_item(key, item);
             context.spread_changes.note_item(key, item);
+            context.paused_items.note(key, item);
             let name = PageId::of_item(PageKind::Item, key, 0);
             let hash = context.hash(name, |out| item.record.encode(out));
             context.digest.replace(std::mem::replace(&mut item.digest_share, hash), hash);

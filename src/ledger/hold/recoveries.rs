@@ -30,12 +30,6 @@ impl Ledger {
     /// for each recovery of the same data. Advances ledger time past `moment`.
     pub fn set_lost_ids_aside(&mut self, moment: UnixMs) {
         self.recoveries.update(&mut self.context, |moments| moments.push(moment));
-        let reopened = self.items.iter().filter(|(_, item)| item.record.is_reopened);
-        for key in Vec::from_iter(reopened.map(|(key, _)| key)) {
-            if let Some(item) = self.touch_item(key) {
-                item.record.is_reopened = false;
-            }
-        }
         let stamp = UnixMs(moment.0.saturating_add(1));
         let next = LogIndex(self.applied().0.saturating_add(1));
         self.apply_entry(next, &Batch { stamp, commands: Vec::new() });
@@ -77,6 +71,14 @@ impl Ledger {
         self.recoveries.get().last().copied()
     }
 
+    /// Returns the first recovery after an id was given out.
+    #[doc(hidden)]
+    pub fn recovery_after(&self, id: &HoldId) -> Option<UnixMs> {
+        let (key, ends) = (&self.context.settings.tag_key, self.recoveries.get());
+        let starts = std::iter::once(None).chain(ends.iter().copied().map(Some));
+        starts.zip(ends).find(|(start, _)| id.tag_of(key, *start) == id.tag).map(|(_, end)| *end)
+    }
+
     /// Returns whether only a lost log has given out the `replaces` of a placement in `bucket`. The
     /// placement then ignores it, or its payment would be refunded.
     ///
@@ -84,13 +86,11 @@ impl Ledger {
     /// under another id that can still be sold. So a doubtful id does not count as lost.
     pub(crate) fn is_lost_predecessor(&self, options: &PlaceOptions, bucket: BucketRef) -> bool {
         let is_lost = |id: HoldId| {
-            let (key, ends) = (&self.context.settings.tag_key, self.recoveries.get());
-            let starts = std::iter::once(None).chain(ends.iter().copied().map(Some));
-            let (_, end) = starts.zip(ends).find(|(start, _)| id.tag_of(key, *start) == id.tag)?;
+            let end = self.recovery_after(&id)?;
             if (BucketRef { home: id.home, item: id.item, bucket: id.bucket }) != bucket {
                 // The item was lost too, and has been created again.
                 let new = &self.live_item((bucket.home, bucket.item))?.record;
-                let is_new = new.created_at > *end;
+                let is_new = new.created_at > end;
                 let is_gone = self.items.get(&(id.home, id.item)).is_none();
                 return Some(
                     is_new && is_gone && self.may_have_numbered(new.name.borrowed(), id.home),

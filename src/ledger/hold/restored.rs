@@ -7,23 +7,26 @@
 //! | the key has | withheld while |
 //! |---|---|
 //! | no record | the tenant's book is paused, and the key's item is not on sale |
-//! | an undecided record | the same, or it is old and the recovery's pause lasts on an item |
+//! | no record, or an old, expired order | the recovery's pause lasts on an item of the request |
+//! | the same, and an item may be lost | that pause lasts on any item of the tenant |
+//! | an undecided record | the book is paused, or it is old and that pause lasts on its items |
 //!
-//! Before schema version 8, a later pause of an item counts as the recovery's. The calls that
-//! record sales and refunds always pass. Only the gate applies this rule, so it changes no log and
-//! holds in every schema version.
+//! `order/lost_change.rs` has the rules for changes. The calls that record sales and refunds always
+//! pass. Only the gate applies these rules, so they change no log and hold in every schema version.
 
 use super::paid::PAID_NOTE;
 use super::transitions::HoldRef;
-use crate::cart::{CartPart, LinePart, RECOVERY_NOTE};
+use crate::cart::{CartPart, LinePart, RECOVERY_NOTE, WholeLine};
 use crate::item::StoredItem;
+use crate::order::ChangeObstacle;
 use crate::record::RecordStatus;
 use crate::{
-    Answer, Command, HoldId, Ledger, Mode, NameRef, OrderBook, PauseReason, PlaceRef, Refusal,
-    ScopeRef, ShardId, UnixMs,
+    Answer, ChangeOrder, Command, HoldId, Ledger, Mode, NameRef, OrderBook, PauseReason, PlaceRef,
+    Refusal, ScopeRef, ShardId, UnixMs,
 };
 
-const WITHHELD: Answer = Answer::Refused(Refusal::ItemPaused { reason: PauseReason::Operator });
+const PAUSED: Refusal = Refusal::ItemPaused { reason: PauseReason::Operator };
+const WITHHELD: Answer = Answer::Refused(PAUSED);
 
 /// Applies a test to this node's replica of another shard. Returns false if there is none.
 pub(crate) type ShardTest<'a> = &'a dyn Fn(ShardId, &dyn Fn(&Ledger) -> bool) -> bool;
@@ -48,6 +51,8 @@ impl<'a> RestoredShard<'a> {
     pub fn withhold(&self, command: &Command) -> Option<Answer> {
         let waits = if let Some(place) = command.placing() {
             return self.withhold_placement(place);
+        } else if let Command::ChangeOrder(change) = command {
+            self.change_waits(change)
         } else if let Command::Confirm(it) = command {
             it.key != PAID_NOTE && self.id_waits((&it.hold, &it.tenant), it.reacquire)
         } else if matches!(command, Command::Release(it) if self.is_freed(&it.hold, &it.tenant)) {
@@ -75,8 +80,55 @@ impl<'a> RestoredShard<'a> {
         };
         let waits = self.key_waits(place.key_scope())
             || place.options.replaces.is_some_and(ends_waiting_order);
+        let withheld = if waits { WITHHELD } else { self.withhold_line(place)? };
         // A separate sale of one of the order's lines is a known verdict.
-        waits.then(|| self.ledger.check_not_split(place).err().map_or(WITHHELD, |sale| *sale))
+        Some(self.ledger.check_not_split(place).err().map_or(withheld, |sale| *sale))
+    }
+
+    /// Names the first line for which a placement of new lines must wait.
+    fn withhold_line(&self, place: PlaceRef<'_>) -> Option<Answer> {
+        let (line, item) = self.waiting_line(place.name.tenant, place.whole_lines())?;
+        let may_be_renewed = |old: HoldRef<'_>| {
+            old.record.status_at(self.now.0) == RecordStatus::Expired
+                && old.record.placed_at <= self.recovered_at.0
+                && !self.ledger.is_sold_by_substitute(&old)
+        };
+        let is_undecided =
+            self.ledger.hold_of_key(place.key_scope()).ok()?.is_none_or(may_be_renewed);
+        let refusal = Refusal::Line { line, item: item.to_owned(), why: Box::new(PAUSED) };
+        is_undecided.then_some(Answer::Refused(refusal))
+    }
+
+    fn waiting_line<'l>(&self, tenant: &str, lines: &'l [WholeLine]) -> Option<(usize, &'l str)> {
+        if lines.is_empty() || !self.ledger.tenant_awaits_reopening(tenant) {
+            return None;
+        }
+        let waits = |item: &&str| {
+            self.ledger.item_awaits_reopening(NameRef { tenant, item }) != Some(false)
+        };
+        lines.iter().enumerate().find_map(|(at, line)| Some((at, line.items().find(waits)?)))
+    }
+
+    fn change_waits(&self, change @ ChangeOrder { tenant, .. }: &ChangeOrder) -> bool {
+        let ledger = self.ledger;
+        let Some(head) = ledger.order_without(change) else { return false };
+        let names_paused_item =
+            || self.waiting_line(tenant, &ledger.with_parts(tenant, &change.lines).0).is_some();
+        match ledger.obstacle_of(change) {
+            Some(ChangeObstacle::OtherId | ChangeObstacle::LostChoice { .. }) => true,
+            Some(ChangeObstacle::Refused(_)) if is_paused(head.item) => change.is_final,
+            Some(ChangeObstacle::Refused(_)) => {
+                names_paused_item() || (change.is_final && self.has_old_paused_line(&head))
+            }
+            None => !is_paused(head.item) && names_paused_item(),
+        }
+    }
+
+    fn has_old_paused_line(&self, head: &HoldRef<'_>) -> bool {
+        let mut lines = head.order().into_iter().flat_map(|order| order.holds(self.ledger));
+        lines.any(|it| {
+            self.ledger.item_awaits_reopening(it.item.record.name.borrowed()) == Some(true)
+        })
     }
 
     /// Returns whether a hold or cart is released already. A shop that repeats its lost releases
@@ -92,11 +144,17 @@ impl<'a> RestoredShard<'a> {
     }
 
     fn key_waits(&self, scope: ScopeRef<'_>) -> bool {
+        let tenant = scope.name.tenant;
         match self.ledger.hold_of_key(scope) {
             Ok(Some(hold)) => self.hold_waits(&hold, false),
             Err(answer) if *answer != Answer::Refused(Refusal::ItemNotFound) => false,
-            Ok(None) | Err(_) => {
-                !self.is_on_sale(scope.name) && self.has_paused_book(scope.name.tenant)
+            Ok(None) => !self.is_on_sale(scope.name) && self.has_paused_book(tenant),
+            Err(_) => {
+                let mut shards = (0..self.ledger.homes().shards).map(ShardId);
+                self.has_paused_book(tenant)
+                    || (scope.name.stock_item().is_some()
+                        && shards
+                            .any(|at| self.may_show(at, &|it| it.tenant_awaits_reopening(tenant))))
             }
         }
     }
@@ -129,7 +187,7 @@ impl<'a> RestoredShard<'a> {
 
     /// Returns whether the recovery's pause lasts on the item of a hold or of one of its lines.
     fn has_paused_item(&self, hold: &HoldRef<'_>) -> bool {
-        let lasts = |item: &StoredItem| is_paused(item) && !item.record.is_reopened;
+        let lasts = StoredItem::has_first_pause;
         let sites = hold.record.parts.get::<CartPart>().into_iter().flat_map(|it| it.terms.sites);
         sites.map(|site| site.bucket).chain([hold.bucket.key]).any(|at| {
             let home = self.ledger.homes().of_item(&hold.item.record.name.tenant, at.home);

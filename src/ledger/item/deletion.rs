@@ -69,6 +69,7 @@ impl Ledger {
         self.context.totals.spread.remove(&key);
         self.context.totals.bundles.remove(&key);
         if let Some(item) = self.items.remove(&key) {
+            self.context.paused_items.note(key, &item);
             self.context.digest.replace(item.digest_share, 0);
             self.context.window_events.remove(&(item.window_event_at.unwrap_or_default(), key));
         }

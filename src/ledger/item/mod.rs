@@ -14,6 +14,7 @@ pub(super) mod lowering;
 pub(super) mod map;
 pub(super) mod names;
 mod pages;
+pub(super) mod recovery_pause;
 pub(super) mod revisions;
 pub(super) mod sale_window;
 pub(super) mod settings;
@@ -66,8 +67,8 @@ pub(super) struct ItemRecord {
     pub(super) created_at: UnixMs,
     /// The state that only the home shard has.
     pub(super) home: Option<HomeRecord>,
-    /// Whether the home shard has resumed the item since the last recovery, from schema version 8
-    /// on. `pages.rs` has its encoding.
+    /// Whether the last recovery's pause is over, or never began (`recovery_pause.rs`). `pages.rs`
+    /// has its encoding.
     #[serde(skip)]
     pub(super) is_reopened: bool,
 }

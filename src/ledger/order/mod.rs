@@ -17,6 +17,7 @@
 //! | `late.rs` | the confirm of an expired order | yes |
 //! | `locations.rs` | a line's choice among items | yes |
 //! | `change.rs` | the change of a paid order | yes |
+//! | `lost_change.rs` | the repeat of a change after a restore | yes |
 //! | `shipping.rs`, `returns.rs` | the shipment and the return of an order | for one command |
 //! | `unshipped.rs` | the list of the orders to ship | yes |
 //! | `erased.rs` | the unshipped lines of deleted items | yes |
@@ -29,6 +30,7 @@ pub(super) mod erased;
 pub(super) mod handover;
 mod late;
 mod locations;
+mod lost_change;
 pub(super) mod payment;
 pub(super) mod placement;
 pub(super) mod references;
@@ -41,6 +43,7 @@ pub(super) mod unshipped;
 
 pub use self::book::OrderBook;
 pub use self::locations::LOCATIONS_MAX;
+pub use self::lost_change::ChangeObstacle;
 pub use self::payment::PAYMENT_MS_MAX;
 pub use self::references::{FoundOrders, OrderPosition};
 pub use self::rows::ArchiveCursor;

@@ -327,6 +327,7 @@ impl PageLoader {
                 return error(format!("the record of item {} contradicts its home shard", key.1));
             }
         }
+        ledger.items.iter().for_each(|(key, item)| ledger.context.paused_items.note(key, item));
         let items_with_duties = ledger.items.iter().filter(|(_, item)| item.has_duties());
         ledger.context.items_with_duties = items_with_duties.map(|(key, _)| key).collect();
         let keys: Vec<ItemKey> = ledger.items.iter().map(|(key, _)| key).collect();

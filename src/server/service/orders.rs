@@ -1,10 +1,11 @@
 //! Opens, resumes and searches order books. `carts` places the orders.
 
 use futures_util::future::try_join_all;
-use holdfast_ledger::order::{FoundOrders, OrderPosition, ShelfCover};
+use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::order::{ChangeObstacle, FoundOrders, OrderPosition, ShelfCover};
 use holdfast_ledger::{
-    Answer, BucketRef, Command, HoldId, HoldView, Ledger, Mode, OrderBook, Refusal, SetMode,
-    SetOrderBook,
+    Answer, BucketRef, ChangeOrder, Command, HoldId, HoldView, Ledger, Mode, OrderBook,
+    PauseReason, Refusal, SetMode, SetOrderBook,
 };
 
 use super::gateway::{FailedReply, Gateway, Origin};
@@ -42,6 +43,36 @@ impl Gateway {
         let is_open = |it: &Ledger| it.is_recovered() && !it.is_book_paused(tenant);
         self.is_recovered()
             && self.read_local(self.home_of(OrderBook::of(tenant)), is_open) != Some(true)
+    }
+
+    /// Returns whether a restore's pause forbids the refusal of a cart that takes the steps. For a
+    /// whole one, the gate decides (`ledger/hold/restored.rs`).
+    pub(super) fn awaits_reopening(&self, CartOrder { cart, lines }: &CartOrder) -> bool {
+        let tenant = &cart.name.tenant;
+        let has_pause =
+            |at| self.read_local(at, |it| it.tenant_awaits_reopening(tenant)) == Some(true);
+        let waits = |name| {
+            self.read_local(self.home_of(name), |it| it.item_awaits_reopening(name))
+                != Some(Some(false))
+        };
+        !cart.options.paid
+            && self.homes_of(tenant).into_iter().any(has_pause)
+            && lines.iter().any(|line| waits(line.name.borrowed()))
+    }
+
+    /// Returns the reason why a restored cluster has answered a change with a pause or a 404.
+    pub(crate) fn obstacle_of(
+        &self,
+        change: &ChangeOrder,
+        why: &Refusal,
+    ) -> Option<ChangeObstacle> {
+        self.read_local(self.home_of(OrderBook::of(&change.tenant)), |it| {
+            if *why == Refusal::HoldNotFound {
+                return it.recovery_after(&change.order).map(|_| ChangeObstacle::OtherId);
+            }
+            let is_withheld = *why == Refusal::ItemPaused { reason: PauseReason::Operator };
+            is_withheld.then(|| it.obstacle_of(change))?
+        })?
     }
 
     /// Returns the first `limit` tenants whose order books this node's replicas show as paused.

@@ -3,12 +3,13 @@
 //! The answers to logged entries never change, so the ledger's misleading ones are corrected here.
 
 use holdfast_ledger::{
-    Answer, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return, SchemaVersion, Ship,
+    Answer, ChangeOrder, Command, Confirm, Extend, HoldId, HoldView, Refusal, Return,
+    SchemaVersion, Ship,
 };
 
 use super::shortage;
 use super::{HoldAction, HoldResult};
-use crate::http::problem::{HttpError, Origin, holds, map_answer};
+use crate::http::problem::{HttpError, Origin, holds, map_answer, orders};
 use crate::http::request::fields::Fields;
 use crate::http::state::HttpState;
 use crate::runtime::Instant;
@@ -18,6 +19,7 @@ use crate::shard::{Consistency, Outcome, Reply};
 /// The part of an operation that is needed after the ledger's reply.
 #[derive(Debug)]
 pub(crate) enum Subject {
+    Change(Box<ChangeOrder>),
     ConfirmUnits(Confirm),
     Extend(Extend),
     Reacquire(Confirm),
@@ -32,6 +34,8 @@ impl Subject {
     pub(crate) fn read(command: &Command, fields: &mut Fields<'_>) -> Option<Box<Subject>> {
         Some(Box::new(if let Command::Extend(extend) = command {
             Subject::Extend(extend.clone())
+        } else if let Command::ChangeOrder(change) = command {
+            Subject::Change(change.clone())
         } else if let Command::Return(returned) = command {
             Subject::Return(returned.clone())
         } else if let Command::Ship(ship) = command {
@@ -129,6 +133,10 @@ pub(crate) async fn conclude(
                     false => Answer::Refused(Refusal::HoldConfirmed { hold }),
                 };
             }
+        } else if let (Answer::Refused(why), Some(Subject::Change(change))) = (&*answer, subject)
+            && let Some(obstacle) = state.gateway.obstacle_of(change, why)
+        {
+            return Err(orders::undecided_change(obstacle).with_origin(origin));
         } else if let Answer::Refused(Refusal::NotSold { hold }) = &*answer
             && (action == HoldAction::Ship || hold.facts.iter().any(|facts| facts.line.is_some()))
         {

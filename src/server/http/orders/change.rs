@@ -13,6 +13,7 @@ use crate::http::holds::{HoldAction, transition};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
 use crate::http::problem::holds::{ENDED, HOLD_SHIPPED, NO_STOCK};
+use crate::http::problem::orders::ORDER_LOST;
 use crate::http::request::HttpCall;
 use crate::http::request::fields::Fields;
 use crate::http::response::HandlerResult;
@@ -31,7 +32,7 @@ pub(crate) fn run_doc() -> RouteDoc {
         .body::<OrderChangeRequest>(Required::True)
         .returns::<HoldBody>(200, "The order as it is now. It keeps its id.")
         .or(&[ProblemKind::HoldNotSold, ProblemKind::KeyVoided, ProblemKind::SaleNotOpen])
-        .or(&[UNITS_TAKEN, NOT_ADJACENT, HOLD_SHIPPED])
+        .or(&[UNITS_TAKEN, NOT_ADJACENT, HOLD_SHIPPED, ORDER_LOST])
         .or(&NO_STOCK)
         .or(&ENDED)
 }

@@ -6,7 +6,7 @@
 
 use holdfast_client::api::ProblemKind;
 
-use super::{draws, holds, waiting};
+use super::{draws, holds, orders, waiting};
 use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATED, UNKNOWN_HOST};
 use crate::http::admin::backup::BACKUP_GAP;
 use crate::http::events::CURSOR_EXPIRED;
@@ -35,6 +35,7 @@ const EXTENSIONS: &[ProblemType] = &[
     holds::PART_OF_CART,
     holds::HOLD_SHIPPED,
     holds::ORDER_CHANGED,
+    orders::ORDER_LOST,
     OTHER_STOCK,
 ];
 

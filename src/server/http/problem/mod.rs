@@ -8,7 +8,7 @@ pub(super) mod body;
 pub(super) mod catalog;
 pub(super) mod draws;
 pub(super) mod holds;
-mod orders;
+pub(crate) mod orders;
 pub(super) mod pages;
 pub(super) mod refusals;
 mod violations;

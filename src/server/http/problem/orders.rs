@@ -1,11 +1,40 @@
 //! The details of problems that show an order.
 
 use holdfast_client::api::ProblemKind as K;
+use holdfast_ledger::order::ChangeObstacle;
 use holdfast_ledger::{HoldState, HoldView};
 
+use super::HttpError;
 use super::body::ProblemBody;
+use super::catalog::ProblemType;
 use super::holds::ORDER_CHANGED;
-use crate::http::response;
+use super::refusals::paused;
+use crate::http::{describe_refusal, response};
+
+/// Released clients take a 404, 409, 410 or 422 for a final refusal, and would repeat a 5xx.
+pub(crate) const ORDER_LOST: ProblemType = ProblemType {
+    uri: "/problems/order-lost",
+    status: 424,
+    title: "A restore has lost the order's id.",
+    retryable: false,
+    retry_same_key: true,
+    explanation: "The id is from before a restore, which gives a lost order a new one. The change \
+                  may have acted, so refund nothing. Find the order by its number, and repeat the \
+                  change with that id and the same key.",
+};
+
+/// Returns the problem of a change that a restored cluster must not refuse.
+pub(crate) fn undecided_change(obstacle: ChangeObstacle) -> HttpError {
+    let cause = match obstacle {
+        ChangeObstacle::OtherId => return HttpError::new(ORDER_LOST, ORDER_LOST.explanation),
+        ChangeObstacle::LostChoice { line } => {
+            format!("To repeat a lost change, name the item and the seats that line {line} had got")
+        }
+        ChangeObstacle::Refused(why) => format!("It cannot act now: {}", describe_refusal(why)),
+    };
+    let detail = format!("The change waits until the restore's pause is over. {cause}.");
+    ProblemBody { detail: detail.into(), ..paused("operator") }.into()
+}
 
 /// Explains the state of an order, where the words for a hold would give wrong advice.
 pub(super) fn state_of(kind: K, hold: &HoldView) -> Option<String> {

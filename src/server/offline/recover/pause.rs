@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::collect::CollectTree;
 use holdfast_ledger::{
     Answer, Batch, Command, CopyAnswered, Delete, Duty, Found, Homes, ItemCursor, ItemName,
     ItemRef, ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal, SetMode,
@@ -47,6 +48,8 @@ pub(super) fn pause_all(
         }
     };
     let doubts = pause_directly(ledgers, divergent_copies);
+    let names: BTreeSet<_> = homes.iter().map(|entry| &entry.name).collect_tree();
+    ledgers.iter_mut().for_each(|it| it.note_recovery_pause(&|name| names.contains(name)));
     match open(ledgers).first() {
         None => Ok((homes.into_iter().map(|entry| entry.name).collect(), doubts)),
         Some(entry) => Err(format!(

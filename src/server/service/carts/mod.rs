@@ -14,7 +14,7 @@ mod survey;
 use std::time::Duration;
 
 use holdfast_ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
-use holdfast_ledger::{Answer, Command, HoldState, HoldView, Ledger, Refusal};
+use holdfast_ledger::{Answer, Command, HoldState, HoldView, Ledger, PauseReason, Refusal};
 
 use super::gateway::{FailedReply, Gateway, Origin};
 use crate::raft::{PackedCommand, PackedPlace};
@@ -111,6 +111,8 @@ impl Gateway {
                 origin = origins.last(|it| it == CartStep::Probe(at) || it == CartStep::Line(at));
                 if let Some(cart) = &cart {
                     self.settle_lines(cart, deadline).await;
+                } else if matches!(origins, StepOrigins::Steps(_)) && self.awaits_reopening(order) {
+                    refusal = Refusal::ItemPaused { reason: PauseReason::Operator };
                 } else if !matches!(refusal, Refusal::Throttled(_))
                     && matches!(origins, StepOrigins::Steps(_))
                 {

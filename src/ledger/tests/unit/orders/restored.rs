@@ -8,6 +8,7 @@ fn shop_of(version: SchemaVersion) -> OrderShop {
 }
 
 fn restore(shop: &mut OrderShop) {
+    shop.ledger.note_recovery_pause(&|_| true);
     shop.ledger.set_lost_ids_aside(UnixMs(shop.now));
     shop.now += 1;
 }
@@ -65,6 +66,62 @@ fn later_pause_withholds_no_verdict_until_the_next_restore() {
             assert_eq!(withheld(&shop, &pay(&order)), None);
         }
     }
+}
+
+/// The resume of one item had reopened all orders.
+#[test]
+fn unknown_key_waits_for_the_items_that_it_names_and_for_all_if_one_is_lost() {
+    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let (request, changed) = (shop.order("bob", "a|b"), shop.sell("cy", "b"));
+    let order = shop.grant(request.whole());
+    shop.grant(pay(&order));
+    ["a", "c"].into_iter().for_each(|item| shop.set_mode(item, Mode::Paused));
+    // The operator had paused `c` before the backup.
+    shop.ledger.note_recovery_pause(&|name| name.item == "a");
+    shop.ledger.set_lost_ids_aside(UnixMs(shop.now));
+    shop.now += 1;
+    shop.define("empty", Some(0), unlimited());
+    shop.define("new", Some(1), unlimited());
+    for mode in [Mode::Paused, Mode::Open] {
+        shop.set_mode("a", mode);
+        let waiting = ["a|b", "b|a", "b*99 a", "lost", "b lost", "lost|b", "empty"];
+        for lines in waiting.into_iter().chain(["b", "b*99", "c|b", "new"]) {
+            let waits = mode == Mode::Paused && waiting.contains(&lines);
+            for call in [shop.order("ann", lines).whole(), shop.change(&changed, "", lines).into()]
+            {
+                assert_eq!(withheld(&shop, &call).is_some(), waits, "{lines}: {call:?}");
+            }
+        }
+        let single = shop.single("ann", "lost", false);
+        assert_eq!(withheld(&shop, &single).is_some(), mode == Mode::Paused);
+        assert_eq!(withheld(&shop, &request.whole()), None);
+    }
+}
+
+/// The callback of a surcharge was refused, and so refunded, while its goods stayed sold.
+#[test]
+fn repeat_of_a_lost_change_is_never_refused() {
+    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    let (order, items) = (shop.sell("ann", "a"), [OrderBook::of("t").item, "a", "b", "c"]);
+    items.into_iter().for_each(|item| shop.set_mode(item, Mode::Paused));
+    restore(&mut shop);
+    let [callback, early, repeat, other] =
+        [("", "a|b"), ("<a", ""), ("", "b"), ("", "a|c")].map(|(returns, lines)| {
+            let change = shop.change(&order, returns, lines);
+            Command::from(ChangeOrder {
+                key: "c".into(),
+                is_final: true,
+                may_record: true,
+                ..change
+            })
+        });
+    let waits = [&callback, &early, &repeat].map(|it| withheld(&shop, it).is_some());
+    assert_eq!(waits, [true, true, false]);
+    shop.grant(repeat);
+    items.into_iter().for_each(|item| shop.set_mode(item, Mode::Open));
+    assert!(matches!(shop.send(callback), Answer::Hold { replayed: true, .. }));
+    assert!(matches!(shop.refusal(other), Refusal::KeyReused { .. }));
+    assert_eq!(shop.each(&order, |line| line.sold), [1, 1]);
 }
 
 #[test]

@@ -66,6 +66,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         carts,
         unsettled,
         items_with_duties,
+        paused_items,
         window_events,
         sweeps_left,
         has_v8_rules,
@@ -92,7 +93,8 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
     let carts =
         (references, names.order_books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
     let timers = (due, forget, window_events, sweeps_left, has_v8_rules);
-    (Vec::from_iter(names.values()), meta_digest_share, carts, timers, unsettled, items_with_duties)
+    let items = (Vec::from_iter(names.values()), items_with_duties, paused_items);
+    (items, meta_digest_share, carts, timers, unsettled)
 }
 
 fn derived_of_item(item: &StoredItem) -> impl PartialEq + std::fmt::Debug {
