@@ -4,6 +4,7 @@ pub(super) mod outcome;
 mod paid_at;
 pub(super) mod sales;
 pub(super) mod survey;
+pub(crate) mod warnings;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -126,18 +126,8 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
     if !has_sales {
         return window_lines(recovery.sales_window());
     }
-    let SalesReport {
-        known,
-        confirmed,
-        placed,
-        ended,
-        shipped,
-        released,
-        unknown_predecessors,
-        undated,
-        misspelt,
-        unfit,
-    } = recovery.sales();
+    let SalesReport { known, confirmed, placed, ended, shipped, released, warned, unfit } =
+        recovery.sales();
     let mut lines = vec![format!(
         "Paid sales: {known} known, {confirmed} confirmed, {placed} placed again, {} not recorded.",
         unfit.len()
@@ -152,9 +142,7 @@ fn paid_lines(recovery: &ClusterRecovery, has_sales: bool) -> Vec<String> {
         let holds = counted(released.len(), "unpaid hold");
         lines.push(format!("{holds} had to be released for them; --json lists the ids."));
     }
-    lines.extend(super::sales::unknown_predecessors(unknown_predecessors));
-    lines.extend(super::sales::undated(undated));
-    lines.extend(super::sales::misspelt(misspelt));
+    lines.extend(super::warnings::warnings(warned));
     for UnfitSale { row, tenant, item, key, why } in unfit.iter().take(ROWS_SHOWN) {
         let why = escape_controls(why);
         lines.push(format!("  row {row}: key {key:?} on {item:?} of tenant {tenant}: {why}."));

@@ -1,7 +1,7 @@
 //! Reads the column `checkout_paid_at`, as shops, databases and spreadsheets write times.
 //!
-//! The time only decides whether a sale may be forgotten. A cell without a zone or without a time
-//! of day therefore counts as the earliest moment that it can mean.
+//! The time decides the sequence of the sales, and whether one may be forgotten. A cell without a
+//! zone or without a time of day counts as the earliest moment that it can mean.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -55,11 +55,13 @@ impl PaymentTimes {
         if matches!(text, "" | "NULL" | "null" | "\\N") {
             return Ok(None);
         }
+        let ms = text.parse::<Timestamp>().map(Timestamp::as_millisecond).ok();
+        let ms = ms.or(text.get(..13).filter(|_| text.len() != 14).and_then(|it| it.parse().ok()));
         let read = |is_day_first| {
-            let seconds = seconds_of(&text.trim_start_matches('\'').to_lowercase(), is_day_first);
-            seconds
-                .filter(|it| PLAUSIBLE_S.contains(it))
-                .map(|it| UnixMs(it.unsigned_abs() * 1_000))
+            let seconds = seconds_of(&text.trim_start_matches('\'').to_lowercase(), is_day_first)?;
+            PLAUSIBLE_S
+                .contains(&seconds)
+                .then(|| UnixMs(ms.unwrap_or(seconds * 1_000).unsigned_abs()))
         };
         let (at, time) = match [true, false].map(read) {
             [None, None] => return Err(RULE),
@@ -95,12 +97,13 @@ impl PaymentTimes {
             sale.paid_at = chosen.or(sale.paid_at);
         }
         // Many exports give an order's time only in its first row.
-        if sales.iter().any(|sale| sale.paid_at.is_none()) {
-            let dated = sales.iter().filter_map(|it| it.paid_at.map(|time| (it.purchase(), time)));
-            let times: HashMap<_, _> = dated.collect();
-            for sale in sales.iter_mut().filter(|sale| sale.paid_at.is_none()) {
-                sale.paid_at = times.get(&sale.purchase()).copied();
-            }
+        let paid = sales.iter_mut().filter(|sale| !sale.is_change());
+        let (dated, undated): (Vec<_>, Vec<_>) = paid.partition(|sale| sale.paid_at.is_some());
+        if !undated.is_empty() {
+            let times: HashMap<_, _> = dated.iter().map(|it| (it.purchase(), it.paid_at)).collect();
+            undated
+                .into_iter()
+                .for_each(|it| it.paid_at = times.get(&it.purchase()).copied().flatten());
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use holdfast_client::api::UNITS_MAX;
 use holdfast_ledger::order::ORDER_LINES_MAX;
+use holdfast_ledger::paid::RowKind;
 use holdfast_ledger::seats::HOLD_UNITS_MAX;
 use holdfast_ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, unquoted};
 use holdfast_server::clock::WallClock;
@@ -19,7 +20,7 @@ use crate::item::sheet::SheetError;
 use crate::item::sheet::cells;
 use crate::item::sheet::table::{TableFormat, TableRow, read_table};
 use crate::output::Console;
-use crate::output::format::{counted, listed};
+use crate::output::format::counted;
 use crate::{CliError, GlobalArgs};
 
 const FORMAT: TableFormat = TableFormat {
@@ -38,6 +39,8 @@ const FORMAT: TableFormat = TableFormat {
         "returns_restock",
         "checkout_paid_at",
         "checkout_refunded",
+        "line_included",
+        "line_change",
     ],
     effect_of_errors: "nothing was written",
 };
@@ -47,7 +50,8 @@ pub(crate) struct SalesArg {
     /// A CSV file of paid sales, which are recorded so that their units do not sell again. Columns:
     /// item, buyer and key as in the placement, quantity or seats, and optionally tenant,
     /// region, shipped, replaces, returns, as_order, order_reference, returns_item,
-    /// returns_restock, checkout_paid_at and checkout_refunded. At most 128 MiB and 1,000,000 rows.
+    /// returns_restock, checkout_paid_at, checkout_refunded, line_included and line_change.
+    /// At most 128 MiB and 1,000,000 rows.
     #[arg(long, value_name = "FILE")]
     sales: Option<PathBuf>,
 }
@@ -129,13 +133,21 @@ pub(crate) fn read_sales(
             agree(predecessor, sale.predecessor.as_ref(), row, "replaces")?;
         }
         let KeyScope { name, region, buyer, key } = sale.scope.clone();
-        match positions.entry((name.tenant, name.item, region, buyer, key)) {
+        match positions.entry((name.tenant, name.item, region, buyer, key, sale.kind)) {
             Entry::Occupied(at) => return merge(&mut sales[*at.get()], sale, row),
             Entry::Vacant(free) => drop(free.insert(sales.len())),
         }
         sales.push(sale);
         Ok(())
     })?;
+    if let Some(first) = sales.iter().find(|it| it.kind == RowKind::Paid && it.line_units.len() > 1)
+    {
+        console.message(&format!(
+            "note: {} of one order have the item of row {}. Each such row is a line of its own",
+            counted(first.line_units.len(), "row"),
+            first.row
+        ));
+    }
     times.resolve(&mut sales).map_err(CliError::Usage)?;
     if sales.iter().any(|sale| sale.predecessor.is_some()) {
         resolve_keys(&mut sales)?;
@@ -163,7 +175,7 @@ fn agree<T: Clone + PartialEq>(
 /// rows, it means that of its own buyer.
 fn resolve_keys(sales: &mut [PaidSale]) -> Result<(), CliError> {
     let mut scopes: BTreeMap<_, Vec<KeyScope>> = BTreeMap::new();
-    for PaidSale { scope, .. } in &*sales {
+    for PaidSale { scope, .. } in sales.iter().filter(|it| it.kind == RowKind::Paid) {
         scopes.entry((scope.name.clone(), scope.key.clone())).or_default().push(scope.clone());
     }
     for PaidSale { row, predecessor, .. } in sales {
@@ -198,47 +210,6 @@ fn warn_of_parcels(sales: &[PaidSale], console: Console) {
              takes unshipped units first. If a parcel came back instead, check what is left to ship"
         ));
     }
-}
-
-/// Warns that these rows have taken nothing back from the sales that they exchange.
-pub(crate) fn unknown_predecessors(rows: &[usize]) -> Option<String> {
-    Some(format!(
-        "`returns` took nothing back in {}, the first being row {}: no hold has the id in \
-         `replaces`. If that order's own row includes the exchanged units, they now count twice: \
-         return them. `key:KEY` in `replaces` avoids this",
-        counted(rows.len(), "row"),
-        rows.iter().min()?
-    ))
-}
-
-/// Warns that these rows were recorded as new although they may be forgotten sales.
-pub(crate) fn undated(rows: &[usize]) -> Option<String> {
-    Some(format!(
-        "warning: {} without `checkout_paid_at` took units of items that have forgotten or filed \
-         their oldest sales, the first being row {}. A sale that is forgotten, or filed in another \
-         spelling, then counts twice: restore with that column, or return the sale",
-        counted(rows.len(), "row"),
-        rows.iter().min()?
-    ))
-}
-
-/// Warns that the new sales of a file may not have the keys and buyers of their callbacks.
-pub(crate) fn misspelt(rows: &[usize]) -> Option<String> {
-    /// `--json` has all.
-    const ROWS_SHOWN: usize = 30;
-    let mut rows = Some(rows.to_vec()).filter(|rows| !rows.is_empty())?;
-    rows.sort_unstable();
-    let more = if rows.len() > ROWS_SHOWN { ", …" } else { "" };
-    Some(format!(
-        "warning: a spreadsheet or an export seems to have changed the key or the buyer in {} \
-         ({}{more}), and may have changed others. A lost sale or refund is recorded as its row \
-         spells it, so its repeated callback would buy again. Compare the rows with your shop's \
-         records. If they differ, export the whole file again as text, and restore with it before \
-         you reopen. On an open cluster, first pause the items of those rows. Then return each \
-         misspelt sale as a whole, and pass the new file to `holdfast sales record --from`",
-        counted(rows.len(), "row"),
-        listed(rows.iter().take(ROWS_SHOWN))
-    ))
 }
 
 fn flag_of(row: &TableRow<'_>, column: &'static str) -> Result<Option<bool>, SheetError> {
@@ -281,6 +252,9 @@ fn with_order(mut sale: PaidSale, row: &TableRow<'_>) -> Result<PaidSale, SheetE
     // An older file may have its own column `order_reference`, which was ignored.
     sale.as_order = flag_of(row, "as_order")?.unwrap_or(false);
     let cell = |column| row.text(column).filter(|text| !text.is_empty());
+    let change = cell("line_change").map(|text| cells::number(text, 0, 255)).transpose();
+    let change = change.map_err(|rule| row.error("line_change", &rule))?;
+    sale.kind = RowKind::of(flag_of(row, "line_included")?.unwrap_or(false), change);
     if !sale.as_order {
         return Ok(sale);
     } else if sale.scope.buyer.is_none() {
@@ -355,10 +329,11 @@ fn seats_in(text: &str) -> Vec<&str> {
     parts.flat_map(split).collect()
 }
 
-/// Adds the seats of another row of the same hold. Counted rows could be a repetition as well as
-/// further units, and guessing wrong would sell a unit twice or withhold one.
+/// Adds a further row of the same item and key: a line of an order, or more seats of one hold.
 fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<(), SheetError> {
-    if first.seats.is_empty() || other.seats.is_empty() {
+    first.as_order |= other.as_order;
+    let is_counted = other.seats.is_empty();
+    if is_counted != first.seats.is_empty() || (is_counted && !first.as_order) {
         let rule = format!(
             "has the same item and buyer in row {}: give each hold one row with all its units",
             first.row
@@ -367,7 +342,6 @@ fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<()
     }
     let new: Vec<_> = other.seats.into_iter().filter(|seat| !first.seats.contains(seat)).collect();
     first.paid_at = first.paid_at.or(other.paid_at);
-    first.as_order |= other.as_order;
     first.order_reference = first.order_reference.take().or(other.order_reference);
     let lines = if first.as_order { ORDER_LINES_MAX } else { 1 };
     if first.seats.len() + new.len() > HOLD_UNITS_MAX * lines {
@@ -379,10 +353,19 @@ fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<()
         let rule = format!("must be empty or as in row {}, and so must `returns`", first.row);
         return Err(row.error("replaces", &rule));
     }
-    // A repeated row ships nothing more.
-    first.shipped += other.shipped.min(new.len() as u64);
+    let units = if is_counted { other.quantity } else { new.len() as u64 };
+    // Many exports have a row for each seat. One with `line_change` has a row for each line.
+    let is_line = is_counted || units > 1 || row.text("line_change").is_some();
+    if first.as_order && units > 0 && (is_line || !first.line_units.is_empty()) {
+        first.line_units.extend(first.line_units.is_empty().then_some(first.quantity));
+        first.line_units.push(units);
+    }
+    first.shipped += other.shipped.min(units);
+    first.quantity += units;
     first.seats.extend(new);
-    first.quantity = first.seats.len() as u64;
+    if first.line_units.len() > ORDER_LINES_MAX || first.quantity > UNITS_MAX {
+        return Err(row.error("key", "has more lines or units than an order can have"));
+    }
     Ok(())
 }
 

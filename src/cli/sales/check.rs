@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use holdfast_client::api::Timestamp;
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::KeyScope;
-use holdfast_ledger::paid::{PaidSale, PredecessorName, SalePredecessor, key_family};
+use holdfast_ledger::paid::{PaidSale, PredecessorName, RowKind, SalePredecessor, key_family};
 use holdfast_server::http::{CheckResult, CheckWarning, SalesCheckBody};
 use http::Method;
 use serde_json::{Value, json};
@@ -101,6 +101,9 @@ fn row_body(sale: &PaidSale) -> Value {
         "region": region,
         "quantity": sale.quantity,
         "seats": Some(&sale.seats).filter(|seats| !seats.is_empty()),
+        "lines": Some(&sale.line_units).filter(|lines| lines.len() > 1),
+        "line_included": (sale.kind == RowKind::Part).then_some(true),
+        "line_change": if let RowKind::Change(number) = sale.kind { Some(number) } else { None },
         "shipped": sale.shipped,
         "as_order": sale.as_order,
         "order_reference": sale.order_reference,

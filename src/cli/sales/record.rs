@@ -9,9 +9,10 @@ use std::path::PathBuf;
 use clap::Args;
 use holdfast_client::api::UNITS_MAX;
 use holdfast_client::{Answered, Client};
+use holdfast_ledger::paid::RowKind;
 use holdfast_ledger::{ItemName, KeyScope};
 use holdfast_server::http::{CheckResult, CheckWarning};
-use holdfast_server::offline::recover::{PaidSale, UnfitSale};
+use holdfast_server::offline::recover::{PaidSale, UnfitSale, WarnedRows};
 use http::Method;
 use serde::Serialize;
 use serde_json::json;
@@ -22,7 +23,8 @@ use crate::item::outline::read_stock;
 use crate::json::without_nulls;
 use crate::output::format::counted;
 use crate::output::{Console, escape_controls};
-use crate::recover::sales::{misspelt, read_sales, undated, unknown_predecessors};
+use crate::recover::sales::read_sales;
+use crate::recover::warnings::warnings;
 use crate::request::{item_path, repeatable};
 use crate::response::decode;
 use crate::tenant::tenant_of;
@@ -79,14 +81,10 @@ struct RecordReport {
     /// Rows without a result, because the command stopped early.
     remaining: usize,
     refused: Vec<UnfitSale>,
-    /// The rows whose `returns` took nothing back.
-    unknown_predecessors: Vec<usize>,
-    /// The rows without a time that were recorded although their items have forgotten sales.
-    undated: Vec<usize>,
     /// The rows whose parcels were restocked for lack of `returns_restock`.
     restock_assumed: Vec<usize>,
-    /// The rows whose key or buyer seems changed by a spreadsheet, recorded or not.
-    misspelt: Vec<usize>,
+    #[serde(flatten)]
+    warned: WarnedRows,
 }
 
 impl RecordArgs {
@@ -205,9 +203,11 @@ async fn record_all(
 impl RecordReport {
     fn of(sales: &[PaidSale], mut rows: BTreeMap<usize, RowProgress>) -> RecordReport {
         let mut report = RecordReport::default();
+        let shows_parts = sales.iter().any(|sale| sale.kind == RowKind::Part);
         for sale in sales {
-            let RowProgress { state, has_changed, warnings } =
+            let RowProgress { state, has_changed, has_parts, warnings } =
                 rows.remove(&sale.row).unwrap_or_default();
+            report.warned.assumed_parts.extend((has_parts && !shows_parts).then_some(sale.row));
             match state {
                 RowState::Open => report.remaining += 1,
                 RowState::Done if !has_changed => report.known += 1,
@@ -221,9 +221,11 @@ impl RecordReport {
                 warnings.into_iter().filter(|it| has_changed || *it == CheckWarning::Misspelt)
             {
                 match warning {
-                    CheckWarning::Misspelt => report.misspelt.push(sale.row),
-                    CheckWarning::Undated => report.undated.push(sale.row),
-                    CheckWarning::UnknownPredecessor => report.unknown_predecessors.push(sale.row),
+                    CheckWarning::Misspelt => report.warned.misspelt.push(sale.row),
+                    CheckWarning::Undated => report.warned.undated.push(sale.row),
+                    CheckWarning::UnknownPredecessor => {
+                        report.warned.unknown_predecessors.push(sale.row)
+                    }
                     CheckWarning::RestockAssumed => report.restock_assumed.push(sale.row),
                 }
             }
@@ -232,9 +234,7 @@ impl RecordReport {
     }
 
     fn print(&self, console: Console) {
-        unknown_predecessors(&self.unknown_predecessors).inspect(|it| console.message(it));
-        undated(&self.undated).inspect(|it| console.message(it));
-        misspelt(&self.misspelt).inspect(|it| console.message(it));
+        warnings(&self.warned).for_each(|it| console.message(&it));
         for row in &self.restock_assumed {
             console.message(&format!(
                 "warning: a parcel came back in the exchange of row {row}, and was restocked \

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use futures_util::{StreamExt, stream};
 use holdfast_client::{Answered, CallError, Client, Problem, Reservation};
-use holdfast_ledger::paid::{CHECKED_ROWS_MAX, PaidSale, purchases};
+use holdfast_ledger::paid::{CHECKED_ROWS_MAX, PaidSale, SeatQueue, purchases};
 use holdfast_server::http::{CheckResult, CheckWarning, CheckedRowBody, SaleCallBody};
 use http::Method;
 
@@ -26,6 +26,8 @@ pub(super) struct RowProgress {
     pub(super) state: RowState,
     /// Whether this run has recorded the row's sale or refund.
     pub(super) has_changed: bool,
+    /// Whether that sale has got parts of bundles.
+    pub(super) has_parts: bool,
     pub(super) warnings: Vec<CheckWarning>,
 }
 
@@ -55,6 +57,7 @@ pub(super) struct SalesRecorder<'a> {
     client: &'a Client,
     concurrency: usize,
     sales: HashMap<usize, &'a PaidSale>,
+    queue: SeatQueue,
     rows: &'a mut BTreeMap<usize, RowProgress>,
     /// The items of the new sales.
     items: BTreeSet<String>,
@@ -68,16 +71,16 @@ impl<'a> SalesRecorder<'a> {
         rows: &'a mut BTreeMap<usize, RowProgress>,
     ) -> Result<BTreeSet<String>, CliError> {
         rows.extend(sales.iter().map(|sale| (sale.row, RowProgress::default())));
-        let (open, has_successors) =
-            (groups(sales), sales.iter().any(|it| it.predecessor.is_some()));
+        let (open, queue) = (groups(sales), SeatQueue::of(sales.iter().copied()));
+        let may_wait = sales.iter().any(|it| it.predecessor.is_some() || !it.seats.is_empty());
         let concurrency = concurrency_of(client.get("/v1/self").await.ok());
         let sales = sales.iter().map(|sale| (sale.row, *sale)).collect();
         let mut recorder =
-            SalesRecorder { client, concurrency, sales, rows, items: BTreeSet::new() };
+            SalesRecorder { client, concurrency, sales, queue, rows, items: BTreeSet::new() };
         recorder.pass(&open, RecordPass::Quick).await?;
         recorder.pass(&open, RecordPass::Plain).await?;
         let mut done = None;
-        while has_successors && done < Some(recorder.count_done()) {
+        while may_wait && done < Some(recorder.count_done()) {
             done = Some(recorder.count_done());
             for row in recorder.sales.keys() {
                 recorder.rows.entry(*row).and_modify(RowProgress::retry);
@@ -140,6 +143,8 @@ impl<'a> SalesRecorder<'a> {
             let page = check(self.client, &slice.concat(), pass != RecordPass::Quick).await?;
             let missing = page.rows.iter().filter(|it| it.result == CheckResult::Missing);
             let missing: HashSet<_> = missing.map(|it| it.row).collect();
+            let known = page.rows.iter().filter(|it| it.result == CheckResult::Known);
+            self.hold_back(&missing, &known.map(|it| it.row).collect());
             let mut calls = page.calls;
             let named: HashSet<_> = calls.iter().flat_map(|call| call.rows.clone()).collect();
             calls.retain(|call| {
@@ -164,6 +169,14 @@ impl<'a> SalesRecorder<'a> {
             self.send(calls, &missing).await?;
         }
         Ok(())
+    }
+
+    /// Refuses the `missing` rows that wait for an earlier buyer of their seats.
+    fn hold_back(&mut self, missing: &HashSet<usize>, known: &HashSet<usize>) {
+        for row in missing {
+            let is_recorded = |it| known.contains(&it) || self.rows[&it].state == RowState::Done;
+            self.queue.check(*row, is_recorded).unwrap_or_else(|why| self.refuse(*row, &why));
+        }
     }
 
     /// Notes a row's result. `is_waiting` says that its group will be checked again.
@@ -202,12 +215,13 @@ impl<'a> SalesRecorder<'a> {
         while let Some((call, result)) = results.next().await {
             match result {
                 Ok(answer) => {
+                    let sold = call.key.map(|_| decode::<Reservation>(&answer.body)).transpose()?;
+                    let has_parts = sold.iter().flat_map(|it| &it.lines).any(|it| it.included);
                     for row in call.rows.iter().filter(|row| missing.contains(row)) {
-                        self.rows.entry(*row).or_default().has_changed = true;
+                        let row = self.rows.entry(*row).or_default();
+                        (row.has_changed, row.has_parts) = (true, has_parts);
                     }
-                    if call.key.is_some() {
-                        self.items.extend(items_of(&decode(&answer.body)?));
-                    }
+                    self.items.extend(sold.iter().flat_map(items_of));
                 }
                 Err(CallError::Refused(problem)) if concerns_rows(&call, &problem) => {
                     call.rows.iter().for_each(|row| self.refuse(*row, &reason_of(&problem)));

@@ -1,12 +1,16 @@
 //! Compares the rows of each order with its holds, and finds the paid units that are not sold.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::book::needs_new_order;
 use super::orders::{CartMember, OrderCarts, show_as_sold, unsold_part};
-use super::shards::{Shards, hold_of, includes_of, is_sold, seats_of};
-use super::{LostSale, PaidSale, RowResult, SalesMatch};
+use super::row::paid_rows;
+use super::shards::{Shards, hold_of, includes_of, is_sold, order_of, seats_of};
+use super::{LostSale, PaidSale, RowKind, RowResult, SalesMatch};
 use crate::{HoldView, KeyScope};
+
+const OTHER_PARTS: &str = "its order has got other parts than its bundles include now. Repeat the \
+    lost change or creation of the bundle, and then run `holdfast sales record`";
 
 /// A cart's id as text, and the index of one of its lines.
 pub(crate) type LineAddress = (String, Option<usize>);
@@ -20,6 +24,8 @@ struct OrderFacts<'a, 'b> {
     ledgers: Shards<'b>,
     carts: OrderCarts<'a>,
     needs_new_order: bool,
+    /// Whether rows say which parts the bundles have got.
+    has_parts: bool,
     /// The items whose rows may only spell out the parts of a bundle.
     spelled_parts: BTreeSet<String>,
 }
@@ -54,7 +60,7 @@ impl OrderFacts<'_, '_> {
         }
         let now = member.name.iter().flat_map(|name| includes_of(self.ledgers, name));
         let then = parts.iter().map(|(it, each)| (it.name.clone().map(|it| it.item), *each));
-        if !then.eq(now.map(|part| (Some(part.item), part.quantity))) {
+        if !self.has_parts && !then.eq(now.map(|part| (Some(part.item), part.quantity))) {
             return Err("it was placed with other parts than its item includes now".to_owned());
         }
         Ok(parts.iter().map(|(part, _)| *part).chain([member]).map(address).collect())
@@ -107,9 +113,33 @@ fn spelled_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> BTreeSet<String> {
     items
 }
 
+/// Returns whether the bundles of a purchase would now get the parts that its rows show.
+fn has_same_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> bool {
+    let [mut then, mut now] = [(); 2].map(|()| BTreeMap::<_, u64>::new());
+    let add = |sum: &mut u64, units| *sum = sum.saturating_add(units);
+    for part in rows.iter().filter(|it| it.kind == RowKind::Part) {
+        add(then.entry(part.scope.name.item.clone()).or_default(), part.quantity);
+    }
+    for sale in paid_rows(rows) {
+        for part in includes_of(ledgers, &sale.scope.name) {
+            add(now.entry(part.item).or_default(), part.quantity.saturating_mul(sale.quantity));
+        }
+    }
+    then == now
+}
+
+/// Returns the reason to list the row of a change that its order lacks.
+fn lost_change(ledgers: Shards<'_>, sale: &PaidSale) -> Option<String> {
+    let RowKind::Change(number) = sale.kind else { return None };
+    let changes = order_of(ledgers, &sale.scope).and_then(|(_, order)| order.facts?.changes);
+    (changes.map_or(0, |it| it.count.into()) < number)
+        .then(|| format!("change {number} of its order is lost. Repeat that change"))
+}
+
 impl<'a> SalesMatch<'a> {
     /// Finds the units of a screened purchase that are not sold, and that no confirm will sell.
-    pub fn compare(&mut self, ledgers: Shards<'_>, rows: &[&'a PaidSale]) {
+    pub fn compare(&mut self, ledgers: Shards<'_>, all: &[&'a PaidSale]) {
+        let (rows, lost_before) = (&paid_rows(all)[..], self.lost.len());
         let is_open = |it: &&PaidSale| !it.is_refunded && !self.doubts.contains_key(&it.row);
         let fitting: Vec<_> = rows.iter().copied().filter(is_open).collect();
         let mut carts = OrderCarts::find(ledgers, &fitting, rows);
@@ -117,12 +147,9 @@ impl<'a> SalesMatch<'a> {
         self.paid_carts.extend(carts.members.iter().map(|(member, ..)| member.cart));
         self.renewed.extend(carts.order.iter().filter(|_| carts.is_renewed).map(|it| it.1.id));
         let needs_new_order = needs_new_order(ledgers, &carts, rows);
-        let facts = OrderFacts {
-            ledgers,
-            carts,
-            needs_new_order,
-            spelled_parts: spelled_parts(ledgers, rows),
-        };
+        let has_parts = all.iter().any(|it| it.kind == RowKind::Part);
+        let spelled_parts = spelled_parts(ledgers, if has_parts { &[] } else { rows });
+        let facts = OrderFacts { ledgers, carts, needs_new_order, has_parts, spelled_parts };
         for sale in fitting {
             match self.compare_row(&facts, sale) {
                 Ok(true) => self.settle(sale.row, RowResult::Known),
@@ -131,6 +158,20 @@ impl<'a> SalesMatch<'a> {
             }
         }
         self.find_lost_members(&facts);
+        let is_lost = self.lost.len() > lost_before;
+        let has_other_parts =
+            has_parts && (is_lost || rows.is_empty()) && !has_same_parts(ledgers, all);
+        for sale in all {
+            if has_other_parts && !sale.is_change() {
+                self.doubt(sale, OTHER_PARTS.to_owned());
+            } else if let Some(why) = lost_change(ledgers, sale) {
+                self.doubt(sale, why);
+            } else if sale.kind != RowKind::Paid {
+                self.settle(sale.row, RowResult::Known);
+            } else if is_lost && !has_parts && !includes_of(ledgers, &sale.scope.name).is_empty() {
+                self.assumed_parts.insert(sale.row);
+            }
+        }
     }
 
     /// Returns whether all units of a row are sold, and otherwise notes them as lost.

@@ -28,6 +28,7 @@ mod renewal;
 mod row;
 mod scan;
 mod screening;
+mod sequence;
 mod shards;
 mod spelling;
 mod successors;
@@ -44,8 +45,9 @@ pub use self::lookalikes::LookalikeCursor;
 use self::lookalikes::{SoughtRows, repetitions};
 use self::misspelt::PaddedWidths;
 pub use self::orders::{members_of, with_parts};
-pub use self::row::PaidSale;
+pub use self::row::{PaidSale, RowKind};
 use self::screening::PaidHold;
+pub use self::sequence::SeatQueue;
 pub use self::shards::{
     Shards, hold_by_id, hold_of, includes_of, order_of, receipt, seats_of, unit_ids,
 };
@@ -120,6 +122,8 @@ pub struct SalesMatch<'a> {
     pub undated: BTreeSet<usize>,
     /// The unknown rows whose key or buyer seems changed, listed or not.
     pub misspelt: BTreeSet<usize>,
+    /// The lost bundles whose parts have no rows.
+    pub assumed_parts: BTreeSet<usize>,
     /// The holds to confirm.
     pub held: Vec<PaidHold>,
     /// The holds of each row, which share its shipped units in this order.
@@ -182,15 +186,14 @@ impl<'a> SalesMatch<'a> {
             self.doubt(sale, why);
             false
         });
-        // A successor may take units of a predecessor that is sold again only now.
-        lost.sort_by_key(|lost| (lost.sale.predecessor.is_some(), lost.sale.row));
+        lost.sort_by_key(|lost| lost.sale.row);
         let rows = || lost.iter().filter(|lost| lost.key.is_none());
         self.doubt_duplicates(ledgers, rows().map(|lost| &lost.sale).collect());
         rows().for_each(|lost| self.doubt_absence(ledgers, lost));
         self.note_misspelt(rows().filter(|lost| lost.is_unknown).map(|lost| &lost.sale));
-        let listed = self.doubts.keys().map(|row| (self.by_row[row].purchase(), *row));
-        let listed: BTreeMap<_, _> = listed.collect_tree();
-        let (mut singles, mut orders) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let listed = self.doubts.keys().map(|row| self.by_row[row]).filter(|it| !it.is_change());
+        let listed: BTreeMap<_, _> = listed.map(|it| (it.purchase(), it.row)).collect_tree();
+        let (mut placements, mut orders) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for lost in lost {
             let PaidSale { row, ref scope, is_refunded, .. } = lost.sale;
             if lost.key.is_none() && self.doubts.contains_key(&row) {
@@ -209,12 +212,14 @@ impl<'a> SalesMatch<'a> {
             } else if lost.joins_order {
                 orders.entry(lost.sale.purchase()).or_default().push(lost);
             } else {
-                singles.push(vec![lost]);
+                placements.push(vec![lost]);
             }
         }
-        let is_successor = |all: &Vec<LostSale>| all.iter().any(|it| it.sale.predecessor.is_some());
-        let (successors, others): (Vec<_>, Vec<_>) = orders.into_values().partition(is_successor);
-        others.into_iter().chain(singles).chain(successors).collect()
+        placements.extend(orders.into_values());
+        placements.sort_by_cached_key(|all| {
+            sequence::rank(&Vec::from_iter(all.iter().map(|it| self.by_row[&it.sale.row])))
+        });
+        placements
     }
 
     /// Doubts the lost rows of each purchase that resembles a known one, and repeated rows.
@@ -241,8 +246,8 @@ impl<'a> SalesMatch<'a> {
             };
             rows.iter().for_each(|sale| self.doubt(sale, why.clone()));
         }
-        for (row, other) in repetitions(ledgers, self.by_row.values().copied().collect(), &numbers)
-        {
+        let paid = self.by_row.values().copied().filter(|it| it.kind == RowKind::Paid);
+        for (row, other) in repetitions(ledgers, paid.collect(), &numbers) {
             let why = format!(
                 "it repeats row {other} in another spelling. Delete it, or give a further sale \
                  another key"

@@ -6,7 +6,24 @@ use super::shards::{Shards, hold_by_id, hold_of, is_sold};
 use crate::seats::HOLD_UNITS_MAX;
 use crate::{HoldId, HoldState, HoldView, KeyScope, ShardId, Ship, UnixMs, paid_key};
 
-/// A sale in the shop's own records. No two have the same item, region, buyer and key.
+/// The way in which a row's units came into their purchase. Only `Paid` rows are recorded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum RowKind {
+    Paid,
+    /// With a bundle of the checkout.
+    Part,
+    /// With the order's change of this number.
+    Change(u64),
+}
+
+impl RowKind {
+    pub fn of(is_included: bool, change: Option<u64>) -> RowKind {
+        let own = if is_included { RowKind::Part } else { RowKind::Paid };
+        change.filter(|number| *number > 0).map_or(own, RowKind::Change)
+    }
+}
+
+/// The units of one item in a purchase, as the shop has recorded them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PaidSale {
     /// The row's number in its file.
@@ -15,7 +32,10 @@ pub struct PaidSale {
     pub scope: KeyScope,
     /// The units that were paid for.
     pub quantity: u64,
-    /// The ids of those units, if they have names and the shop knows them.
+    /// The quantities of their lines, if the order has several on this item.
+    pub line_units: Vec<u64>,
+    pub kind: RowKind,
+    /// The ids of the units, if they have names and the shop knows them.
     pub seats: Vec<String>,
     /// The units that have left.
     pub shipped: u64,
@@ -47,6 +67,8 @@ impl PaidSale {
             scope,
             quantity,
             seats,
+            line_units: Vec::new(),
+            kind: RowKind::Paid,
             shipped: 0,
             predecessor: None,
             as_order: false,
@@ -60,6 +82,10 @@ impl PaidSale {
     pub fn purchase(&self) -> (String, Option<String>, String) {
         let KeyScope { name, buyer, key, .. } = &self.scope;
         (name.tenant.clone(), buyer.clone(), key.clone())
+    }
+
+    pub fn is_change(&self) -> bool {
+        matches!(self.kind, RowKind::Change(_))
     }
 
     /// Returns the key under which the sale is placed if a sold cart has its own.
@@ -77,45 +103,49 @@ impl PaidSale {
 
     /// Divides the shipped units among `holds`, and returns the shares that the ledgers lack.
     pub fn lost_shipments(&self, ledgers: Shards<'_>, holds: &[HoldId]) -> Vec<RowShipment> {
-        let (tenant, mut left) = (&self.scope.name.tenant, self.shipped);
-        let share = |id: &HoldId| {
-            let (_, hold) = hold_by_id(ledgers, *id, tenant)?;
-            let units = left.min(hold.shippable());
-            left = left.saturating_sub(units);
+        let tenant = &self.scope.name.tenant;
+        let holds = holds.iter().filter(|_| self.shipped > 0);
+        let holds =
+            Vec::from_iter(holds.filter_map(|id| Some(hold_by_id(ledgers, *id, tenant)?.1)));
+        let mut left = holds.iter().map(|it| it.shipped()).fold(self.shipped, u64::saturating_sub);
+        let share = |hold: Box<HoldView>| {
+            let further = left.min(hold.unshipped());
+            left = left.saturating_sub(further);
+            let units = hold.shipped().saturating_add(further).min(self.shipped);
             let lack = |(hold, each): (HoldId, u64)| {
                 let (shard, view) = hold_by_id(ledgers, hold, tenant)?;
-                let total = units.saturating_mul(each).min(view.shippable());
-                let is_behind = view.state == HoldState::Sold && view.shipped() < total;
+                let shipped = Some(units.saturating_mul(each).min(view.shippable()));
+                let is_behind = view.state == HoldState::Sold && Some(view.shipped()) < shipped;
+                let (tenant, line_count, unit_count) = (tenant.clone(), None, None);
                 // The units of a filed sale count as gone, even if they never ship.
-                (is_behind && !ledgers.is_filed(&view)).then(|| {
-                    (
-                        shard,
-                        Ship {
-                            hold,
-                            tenant: tenant.clone(),
-                            shipped: Some(total),
-                            line_count: None,
-                            unit_count: None,
-                        },
-                    )
-                })
+                (is_behind && !ledgers.is_filed(&view))
+                    .then_some((shard, Ship { hold, tenant, shipped, line_count, unit_count }))
             };
             let lacking = Vec::from_iter(with_parts(ledgers, &hold).into_iter().filter_map(lack));
             (!lacking.is_empty()).then_some(RowShipment { hold, units, lacking })
         };
-        holds.iter().filter(|_| self.shipped > 0).filter_map(share).collect()
+        holds.into_iter().filter_map(share).collect()
     }
 
-    /// Returns the row as lines of an order. It takes several only if it has many seats.
+    /// Returns the row as lines of an order.
     pub fn lines(&self) -> Vec<PaidSale> {
-        let line = |units, seats: &[String]| {
-            PaidSale::new(self.row, self.scope.clone(), units, seats.to_vec())
+        let quantities = if self.line_units.iter().sum::<u64>() == self.quantity {
+            self.line_units.clone()
+        } else if self.seats.is_empty() {
+            vec![self.quantity]
+        } else {
+            self.seats.chunks(HOLD_UNITS_MAX).map(|it| it.len() as u64).collect()
         };
-        match self.seats.is_empty() {
-            true => vec![line(self.quantity, &[])],
-            false => {
-                self.seats.chunks(HOLD_UNITS_MAX).map(|it| line(it.len() as u64, it)).collect()
-            }
-        }
+        let mut seats = self.seats.iter().cloned();
+        let line = |units| {
+            let seats = seats.by_ref().take(units as usize).collect();
+            PaidSale::new(self.row, self.scope.clone(), units, seats)
+        };
+        quantities.into_iter().map(line).collect()
     }
+}
+
+/// Returns the rows that a checkout has asked for.
+pub(super) fn paid_rows<'a>(rows: &[&'a PaidSale]) -> Vec<&'a PaidSale> {
+    rows.iter().copied().filter(|it| it.kind == RowKind::Paid).collect()
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::book::{check_order, reference_of};
 use super::orders::{OrderCarts, appended_to, without};
+use super::row::paid_rows;
 use super::shards::{Shards, hold_of, is_cancelled, receipt, seats_of, unit_ids};
 use super::{LostSale, PaidSale, RowResult, SalesMatch};
 use crate::collect::CollectTree;
@@ -23,6 +24,7 @@ pub struct PaidHold {
 impl<'a> SalesMatch<'a> {
     /// Doubts the rows whose key has the opposite verdict, and notes the holds to confirm or end.
     pub fn screen(&mut self, ledgers: Shards<'_>, rows: &[&'a PaidSale]) {
+        let rows = &paid_rows(rows)[..];
         let carts = OrderCarts::find(ledgers, rows, rows);
         if rows.iter().any(|sale| sale.is_refunded) {
             return self.screen_refund(ledgers, &carts, rows);

@@ -58,7 +58,9 @@ pub use self::reconciliation::RecoveryOptions;
 use self::reconciliation::{Reconciliation, reconcile_shards, set_lost_ids_aside};
 pub use self::regroup::{ClusterRegroup, RegroupPlan};
 pub use self::retirement::{RetiredDirectory, refuse_second_recovery};
-pub use self::sales::{PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale};
+pub use self::sales::{
+    PaidSale, PredecessorName, SalePredecessor, SalesReport, UnfitSale, WarnedRows,
+};
 pub(super) use self::source::last_volumes;
 use self::source::{SourceDirectory, recover_shard};
 pub use self::window::SalesWindow;

@@ -6,7 +6,8 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use holdfast_client::api::{Timestamp, UNITS_MAX};
 use holdfast_ledger::order::ORDER_LINES_MAX;
 use holdfast_ledger::paid::{
-    CHECKED_ROWS_MAX, LookalikeCursor, PaidSale, PredecessorName, SalePredecessor, purchases,
+    CHECKED_ROWS_MAX, LookalikeCursor, PaidSale, PredecessorName, RowKind, SalePredecessor,
+    purchases,
 };
 use holdfast_ledger::seats::HOLD_UNITS_MAX;
 use holdfast_ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, SearchPoint, unquoted};
@@ -16,7 +17,7 @@ use utoipa::ToSchema;
 use crate::http::NameRule;
 use crate::http::holds::replacements::hold_id;
 use crate::http::openapi::parameter::unicode_name;
-use crate::http::request::fields::Fields;
+use crate::http::request::fields::{Fields, whole_number};
 
 /// The greatest number of a row.
 const ROW_MAX: usize = 1_000_000_000;
@@ -57,6 +58,14 @@ struct PaidRowRequest {
     /// The ids of those units, if they have names.
     #[schema(max_items = 6400)]
     seats: Option<Vec<String>>,
+    /// The quantities of their lines, if the order has several on this item.
+    #[schema(max_items = 100)]
+    lines: Option<Vec<u64>>,
+    /// Whether the units came with a bundle. Such a row is compared, and not recorded.
+    line_included: Option<bool>,
+    /// The number of the change that has added the units. Such a row is not recorded either.
+    #[schema(maximum = 255)]
+    line_change: Option<u64>,
     /// The units that have left.
     shipped: Option<u64>,
     /// Whether the row belongs to an order.
@@ -128,6 +137,8 @@ fn read_row(fields: &mut Fields<'_>, tenant: &str, at: usize) -> Option<PaidSale
         seats: read_seats(fields, quantity, HOLD_UNITS_MAX * ORDER_LINES_MAX),
         shipped: fields.integer("shipped", 0, quantity.unwrap_or(UNITS_MAX)).unwrap_or(0),
         predecessor: fields.object("replaces", |it| read_predecessor(it, tenant)).flatten(),
+        line_units: read_line_units(fields, quantity),
+        kind: RowKind::of(fields.flag("line_included"), fields.integer("line_change", 0, 255)),
         as_order,
         order_reference: fields.text("order_reference", REFERENCE_BYTES_MAX).map(String::from),
         paid_at: fields.time("checkout_paid_at"),
@@ -153,6 +164,17 @@ fn read_seats(fields: &mut Fields<'_>, quantity: Option<u64>, most: usize) -> Ve
         fields.reject("seats", format!("must have one id for each unit, and at most {most}"));
     }
     seats
+}
+
+fn read_line_units(fields: &mut Fields<'_>, quantity: Option<u64>) -> Vec<u64> {
+    let Some(list) = fields.list("lines") else { return Vec::new() };
+    let units =
+        list.iter().map(|it| whole_number(it.number()?).filter(|it| (1..=UNITS_MAX).contains(it)));
+    let units: Vec<u64> = units.collect::<Option<_>>().unwrap_or_default();
+    if units.len() > ORDER_LINES_MAX || Some(units.iter().sum()) != quantity {
+        fields.reject("lines", "must have up to 100 quantities, whose sum is `quantity`");
+    }
+    units
 }
 
 fn read_predecessor(fields: &mut Fields<'_>, tenant: &str) -> Option<SalePredecessor> {

@@ -20,8 +20,8 @@ use holdfast_ledger::cart::BrokenCart;
 use holdfast_ledger::history::FetchedRows;
 use holdfast_ledger::paid::Shards::{Offline, WithFiled};
 use holdfast_ledger::paid::{
-    LookalikeCursor, LostSale, RowResult, RowWarning, SalesMatch, includes_of, lacks_line,
-    purchases, receipt,
+    LookalikeCursor, LostSale, RowResult, RowWarning, SalesMatch, SeatQueue, includes_of,
+    lacks_line, purchases, receipt,
 };
 pub use holdfast_ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
 use holdfast_ledger::{
@@ -32,7 +32,7 @@ use holdfast_ledger::{
 pub(super) use self::history::fetch_filed;
 use self::history::recall_for;
 use self::placing::SalePlacer;
-pub use self::report::{SalesReport, UnfitSale};
+pub use self::report::{SalesReport, UnfitSale, WarnedRows};
 use self::spellings::ItemSpellings;
 use super::pause::{apply_command, open_book};
 
@@ -44,6 +44,7 @@ pub(super) struct SalesWork<'a> {
     purchases: Vec<Vec<&'a PaidSale>>,
     filed: &'a FetchedRows,
     found: SalesMatch<'a>,
+    queue: SeatQueue,
     spellings: ItemSpellings,
     placements: Vec<Vec<LostSale>>,
     /// For each hold whose row has a shipment, the row's units that have not left.
@@ -65,6 +66,7 @@ pub(super) fn confirm_held<'a>(
         purchases: purchases(sales),
         filed,
         found: SalesMatch::new(sales),
+        queue: SeatQueue::of(sales),
         spellings: ItemSpellings::of(if sales.is_empty() { &[] } else { ledgers }),
         placements: Vec::new(),
         unshipped: BTreeMap::new(),
@@ -169,10 +171,14 @@ impl SalesWork<'_> {
             };
             let warn = |it: &LostSale| self.found.warnings(placer.shards(), &it.sale, unshipped);
             let warnings: Vec<_> = sales.iter().map(warn).collect();
-            let placed = match &sales[..] {
+            let SalesMatch { results, doubts, .. } = &self.found;
+            let is_recorded = |row| results.contains_key(&row) && !doubts.contains_key(&row);
+            let has_turn =
+                sales.iter().try_for_each(|it| self.queue.check(it.sale.row, is_recorded));
+            let placed = has_turn.and_then(|()| match &sales[..] {
                 [lost] if !lost.joins_order => placer.place(lost).map(|hold| vec![vec![hold]]),
                 lines => placer.place_order(&Vec::from_iter(lines.iter().map(|it| &it.sale))),
-            };
+            });
             match placed {
                 Ok(holds) => {
                     for ((lost, holds), warnings) in sales.into_iter().zip(holds).zip(warnings) {
@@ -202,8 +208,10 @@ impl SalesWork<'_> {
 
     fn warn(&mut self, ledgers: &[Ledger], sale: &PaidSale, warning: RowWarning) {
         match warning {
-            RowWarning::Undated => self.report.undated.push(sale.row),
-            RowWarning::UnknownPredecessor => self.report.unknown_predecessors.push(sale.row),
+            RowWarning::Undated => self.report.warned.undated.push(sale.row),
+            RowWarning::UnknownPredecessor => {
+                self.report.warned.unknown_predecessors.push(sale.row)
+            }
             RowWarning::RestockAssumed => {
                 let (ledgers, tenant) = (WithFiled(ledgers, self.filed), &sale.scope.name.tenant);
                 let Some(old) = sale.exchange().and_then(|it| it.find(ledgers, tenant)) else {

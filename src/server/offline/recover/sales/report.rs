@@ -25,17 +25,23 @@ pub struct SalesReport {
     pub shipped: usize,
     /// The unpaid holds and carts that were released to free those units.
     pub released: Vec<String>,
-    /// The rows whose `returns` took nothing back, because no hold has the id in `replaces`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub unknown_predecessors: Vec<usize>,
-    /// The rows without a time that were placed although their items have forgotten sales.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub undated: Vec<usize>,
-    /// The rows whose key or buyer seems changed by a spreadsheet, recorded or not.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub misspelt: Vec<usize>,
+    #[serde(flatten)]
+    pub warned: WarnedRows,
     /// The sales that are not recorded, by row.
     pub unfit: Vec<UnfitSale>,
+}
+
+/// The rows that the operator must check.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct WarnedRows {
+    /// Their `returns` took nothing back, because no hold has the id in `replaces`.
+    pub unknown_predecessors: Vec<usize>,
+    /// They have no time, and were recorded although their items have forgotten sales.
+    pub undated: Vec<usize>,
+    /// A spreadsheet seems to have changed their key or buyer.
+    pub misspelt: Vec<usize>,
+    /// Their bundles were recorded with the present parts, because no row shows the real ones.
+    pub assumed_parts: Vec<usize>,
 }
 
 /// A sale that cannot be recorded.
@@ -88,7 +94,9 @@ impl SalesWork<'_> {
     pub(in super::super) fn into_report(self) -> (SalesReport, Vec<ItemWarning>) {
         let mut doubts = warnings(&self.withheld);
         let SalesWork { mut found, mut report, restocked, .. } = self;
-        report.misspelt.extend(found.misspelt);
+        found.assumed_parts.retain(|row| !found.doubts.contains_key(row));
+        report.warned.assumed_parts.extend(found.assumed_parts);
+        report.warned.misspelt.extend(found.misspelt);
         for (row, doubt) in found.doubts {
             found.results.remove(&row);
             report.unfit.push(UnfitSale::new(found.by_row[&row], doubt.why));

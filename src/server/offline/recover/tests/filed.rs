@@ -183,7 +183,7 @@ fn filed_order_that_has_expired_leads_to_its_filed_substitute() {
 #[test]
 fn missing_volume_lists_every_row_that_memory_lacks() {
     let (mut shop, recent) = (old_shop(), vec![single(0, "eve", 1)]);
-    assert_eq!(shop.restore(recent.clone()).undated, [0]);
+    assert_eq!(shop.restore(recent.clone()).warned.undated, [0]);
     take_unsaved(&mut shop.0[0]);
     let report = shop.restore([old_rows(), recent].concat());
     let listed = report.unfit.iter().filter(|it| it.why.contains("volume 0 of shard 0"));

@@ -1,0 +1,36 @@
+//! The warnings about rows of paid sales.
+
+use holdfast_server::offline::recover::WarnedRows;
+
+use crate::output::format::{counted, listed};
+
+/// `--json` has all rows.
+const ROWS_SHOWN: usize = 30;
+
+const UNKNOWN_PREDECESSORS: &str = "`returns` took nothing back in ROWS: no hold has the id in \
+    `replaces`. If that order's own row includes the exchanged units, they now count twice: return \
+    them. `key:KEY` in `replaces` avoids this";
+const UNDATED: &str = "ROWS without `checkout_paid_at` took units of items that have forgotten or \
+    filed their oldest sales. A sale that is forgotten, or filed in another spelling, then counts \
+    twice: restore with that column, or return the sale";
+const MISSPELT: &str = "a spreadsheet or an export seems to have changed the key or the buyer in \
+    ROWS, and may have changed others. A lost sale or refund is recorded as its row spells it, so \
+    its repeated callback would buy again. Compare the rows with your shop's records. If they \
+    differ, export the whole file again as text, and restore with it before you reopen. On an open \
+    cluster, first pause the items of those rows. Then return each misspelt sale as a whole, and \
+    pass the new file to `holdfast sales record --from`";
+const ASSUMED_PARTS: &str = "the bundles of ROWS took the parts that they include now. If they \
+    were sold with others, those would sell again. In that case, restore again with a row for each \
+    part, marked in `line_included`";
+
+pub(crate) fn warnings(warned: &WarnedRows) -> impl Iterator<Item = String> {
+    let WarnedRows { unknown_predecessors, undated, misspelt, assumed_parts } = warned.clone();
+    let texts = [UNKNOWN_PREDECESSORS, UNDATED, MISSPELT, ASSUMED_PARTS];
+    let all = [unknown_predecessors, undated, misspelt, assumed_parts].into_iter().zip(texts);
+    all.filter(|(rows, _)| !rows.is_empty()).map(|(mut rows, text)| {
+        rows.sort_unstable();
+        let (count, first) = (counted(rows.len(), "row"), listed(rows.iter().take(ROWS_SHOWN)));
+        let more = if rows.len() > ROWS_SHOWN { ", …" } else { "" };
+        format!("warning: {}", text.replace("ROWS", &format!("{count} ({first}{more})")))
+    })
+}

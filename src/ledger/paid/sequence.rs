@@ -1,0 +1,55 @@
+//! The sequence in which lost sales are recorded: that of their payments.
+//!
+//! A seat that came back can be in several rows. If a later buyer got it first, the earlier order
+//! could never be recorded. A row therefore waits for the previous row of each of its seats.
+
+use std::collections::BTreeMap;
+
+use super::{PaidSale, RowKind, purchases};
+use crate::UnixMs;
+
+/// Returns the rank of a purchase. At equal times, a successor follows the others.
+pub(super) fn rank(rows: &[&PaidSale]) -> (Option<UnixMs>, bool, usize) {
+    (rows[0].paid_at, rows.iter().any(|it| it.predecessor.is_some()), rows[0].row)
+}
+
+/// For each row, the rows that had its seats before it.
+pub struct SeatQueue(BTreeMap<usize, Vec<usize>>);
+
+impl SeatQueue {
+    pub fn of<'a>(sales: impl IntoIterator<Item = &'a PaidSale>) -> SeatQueue {
+        let mut claims = Vec::new();
+        for rows in purchases(sales) {
+            let (changes, paid): (Vec<_>, Vec<_>) = rows.into_iter().partition(|it| it.is_change());
+            claims.extend(paid.iter().map(|sale| (rank(&paid), *sale)));
+            claims.extend(
+                changes.into_iter().filter(|it| it.paid_at.is_some()).map(|it| (rank(&[it]), it)),
+            );
+        }
+        claims.retain(|(_, it)| !it.is_refunded && it.kind != RowKind::Part);
+        claims.sort_by_key(|(rank, _)| *rank);
+        let (mut last, mut queue) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        for ((time, is_successor, _), sale) in claims {
+            for seat in &sale.seats {
+                // Without times, an exchange may as well come before the other row.
+                if let Some((earlier, other)) = last.insert((&sale.scope.name, seat), (time, sale))
+                    && other.purchase() != sale.purchase()
+                    && (earlier < time || !is_successor)
+                {
+                    queue.entry(sale.row).or_default().push(other.row);
+                }
+            }
+        }
+        SeatQueue(queue)
+    }
+
+    /// Refuses a row that waits for another.
+    pub fn check(&self, row: usize, is_recorded: impl Fn(usize) -> bool) -> Result<(), String> {
+        match self.0.get(&row).into_iter().flatten().find(|other| !is_recorded(**other)) {
+            Some(other) => {
+                Err(format!("row {other} had one of its seats before it. Settle that first"))
+            }
+            None => Ok(()),
+        }
+    }
+}
