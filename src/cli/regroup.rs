@@ -9,7 +9,7 @@ use holdfast_server::offline::recover::{
 };
 use serde_json::json;
 
-use super::output::format::{counted, listed};
+use super::output::format::{counted, exact_span, listed};
 use super::output::{Console, progress, rows};
 use super::recover::outcome::{self, NewCluster};
 use super::recover::survey::OldClusterSurvey;
@@ -122,9 +122,10 @@ fn print_plan(ClusterRegroup { recovery, plan }: &ClusterRegroup, console: Conso
              build."
         ));
     }
-    if let Some(warning) = recovery.ledgers().iter().find_map(|it| it.grace_warning(true)) {
-        console.message(&format!("{warning}."));
-    }
+    console.message(&format!(
+        "Its history will keep old sales for {}. Once a sale is filed, it cannot regroup again.",
+        exact_span(plan.history_ms)
+    ));
     if !plan.absent_nodes.is_empty() {
         let absent = listed(&plan.absent_nodes);
         console.message(&format!("These nodes are missing, and the others suffice: {absent}."));

@@ -9,10 +9,12 @@ use std::path::{Path, PathBuf};
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::events::{EventCursor, EventPosition};
 use holdfast_ledger::{
-    HomeRule, Homes, Ledger, NodeId, SchemaVersion, ShardId, regroup as regroup_ledgers,
+    Answer, Command, HomeRule, Homes, Ledger, LimitChange, NodeId, SchemaVersion, SetLimits,
+    ShardId, regroup as regroup_ledgers,
 };
 use serde::Serialize;
 
+use super::pause::apply_command;
 use super::{
     ClusterRecovery, OldCluster, RecoverError, RecoveredShard, RecoveryOptions, Voters, refusal,
     roster,
@@ -20,6 +22,8 @@ use super::{
 
 /// The least number of shards that a regroup gives unasked: that of a founding with `--shop`.
 const SHARDS_USUAL: u16 = 4;
+/// The history of a cluster that had none, in ms: that of a founding with `--shop`.
+const HISTORY_MS_USUAL: u64 = 3_660 * 86_400_000;
 
 /// The changes that a regroup would make.
 #[derive(Debug, Serialize)]
@@ -28,6 +32,7 @@ pub struct RegroupPlan {
     pub homes_before: HomeRule,
     pub schema_before: SchemaVersion,
     pub shards: u16,
+    pub history_ms: u64,
     pub tenants: BTreeMap<String, TenantMove>,
     /// The voters whose directories were not given, and are therefore not retired.
     pub absent_nodes: Vec<NodeId>,
@@ -72,11 +77,13 @@ impl ClusterRegroup {
                 before.shards
             )));
         }
+        let history_ms = ledgers.iter().map(|it| it.capacity().history_ms).max();
         let plan = RegroupPlan {
             shards_before: before.shards,
             homes_before: before.rule,
             schema_before: ledgers[0].schema(),
             shards,
+            history_ms: history_ms.filter(|ms| *ms > 0).unwrap_or(HISTORY_MS_USUAL),
             tenants: moves(&ledgers, Homes { shards, rule: HomeRule::Tenant }),
             absent_nodes,
             lagging_webhooks: lagging_webhooks(&ledgers, old.identity.cluster_id),
@@ -97,7 +104,7 @@ impl ClusterRegroup {
     ) -> Result<ClusterRecovery, RecoverError> {
         let ClusterRegroup { mut recovery, plan } = self;
         let ledgers = std::mem::take(&mut recovery.ledgers);
-        recovery.ledgers = regrouped(ledgers, plan.shards, progress).map_err(|why| {
+        recovery.ledgers = regrouped(ledgers, &plan, progress).map_err(|why| {
             refusal(format!(
                 "nothing was written, and the old cluster still starts. Report this: {why}"
             ))
@@ -122,15 +129,22 @@ fn require_no_volumes(ledgers: &[Ledger]) -> Result<(), RecoverError> {
     ))
 }
 
-/// Upgrades and regroups reconciled ledgers.
-pub(super) fn regrouped(
+/// Upgrades and regroups reconciled ledgers, and turns their history on.
+fn regrouped(
     mut ledgers: Vec<Ledger>,
-    shards: u16,
+    plan: &RegroupPlan,
     progress: &dyn Fn(usize, usize),
 ) -> Result<Vec<Ledger>, String> {
     roster::raise_schema(&mut ledgers, HomeRule::Tenant.since())?;
-    let mut ledgers = regroup_ledgers(ledgers, shards, progress)?;
+    let mut ledgers = regroup_ledgers(ledgers, plan.shards, progress)?;
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
+    let change = LimitChange { history_ms: Some(plan.history_ms), ..LimitChange::default() };
+    for shard in (0..plan.shards).map(ShardId) {
+        match apply_command(&mut ledgers, shard, Command::SetLimits(SetLimits { shard, change })) {
+            Some(Answer::Noted) => {}
+            other => return Err(format!("shard {shard} refuses a history: {other:?}")),
+        }
+    }
     Ok(ledgers)
 }
 
