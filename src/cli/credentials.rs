@@ -23,7 +23,7 @@ pub(super) struct CredentialArgs {
     /// this flag, members that a command discovers are contacted by https.
     #[arg(long, global = true, env = "HOLDFAST_CA", value_name = "FILE")]
     pub(super) ca: Option<PathBuf>,
-    /// The files are read once, because they may be pipes, and only if a verb needs them.
+    /// All clients share this, because the files may be pipes. Empty until a verb needs them.
     #[arg(skip)]
     loaded: Arc<OnceLock<Result<Credentials, CallError>>>,
 }
@@ -49,7 +49,7 @@ impl CredentialArgs {
         match self.ca.as_deref() {
             // Loading the system's authorities blocks, and must not use up a request's time.
             Some(file) if file == Path::new("system") => drop(credentials.tls()),
-            Some(file) => credentials = credentials.ca_file(file)?,
+            Some(file) => credentials = credentials.watched_ca_file(file)?,
             None => {}
         }
         match &self.token_file {

@@ -1,8 +1,10 @@
 //! TLS on real processes: the verbs, redirects, plain clients and incomplete settings.
 
+use rustix::process::Signal;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::backup::Job;
 use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, wait_for};
 
 #[tokio::test]
@@ -116,5 +118,48 @@ async fn incomplete_settings_stop_the_node_and_keys_are_not_overwritten() {
     }
     for line in ["tls ca ca", "tls node ca --to tls-1", "tls node ca --to x --host n1:7101"] {
         assert_eq!(fleet.run_tls(line).code, Some(2), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn node_outlasts_sighup_and_loads_its_new_certificate() {
+    let mut fleet = Fleet::prepare(Plan::new(1, 1));
+    fleet.enable_tls().await;
+    fleet.found_by("https", 1).await;
+    fleet.succeed("tls ca next").await;
+    fleet.trust(1, &["ca", "next"]);
+    fleet.certify(1, "next").await;
+    for times in 1..=2 {
+        fleet.signal(1, Signal::HUP);
+        fleet.wait_logged(1, "SIGHUP", times).await;
+    }
+    fleet.succeed("item create mug --total 1 --ca next/ca.pem").await;
+}
+
+#[tokio::test]
+async fn following_jobs_outlast_a_new_ca_and_a_damaged_ca_file() {
+    let mut fleet = Fleet::prepare(Plan::new(1, 1));
+    fleet.enable_tls().await;
+    fleet.found_by("https", 1).await;
+    let trusted = fleet.dir().join("trusted.pem");
+    std::fs::copy(fleet.tls_file(1, "ca.pem"), &trusted).unwrap();
+    let flags = format!("--ca trusted.pem --url {}", fleet.https(1));
+    fleet.put_units("first", 1).await;
+    let mut backup = Job::follow(&fleet, &flags).await;
+    let mut events = Job::start(&fleet, &format!("events --follow {flags}"));
+    events.prints("first").await;
+
+    fleet.succeed("tls ca next").await;
+    let next = std::fs::read_to_string(fleet.dir().join("next/ca.pem")).unwrap();
+    for (item, text) in [("second", next.as_str()), ("third", "half a certificate")] {
+        fleet.kill(1);
+        std::fs::write(&trusted, text).unwrap();
+        fleet.trust(1, &["next"]);
+        fleet.certify(1, "next").await;
+        fleet.start_node(1);
+        fleet.wait_ready().await;
+        fleet.put_units(item, 1).await;
+        backup.catch_up().await;
+        events.prints(item).await;
     }
 }

@@ -38,6 +38,7 @@ Without --dev, a new node is empty until `holdfast cluster init` creates a clust
 --join adds it to a running cluster (`holdfast node add` prints the token).
 On SIGTERM or Ctrl-C the node transfers leadership, finishes pending requests and stops.
 A second signal stops it immediately, with exit code 130.
+SIGHUP does not stop it. It loads changed certificates by itself, within seconds.
 A node whose log or replica fails exits with code 3: run it under a supervisor that restarts it.")]
 pub(super) struct Serve {
     /// For tests: start one ready node on a temporary directory and a free port, and print its URL.
@@ -162,6 +163,7 @@ fn run_node(
         let (version, data_dir) = (super::version(), config.node.data_dir.display());
         holdfast_server::info!("holdfast {version}, data in {data_dir}");
         let mut signals = StopSignals::listen()?;
+        holdfast_server::runtime::spawn(log_hangups(signal(SignalKind::hangup())?));
         let mut starting = Node::start_with(config);
         let node = tokio::select! {
             started = &mut starting => started.map_err(|e| CliError::Unavailable(e.to_string()))?,
@@ -202,6 +204,15 @@ fn run_node(
         holdfast_server::info!("stopped");
         why.map(|_| ()).map_err(CliError::Unavailable)
     })
+}
+
+/// Logs each SIGHUP, which renewal hooks send. The node's own polls find the new certificates.
+async fn log_hangups(mut hangups: Signal) {
+    while hangups.recv().await.is_some() {
+        holdfast_server::info!(
+            "SIGHUP: changed certificates load within seconds; other settings need a restart"
+        );
+    }
 }
 
 /// Serves for `delay` with `/readyz` at 503, then stops the node. A failure ends the delay early.

@@ -346,8 +346,8 @@ keys! {
         /// The origins that webhooks may post to, separated by commas, as in
         /// `https://shop.example.com`. Set the same on every node. If empty, none are sent.
         webhook_origins: Option<String> = None, Rule::OptionalText;
-        /// A PEM file with the authorities that webhooks trust, read at the start. If empty, those
-        /// of the system.
+        /// A PEM file with the authorities that webhooks trust, read for each new connection. If
+        /// empty, those of the system.
         webhook_ca: Option<PathBuf> = None, Rule::OptionalText;
     }
 

@@ -49,7 +49,7 @@ impl WebhookDuty {
         let (mut authorities, mut lacks_authorities) = (Credentials::default(), false);
         if let Some(file) = &events.webhook_ca {
             let invalid = |error| NodeError::Mismatch(format!("events.webhook_ca: {error}"));
-            authorities = authorities.ca_file(file).map_err(invalid)?;
+            authorities = authorities.watched_ca_file(file).map_err(invalid)?;
         } else if origins.has_https() {
             // Loading the system's authorities blocks, so it must not wait for the first delivery.
             lacks_authorities = !Credentials::system_has_authorities();

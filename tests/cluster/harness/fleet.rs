@@ -299,7 +299,7 @@ impl Fleet {
         }
     }
 
-    fn signal(&self, id: usize, signal: Signal) {
+    pub(crate) fn signal(&self, id: usize, signal: Signal) {
         let child = self.places[id - 1].child.as_ref();
         let child = child.unwrap_or_else(|| panic!("node {id} does not run"));
         child.signal(signal).expect("a child of ours");

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use http::HeaderValue;
+use parking_lot::Mutex;
 
 use super::CallError;
 use crate::tls::pem::PemFile;
@@ -33,7 +34,29 @@ const TOKEN_BYTES_MAX: usize = 4_096;
 pub struct Credentials {
     /// The value of the `Authorization` header, marked as sensitive.
     pub(crate) authorization: Option<HeaderValue>,
-    tls: Option<Arc<rustls::ClientConfig>>,
+    tls: Option<Arc<Mutex<TrustedAuthorities>>>,
+}
+
+/// The TLS settings for a set of authorities.
+struct TrustedAuthorities {
+    config: Arc<rustls::ClientConfig>,
+    /// The source of `config`, if its changes take effect.
+    watched: Option<PemFile>,
+}
+
+impl TrustedAuthorities {
+    /// Reads a watched file again. A missing or damaged one leaves the authorities as they are.
+    fn refresh(&mut self) -> Arc<rustls::ClientConfig> {
+        // A second read of a pipe could block for ever.
+        if let Some(old) = self.watched.as_mut().filter(|it| it.path.is_file())
+            && let Ok(new) = PemFile::read(&old.path)
+            && new != *old
+            && let Ok(roots) = new.roots()
+        {
+            (self.config, *old) = (tls::api_client(roots), new);
+        }
+        Arc::clone(&self.config)
+    }
 }
 
 impl fmt::Debug for Credentials {
@@ -88,7 +111,7 @@ impl Credentials {
     ///
     /// [`CallError::Invalid`] if the text holds no certificate, or a damaged one.
     pub fn ca_pem(self, pem: &str) -> Result<Credentials, CallError> {
-        self.trust(Ok(PemFile::new("the CA", pem)))
+        self.trust(Ok(PemFile::new("the CA", pem)), false)
     }
 
     /// Trusts only the authorities in this PEM file of at most 1 MiB, which is read once.
@@ -97,13 +120,25 @@ impl Credentials {
     ///
     /// [`CallError::Invalid`] if the file cannot be read, or as [`Credentials::ca_pem`].
     pub fn ca_file(self, path: impl AsRef<Path>) -> Result<Credentials, CallError> {
-        self.trust(PemFile::read(path.as_ref()))
+        self.trust(PemFile::read(path.as_ref()), false)
     }
 
-    fn trust(self, file: Result<PemFile, TlsError>) -> Result<Credentials, CallError> {
-        let roots = file.and_then(|file| file.roots());
-        let roots = roots.map_err(|error| CallError::Invalid(error.to_string()))?;
-        Ok(Credentials { tls: Some(tls::api_client(roots)), ..self })
+    /// As [`Credentials::ca_file`], but reads the file again for each new connection, so that a
+    /// job outlasts a change of the CA.
+    #[doc(hidden)]
+    pub fn watched_ca_file(self, path: impl AsRef<Path>) -> Result<Credentials, CallError> {
+        self.trust(PemFile::read(path.as_ref()), true)
+    }
+
+    fn trust(
+        self,
+        file: Result<PemFile, TlsError>,
+        is_watched: bool,
+    ) -> Result<Credentials, CallError> {
+        let read = file.and_then(|file| Ok((tls::api_client(file.roots()?), file)));
+        let (config, file) = read.map_err(|error| CallError::Invalid(error.to_string()))?;
+        let trusted = TrustedAuthorities { config, watched: is_watched.then_some(file) };
+        Ok(Credentials { tls: Some(Arc::new(Mutex::new(trusted))), ..self })
     }
 
     /// Returns the value of the `Authorization` header.
@@ -117,7 +152,7 @@ impl Credentials {
     pub fn tls(&self) -> Arc<rustls::ClientConfig> {
         static SYSTEM: LazyLock<Arc<rustls::ClientConfig>> =
             LazyLock::new(|| tls::api_client(SYSTEM_ROOTS.clone()));
-        self.tls.clone().unwrap_or_else(|| Arc::clone(&SYSTEM))
+        self.tls.as_ref().map_or_else(|| Arc::clone(&SYSTEM), |trusted| trusted.lock().refresh())
     }
 
     /// Returns whether the system has any authority. The first call blocks while it loads them.
@@ -138,7 +173,6 @@ static SYSTEM_ROOTS: LazyLock<rustls::RootCertStore> = LazyLock::new(|| {
 mod tests {
     use futures_util::future::BoxFuture;
     use http::header::{AUTHORIZATION, LOCATION};
-    use parking_lot::Mutex;
 
     use super::*;
     use crate::client::{Client, ClientConfig, Failure, Incoming, Outgoing, Transport};

@@ -152,7 +152,8 @@ impl S3Transport {
     pub(super) fn new(origin: String, console: Console, bar: ProgressBar) -> Result<Self, String> {
         let mut authorities = Credentials::default();
         if let Some(file) = variable("AWS_CA_BUNDLE") {
-            authorities = authorities.ca_file(file).map_err(|it| format!("AWS_CA_BUNDLE: {it}"))?;
+            authorities =
+                authorities.watched_ca_file(file).map_err(|it| format!("AWS_CA_BUNDLE: {it}"))?;
         }
         let connector = Connector::with_timeouts(authorities, CONNECT_TIMEOUT, SILENCE_MAX);
         let (pool, (has_answered, is_down)) =
