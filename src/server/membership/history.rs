@@ -3,8 +3,9 @@
 //! A checkpoint lists the volumes, and a new node fetches them afterwards. Without this wait, the
 //! last of three replaced nodes could leave with the only files.
 //!
-//! A volume that no running node has holds nothing back. Waiting would not bring it, and it can be
-//! given up only after the dead nodes are removed. The plan and `holdfast status` name it.
+//! A volume that no running node has holds back only the last running node that has its index. No
+//! other node can build that index, and without it every new key might be in the volume. A dead
+//! node never waits, because a volume can be given up only after the dead nodes are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -79,28 +80,31 @@ struct VolumeNeed {
     learner: Option<NodeId>,
     /// A majority of these must have stored each.
     staying: Option<BTreeSet<NodeId>>,
+    /// With `staying`: the node that leaves.
+    leaver: NodeId,
 }
 
 impl VolumeNeed {
     fn of(operation: &NodeOperation, view: &ClusterView) -> Option<VolumeNeed> {
         let learner = (operation.step == OperationStep::CatchUp).then_some(operation.node);
-        let mut staying = view.voters_without(leaver(operation));
+        let leaver = leaver(operation);
+        let mut staying = view.voters_without(leaver);
         staying.extend(learner);
         let staying = removes_next(operation).then_some(staying);
-        (learner.is_some() || staying.is_some()).then_some(VolumeNeed { learner, staying })
+        (learner.is_some() || staying.is_some()).then_some(VolumeNeed { learner, staying, leaver })
     }
 
     fn lack(
         &self,
-        mut volumes: Vec<VolumeName>,
+        listed: Vec<VolumeName>,
         goal: u32,
         running: &BTreeMap<NodeId, Option<VolumeHoldings>>,
     ) -> Option<String> {
-        let listed = volumes.len();
-        volumes.retain(|name| running.values().flatten().any(|it| it.stored.contains(name)));
+        let exists = |name: &_| running.values().flatten().any(|it| it.stored.contains(name));
+        let (volumes, lost): (Vec<_>, Vec<_>) = listed.into_iter().partition(exists);
         let all = volumes.len();
         // A node that cannot list its files may have those that the others lack.
-        let matters = |node: NodeId| all < listed || self.learner == Some(node);
+        let matters = |node: NodeId| !lost.is_empty() || self.learner == Some(node);
         if let Some((node, _)) = running.iter().find(|(node, it)| it.is_none() && matters(**node)) {
             return Some(format!("node {node} has not listed its volumes"));
         }
@@ -109,12 +113,12 @@ impl VolumeNeed {
         let stores = |it: &VolumeHoldings, name: &VolumeName| {
             it.stored.contains(name) || name.number >= goal.max(it.coverage.end)
         };
+        let covers = |it: &VolumeHoldings, name: &VolumeName| {
+            name.number < it.coverage.end && it.coverage.gaps.binary_search(&name.number).is_err()
+        };
         if let Some((node, own)) = self.learner.and_then(|node| Some((node, of(&node)?))) {
-            let covers =
-                |at| at < own.coverage.end && own.coverage.gaps.binary_search(&at).is_err();
             let stored = volumes.iter().filter(|name| stores(own, name)).count();
-            let indexed =
-                volumes.iter().filter(|it| it.number >= goal || covers(it.number)).count();
+            let indexed = volumes.iter().filter(|it| it.number >= goal || covers(own, it)).count();
             if stored.min(indexed) < all {
                 return Some(format!(
                     "node {node} has stored {stored} and indexed {indexed} of {all} volumes"
@@ -122,6 +126,17 @@ impl VolumeNeed {
             }
         }
         let staying = self.staying.as_ref()?;
+        let loses_index = |name: &&VolumeName| {
+            let has = |node| of(node).is_some_and(|it| covers(it, name));
+            has(&self.leaver) && !staying.iter().any(has)
+        };
+        if let Some(VolumeName { number, .. }) = lost.iter().find(loses_index) {
+            return Some(format!(
+                "node {} has the last index of the lost volume {number}, which new orders need. \
+                 Keep the node running, and restore the volume or give it up",
+                self.leaver
+            ));
+        }
         let copies =
             |name: &VolumeName| staying.iter().filter_map(of).filter(|it| stores(it, name)).count();
         let safe = volumes.iter().filter(|name| copies(name) >= quorum(staying.len())).count();
@@ -129,18 +144,23 @@ impl VolumeNeed {
     }
 }
 
-/// Returns the warning for the removal of a dead node whose disk may have a volume's last copy.
+/// Returns the warning for the removal of a node while a volume is lost.
 pub(super) fn last_copy_warning(
     router: &Router,
     node: NodeId,
     view: &ClusterView,
 ) -> Option<String> {
     let mut shards = view.all_shards().filter_map(|shard| router.local_history(shard));
-    (!view.is_alive(node) && shards.any(|it| !it.lost.is_empty())).then(|| {
-        format!(
+    shards.any(|it| !it.lost.is_empty()).then(|| match view.is_alive(node) {
+        true => format!(
+            "a volume of history is lost, and new orders need a node that has its index. If node \
+             {node} is the last one, it stays until you restore the volume or give it up: see \
+             `holdfast history`"
+        ),
+        false => format!(
             "node {node} may have the last copy of some history: keep its data directory, and run \
              `holdfast history`"
-        )
+        ),
     })
 }
 
@@ -161,7 +181,7 @@ mod tests {
     /// Node 3 replaces node 1, and node 4 is down. Volume 2 was filed during the wait.
     fn lack(nodes: [Option<VolumeHoldings>; 3]) -> String {
         let staying = Some([2, 3, 4].map(NodeId).into());
-        let need = VolumeNeed { learner: Some(NodeId(3)), staying };
+        let need = VolumeNeed { learner: Some(NodeId(3)), staying, leaver: NodeId(1) };
         let running = (1..).map(NodeId).zip(nodes).collect();
         need.lack((0..3).map(name).collect(), 2, &running).unwrap_or_default()
     }
@@ -177,6 +197,13 @@ mod tests {
         assert_eq!(of(has(&[0, 1], 2, &[0])), "node 3 has stored 3 and indexed 2 of 3 volumes");
         assert_eq!(of(has(&[0, 1], 3, &[2])), "node 3 has stored 2 and indexed 3 of 3 volumes");
         assert_eq!(of(has(&[0, 1], 2, &[])), "");
+    }
+
+    #[test]
+    fn last_node_with_the_index_of_a_lost_volume_stays() {
+        let (old, new) = (|| has(&[1, 2], 3, &[]), || has(&[1, 2], 3, &[0]));
+        assert!(lack([old(), new(), new()].map(Some)).starts_with("node 1 has the last index"));
+        assert_eq!(lack([old(), old(), new()].map(Some)), "");
     }
 
     #[test]

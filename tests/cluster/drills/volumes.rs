@@ -104,3 +104,25 @@ async fn lost_volume_is_named_and_given_up_once_every_member_answers() {
     shop.sell(1).await;
     shop.clerk(4).has_sold("mug=4 cap=4").await;
 }
+
+#[tokio::test]
+async fn last_node_with_the_index_of_a_lost_volume_stays_until_that_is_given_up() {
+    let Some(mut shop) = shop_with_spares(1).await else { return };
+    super::history::flushed_index(&shop.fleet, 1).await;
+    shop.fleet.kill_all(&[1, 2, 3]);
+    fs::remove_file(&shop.volumes(1)[0]).expect("a volume");
+    for node in [2, 3] {
+        fs::remove_dir_all(shop.fleet.data_dir(node).join("history")).expect("a directory");
+    }
+    (1..=3).for_each(|node| shop.fleet.start_node(node));
+    shop.fleet.wait_ready().await;
+    prints(&shop, "node replace 1 --dry-run", "a volume of history is lost").await;
+
+    let operation = begin_replacement(&mut shop, 1).await;
+    prints(&shop, "node list", "node 1 has the last index").await;
+    shop.sell(1).await;
+    prints(&shop, "history give-up --yes", "gave up 1 volume").await;
+    shop.fleet.done(operation).await;
+    shop.fleet.kill(1);
+    shop.sell(1).await;
+}
