@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::harness::{Fleet, Plan, SOON, holdfast, pass, wait_for};
+use crate::changes::clerk::{Clerk, swap};
+use crate::harness::{Fleet, Plan, SOON, holdfast, pass, place_path, verb_path, wait_for};
+use crate::orders::basket;
 
 #[tokio::test]
 async fn status_finds_the_members_in_a_directory_and_compares_their_timings() {
@@ -87,5 +89,55 @@ async fn start_calls_a_checkpoint_damaged_only_when_it_was_finished() {
         let log = fleet.stderr_of(1);
         assert_eq!(log.contains("damaged"), is_sealed, "{log}");
         assert!(is_sealed || log.contains("unfinished checkpoint"), "{log}");
+    }
+}
+
+#[tokio::test]
+async fn survivor_counts_each_paused_call_whether_it_led_or_followed() {
+    for has_led in [false, true] {
+        let mut fleet = Fleet::start(Plan::new(3, 1).shop()).await;
+        fleet.put_units("mug", 9).await;
+        let order = Clerk::of(&fleet, "default").sell("o1", "mug").await;
+        let path = |verb| verb_path(order["id"].as_str().expect("an id"), verb);
+        fleet.settle().await;
+        let leader = fleet.leader_of("mug").await;
+        let survivor = if has_led { leader } else { fleet.others(leader)[0] };
+        fleet.kill_all(&fleet.others(survivor));
+        let paused =
+            async || fleet.metrics(survivor).await.sum("holdfast_paused_refusals_total", &[]);
+        for (path, body) in [
+            ("/v1/orders".to_owned(), basket("o2", &["mug"])),
+            (place_path("mug"), json!({"quantity": 1})),
+            (path("confirm"), json!({})),
+            (path("change"), swap("mug", "mug")),
+            (path("ship"), json!({})),
+            (path("return"), json!({})),
+        ] {
+            let mut attempt = 0;
+            let before = wait_for(&path, SOON, async || {
+                attempt += 1;
+                let (before, key) = (paused().await, format!("k{attempt}"));
+                match fleet.caller(survivor).post(&path, &key, &body).await {
+                    Ok(answer) if answer.body["reason"] == "quorum-lost" => Ok(before),
+                    other => Err(format!("{other:?}")),
+                }
+            })
+            .await;
+            assert!(paused().await > before, "{path}, has led: {has_led}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn new_line_of_a_change_counts_as_one_grant() {
+    let fleet = Fleet::start(Plan::new(1, 1).shop()).await;
+    let clerk = Clerk::of(&fleet, "default");
+    clerk.stock("mug=9 cap=9").await;
+    let order = clerk.sell("o1", "mug").await;
+    let grants = async || fleet.metrics(1).await.sum("holdfast_grants_total", &[]) as u64;
+    let before = grants().await;
+    for _ in 0..2 {
+        clerk.act(&order, "change", "swap", swap("mug", "cap")).await;
+        assert_eq!(grants().await, before + 1);
     }
 }

@@ -6,7 +6,9 @@ import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
@@ -26,6 +28,12 @@ QUERIES = {
     **RULES,
     **{name: f"{each['expr']} {each.get('legendFormat', '')}" for name, each in TARGETS.items()},
     **{each["label"]: each["query"] for each in DASHBOARD["templating"]["list"]},
+}
+SELLING_PATHS = {
+    operation["operationId"]: path
+    for path, methods in json.loads((ROOT / "docs/openapi.json").read_text())["paths"].items()
+    for operation in methods.values()
+    if {"token": ["sell"]} in operation.get("security", [])
 }
 
 SERIES = re.compile(r"\b(holdfast_\w+)(?:{(.*?)})?")
@@ -67,8 +75,10 @@ def scrape(
     placed = client.place("x", key="single")
     assert isinstance(placed, Held)
     client.confirm(placed.hold.id, key="pay")
-    batch = [{"op": "place", "item": "x", "key": "batched", "quantity": 1}]
-    client.request("POST", "/v1/holds:batch", {"operations": batch}, key="batch")
+    for path in SELLING_PATHS.values():
+        # A refused call is timed too.
+        with suppress(HTTPError):
+            urlopen(url + re.sub("[{}]", "", path), b"{}", timeout=60).close()
     backups = tmp_path_factory.mktemp("backups")
     awaited = "holdfast_clock_offset_seconds{", "\nholdfast_backup_overdue_seconds "
     deadline = time.monotonic() + 60
@@ -156,6 +166,11 @@ def test_metrics_pass_the_linter(scrape: str) -> None:
 @pytest.mark.parametrize("name", QUERIES)
 def test_query_names_only_exported_metrics_and_labels(scrape: str, name: str) -> None:
     assert not unknown_names(QUERIES[name], scrape)
+
+
+def test_latency_panel_shows_every_call_that_sells() -> None:
+    routes = dict(MATCHER.findall(TARGETS["Request, p99 A"]["expr"]))["route"]
+    assert set(routes.split("|")) == SELLING_PATHS.keys()
 
 
 def test_misspelled_names_are_noticed(scrape: str) -> None:

@@ -73,11 +73,10 @@ impl Router {
         let mut replies = PartialReplies::new(statements.len());
         let (mut positions, mut rest) = (Vec::new(), Vec::with_capacity(statements.len()));
         for (at, addressed) in statements.into_iter().enumerate() {
-            match self.shards()[usize::from(addressed.shard.0)]
-                .answer_now(&addressed, deadline)
-                .await
-            {
+            let handle = &self.shards()[usize::from(addressed.shard.0)];
+            match handle.answer_now(&addressed, deadline).await {
                 Some(reply) => {
+                    handle.meter.count_failure(&reply.outcome);
                     replies.put(at, self.with_history(&addressed, reply, deadline).await)
                 }
                 None => {
@@ -97,14 +96,12 @@ impl Router {
     /// Submits statements to the gates of this node and waits for the replies.
     async fn submit_all(&self, statements: Vec<Addressed>, deadline: Instant) -> Routed {
         let count = statements.len();
-        if count == 0 {
-            return Routed::default();
-        }
+        let Some(&Addressed { shard, .. }) = statements.first() else { return Routed::default() };
         let Some(sent) = self.pending_calls().send(statements, deadline) else {
-            return Routed::all(Outcome::Overloaded, count);
+            return self.fail_all(shard, Outcome::Overloaded, count);
         };
         let Ok(mut replies) = sent.answers.await else {
-            return Routed::all(Outcome::Unknown, count);
+            return self.fail_all(shard, Outcome::Unknown, count);
         };
         sent.call.record_spans(&replies);
         if replies.iter().any(Reply::may_be_filed) {
@@ -129,7 +126,7 @@ impl Router {
         hop: Hop,
     ) -> Routed {
         let count = statements.len();
-        let paused = |reason| Routed::all(Outcome::Paused(reason), count);
+        let paused = |reason| self.fail_all(shard, Outcome::Paused(reason), count);
         let handle = &self.shards()[usize::from(shard.0)];
         // A statement sent to a silent leader would wait there until its deadline.
         let leader = self.live_leader(shard).filter(|leader| leader.node != self.own());
@@ -160,11 +157,22 @@ impl Router {
                 replies
             }
         };
+        let replies = match replies {
+            Ok(replies) => replies,
+            Err(outcome) => return self.fail_all(shard, outcome, count),
+        };
         let misrouted = select(&replies, is_misrouted, |at| {
             let (statement, consistency) = statements[at].clone();
             Addressed { shard, statement, consistency }
         });
         Routed { replies, misrouted, ..Routed::default() }
+    }
+
+    /// Fails statements that no gate has answered, and counts them as a gate would.
+    fn fail_all(&self, shard: ShardId, outcome: Outcome, count: usize) -> Routed {
+        let meter = &self.shards()[usize::from(shard.0)].meter;
+        (0..count).for_each(|_| meter.count_failure(&outcome));
+        Routed::all(outcome, count)
     }
 
     /// Submits one statement to a gate of this node and waits for the reply.

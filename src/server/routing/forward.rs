@@ -48,14 +48,15 @@ impl<T: Serialize> ShardEnvelope<T> {
     }
 }
 
-/// Sends statements over a link and returns one reply for each, in order.
+/// Sends statements over a link and returns one reply for each, in order. Without the leader's
+/// replies, returns the outcome of all.
 pub(crate) async fn forward(
     link: &Link,
     shard: ShardId,
     statements: &[(Statement, Consistency)],
     deadline: Instant,
     schema: SchemaVersion,
-) -> Vec<Reply> {
+) -> Result<Vec<Reply>, Outcome> {
     let may_be_cart = matches!(statements, [(Statement::Command(first), _), ..]
         if first.has_options() || !first.is_place());
     if !may_be_cart || schema < SchemaVersion::EIGHTH {
@@ -79,7 +80,7 @@ pub(super) async fn forward_traced(
     statements: &[(Statement, Consistency)],
     deadline: Instant,
     schema: SchemaVersion,
-) -> (Vec<Reply>, SpanTimings) {
+) -> (Result<Vec<Reply>, Outcome>, SpanTimings) {
     if schema < SchemaVersion::TRACED_FORWARD {
         return (forward(link, shard, statements, deadline, schema).await, SpanTimings::default());
     }
@@ -113,18 +114,15 @@ fn decode<'a, T: Deserialize<'a>>(response: &'a [u8]) -> Result<T, Outcome> {
 fn one_for_each(
     result: Result<Vec<Reply>, Outcome>,
     statements: &[(Statement, Consistency)],
-) -> Vec<Reply> {
-    let count = statements.len();
-    match result {
-        Ok(mut replies) if replies.len() == count => {
-            for ((statement, _), reply) in statements.iter().zip(&mut replies) {
-                statement.reply_decoder()(reply);
-            }
-            replies
-        }
-        Ok(_) => vec![Reply::unknown(); count],
-        Err(outcome) => vec![Reply::bare(outcome); count],
+) -> Result<Vec<Reply>, Outcome> {
+    let mut replies = result?;
+    if replies.len() != statements.len() {
+        return Err(Outcome::Unknown);
     }
+    for ((statement, _), reply) in statements.iter().zip(&mut replies) {
+        statement.reply_decoder()(reply);
+    }
+    Ok(replies)
 }
 
 /// Maps a failed forward to an outcome, which is definite only if the peer cannot have acted.

@@ -139,7 +139,12 @@ impl Router {
         let bucket = unlocated_bucket(statement, &self.directory);
         let may_exist = bucket.is_some_and(|(bucket, _)| !failures.absent.contains(&bucket));
         if may_exist || failures.blocks(statement) {
-            return late_or_paused(failures.is_late, PauseReason::QuorumLost);
+            let reply = late_or_paused(failures.is_late, PauseReason::QuorumLost);
+            // A statement whose shard is unknown counts for the first.
+            if let Some(handle) = self.shard(self.shard_for(statement).unwrap_or_default()) {
+                handle.meter.count_failure(&reply.outcome);
+            }
+            return reply;
         }
         no_such_shard()
     }

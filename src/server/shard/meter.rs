@@ -228,6 +228,11 @@ impl Meter {
         self.grants_in_row.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Counts the lines that a change has added to an order.
+    pub(crate) fn granted_lines(&self, lines: usize) {
+        self.granted.fetch_add(lines as u64, Ordering::Relaxed);
+    }
+
     /// Returns whether the next placement with options will probably be granted too.
     pub(crate) fn expects_grant(&self) -> bool {
         self.grants_in_row.load(Ordering::Relaxed) >= GRANTS_IN_ROW_MIN

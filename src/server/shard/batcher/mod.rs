@@ -22,6 +22,7 @@ use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
 use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
+use super::quotas::change_of;
 use super::request::{Outcome, Reply};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant, suspend};
@@ -317,6 +318,10 @@ impl Batcher {
                         && hold.state != HoldState::Waiting
                     {
                         self.gate.meter.granted_with_facts(place.whole_lines().len());
+                    } else if let Answer::Hold { replayed: false, .. } = &answer
+                        && let Some(change) = change_of(queued.command())
+                    {
+                        self.gate.meter.granted_lines(change.lines.len());
                     }
                     Outcome::Answered(answer)
                 }
