@@ -133,3 +133,27 @@ fn dry_run_shows_the_five_largest_changes() {
     let output = holdfast(&url, "item import examples/stock.csv --dry-run");
     assert!(String::from_utf8_lossy(&output.stderr).contains("largest changes:\n  +"));
 }
+
+#[test]
+fn flag_gets_a_note_only_if_it_finds_nothing_to_act_on() {
+    let url = shop();
+    let noted = |flag: &str, file: &str| {
+        let flags = format!("--dry-run --column item=SKU --column total=Stock {flag}");
+        notes(&import(&url, &Vec::from_iter(flags.split(' ')), file, 0))
+    };
+    for (flag, row) in [
+        ("--off-sale-as-zero", "b,5,0,"),
+        ("--negative-as-zero", "b,-5,1,"),
+        ("--repeated sum", "a,5,0,"),
+        ("--skip-invalid", "b,,1,"),
+        ("--decimal-mark point", "b,5.000,1,"),
+        ("--prefer Other", "b,5,1,2"),
+        ("--subtract Other", "b,5,1,2"),
+    ] {
+        let (file, name) = ("SKU,Stock,Published,Other\na,5,1,", flag.split(' ').next().unwrap());
+        assert!(noted(flag, file).contains(&format!("{name} has no effect")), "{flag}");
+        assert!(!noted(flag, &format!("{file}\n{row}")).contains("no effect"), "{flag}");
+    }
+    let unknown = noted("--off-sale-as-zero", "SKU,Stock,Active\na,5,no");
+    assert!(unknown.contains("no status column of a known shop"), "{unknown}");
+}

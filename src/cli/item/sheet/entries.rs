@@ -9,6 +9,7 @@ use holdfast_client::api::UNITS_MAX;
 use holdfast_server::http::NameRule;
 
 use super::cells::{self, excerpt};
+use super::decimals::DecimalMark;
 use super::header::SheetHeader;
 use super::mapping::{MappingArgs, RepeatedNames};
 use super::quantity::{PREFERRED, QuantityColumns, QuantityGap, SUBTRACTED};
@@ -57,6 +58,7 @@ struct EntryReader<'a> {
     off_sale_rows: Vec<(usize, String, i64)>,
     states: Option<InventoryStates>,
     seen: HashMap<String, FirstRow>,
+    has_repeats: bool,
     /// The number of entries so far.
     entries: usize,
     skipped: Vec<SkippedRow>,
@@ -89,6 +91,7 @@ pub(super) fn read_entries<T: QuantityRow>(
         off_sale_rows: Vec::new(),
         states: InventoryStates::of(&header.record),
         seen: HashMap::new(),
+        has_repeats: false,
         entries: 0,
         skipped: Vec::new(),
         remarks: Remarks::default(),
@@ -115,6 +118,7 @@ pub(super) fn read_entries<T: QuantityRow>(
     }
     reader.remark_on_off_sale();
     notes.extend(rows.is_empty().then(|| "the file has no rows below its header".to_owned()));
+    notes.extend(reader.notes_on_idle_flags());
     notes.extend([reader.apostrophe, reader.empty_part].into_iter().flatten());
     notes.extend(header.notes_on_thousands());
     notes.extend(reader.columns.iter().flat_map(|columns| columns.notes_on_unread(header)));
@@ -222,6 +226,48 @@ impl EntryReader<'_> {
         }
     }
 
+    /// Returns a note for each flag that has found nothing to act on.
+    fn notes_on_idle_flags(&self) -> Vec<String> {
+        let EntryReader { header, options, remarks, .. } = self;
+        let mut idle = Vec::new();
+        if options.off_sale_as_zero && self.off_sale_rows.is_empty() {
+            let why = match self.off_sale.is_known() {
+                true => "no row is marked as off sale",
+                false => {
+                    "the file has no status column of a known shop, so drafts and disabled \
+                     products keep their units. Set their quantity to 0 in the file"
+                }
+            };
+            idle.push(("off-sale-as-zero", why));
+        }
+        if options.negative_as_zero && self.kind == SheetKind::Count {
+            idle.push(("negative-as-zero", "a count keeps a negative quantity"));
+        } else if options.negative_as_zero && !remarks.has(Remark::NegativeAsZero) {
+            idle.push(("negative-as-zero", "no total is negative"));
+        }
+        // A delivery note joins its rows without the flag.
+        if options.repeated.is_some() && !self.has_repeats && self.kind != SheetKind::Delivery {
+            idle.push(("repeated", "no name has several rows"));
+        }
+        if options.skip_invalid && self.skipped.is_empty() {
+            idle.push(("skip-invalid", "every row is read"));
+        }
+        let has_doubt = |at| header.rows().any(|row| DecimalMark::in_doubt(row.cell(at)).is_some());
+        let mut numeric = header.columns.iter().filter(|(_, field)| *field != "item");
+        if options.decimal_mark.is_some() && !numeric.any(|(at, _)| has_doubt(*at)) {
+            idle.push(("decimal-mark", "no number is ambiguous"));
+        }
+        let empty = header.columns.iter().filter(|&&(at, field)| {
+            [PREFERRED, SUBTRACTED].contains(&field)
+                && !header.rows().any(|row| row.cell(at).contains(char::is_numeric))
+        });
+        let note = |flag: &str, why: &str| format!("--{flag} has no effect: {why}");
+        let empty = empty.map(|&(at, flag)| {
+            note(flag, &format!("the column {} has no number", excerpt(header.record.cell(at))))
+        });
+        empty.chain(idle.into_iter().map(|(flag, why)| note(flag, why))).collect()
+    }
+
     /// Joins the columns of `item` and the suffix.
     fn name(&mut self, row: &TableRow<'_>) -> Result<String, SheetError> {
         let (number, mut parts) = (row.number(), Vec::new());
@@ -274,6 +320,7 @@ impl EntryReader<'_> {
                 .insert(item.to_owned(), FirstRow { number, index, units, is_on_sale, others });
             return Ok(true);
         };
+        self.has_repeats = true;
         let refuse = |why: &str| {
             Err(name_error(row, item, &format!("is already in row {}{why}", first.number)))
         };

@@ -36,6 +36,10 @@ impl Remarks {
         }
     }
 
+    pub(super) fn has(&self, remark: Remark) -> bool {
+        self.0.contains_key(&remark)
+    }
+
     pub(super) fn into_notes(self) -> impl Iterator<Item = String> {
         self.0.into_iter().map(|(remark, (count, named))| {
             let (finding, advice) = match remark {

@@ -128,6 +128,11 @@ impl OffSale {
         OffSale { statuses, variants, unpublished: RowSet::of_handles(header, store.as_slice()) }
     }
 
+    /// Returns whether the file has a column of statuses that is known.
+    pub(super) fn is_known(&self) -> bool {
+        !self.statuses.is_empty()
+    }
+
     pub(super) fn has(&self, row: &CsvRecord<'_>) -> bool {
         has_status(row, &self.statuses) || self.variants.as_ref().is_some_and(|it| it.has(row))
     }
