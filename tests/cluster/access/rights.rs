@@ -169,3 +169,33 @@ async fn tokens_end_on_every_node_and_leave_no_secret_in_any_file_or_response() 
         assert_absent(fleet.dir(), secret);
     }
 }
+
+#[tokio::test]
+async fn every_call_that_configures_or_operates_is_audited_as_the_manual_says() {
+    let fleet = secured(Plan::new(1, 1)).await;
+    let document = call("", "GET /openapi.json").gets(200, &fleet, 1).await.body;
+    let mut lines = Vec::new();
+    for (path, item) in document["paths"].as_object().expect("paths") {
+        for method in item.as_object().expect("operations").keys() {
+            if matches!(expected_roles(method, path)[0].as_str(), Some("configure" | "operate")) {
+                lines.push(format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], "")));
+            }
+        }
+    }
+    lines.push("PUT /v1/items/last".to_owned());
+    for line in &lines {
+        call(OPERATOR, line).on(&mut fleet.caller(1)).await;
+    }
+    let stored = wait_for("the last record", SOON, async || {
+        let log = call(OPERATOR, "GET /admin/v1/actions?limit=100").to(&fleet, 1).await.text;
+        if log.contains("/items/last") { Ok(log) } else { Err(log) }
+    })
+    .await;
+    let logs = [fleet.stderr_of(1), stored];
+    for line in lines {
+        let is_logged = !line.contains("/links/");
+        let is_stored = is_logged && !line.contains("/sales") && !line.ends_with("/refund");
+        let found = logs.each_ref().map(|log| log.contains(&format!("{line:?}")));
+        assert_eq!(found, [is_logged, is_stored], "{line}");
+    }
+}

@@ -21,7 +21,8 @@ use crate::http::state::HttpState;
 pub(crate) struct AuditDetail(pub String);
 
 /// Records a call. Refused calls reach only the node's log, at a limited rate, so that they cannot
-/// push real actions out of the ledger.
+/// push real actions out of the ledger. For the same reason, the many calls of a file of paid
+/// sales are all logged, but not stored.
 pub(super) fn record(access: &AccessControl, route: Route, call: &HttpCall, response: &Response) {
     let (principal, status) = (&call.clearance.principal, response.status());
     let counts_only_success = route.permission() == Permission::Public || !route.is_change();
@@ -47,7 +48,7 @@ pub(super) fn record(access: &AccessControl, route: Route, call: &HttpCall, resp
     };
     let line = serde_json::to_string(&ActionBody::new(None, &action)).unwrap_or_default();
     tracing::info!(target: "audit", "{line}");
-    if !is_refused {
+    if !is_refused && !route.is_about_paid_sales() {
         access.audit.push(action);
     }
 }

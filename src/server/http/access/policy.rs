@@ -43,20 +43,18 @@ impl Route {
         self.is_change() || self == Route::ReadBackup
     }
 
-    /// Returns whether the route belongs in the audit log. The calls of a following backup, of a
-    /// link and of a file of sales would displace all other actions.
+    /// Returns whether the route belongs in the audit log. A following backup and a link repeat
+    /// their calls without end.
     pub(super) fn is_administrative(self) -> bool {
         self.needs_current_tokens()
             && self.permission() != Permission::Tenant(Scopes::SELL)
-            && !matches!(
-                self,
-                Route::NoteBackup
-                    | Route::PutLink
-                    | Route::RecordSale
-                    | Route::RecordOrder
-                    | Route::CheckSales
-                    | Route::RecordRefund
-            )
+            && !matches!(self, Route::NoteBackup | Route::PutLink)
+    }
+
+    /// Returns whether the route checks or records paid sales.
+    pub(super) fn is_about_paid_sales(self) -> bool {
+        use Route::{CheckSales, RecordOrder, RecordRefund, RecordSale};
+        matches!(self, CheckSales | RecordOrder | RecordRefund | RecordSale)
     }
 
     pub(super) fn priority(self) -> Priority {
