@@ -51,15 +51,15 @@ pub(crate) struct LimitsArgs {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct LimitsView {
+pub(crate) struct LimitsView {
     items_per_shard: u64,
-    sold_retention_ms: u64,
-    history_ms: u64,
+    pub(crate) sold_retention_ms: u64,
+    pub(crate) history_ms: u64,
     sales_to_forget: Option<u64>,
     sales_to_file: Option<u64>,
     filed_to_forget: Option<u64>,
     limited: Option<AffectedItemsView>,
-    unshipped: Option<AffectedItemsView>,
+    pub(crate) unshipped: Option<AffectedItemsView>,
     /// The shards that did not confirm a change.
     missing: Vec<u16>,
     shards: Vec<ShardUsageView>,
@@ -67,9 +67,15 @@ struct LimitsView {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct AffectedItemsView {
+pub(crate) struct AffectedItemsView {
     items: Vec<String>,
     has_more: bool,
+}
+
+impl AffectedItemsView {
+    pub(crate) fn text(&self) -> String {
+        listed(&self.items) + if self.has_more { " and more" } else { "" }
+    }
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -118,10 +124,7 @@ impl LimitsView {
             (&self.limited, "sales no longer count against limit_per_buyer"),
             (&self.unshipped, "unshipped sales count as shipped"),
         ] {
-            lines.extend(items.iter().map(|AffectedItemsView { items, has_more }| {
-                let more = if *has_more { " and more" } else { "" };
-                format!("after {time}, {effect}: {}{more}", listed(items))
-            }));
+            lines.extend(items.iter().map(|it| format!("after {time}, {effect}: {}", it.text())));
         }
         if self.affects_items() {
             lines.push(OWN_RETENTION.to_owned());

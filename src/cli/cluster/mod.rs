@@ -7,7 +7,7 @@
 //! existing cluster is never changed: `init` reports it and how it differs from the request.
 
 mod founding;
-mod limits;
+pub(crate) mod limits;
 mod plan;
 mod wiped;
 

@@ -11,6 +11,7 @@ mod history;
 mod memory;
 mod poll;
 mod restore;
+mod retention;
 mod schema;
 pub(super) mod shops;
 mod tables;
@@ -90,12 +91,18 @@ impl Status {
         cluster.backup_overdue_ms = views.iter().filter_map(|view| view.backup_overdue_ms).min();
         let mut sale_findings = None;
         if cluster.takes_part() && cluster.unavailable_shards().is_empty() {
-            let of_shops = shops::findings(&global, &cluster, from_other_member).await;
+            let (mut of_shops, mut of_retention) = (Vec::new(), Vec::new());
+            if !cluster.nodes.is_empty() {
+                let serving = shops::serving_nodes(&global, &cluster, from_other_member).await;
+                of_shops = shops::findings(&serving, &cluster).await;
+                of_retention = Box::pin(retention::notes(&serving, &cluster)).await;
+            }
             let mut findings = of_shops.clone();
             findings.extend(schema::notes(&cluster));
             findings.extend(restore::notes(&cluster, &views));
             findings.extend(backup::notes(&cluster));
             findings.extend(history::notes(&views));
+            findings.extend(of_retention);
             alerts.extend(findings.iter().cloned());
             restore::sort_as_steps(&mut alerts, &cluster, of_shops);
             sale_findings = Some(findings);

@@ -60,31 +60,32 @@ struct TenantSale {
     catalog: Result<CatalogView, CallError>,
 }
 
-/// Examines the tenants in a view, and the command's own one. `is_url_down` says that no node of
-/// `--url` serves.
-pub(super) async fn findings(
+/// Returns the flags for further reads. `is_url_down` says that no node of `--url` serves.
+pub(super) async fn serving_nodes(
     global: &GlobalArgs,
     cluster: &NodeView,
     is_url_down: bool,
-) -> Vec<StatusAlert> {
-    if cluster.nodes.is_empty() {
-        return Vec::new();
-    }
+) -> GlobalArgs {
     let mut global = serving_only(global).await.with_timeout_ms(VIEW_TIMEOUT_MS);
     if is_url_down {
         global.url = vec![global.credentials.url_of(cluster.http_addr.as_str())];
     }
     // A silent node must not use up the time, so the one whose view is shown comes first.
     global.url.sort_by_key(|url| !url.trim_end_matches('/').ends_with(cluster.http_addr.as_str()));
+    global
+}
+
+/// Examines the tenants in a view, and the command's own one.
+pub(super) async fn findings(global: &GlobalArgs, cluster: &NodeView) -> Vec<StatusAlert> {
     let own = match &global.tenant {
         Some(name) => name.clone(),
-        None => read::<TenantWithLimits>(&global, "/v1/self").await.unwrap_or_default().tenant,
+        None => read::<TenantWithLimits>(global, "/v1/self").await.unwrap_or_default().tenant,
     };
     let mut tenants = cluster.tenants.clone();
     if !own.is_empty() && tenants.iter().all(|one| one.tenant != own) {
         tenants.push(TenantView { tenant: own.clone(), ..TenantView::default() });
     }
-    let shops = stream::iter(tenants).map(|health| TenantSale::read(&global, health, &own));
+    let shops = stream::iter(tenants).map(|health| TenantSale::read(global, health, &own));
     let mut shops: Vec<TenantSale> = shops.buffered(CONCURRENCY).collect().await;
     shops.retain(|shop| shop.catalog.is_err() || shop.counts().all > 0);
     let is_partial = cluster.tenants.len() >= TENANTS_SHOWN_MAX;
@@ -132,7 +133,10 @@ pub(crate) async fn paused_items(global: &GlobalArgs) -> Result<Vec<String>, Cli
     lines.into_iter().filter_map(Result::transpose).collect()
 }
 
-async fn read<T: DeserializeOwned>(global: &GlobalArgs, path: &str) -> Result<T, CallError> {
+pub(super) async fn read<T: DeserializeOwned>(
+    global: &GlobalArgs,
+    path: &str,
+) -> Result<T, CallError> {
     decode(&global.impatient_client(&global.url, VIEW_TIMEOUT)?.get(path).await?.body)
 }
 

@@ -12,6 +12,7 @@
 
 pub(super) mod cover;
 mod deficit;
+mod overdue;
 pub(super) mod shipments;
 mod write_off;
 

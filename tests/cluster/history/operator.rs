@@ -75,3 +75,43 @@ async fn cluster_of_schema_version_7_has_no_history_and_refuses_one() {
         call("", &format!("DELETE /admin/v1/history/{path}")).gets(status, &fleet, 1).await;
     }
 }
+
+/// Waits until `status` has exactly these findings about sales.
+async fn notes_on_sales(shop: &OldShop, expected: &[&str]) {
+    wait_for("the findings", SOON, async || {
+        let found = super::report(shop, "status", 0)["sale_findings"].take();
+        let all = found.as_array().expect("a list").iter().filter_map(|it| it["what"].as_str());
+        let is_right = all.filter(|what| what.contains("sales")).eq(expected.iter().copied());
+        if is_right { Ok(()) } else { Err(found.to_string()) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn status_tells_a_shop_without_history_that_it_forgets() {
+    let Some(shop) = OldShop::start(super::plan(1)).await else { return };
+    notes_on_sales(&shop, &[]).await;
+    shop.exits("cluster limits --history off --yes", 0);
+    notes_on_sales(&shop, &["history is off, so the shop forgets its sales after 90d"]).await;
+}
+
+#[tokio::test]
+async fn status_names_an_unshipped_sale_two_weeks_before_it_counts_as_shipped() {
+    let Some(mut shop) = OldShop::start(super::plan(1)).await else { return };
+    let warning = |items| format!("unshipped sales will soon count as shipped: {items}");
+    shop.exits("item create ticket --total 9 --no-shipping", 0);
+    shop.exits("item create late --total 9 --sold-retention 200d", 0);
+    shop.sell(1).await;
+    shop.clerk(1).sell("plain", "cap ticket").await;
+    // This order keeps its mug for as long as its other line.
+    shop.clerk(1).sell("mixed", "mug late").await;
+    shop.pass_days(70).await;
+    notes_on_sales(&shop, &[]).await;
+    shop.pass_days(10).await;
+    notes_on_sales(&shop, &[&warning("default/cap")]).await;
+    shop.exits("item set cap --sold-retention 400d", 0);
+    notes_on_sales(&shop, &[]).await;
+    shop.pass_days(110).await;
+    notes_on_sales(&shop, &[&warning("default/late, default/mug")]).await;
+    assert_eq!(shop.clerk(1).to_ship(9).await.len(), 2);
+}

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
 use crate::http::access::audit::AuditDetail;
-use crate::http::openapi::parameter::dry_run;
+use crate::http::openapi::parameter::{dry_run, one_of, query};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, Origin, map_answer};
 use crate::http::request::HttpCall;
@@ -47,6 +47,7 @@ pub(crate) struct ClusterLimits {
     #[schema(nullable = false)]
     limited: Option<AffectedItems>,
     /// The items with unshipped sales that are past the new retention, and so count as shipped.
+    /// In a read with `unshipped=true`: the items with sales that soon will.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     unshipped: Option<AffectedItems>,
@@ -123,17 +124,25 @@ pub(crate) struct PutLimits {
 
 /// `GET /admin/v1/limits`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    call.query(&[])?;
-    response::ok(&ClusterLimits::of(state, &capacities(state)?, LimitChange::default(), &[]))
+    let names_unshipped = call.query(&["unshipped"])?.flag("unshipped")?;
+    let mut body = ClusterLimits::of(state, &capacities(state)?, LimitChange::default(), &[]);
+    if names_unshipped {
+        let (now, deadline) = (state.access.now(), call.deadline()?);
+        let items = state.gateway.unshipped_due_soon(now, NAMED_MAX + 1, deadline).await;
+        body.unshipped = AffectedItems::of(&items.ok_or_else(HttpError::late_read)?);
+    }
+    response::ok(&body)
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
+    let unshipped = "Also names the items whose unshipped sales will soon count as shipped.";
     RouteDoc::new(
         "cluster",
         "Reads each shard's limits on items and sales, from this node's replicas",
     )
+    .with(query("unshipped", one_of(&["true", "false"]), unshipped))
     .returns::<ClusterLimits>(200, "The limits and their use.")
-    .or(&[ProblemKind::NotServing])
+    .or(&[ProblemKind::NotServing, ProblemKind::DeadlinePassed])
 }
 
 /// `PUT /admin/v1/limits`

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_ledger::capacity::ShardCapacity;
 use holdfast_ledger::{ItemName, Ledger, LimitChange, ShardId, UnixMs};
 
+use crate::runtime::{self, Instant};
 use crate::service::gateway::Gateway;
 
 /// The effects of a new retention or history on all shards.
@@ -40,6 +41,28 @@ impl LimitEffects {
 impl Gateway {
     pub(crate) fn capacity(&self, shard: ShardId) -> Option<ShardCapacity> {
         self.read_local(shard, Ledger::capacity)
+    }
+
+    /// Names the items whose unshipped sales will soon count as shipped, until it has `enough`.
+    /// Returns `None` if the deadline passes, or a replica is missing.
+    pub(crate) async fn unshipped_due_soon(
+        &self,
+        now: UnixMs,
+        enough: usize,
+        deadline: Instant,
+    ) -> Option<BTreeSet<ItemName>> {
+        let mut items = BTreeSet::new();
+        for shard in self.node.shards() {
+            let mut next = Some(Default::default());
+            while let Some(from) = next.filter(|_| items.len() < enough) {
+                let step = self.read_local(shard, |it| it.unshipped_due_soon(from, now));
+                let (found, after) = step.filter(|_| runtime::now() < deadline)?;
+                items.extend(found);
+                next = after;
+                runtime::yield_now().await;
+            }
+        }
+        Some(items)
     }
 
     /// Names up to `items_max` items of each kind and shard.

@@ -76,6 +76,7 @@ impl Twins {
             let items = it.limits_shortened_by(0).chain(it.unshipped_older_than(0, it.now()));
             Vec::from_iter(items.cloned())
         });
+        self.agree("sales due soon", |it| it.unshipped_due_soon(Default::default(), it.now()));
         self.agree("links and leftovers", |it| (it.linked_items(), it.has_records_to_forget()));
         self.agree("erasures", |it| (it.has_v9_rules(), it.is_erasing_unshipped()));
         self.agree("deficits", |it| (Vec::from_iter(it.deficits()), it.tracked_items()));
@@ -91,7 +92,11 @@ impl Twins {
         self.agree("shortest retention", |it| it.shortest_retention_ms());
         self.agree("forgotten until", |it| it.forgotten_until(it.now()));
         self.agree("paused order books", |it| {
-            (it.paused_order_books().count(), it.is_book_paused("t"))
+            (
+                it.paused_order_books().count(),
+                it.is_book_paused("t"),
+                it.tenant_awaits_reopening("t"),
+            )
         });
         self.agree("last change", |it| it.last_change());
         self.agree("timers", |it| (it.next_due(), it.next_turn(), it.has_list_backlog()));
@@ -185,7 +190,7 @@ impl Twins {
         let place = Place { name: name.owned(), ..Place::default() };
         let order = cart::CartOrder { lines: vec![place.clone()], cart: place };
         self.agree(name, |it| it.is_local(&order));
-        self.agree(name, |it| it.has_forgotten_sales(name));
+        self.agree(name, |it| (it.has_forgotten_sales(name), it.item_awaits_reopening(name)));
         self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
         self.agree(name, |it| (it.waiting_for(name), it.adjustments(owned, u64::MAX, 100)));
         self.agree(name, |it| it.draw_named(name).map(|draw| draw.item));
@@ -263,6 +268,8 @@ impl Twins {
         let at =
             (BucketRef { home: id.home, item: id.item, bucket: id.bucket }, id.slot, id.sequence);
         self.agree(id, |it| it.lines_elsewhere(at));
+        let change = ChangeOrder { order: id, tenant: tenant.into(), ..ChangeOrder::default() };
+        self.agree(id, |it| (it.recovery_after(&id), it.obstacle_of(&change)));
         self.agree(id, |it| (it.order_elsewhere(at), it.deadline_of_order(id)));
         self.agree(id, |it| it.lines_that_may_keep(&id, tenant, it.now()));
         for line in hold.lines() {
