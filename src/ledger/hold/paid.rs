@@ -25,12 +25,12 @@ use crate::cart::line_check::{Exemptions, LineClaim};
 use crate::cart::{CartPart, LinePart, RecordAddress};
 use crate::item::StoredItem;
 use crate::record::{HoldRecord, RecordStatus};
-use crate::seats::UnitChoice;
+use crate::seats::{UnitChoice, UnitIds};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
     Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
-    NameRef, Obstacle, OrderBook, PauseReason, Place, PlacePlan, PlaceRef, QUANTITY_MAX, Refusal,
-    ScopeRef, validate,
+    NameRef, Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef,
+    QUANTITY_MAX, Refusal, ScopeRef, validate,
 };
 
 /// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
@@ -56,8 +56,14 @@ impl HoldRecord<'_> {
     }
 }
 
+impl PlaceOptions {
+    pub fn named_seats(&self) -> Option<&UnitIds> {
+        if let Some(UnitChoice::Named(ids)) = &self.choice { Some(ids) } else { None }
+    }
+}
+
 impl KeyScope {
-    /// Returns the place that this buyer and key would have as those of an order.
+    /// Returns the scope of an order with this buyer and key.
     #[doc(hidden)]
     pub fn in_book(&self) -> KeyScope {
         KeyScope { name: OrderBook::of(&self.name.tenant).owned(), region: None, ..self.clone() }
@@ -167,10 +173,8 @@ impl Ledger {
             return self.already_done(hold);
         }
         check_retry((place.quantity > record.quantity).then_some("quantity"))?;
-        let named = match &place.options.choice {
-            Some(UnitChoice::Named(ids)) => Some(hold.unit_bits(ids, place.quantity)?.0),
-            Some(UnitChoice::Best(_)) | None => None,
-        };
+        let bits = place.options.named_seats().map(|ids| hold.unit_bits(ids, place.quantity));
+        let named = bits.transpose()?.map(|(bits, _)| bits);
         if is_sold {
             return self.already_done(hold);
         }
@@ -203,8 +207,11 @@ impl Ledger {
             return Ok(plan);
         }
         check_paused(item)?;
-        let is_named = matches!(place.options.choice, Some(UnitChoice::Named(_)));
-        require(is_named || bucket.hall.is_none(), "units", PAID_SEATS)?;
+        require(
+            place.options.named_seats().is_some() || bucket.hall.is_none(),
+            "units",
+            PAID_SEATS,
+        )?;
         match place.options.predecessor() {
             Some(predecessor) => self.plan_replacement(place, predecessor, found),
             None => self.check_line(LineClaim::New(place), 0, None, Exemptions::RecordedSale),
@@ -284,15 +291,15 @@ impl Ledger {
         hold.map_or(Answer::Settled, |hold| Answer::Hold { hold, replayed: false })
     }
 
-    /// Takes the units that a whole paid order lacks in a swept bucket as a deficit.
+    /// Takes as a deficit the units that a paid order lacks in a bucket, which must be swept.
     pub(crate) fn cover_need(&mut self, (key, units): (BucketRef, u64)) {
         let counted = self.buckets.get(&key).filter(|bucket| bucket.hall.is_none());
         let missing = counted.map_or(0, |bucket| units.saturating_sub(bucket.stock.available));
         self.take_deficit((key.home, key.item), missing);
     }
 
-    /// Answers a new whole order with a sale that a restore has made of one of its lines.
-    /// `service/carts/paid_orders.rs` does the same for the steps.
+    /// Answers the retry of a one-command order whose lines a restore has sold separately.
+    /// `service/carts/paid_orders.rs` does the same for an order that is placed in steps.
     pub(crate) fn check_not_split(&self, order: PlaceRef<'_>) -> Checked<()> {
         if !self.is_recovered() || order.order().is_none() || order.options.paid {
             return Ok(());

@@ -22,7 +22,7 @@ pub(super) fn reference_of<'a>(rows: &[&'a PaidSale]) -> Option<&'a str> {
     rows.iter().find_map(|sale| sale.order_reference.as_deref())
 }
 
-/// Returns the reason to list the rows that have no hold of their own, as an error.
+/// Checks the order of a purchase. The error lists each row that has no hold on its own item.
 pub(super) fn check_order(
     ledgers: Shards<'_>,
     carts: &OrderCarts<'_>,
@@ -50,13 +50,14 @@ pub(super) fn check_order(
     }
 }
 
-/// Finds a sold order without rows that has the buyer, the reference and one line of these rows.
+/// Returns the reason to list rows that share buyer, reference and a line with an order that is
+/// sold under another key, and has no rows.
 pub(super) fn sold_under_other_key(
     ledgers: Shards<'_>,
     rows: &[&PaidSale],
     paid: &BTreeSet<HoldId>,
     filed: &OrdersByReference,
-) -> Option<HoldId> {
+) -> Option<String> {
     // An exchange inherits its reference.
     let reference = reference_of(rows)
         .filter(|_| rows.iter().all(|it| it.predecessor.is_none() && !it.is_refunded))?;
@@ -70,8 +71,12 @@ pub(super) fn sold_under_other_key(
     let mut sold = found
         .chain(filed.filter(|it| it.name.tenant == name.tenant).cloned())
         .filter(|it| it.state == HoldState::Sold && it.buyer == *buyer && !paid.contains(&it.id));
-    sold.find(|it| members_of(ledgers, it).into_iter().filter_map(|it| it.hold).any(has_row))
-        .map(|it| it.id)
+    let lines = |order: &HoldView| members_of(ledgers, order).into_iter().filter_map(|it| it.hold);
+    let order = sold.find(|order| lines(order).any(has_row))?.id;
+    Some(format!(
+        "order {order} has its buyer, reference and units, but another key. Correct the key, or \
+         for a further sale, give that order its rows too"
+    ))
 }
 
 /// Returns whether the lost units of these rows are sold as one order.
@@ -87,7 +92,7 @@ pub(super) fn needs_new_order(
         let old = predecessor.as_ref().and_then(|it| it.find(ledgers, &scope.name.tenant));
         old.is_some_and(|old| old.is_order())
     };
-    // The backup may be older than the upgrade that allowed orders. An idle shard has old rules.
+    // The backup may predate orders. One upgraded shard suffices, as an idle one keeps old rules.
     rows.iter().any(|sale| sale.as_order || replaces_order(sale))
         && ledgers.any(|it| it.schema().max(it.rules_version()) >= SchemaVersion::SEVENTH)
 }

@@ -1,10 +1,9 @@
-//! Gives each row its verdict, and plans the calls with which a running cluster records the rest.
+//! Reports the result of each row, and plans the calls that record it on a running cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::book::{order_from, reference_of};
 use super::orders::{members_of, without};
-use super::row::RowShipment;
 use super::screening::{PaidHold, is_undecided};
 use super::shards::{Shards, hold_of, is_sold, seats_of};
 use super::{LostSale, PaidSale, RowResult, SalesMatch};
@@ -12,14 +11,6 @@ use crate::cart::CartOrder;
 use crate::collect::CollectTree;
 use crate::seats::UnitChoice;
 use crate::{HoldId, HoldState, HoldView, KeyScope, Place};
-
-/// The relation of a row to the ledgers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RowVerdict {
-    Known,
-    Missing,
-    Doubtful,
-}
 
 /// A fact that the shop must check after a row is recorded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,18 +21,18 @@ pub enum RowWarning {
     UnknownPredecessor,
     /// A parcel came back, and the row does not say whether it was restocked.
     RestockAssumed,
+    /// See `misspelt.rs`.
+    Misspelt,
 }
 
-/// The finding for one row.
 pub struct CheckedRow {
-    pub verdict: RowVerdict,
-    /// The cause of a doubt, or the reason why a missing row has no call yet.
+    /// `None` if the row is listed.
+    pub result: Option<RowResult>,
+    /// The reason why the row is listed, or has no call yet.
     pub why: Option<String>,
     /// The last of the holds that the row stands for, or the cart of a forgotten line.
     pub hold: Option<HoldId>,
     pub warnings: Vec<RowWarning>,
-    /// Whether the row's key or buyer seems changed.
-    pub is_misspelt: bool,
 }
 
 /// A change that the ledgers lack.
@@ -61,7 +52,7 @@ pub struct SalesCheck {
 impl SalesMatch<'_> {
     /// Concludes the comparison for a caller that has changed nothing.
     pub fn into_check(mut self, ledgers: Shards<'_>) -> SalesCheck {
-        let placements = self.conclude(ledgers);
+        let mut placements = self.conclude(ledgers);
         placements.iter().flatten().for_each(|it| self.settle(it.sale.row, RowResult::Placed));
         let rows = self.by_row.values().map(|sale| (sale.row, self.checked(ledgers, sale)));
         let mut check = SalesCheck { rows: rows.collect_tree(), calls: Vec::new() };
@@ -69,47 +60,39 @@ impl SalesMatch<'_> {
             check.calls.push((rows.clone(), SaleCall::Refund(scope.clone())));
         }
         for paid in &self.held {
-            let open = paid.rows.iter().filter(|row| !self.doubts.contains_key(row));
+            let open = paid.rows.iter().filter(|row| !self.listed.contains_key(row));
             let rows: Vec<_> = open.map(|row| self.by_row[row]).collect();
             if !rows.is_empty() {
                 check.add_sale(&rows, Ok(paid.order(ledgers, &rows)));
             }
         }
-        // A confirm changes the key under which the rest of its rows is placed.
+        // A confirm uses up the row's key, so the row's other units wait for the next check.
         let waiting: BTreeSet<&usize> = self.held.iter().flat_map(|paid| &paid.rows).collect_tree();
-        let ready =
-            placements.iter().filter(|all| all.iter().all(|it| !waiting.contains(&it.sale.row)));
-        check.add_placements(ledgers, ready.collect());
-        for (row, holds) in &self.holds {
-            if check.rows[row].verdict == RowVerdict::Known {
-                check.add_shipments(ledgers, self.by_row[row], holds);
+        let waits = |lost: &LostSale| waiting.contains(&lost.sale.row);
+        placements.retain(|sales| !sales.iter().any(waits));
+        check.add_placements(ledgers, &placements);
+        for (&row, holds) in &self.holds {
+            if check.rows[&row].result == Some(RowResult::Known) {
+                let lost = self.by_row[&row].lost_shipments(ledgers, holds).into_iter();
+                for it in lost.filter(|it| it.hold.state == HoldState::Sold) {
+                    check.calls.push(([row].into(), SaleCall::Shipment(it.hold.id, it.units)));
+                }
             }
         }
-        check.calls.retain(|(rows, _)| rows.iter().all(|row| !self.doubts.contains_key(row)));
+        check.calls.retain(|(rows, _)| rows.iter().all(|row| !self.listed.contains_key(row)));
         check
     }
 
     fn checked(&self, ledgers: Shards<'_>, sale: &PaidSale) -> CheckedRow {
-        let why = self.doubts.get(&sale.row).map(|doubt| doubt.why.clone());
-        let result = self.results.get(&sale.row).filter(|_| why.is_none());
-        let verdict = match result {
-            Some(RowResult::Known) => RowVerdict::Known,
-            Some(RowResult::Confirmed | RowResult::Placed | RowResult::Ended) => {
-                RowVerdict::Missing
-            }
-            None => RowVerdict::Doubtful,
-        };
+        let why = self.listed.get(&sale.row).cloned();
+        let result = self.results.get(&sale.row).copied().filter(|_| why.is_none());
         let mut warnings = Vec::new();
-        if result == Some(&RowResult::Placed) {
+        if result == Some(RowResult::Placed) {
             warnings = self.warnings(ledgers, sale, HoldView::unshipped);
         }
-        let hold = self
-            .holds
-            .get(&sale.row)
-            .and_then(|holds| holds.last())
-            .or(self.outlived.get(&sale.row))
-            .copied();
-        CheckedRow { verdict, why, hold, warnings, is_misspelt: self.misspelt.contains(&sale.row) }
+        warnings.extend(self.misspelt.contains(&sale.row).then_some(RowWarning::Misspelt));
+        let last = self.holds.get(&sale.row).and_then(|holds| holds.last());
+        CheckedRow { result, why, hold: last.or(self.outlived.get(&sale.row)).copied(), warnings }
     }
 
     /// Returns the warnings for a sale that is about to be placed. `unshipped` gives the units of a
@@ -127,10 +110,8 @@ impl SalesMatch<'_> {
             let is_parcel = named.returned <= old.sold && named.returned > unshipped(&old);
             (is_parcel && named.restock.is_none()).then_some(RowWarning::RestockAssumed)
         });
-        of_exchange
-            .into_iter()
-            .chain(self.undated.contains(&sale.row).then_some(RowWarning::Undated))
-            .collect()
+        let undated = self.undated.contains(&sale.row).then_some(RowWarning::Undated);
+        of_exchange.into_iter().chain(undated).collect()
     }
 }
 
@@ -140,8 +121,8 @@ impl PaidHold {
         let mut cart = Place { key: rows[0].scope.key.clone(), ..self.hold.placement() };
         cart.reference = reference_of(rows).map(str::to_owned);
         if let Some(quantity) = self.confirm.quantity {
-            (cart.quantity, cart.options.choice) =
-                (quantity, self.confirm.units.clone().map(UnitChoice::Named));
+            cart.quantity = quantity;
+            cart.options.choice = self.confirm.units.clone().map(UnitChoice::Named);
         }
         let lines = members_of(ledgers, &self.hold).into_iter().skip(1).filter(|it| !it.is_part);
         CartOrder { cart, lines: lines.filter_map(|it| Some(it.hold?.placement())).collect() }
@@ -161,8 +142,8 @@ impl SalesCheck {
         }
     }
 
-    /// Adds the lost sales. A running cluster takes those of an ended cart only as one new cart.
-    fn add_placements(&mut self, ledgers: Shards<'_>, placements: Vec<&Vec<LostSale>>) {
+    /// Adds the lost sales. A running cluster accepts the members of an ended cart only together.
+    fn add_placements(&mut self, ledgers: Shards<'_>, placements: &[Vec<LostSale>]) {
         let (mut carts, mut singles) = (BTreeMap::new(), Vec::new());
         for sales in placements {
             let [lost @ LostSale { joins_order: false, .. }] = &sales[..] else {
@@ -171,10 +152,8 @@ impl SalesCheck {
                 continue;
             };
             let own = hold_of(ledgers, &lost.sale.scope).filter(|_| lost.key.is_none());
-            match own.filter(|(_, it)| it.requested_lines() > 0 && !is_sold(it)) {
-                Some((_, cart)) => {
-                    drop(carts.insert(cart.id.to_string(), (cart, vec![&lost.sale])))
-                }
+            match own.filter(|it| it.requested_lines() > 0 && !is_sold(it)) {
+                Some(cart) => drop(carts.insert(cart.id.to_string(), (cart, vec![&lost.sale]))),
                 None => singles.push(lost),
             }
         }
@@ -191,17 +170,10 @@ impl SalesCheck {
             self.add_sale(&rows, cart_from(ledgers, &cart, &rows));
         }
     }
-
-    fn add_shipments(&mut self, ledgers: Shards<'_>, sale: &PaidSale, holds: &[HoldId]) {
-        for RowShipment { hold, units, .. } in sale.lost_shipments(ledgers, holds) {
-            if hold.state == HoldState::Sold {
-                self.calls.push((BTreeSet::from([sale.row]), SaleCall::Shipment(hold.id, units)));
-            }
-        }
-    }
 }
 
-/// Returns the substitute of an ended cart. Its own row is first, and may include some lines.
+/// Returns the substitute of an ended cart. `rows[0]` stands for the cart's own hold, and its
+/// further units become lines.
 fn cart_from(ledgers: Shards<'_>, old: &HoldView, rows: &[&PaidSale]) -> Result<CartOrder, String> {
     let mut own = PaidSale { quantity: rows[0].quantity.min(old.quantity), ..rows[0].clone() };
     own.seats.truncate(seats_of(old).len());

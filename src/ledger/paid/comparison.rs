@@ -1,11 +1,11 @@
-//! Compares the rows of each order with its holds, and finds the paid units that are not sold.
+//! Compares the rows of a purchase with its holds, and finds the paid units that are not sold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::book::needs_new_order;
 use super::orders::{CartMember, OrderCarts, show_as_sold, unsold_part};
 use super::row::paid_rows;
-use super::shards::{Shards, hold_of, includes_of, is_sold, order_of, seats_of};
+use super::shards::{Shards, hold_of, includes_of, is_sold, seats_of};
 use super::{LostSale, PaidSale, RowKind, RowResult, SalesMatch};
 use crate::{HoldView, KeyScope};
 
@@ -19,27 +19,24 @@ fn address(member: &CartMember) -> LineAddress {
     (member.cart.to_string(), member.line)
 }
 
-/// The facts that the rows of one order are compared with.
 struct OrderFacts<'a, 'b> {
     ledgers: Shards<'b>,
     carts: OrderCarts<'a>,
     needs_new_order: bool,
     /// Whether rows say which parts the bundles have got.
     has_parts: bool,
-    /// The items whose rows may only spell out the parts of a bundle.
-    spelled_parts: BTreeSet<String>,
+    /// The items whose rows may be parts of a bundle, although they lack `line_included`.
+    unmarked_parts: BTreeSet<String>,
 }
 
 impl OrderFacts<'_, '_> {
     /// Returns whether a member's units were paid for and are not sold.
     fn is_lost(&self, member: &CartMember) -> bool {
-        !member.is_sold()
-            && (member.hold.is_some()
-                || member.is_lost
-                || !self.carts.cart_of(member).is_some_and(is_sold))
+        let has_sold_cart = self.carts.cart_of(member).is_some_and(is_sold);
+        !member.is_sold() && (member.hold.is_some() || member.is_lost || !has_sold_cart)
     }
 
-    /// Returns whether a member is a line that its sold cart has outlived.
+    /// Returns whether a line of a sold cart is absent because of its age.
     fn is_forgotten(&self, member: &CartMember) -> bool {
         let is_absent = member.hold.is_none() && !self.is_lost(member);
         is_absent
@@ -69,12 +66,12 @@ impl OrderFacts<'_, '_> {
     /// Refuses a row whose unsold units may be those of a hold that it does not stand for.
     fn check_unclaimed(&self, sale: &PaidSale, holds: &[&HoldView]) -> Result<(), String> {
         let name = &sale.scope.name;
-        let parts = self.carts.members.iter().filter(|(member, ..)| member.is_part);
-        let parts = parts.filter_map(|(it, ..)| it.hold.as_ref()).filter(|it| it.name == *name);
+        let parts = self.carts.members.iter().filter(|member| member.is_part);
+        let parts = parts.filter_map(|it| it.hold.as_ref()).filter(|it| it.name == *name);
         let in_bundles: u64 = parts.map(|part| part.quantity).sum();
         let requested: u64 = holds.iter().map(|hold| hold.quantity).sum();
         let is_known_part = in_bundles > 0 && sale.quantity == requested.saturating_add(in_bundles);
-        if is_known_part || (holds.is_empty() && self.spelled_parts.contains(&name.item)) {
+        if is_known_part || (holds.is_empty() && self.unmarked_parts.contains(&name.item)) {
             return Err("it may be the part of a bundle with this key. Delete a part's row, or \
                         give a further sale another key"
                 .to_owned());
@@ -84,7 +81,7 @@ impl OrderFacts<'_, '_> {
                         `from` has got, and give an edited order the key of its last edit"
                 .to_owned());
         }
-        let mut known = self.carts.members.iter().filter_map(|(it, ..)| it.hold.as_ref());
+        let mut known = self.carts.members.iter().filter_map(|it| it.hold.as_ref());
         if let Some(cart) = known.find(|it| is_sold(it) && self.ledgers.is_filed(it)) {
             return Err(format!(
                 "its key bought other units, in the filed sale {}. Correct the row, or give a \
@@ -96,9 +93,9 @@ impl OrderFacts<'_, '_> {
     }
 }
 
-/// Returns the parts of each bundle that has a row, and rows for exactly all its parts. One part
-/// alone proves nothing: buyers often add a single item to a bundle.
-fn spelled_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> BTreeSet<String> {
+/// Returns the parts of each bundle for which all parts have rows with matching quantities. One
+/// part alone proves nothing: buyers often add a single item to a bundle.
+fn unmarked_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> BTreeSet<String> {
     let mut items = BTreeSet::new();
     for bundle in rows {
         let parts = includes_of(ledgers, &bundle.scope.name);
@@ -115,7 +112,7 @@ fn spelled_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> BTreeSet<String> {
 
 /// Returns whether the bundles of a purchase would now get the parts that its rows show.
 fn has_same_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> bool {
-    let [mut then, mut now] = [(); 2].map(|()| BTreeMap::<_, u64>::new());
+    let (mut then, mut now) = (BTreeMap::new(), BTreeMap::new());
     let add = |sum: &mut u64, units| *sum = sum.saturating_add(units);
     for part in rows.iter().filter(|it| it.kind == RowKind::Part) {
         add(then.entry(part.scope.name.item.clone()).or_default(), part.quantity);
@@ -131,7 +128,7 @@ fn has_same_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> bool {
 /// Returns the reason to list the row of a change that its order lacks.
 fn lost_change(ledgers: Shards<'_>, sale: &PaidSale) -> Option<String> {
     let RowKind::Change(number) = sale.kind else { return None };
-    let changes = order_of(ledgers, &sale.scope).and_then(|(_, order)| order.facts?.changes);
+    let changes = hold_of(ledgers, &sale.scope.in_book()).and_then(|order| order.facts?.changes);
     (changes.map_or(0, |it| it.count.into()) < number)
         .then(|| format!("change {number} of its order is lost. Repeat that change"))
 }
@@ -140,22 +137,18 @@ impl<'a> SalesMatch<'a> {
     /// Finds the units of a screened purchase that are not sold, and that no confirm will sell.
     pub fn compare(&mut self, ledgers: Shards<'_>, all: &[&'a PaidSale]) {
         let (rows, lost_before) = (&paid_rows(all)[..], self.lost.len());
-        let is_open = |it: &&PaidSale| !it.is_refunded && !self.doubts.contains_key(&it.row);
+        let is_open = |it: &&PaidSale| !it.is_refunded && !self.listed.contains_key(&it.row);
         let fitting: Vec<_> = rows.iter().copied().filter(is_open).collect();
         let mut carts = OrderCarts::find(ledgers, &fitting, rows);
-        carts.anticipate(&self.confirmed);
-        self.paid_carts.extend(carts.members.iter().map(|(member, ..)| member.cart));
+        carts.assume_confirmed(&self.confirmed);
+        self.paid_carts.extend(carts.anchors.keys());
         self.renewed.extend(carts.order.iter().filter(|_| carts.is_renewed).map(|it| it.1.id));
         let needs_new_order = needs_new_order(ledgers, &carts, rows);
         let has_parts = all.iter().any(|it| it.kind == RowKind::Part);
-        let spelled_parts = spelled_parts(ledgers, if has_parts { &[] } else { rows });
-        let facts = OrderFacts { ledgers, carts, needs_new_order, has_parts, spelled_parts };
+        let unmarked_parts = unmarked_parts(ledgers, if has_parts { &[] } else { rows });
+        let facts = OrderFacts { ledgers, carts, needs_new_order, has_parts, unmarked_parts };
         for sale in fitting {
-            match self.compare_row(&facts, sale) {
-                Ok(true) => self.settle(sale.row, RowResult::Known),
-                Ok(false) => {}
-                Err(why) => self.doubt(sale, why),
-            }
+            self.compare_row(&facts, sale).unwrap_or_else(|why| self.list(sale, why));
         }
         self.find_lost_members(&facts);
         let is_lost = self.lost.len() > lost_before;
@@ -163,9 +156,9 @@ impl<'a> SalesMatch<'a> {
             has_parts && (is_lost || rows.is_empty()) && !has_same_parts(ledgers, all);
         for sale in all {
             if has_other_parts && !sale.is_change() {
-                self.doubt(sale, OTHER_PARTS.to_owned());
+                self.list(sale, OTHER_PARTS.to_owned());
             } else if let Some(why) = lost_change(ledgers, sale) {
-                self.doubt(sale, why);
+                self.list(sale, why);
             } else if sale.kind != RowKind::Paid {
                 self.settle(sale.row, RowResult::Known);
             } else if is_lost && !has_parts && !includes_of(ledgers, &sale.scope.name).is_empty() {
@@ -174,26 +167,25 @@ impl<'a> SalesMatch<'a> {
         }
     }
 
-    /// Returns whether all units of a row are sold, and otherwise notes them as lost.
-    fn compare_row(&mut self, facts: &OrderFacts<'_, '_>, sale: &PaidSale) -> Result<bool, String> {
+    /// Notes a row as known or lost. The error is the reason to list it.
+    fn compare_row(&mut self, facts: &OrderFacts<'_, '_>, sale: &PaidSale) -> Result<(), String> {
         let ledgers = facts.ledgers;
         let members: Vec<_> = facts.carts.of_row(sale.row).collect();
-        let own = hold_of(ledgers, &sale.scope).map(|(_, hold)| *hold);
+        let own = hold_of(ledgers, &sale.scope);
         let mut own = own.filter(|hold| hold.cart().is_none() && self.claimed.insert(hold.id));
         own.iter_mut().filter(|hold| self.confirmed.contains(&hold.id)).for_each(show_as_sold);
         let holds: Vec<_> = members.iter().filter_map(|it| it.hold.as_ref()).chain(&own).collect();
         self.claimed.extend(holds.iter().map(|hold| hold.id));
         self.holds.insert(sale.row, holds.iter().map(|hold| hold.id).collect());
         for (part, _) in members.iter().flat_map(|member| facts.carts.parts_of(member)) {
-            self.placed_parts.entry(sale.row).or_default().extend(part.name.clone());
+            self.needed_items.entry(sale.row).or_default().extend(part.name.clone());
         }
         let lost: Vec<_> = members.iter().filter(|member| facts.is_lost(member)).collect();
         let sold: Vec<_> = holds.iter().copied().filter(|hold| is_sold(hold)).collect();
         let rest = unsold_part(ledgers, sale, &sold, lost.is_empty())?;
         let replaced: Result<Vec<_>, _> =
             lost.iter().map(|member| facts.replaced_by_sale(member)).collect();
-        let substitute =
-            Some(&rest).filter(|it| it.quantity > 0).and_then(|it| it.substitute(ledgers));
+        let substitute = if rest.quantity > 0 { rest.substitute(ledgers) } else { None };
         if rest.quantity == 0 || substitute.is_some() {
             self.holds.entry(sale.row).or_default().extend(substitute.map(|hold| hold.id));
             // An earlier recovery may have sold the lost lines again, under either key.
@@ -203,68 +195,49 @@ impl<'a> SalesMatch<'a> {
             if rest.quantity > 0 || sold.iter().any(is_again) {
                 self.repaired.extend(replaced.unwrap_or_default().concat());
             }
-            return sale.check_returned(ledgers).map(|()| true);
+            return sale.check_returned(ledgers).map(|()| self.settle(sale.row, RowResult::Known));
         } else if let Some(line) = members.iter().find(|member| facts.is_forgotten(member)) {
             self.outlived.insert(sale.row, line.cart);
-            return Ok(true);
+            self.settle(sale.row, RowResult::Known);
+            return Ok(());
         }
         if let Some(hold) = own.as_ref().filter(|hold| is_sold(hold)) {
             return Err(format!("its key bought other units, in hold {}", hold.id));
         }
         facts.check_unclaimed(sale, &holds)?;
-        let joins_order = facts.needs_new_order && facts.carts.has_no_other(ledgers, sale);
-        self.lost.push(LostSale {
-            sale: rest,
-            key: None,
-            replaces: replaced?.concat(),
-            is_unknown: own.is_none()
-                && members.is_empty()
-                && facts.carts.order.as_ref().is_none_or(|(_, it)| it.replaced_by().is_some()),
-            joins_order,
-        });
-        Ok(false)
+        let joins_order = facts.needs_new_order && facts.carts.is_order_only(ledgers, sale);
+        let has_order = facts.carts.order.iter().any(|(_, it)| it.replaced_by().is_none());
+        let is_unknown = own.is_none() && members.is_empty() && !has_order;
+        let replaces = replaced?.concat();
+        self.lost.push(LostSale { replaces, is_unknown, ..LostSale::new(rest, joins_order) });
+        Ok(())
     }
 
     /// Notes the lost lines that have no row. A cart is paid as a whole, and so is a bundle.
     fn find_lost_members(&mut self, facts: &OrderFacts<'a, '_>) {
-        for (member, anchor, row) in &facts.carts.members {
-            if member.line.is_none() {
-                self.anchors.insert(member.cart.to_string(), anchor);
-            }
-            if member.is_part || member.is_replaced {
-                continue;
-            }
+        for member in facts.carts.members.iter().filter(|it| !it.is_part && !it.is_substitute) {
+            let anchor = facts.carts.anchors[&member.cart];
+            self.anchors.insert(member.cart.to_string(), anchor);
             if let Some(hold) = member.hold.as_ref().filter(|hold| is_sold(hold)) {
                 for (part, each) in facts.carts.parts_of(member) {
                     if facts.is_lost(part) {
-                        self.note_lost(
-                            facts,
-                            anchor,
-                            part,
-                            each.saturating_mul(hold.sold),
-                            vec![address(part)],
-                        );
-                    } else if part.is_replaced {
-                        self.repaired.insert(address(part));
+                        let units = each.saturating_mul(hold.sold);
+                        self.note_lost(facts, part, units, vec![address(part)]);
                     }
                 }
-            } else if row.is_none()
+            } else if member.row.is_none()
                 && facts.is_lost(member)
                 && member.hold.as_ref().is_none_or(HoldView::has_own_units)
             {
                 let number = member.line.unwrap_or_default();
                 match (&member.hold, facts.replaced_by_sale(member)) {
-                    (Some(hold), Ok(all)) => {
-                        self.note_lost(facts, anchor, member, hold.quantity, all)
-                    }
-                    (Some(_), Err(why)) => {
-                        self.doubt(anchor, format!("line {number}: {why}"));
-                    }
-                    (None, _) => self.doubt(anchor, lacks_line(number)),
+                    (Some(hold), Ok(all)) => self.note_lost(facts, member, hold.quantity, all),
+                    (Some(_), Err(why)) => self.list(anchor, format!("line {number}: {why}")),
+                    (None, _) => self.list(anchor, lacks_line(number)),
                 }
             }
         }
-        for (member, ..) in facts.carts.members.iter().filter(|(it, ..)| it.is_replaced) {
+        for member in facts.carts.members.iter().filter(|it| it.is_substitute) {
             let parts = facts.carts.parts_of(member).into_iter().map(|(part, _)| part);
             self.repaired.extend(parts.chain([member]).map(address));
         }
@@ -273,7 +246,6 @@ impl<'a> SalesMatch<'a> {
     fn note_lost(
         &mut self,
         facts: &OrderFacts<'_, '_>,
-        anchor: &PaidSale,
         member: &CartMember,
         quantity: u64,
         replaces: Vec<LineAddress>,
@@ -284,20 +256,14 @@ impl<'a> SalesMatch<'a> {
         }
         let region = member.hold.as_ref().map(|hold| hold.region.clone());
         let seats = member.hold.as_ref().map(seats_of).unwrap_or_default().to_vec();
-        let (row, scope) = (anchor.row, KeyScope { name, region, ..anchor.scope.clone() });
-        let sale = PaidSale::new(row, scope, quantity, seats);
+        let anchor = facts.carts.anchors[&member.cart];
+        let scope = KeyScope { name, region, ..anchor.scope.clone() };
         let joins_order = facts.needs_new_order && facts.carts.is_of_order(member);
-        self.lost.push(LostSale {
-            sale,
-            key: Some(member.substitute_key()),
-            replaces,
-            is_unknown: false,
-            joins_order,
-        });
+        let lost = LostSale::new(PaidSale::new(anchor.row, scope, quantity, seats), joins_order);
+        self.lost.push(LostSale { key: Some(member.substitute_key()), replaces, ..lost });
     }
 }
 
-/// Explains that a paid cart stays incomplete.
 pub fn lacks_line(number: usize) -> String {
     format!("its cart has lost line {number}, and no row has that line's units. Add them")
 }

@@ -1,4 +1,4 @@
-//! The rows whose sales may have left memory. If history lacks its key, such a row is lost, unless:
+//! Rules for rows whose sales may have left memory. Such a row is lost if history lacks it, unless:
 //!
 //! | the sale may be | because |
 //! |---|---|
@@ -34,7 +34,7 @@ const NOT_SEARCHED: &str = "the history lacks its key, and the node could not se
 
 pub(super) type OrdersByReference = BTreeMap<String, Vec<HoldView>>;
 
-/// Chooses the filed rows that some paid sales name, or may mean.
+/// Selects the filed records that some paid sales name, and their lookalikes.
 #[derive(Default)]
 pub struct WantedRows {
     keys: BTreeSet<Sought>,
@@ -69,8 +69,9 @@ impl WantedRows {
         self.addresses.contains(&at)
     }
 
-    /// The keys of substitutes, and of lines on another shard, follow from records that the caller
-    /// has not seen yet. It therefore gets all substitutes, which are few, and its buyers' lines.
+    /// Returns whether a filed record is wanted. The keys of substitutes and of lines on another
+    /// shard are not known yet, so this takes all substitutes, which are few, and the buyers'
+    /// lines.
     pub(crate) fn has_head(&self, key: Option<Sought>, head: &HoldRecord<'_>) -> bool {
         let is_related = |numbers: &BTreeSet<String>| {
             head.parts.has::<LinePart>()
@@ -87,8 +88,8 @@ impl WantedRows {
 }
 
 impl Shards<'_> {
-    /// Returns the earliest time at which a row's sale can have been placed on its present item.
-    /// The payment follows within a lifetime, and a retention of receipts if the confirm is late.
+    /// Returns the earliest time at which a row's sale can have been placed on its present item: a
+    /// hold's lifetime before the payment, and the retention of receipts more for a late confirm.
     fn placed_since(self, sale: &PaidSale) -> Option<UnixMs> {
         let (paid_at, name) = (sale.paid_at?, &sale.scope.name);
         self.at_home(name, |ledger| {
@@ -99,8 +100,9 @@ impl Shards<'_> {
         })
     }
 
-    /// Returns the reason why the absence of a dated row does not prove its loss.
-    pub(super) fn doubt_of_age(self, sale: &PaidSale) -> Option<&'static str> {
+    /// Returns the reason to list a row with a time if its key may be absent because of its age.
+    pub(super) fn why_too_old(self, sale: &PaidSale) -> Option<&'static str> {
+        sale.paid_at?;
         let since = self.placed_since(sale);
         self.find(|ledger| match since {
             _ if !sale.may_have_left(ledger) => None,
@@ -139,7 +141,7 @@ impl SalesMatch<'_> {
         old.filter_map(|sale| ledgers.placed_since(sale)).min()
     }
 
-    /// Doubts the lost rows that look like a fetched sale. Returns the fetched orders without rows.
+    /// Lists the lost rows that look like a fetched sale. Returns the fetched orders without rows.
     pub(super) fn search_fetched(&mut self, ledgers: Shards<'_>) -> OrdersByReference {
         let mut orders = OrdersByReference::new();
         for (shard, hit) in ledgers.fetched().into_iter().flat_map(|rows| rows.heads()) {
@@ -150,7 +152,7 @@ impl SalesMatch<'_> {
                 Some((head.record.key.to_owned(), numbers, *records.ledger.view_of(&head)))
             });
             let Some((key, numbers, hold)) = found else { continue };
-            self.doubt_lookalikes(ledgers, &key, &hold);
+            self.list_lookalikes(ledgers, &key, &hold);
             if !self.paid_carts.contains(&hold.id) {
                 for number in numbers.into_iter().flatten() {
                     orders.entry(number).or_default().push(hold.clone());

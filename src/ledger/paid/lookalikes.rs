@@ -1,6 +1,6 @@
 //! Finds the sales that seem lost only because the file spells them differently, or twice.
 //!
-//! A key counts within its item, buyer and region. An export that lacks one of them, or a
+//! A key is unique only within its item, buyer and region. An export that lacks one of them, or a
 //! spreadsheet that has dropped leading zeros, would make every known sale count twice.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,7 +11,9 @@ use super::spelling::{KeyForm, corrects, damaged_forms, loose};
 use super::{PaidSale, SalesMatch};
 use crate::cart::LinePart;
 use crate::record::HoldRecord;
-use crate::{HoldId, HoldState, HoldView, ItemName, Ledger, SearchPoint, ShardId, unquoted};
+use crate::{
+    HoldId, HoldState, HoldView, ItemName, Ledger, NameRef, SearchPoint, ShardId, unquoted,
+};
 
 /// The age at which a line's order is forgotten rather than lost: 30 days.
 const OLD_LINE_MS: u64 = 30 * 86_400_000;
@@ -19,7 +21,7 @@ const OLD_LINE_MS: u64 = 30 * 86_400_000;
 /// A position in the search of one tenant's records. It means the same on every node.
 pub type LookalikeCursor = (ShardId, SearchPoint);
 
-/// Rows by their loose buyer.
+/// Rows by the [`loose`] form of their buyer.
 type RowsByBuyer<'a> = BTreeMap<Option<String>, Vec<&'a PaidSale>>;
 
 /// The lost rows, indexed so that one visit of each record finds all their lookalikes.
@@ -27,17 +29,12 @@ type RowsByBuyer<'a> = BTreeMap<Option<String>, Vec<&'a PaidSale>>;
 pub(super) struct SoughtRows<'a> {
     /// By loose key and loose item.
     by_key: BTreeMap<KeyForm, BTreeMap<String, RowsByBuyer<'a>>>,
-    /// By each item that they need. No key leads to a sold line whose cart is gone.
+    /// By item and by each part. This finds sold lines whose cart, and so whose key, is gone.
     by_item: BTreeMap<String, RowsByBuyer<'a>>,
 }
 
 impl SoughtRows<'_> {
-    fn may_mean(
-        &self,
-        ledger: &Ledger,
-        (tenant, item): (&str, &str),
-        record: &HoldRecord<'_>,
-    ) -> bool {
+    fn may_mean(&self, ledger: &Ledger, name: NameRef<'_>, record: &HoldRecord<'_>) -> bool {
         let Some(line) = record.parts.get::<LinePart>() else {
             return KeyForm::of_record(record.key).any(|key| self.by_key.contains_key(&key));
         };
@@ -45,8 +42,8 @@ impl SoughtRows<'_> {
             buyers_like(record.buyer, rows).iter().any(|it| rows.contains_key(it))
         };
         record.confirmed > 0
-            && self.by_item.get(item).is_some_and(has_buyer)
-            && ledger.is_cart(&line.cart, tenant).is_none()
+            && self.by_item.get(name.item).is_some_and(has_buyer)
+            && ledger.is_cart(&line.cart, name.tenant).is_none()
     }
 }
 
@@ -85,19 +82,14 @@ impl SalesMatch<'_> {
             }
             let parts = includes_of(ledgers, name).into_iter().map(|part| part.item);
             for item in parts.chain([name.item.clone()]) {
-                self.sought
-                    .by_item
-                    .entry(item)
-                    .or_default()
-                    .entry(buyer.clone())
-                    .or_default()
-                    .push(sale);
+                let rows = self.sought.by_item.entry(item).or_default();
+                rows.entry(buyer.clone()).or_default().push(sale);
             }
         }
         !self.sought.by_key.is_empty()
     }
 
-    /// Searches a bounded stretch of a tenant's records. Returns the start of the next stretch.
+    /// Searches one page of a tenant's records. Returns the start of the next page.
     pub fn search(
         &mut self,
         ledgers: Shards<'_>,
@@ -108,14 +100,14 @@ impl SalesMatch<'_> {
         let (found, next) = ledgers.at(shard, |ledger| {
             Some(ledger.search_keys(tenant, &from, |item, record| {
                 padded.note(record);
-                self.sought.may_mean(ledger, (tenant, item), record)
+                self.sought.may_mean(ledger, NameRef { tenant, item }, record)
             }))
         })?;
         for (key, hold) in found {
             match hold.facts.as_ref().and_then(|facts| facts.line) {
-                None => self.doubt_lookalikes(ledgers, &key, &hold),
+                None => self.list_lookalikes(ledgers, &key, &hold),
                 Some(line) if ledgers.find(|it| it.is_cart(&line.cart, tenant)).is_some() => {}
-                Some(_) => self.doubt_orphan(&hold),
+                Some(_) => self.list_orphan(&hold),
             }
         }
         let following = shard.0.checked_add(1).filter(|it| *it < ledgers.count());
@@ -123,8 +115,8 @@ impl SalesMatch<'_> {
             .or(following.map(|it| (ShardId(it), SearchPoint::default())))
     }
 
-    /// Doubts the rows that have an item of a hold or cart, and nearly its key and buyer.
-    pub(super) fn doubt_lookalikes(&mut self, ledgers: Shards<'_>, key: &str, hold: &HoldView) {
+    /// Lists the rows that have an item of a hold or cart, and nearly its key and buyer.
+    pub(super) fn list_lookalikes(&mut self, ledgers: Shards<'_>, key: &str, hold: &HoldView) {
         if self.renewed.contains(&hold.id) {
             return;
         }
@@ -142,7 +134,7 @@ impl SalesMatch<'_> {
                 rows.extend(take_rows(items.get_mut(&loose(&name.item)), hold, may_mean));
             }
             for sale in rows {
-                self.doubt(sale, looks_like(key, hold));
+                self.list(sale, looks_like(key, hold));
                 self.lookalikes.insert(sale.row, hold.clone());
                 if sale.scope.key != unquoted(key).unwrap_or(key) || sale.scope.buyer != hold.buyer
                 {
@@ -152,18 +144,17 @@ impl SalesMatch<'_> {
         }
     }
 
-    /// Doubts the rows that may stand for a sold line whose cart is gone.
-    fn doubt_orphan(&mut self, line: &HoldView) {
+    /// Lists the rows that may stand for a sold line whose cart is gone.
+    fn list_orphan(&mut self, line: &HoldView) {
         let rows = self.sought.by_item.get_mut(&line.name.item);
-        for sale in
-            take_rows(rows, line, |it| it.scope.name.tenant == line.name.tenant && may_be(line, it))
-        {
+        let may_mean = |it: &PaidSale| it.scope.name.tenant == line.name.tenant && may_be(line, it);
+        for sale in take_rows(rows, line, may_mean) {
             let why = format!(
                 "it may be {}, a sold line whose cart is gone. If it is a further sale, add it \
                  with `holdfast sales record --further`",
                 line.id
             );
-            self.doubt(sale, why);
+            self.list(sale, why);
         }
     }
 }

@@ -1,18 +1,26 @@
 //! Compares a shop's paid sales with the ledgers, for a restore and for a running cluster alike.
 //!
+//! | term | meaning |
+//! |---|---|
+//! | row | a [`PaidSale`]: the paid units of one item. It *stands for* the holds with those units |
+//! | purchase | the rows of one tenant, buyer and key: a single hold, a cart or an order |
+//! | listed | not recorded, and reported with a reason. The HTTP API says `doubtful` |
+//! | member | a cart's own hold, or one of its lines. An order is a cart in the order book |
+//! | anchor | the row by whose key a cart was found |
+//! | substitute | a sale under a derived key, in place of a hold that can no longer be sold |
+//! | predecessor | the hold that a row's edit or exchange has replaced |
+//! | lookalike | a hold that has a row's key and buyer in another spelling |
+//! | filed | moved from memory to history, where it still counts. A *forgotten* one is in neither |
+//!
 //! | the ledgers have, for a row's key | the row is |
 //! |---|---|
-//! | a sale | known |
-//! | nothing, or a held, expired or waiting hold | missing |
-//! | a released hold or a voided key | doubtful: no later confirm can have succeeded |
+//! | a sale | known, or listed if the row is refunded |
+//! | a held hold | confirmed |
+//! | nothing, or an expired or waiting hold | *lost*: its units are placed again |
+//! | a released hold or a voided key | known if refunded, or else listed: no confirm has sold it |
 //!
-//! A refunded row is known if its key has ended, and doubtful if it is sold. The key may also lie
-//! in the order book; `book.rs` has the rules of such rows.
-//!
-//! The law: an absent key proves nothing. A row is missing only if no record may mean it in another
-//! spelling, and if its sale cannot have been forgotten.
-//!
-//! A filed record counts like one in memory. `filed.rs` has the rules for old rows.
+//! An absent key proves nothing. A lost row is listed if it has a lookalike, or if its sale may be
+//! forgotten (`filed.rs`). `book.rs` has the rules for orders.
 //!
 //! The matcher only reads. Its caller runs [`SalesMatch::screen`] and [`SalesMatch::compare`] for
 //! each purchase, then the steps of [`SalesMatch::search`], and last [`SalesMatch::conclude`].
@@ -37,7 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::book::order_from;
 use self::book::sold_under_other_key;
-pub use self::calls::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
+pub use self::calls::{CheckedRow, RowWarning, SaleCall, SalesCheck};
 use self::comparison::LineAddress;
 pub use self::comparison::lacks_line;
 pub use self::filed::WantedRows;
@@ -49,7 +57,7 @@ pub use self::row::{PaidSale, RowKind};
 use self::screening::PaidHold;
 pub use self::sequence::SeatQueue;
 pub use self::shards::{
-    Shards, hold_by_id, hold_of, includes_of, order_of, receipt, seats_of, unit_ids,
+    Shards, cart_id, hold_by_id, hold_of, includes_of, receipt, seats_of, unit_ids,
 };
 pub use self::spelling::{is_digits, is_scientific, key_family, loose};
 pub use self::successors::{PredecessorName, SalePredecessor};
@@ -68,32 +76,34 @@ pub const UNKNOWN_ITEM: &str = "there is no such item: it is misspelt, was delet
 /// Paid units that are still to be taken.
 pub struct LostSale {
     pub sale: PaidSale,
-    /// The key to place them with, if they are a line that has no row.
+    /// The key of the substitute, if the units are a line that has no row.
     pub key: Option<String>,
-    /// The lines of carts that the new sale stands in for.
+    /// The members that the new sale replaces.
     pub replaces: Vec<LineAddress>,
     /// Whether the units become a line of a new order, instead of a sale of their own.
     pub joins_order: bool,
-    /// Whether the ledgers have no record that shows the purchase as unsold.
+    /// Whether the key is absent, so that nothing proves the units to be unsold.
     is_unknown: bool,
 }
 
 impl LostSale {
+    fn new(sale: PaidSale, joins_order: bool) -> LostSale {
+        LostSale { sale, key: None, replaces: Vec::new(), joins_order, is_unknown: false }
+    }
+
     /// Returns the placement that sells the units by themselves.
     pub fn placement(&self, ledgers: Shards<'_>) -> Result<Place, String> {
         let mut place = self.sale.placement(ledgers)?;
-        // A sold cart has the key, and has lost a line on its own item.
-        let is_taken =
-            hold_of(ledgers, &self.sale.scope).is_some_and(|(_, it)| shards::is_sold(&it));
-        if let Some(key) = self.key.clone().or_else(|| is_taken.then(|| self.sale.substitute_key()))
-        {
+        // A sold cart may have lost a line on the cart's own item. The row's key is then taken.
+        let sold = hold_of(ledgers, &self.sale.scope).filter(shards::is_sold);
+        if let Some(key) = self.key.clone().or_else(|| sold.map(|_| self.sale.substitute_key())) {
             place.reference = Some(std::mem::replace(&mut place.key, key));
         }
         Ok(place)
     }
 }
 
-/// The way in which a row is recorded. A row with several has the last of these.
+/// How a row is recorded. If several apply, the last variant wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RowResult {
     Known,
@@ -102,37 +112,29 @@ pub enum RowResult {
     Ended,
 }
 
-/// The first reason to list a row.
-pub struct RowDoubt {
-    pub why: String,
-    /// The row's item, and those of the lines without a row that it stands for.
-    pub items: Vec<ItemName>,
-}
-
-/// The comparison of some rows with the ledgers. Every number in it is that of a row.
+/// The comparison of some rows with the ledgers. Each `usize` is the number of a row.
 #[derive(Default)]
 pub struct SalesMatch<'a> {
     pub by_row: BTreeMap<usize, &'a PaidSale>,
     pub results: BTreeMap<usize, RowResult>,
-    /// Overrides `results`.
-    pub doubts: BTreeMap<usize, RowDoubt>,
-    /// The hold or cart that a doubtful row may mean.
+    /// The first reason to list each row. Overrides `results`.
+    pub listed: BTreeMap<usize, String>,
     pub lookalikes: BTreeMap<usize, HoldView>,
-    /// The unknown rows without a time whose items have forgotten sales.
+    /// The rows that get [`RowWarning::Undated`].
     pub undated: BTreeSet<usize>,
-    /// The unknown rows whose key or buyer seems changed, listed or not.
+    /// The rows that get [`RowWarning::Misspelt`], listed or not.
     pub misspelt: BTreeSet<usize>,
-    /// The lost bundles whose parts have no rows.
+    /// The rows of lost bundles that get their present parts, because no row names the real ones.
     pub assumed_parts: BTreeSet<usize>,
     /// The holds to confirm.
     pub held: Vec<PaidHold>,
     /// The holds of each row, which share its shipped units in this order.
     pub holds: BTreeMap<usize, Vec<HoldId>>,
-    /// The row that leads to each paid cart, by the cart's id.
+    /// The anchor of each paid cart, by the cart's id.
     pub anchors: BTreeMap<String, &'a PaidSale>,
-    /// The parts with which each row's bundles were placed.
-    pub placed_parts: BTreeMap<usize, Vec<ItemName>>,
-    /// The lines of carts for which another sale stands in.
+    /// The items that each row needs, so that they can stay off sale if it is listed.
+    pub needed_items: BTreeMap<usize, Vec<ItemName>>,
+    /// The members that another sale has replaced.
     pub repaired: BTreeSet<LineAddress>,
     lost: Vec<LostSale>,
     refunded: BTreeMap<KeyScope, BTreeSet<usize>>,
@@ -142,7 +144,7 @@ pub struct SalesMatch<'a> {
     claimed: BTreeSet<HoldId>,
     /// The carts and orders that have a row.
     paid_carts: BTreeSet<HoldId>,
-    /// The orders whose rows replace their lines.
+    /// The orders with a lost renewal (`renewal.rs`).
     renewed: BTreeSet<HoldId>,
     /// The sold cart of each row whose line is forgotten.
     outlived: BTreeMap<usize, HoldId>,
@@ -151,7 +153,6 @@ pub struct SalesMatch<'a> {
     padded: BTreeMap<String, PaddedWidths>,
 }
 
-/// Groups rows by tenant, buyer and key.
 pub fn purchases<'a>(sales: impl IntoIterator<Item = &'a PaidSale>) -> Vec<Vec<&'a PaidSale>> {
     let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for sale in sales {
@@ -172,37 +173,35 @@ impl<'a> SalesMatch<'a> {
         *known = result.max(*known);
     }
 
-    /// Lists the row of a sale.
-    pub fn doubt(&mut self, sale: &PaidSale, why: String) {
-        let doubt = self.doubts.entry(sale.row).or_insert(RowDoubt { why, items: Vec::new() });
-        doubt.items.push(sale.scope.name.clone());
+    pub fn list(&mut self, sale: &PaidSale, why: String) {
+        self.listed.entry(sale.row).or_insert(why);
+        self.needed_items.entry(sale.row).or_default().push(sale.scope.name.clone());
     }
 
-    /// Decides the lost rows, and returns the sales to place: each alone, or the lines of an order.
+    /// Lists the lost rows that are unsafe to record, and groups the rest into placements.
     pub fn conclude(&mut self, ledgers: Shards<'_>) -> Vec<Vec<LostSale>> {
         let mut lost = std::mem::take(&mut self.lost);
         lost.retain(|LostSale { sale, .. }| {
             let Some(why) = ledgers.missing_volume(sale) else { return true };
-            self.doubt(sale, why);
+            self.list(sale, why);
             false
         });
         lost.sort_by_key(|lost| lost.sale.row);
         let rows = || lost.iter().filter(|lost| lost.key.is_none());
-        self.doubt_duplicates(ledgers, rows().map(|lost| &lost.sale).collect());
-        rows().for_each(|lost| self.doubt_absence(ledgers, lost));
+        self.list_duplicates(ledgers, rows().map(|lost| &lost.sale).collect());
+        rows().for_each(|lost| self.check_lost(ledgers, lost));
         self.note_misspelt(rows().filter(|lost| lost.is_unknown).map(|lost| &lost.sale));
-        let listed = self.doubts.keys().map(|row| self.by_row[row]).filter(|it| !it.is_change());
+        let listed = self.listed.keys().map(|row| self.by_row[row]).filter(|it| !it.is_change());
         let listed: BTreeMap<_, _> = listed.map(|it| (it.purchase(), it.row)).collect_tree();
         let (mut placements, mut orders) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for lost in lost {
             let PaidSale { row, ref scope, is_refunded, .. } = lost.sale;
-            if lost.key.is_none() && self.doubts.contains_key(&row) {
+            if lost.key.is_none() && self.listed.contains_key(&row) {
                 continue;
             }
-            if let Some(row) =
-                listed.get(&lost.sale.purchase()).filter(|_| lost.joins_order || is_refunded)
-            {
-                self.doubt(&lost.sale, format!("row {row} of its order is not recorded"));
+            let is_all_or_nothing = lost.joins_order || is_refunded;
+            if is_all_or_nothing && let Some(row) = listed.get(&lost.sale.purchase()) {
+                self.list(&lost.sale, format!("row {row} of its order is not recorded"));
             } else if is_refunded {
                 // Without `as_order`, the key may as well be that of an order.
                 let in_book = scope.buyer.is_some().then(|| scope.in_book());
@@ -222,29 +221,19 @@ impl<'a> SalesMatch<'a> {
         placements
     }
 
-    /// Doubts the lost rows of each purchase that resembles a known one, and repeated rows.
-    fn doubt_duplicates(&mut self, ledgers: Shards<'_>, lost: Vec<&PaidSale>) {
+    /// Lists the lost rows of each purchase that resembles a known one, and repeated rows.
+    fn list_duplicates(&mut self, ledgers: Shards<'_>, lost: Vec<&PaidSale>) {
         if lost.is_empty() {
             return;
         }
         let filed = self.search_fetched(ledgers);
         let numbers = lost.iter().map(|sale| sale.row).collect_tree();
         for rows in purchases(lost) {
-            let why = if let Some(like) =
-                rows.iter().find(|it| self.lookalikes.contains_key(&it.row))
-            {
-                self.doubts[&like.row].why.clone()
-            } else if let Some(order) =
-                sold_under_other_key(ledgers, &rows, &self.paid_carts, &filed)
-            {
-                format!(
-                    "order {order} has its buyer, reference and units, but another key. Correct \
-                     the key, or for a further sale, give that order its rows too"
-                )
-            } else {
-                continue;
-            };
-            rows.iter().for_each(|sale| self.doubt(sale, why.clone()));
+            let lookalike = rows.iter().find(|it| self.lookalikes.contains_key(&it.row));
+            let why = lookalike.map(|it| self.listed[&it.row].clone());
+            let other_key = || sold_under_other_key(ledgers, &rows, &self.paid_carts, &filed);
+            let Some(why) = why.or_else(other_key) else { continue };
+            rows.iter().for_each(|sale| self.list(sale, why.clone()));
         }
         let paid = self.by_row.values().copied().filter(|it| it.kind == RowKind::Paid);
         for (row, other) in repetitions(ledgers, paid.collect(), &numbers) {
@@ -252,29 +241,25 @@ impl<'a> SalesMatch<'a> {
                 "it repeats row {other} in another spelling. Delete it, or give a further sale \
                  another key"
             );
-            self.doubt(self.by_row[&row], why);
+            self.list(self.by_row[&row], why);
         }
     }
 
-    /// Doubts a lost row if the ledgers could not show its sale.
-    fn doubt_absence(&mut self, ledgers: Shards<'_>, lost: &LostSale) {
+    /// Lists a lost row that cannot be placed, or whose sale may be forgotten.
+    fn check_lost(&mut self, ledgers: Shards<'_>, lost: &LostSale) {
         let (sale, name) = (&lost.sale, lost.sale.scope.name.borrowed());
         let needs_item = !(sale.is_refunded && lost.joins_order);
         if needs_item && !ledgers.has_item(&sale.scope.name) {
-            self.doubt(sale, UNKNOWN_ITEM.to_owned());
+            self.list(sale, UNKNOWN_ITEM.to_owned());
         } else if sale.scope.buyer.is_none() && !includes_of(ledgers, &sale.scope.name).is_empty() {
-            self.doubt(sale, "its item is a bundle, so it needs the placement's buyer".to_owned());
-        } else if sale.paid_at.is_some() {
-            if lost.is_unknown
-                && let Some(why) = ledgers.doubt_of_age(sale)
-            {
-                self.doubt(sale, why.to_owned());
+            self.list(sale, "its item is a bundle, so it needs the placement's buyer".to_owned());
+        } else if lost.is_unknown {
+            let is_undated = sale.paid_at.is_none() && !sale.is_refunded;
+            if let Some(why) = ledgers.why_too_old(sale) {
+                self.list(sale, why.to_owned());
+            } else if is_undated && ledgers.any(|it| it.has_forgotten_sales(name)) {
+                self.undated.insert(sale.row);
             }
-        } else if lost.is_unknown
-            && !sale.is_refunded
-            && ledgers.any(|it| it.has_forgotten_sales(name))
-        {
-            self.undated.insert(sale.row);
         }
     }
 }

@@ -1,19 +1,18 @@
-//! Gives each row of an order the holds that it stands for. No hold counts for two rows.
+//! Assigns the holds of a purchase to its rows. No hold counts for two rows.
 //!
 //! A row stands for the hold with its key, and for the lines that its order's carts have on its
 //! item. The parts of a bundle belong to that bundle, never to a row of their own item.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::PaidSale;
 use super::renewal::is_renewal;
 use super::shards::{
-    Shards, hold_by_id, hold_of, is_cancelled, is_sold, order_of, region_of, seats_of,
+    Shards, cart_id, hold_by_id, hold_of, is_cancelled, is_sold, receipt, region_of, seats_of,
 };
 use crate::cart::is_lost_line;
-use crate::{HoldId, HoldState, HoldView, ItemName, KeyScope, ShardId, paid_line_key};
+use crate::{HoldId, HoldState, HoldView, ItemName, KeyScope, Receipt, ShardId, paid_line_key};
 
-/// A cart's own hold, or one of its lines.
 pub struct CartMember {
     pub(super) cart: HoldId,
     /// The line's index, or `None` for the cart's own hold.
@@ -22,10 +21,10 @@ pub struct CartMember {
     pub name: Option<ItemName>,
     /// `None` if it is lost or forgotten.
     pub hold: Option<HoldView>,
-    /// Whether `hold` is a sale that an earlier recovery has placed instead of the line.
-    pub(super) is_replaced: bool,
-    /// For a bundle, the index of each part's line, with its units in one unit of the bundle.
-    pub(super) parts: Vec<(usize, u64)>,
+    /// Whether `hold` is the line's substitute from an earlier recovery.
+    pub(super) is_substitute: bool,
+    /// The row that stands for the member. Only [`OrderCarts`] sets it.
+    pub(super) row: Option<usize>,
     pub(super) is_part: bool,
     /// Whether the line is absent because its shard's log ends too early.
     pub(super) is_lost: bool,
@@ -36,7 +35,6 @@ impl CartMember {
         self.hold.as_ref().is_some_and(is_sold)
     }
 
-    /// Returns the key under which the member is sold again if it has no row.
     pub(super) fn substitute_key(&self) -> String {
         paid_line_key(self.cart, self.line)
     }
@@ -44,32 +42,27 @@ impl CartMember {
 
 /// Returns a cart's own hold and then the lines that it was paid with.
 pub fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember> {
-    let parts = |of: Option<usize>| -> Vec<(usize, u64)> {
-        let parts = cart.parts_of(of.and_then(|at| u8::try_from(at).ok()));
-        parts.iter().map(|part| (usize::from(part.line), part.each)).collect()
-    };
     let member = |line: Option<usize>, name, hold| CartMember {
         cart: cart.id,
         line,
         name,
         hold,
-        is_replaced: false,
+        is_substitute: false,
         is_lost: false,
-        parts: parts(line),
+        row: None,
         is_part: line.is_some_and(|at| at >= cart.requested_lines()),
     };
     let mut members = vec![member(None, Some(cart.name.clone()), Some(cart.clone()))];
     for (at, line) in cart.lines().iter().take(cart.placed_lines()).enumerate() {
         let hold = ledgers.line(line);
         let name = ledgers.find(|ledger| ledger.name_at(line.site.bucket));
-        let mut member = member(Some(at), name, hold.map(|hold| *hold));
+        let mut member = member(Some(at), name, hold);
         if let Some(name) = member.name.clone().filter(|_| !member.is_sold()) {
             let region = member.hold.as_ref().map(|hold| hold.region.clone());
             let (buyer, key) = (cart.buyer.clone(), member.substitute_key());
-            if let Some((_, hold)) = hold_of(ledgers, &KeyScope { name, region, buyer, key })
-                && is_sold(&hold)
-            {
-                (member.hold, member.is_replaced) = (Some(*hold), true);
+            let scope = KeyScope { name, region, buyer, key };
+            if let Some(hold) = hold_of(ledgers, &scope).filter(is_sold) {
+                (member.hold, member.is_substitute) = (Some(hold), true);
             }
         }
         member.is_lost = member.hold.is_none() && is_lost_line(ledgers, cart, line);
@@ -80,16 +73,14 @@ pub fn members_of(ledgers: Shards<'_>, cart: &HoldView) -> Vec<CartMember> {
 
 /// Returns the lines that changes have added to an order. No row stands for them.
 pub(super) fn appended_to(ledgers: Shards<'_>, order: &HoldView) -> Vec<HoldView> {
-    let lines = order.lines().into_iter().skip(order.placed_lines());
-    lines.filter_map(|line| Some(*ledgers.line(&line)?)).collect()
+    order.lines().iter().skip(order.placed_lines()).filter_map(|it| ledgers.line(it)).collect()
 }
 
 /// Returns a hold and, if it is a bundle, its parts: each with its units in one unit of the hold.
 pub fn with_parts(ledgers: Shards<'_>, hold: &HoldView) -> Vec<(HoldId, u64)> {
     let (mut all, parts) = (vec![(hold.id, 1)], hold.bundle_parts());
-    let cart = hold.facts.as_ref().and_then(|facts| facts.line).map_or(hold.id, |line| line.cart);
     if !parts.is_empty()
-        && let Some((_, cart)) = hold_by_id(ledgers, cart, &hold.name.tenant)
+        && let Some((_, cart)) = hold_by_id(ledgers, cart_id(hold), &hold.name.tenant)
     {
         let members = members_of(ledgers, &cart);
         all.extend(parts.iter().filter_map(|part| {
@@ -100,12 +91,13 @@ pub fn with_parts(ledgers: Shards<'_>, hold: &HoldView) -> Vec<(HoldId, u64)> {
     all
 }
 
-/// The carts that the rows of one buyer and key lead to. Keys count within an item and a region,
-/// so there may be several.
+/// The carts of a purchase. A key is unique only within an item and a region, so there may be
+/// several.
+#[derive(Default)]
 pub(super) struct OrderCarts<'a> {
-    /// Each member, with the row that leads to its cart and the row that stands for it.
-    pub(super) members: Vec<(CartMember, &'a PaidSale, Option<usize>)>,
-    /// The one among the carts that lies in the order book. No row stands for its own hold.
+    pub(super) members: Vec<CartMember>,
+    pub(super) anchors: BTreeMap<HoldId, &'a PaidSale>,
+    /// The cart in the order book, with its shard. No row stands for its own hold.
     pub(super) order: Option<(ShardId, Box<HoldView>)>,
     /// Whether the rows are a lost renewal of that order, whose own lines then do not count.
     pub(super) is_renewed: bool,
@@ -113,41 +105,29 @@ pub(super) struct OrderCarts<'a> {
 
 impl<'a> OrderCarts<'a> {
     /// Finds the carts of the `anchors`, and assigns their members to the order's `rows`.
-    pub(super) fn find(
-        ledgers: Shards<'_>,
-        anchors: &[&'a PaidSale],
-        rows: &[&PaidSale],
-    ) -> OrderCarts<'a> {
-        let (mut members, mut seen) = (Vec::new(), BTreeSet::new());
+    pub(super) fn find(ledgers: Shards<'_>, anchors: &[&'a PaidSale], rows: &[&PaidSale]) -> Self {
+        let mut carts = OrderCarts::default();
         for &anchor in anchors {
-            let Some((_, cart)) = hold_of(ledgers, &anchor.scope) else { continue };
-            if cart.cart().is_none() || !seen.insert(cart.id) {
-                continue;
-            }
+            let is_new = |it: &HoldView| it.cart().is_some() && !carts.anchors.contains_key(&it.id);
+            let Some(cart) = hold_of(ledgers, &anchor.scope).filter(is_new) else { continue };
+            carts.anchors.insert(cart.id, anchor);
             for member in members_of(ledgers, &cart) {
-                let row = match member.line {
-                    None => Some(anchor.row),
-                    Some(_) if member.is_part => None,
-                    Some(_) => row_of(ledgers, &member, rows),
-                };
-                members.push((member, anchor, row));
+                let row = member.line.map_or(Some(anchor.row), |_| row_of(ledgers, &member, rows));
+                carts.members.push(CartMember { row, ..member });
             }
         }
-        let mut carts = OrderCarts { members, order: None, is_renewed: false };
         carts.add_order(ledgers, anchors, rows);
         for sale in rows.iter().filter(|sale| sale.scope.region.is_none()) {
-            carts.give_up_other_regions(ledgers, sale);
+            carts.unassign_other_regions(ledgers, sale);
         }
         carts
     }
 
     /// Adds the order of the rows' key, unless it is unsold and other holds explain every row.
     fn add_order(&mut self, ledgers: Shards<'_>, anchors: &[&'a PaidSale], rows: &[&PaidSale]) {
-        let Some((shard, order)) = anchors.first().and_then(|it| order_of(ledgers, &it.scope))
-        else {
-            return;
-        };
-        let leads_here = |sale: &&PaidSale| is_sold(&order) || self.has_no_other(ledgers, sale);
+        let found = anchors.first().and_then(|it| receipt(ledgers, &it.scope.in_book()));
+        let Some((shard, Receipt::Committed(order))) = found else { return };
+        let leads_here = |sale: &&PaidSale| is_sold(&order) || self.is_order_only(ledgers, sale);
         let Some(anchor) = anchors.iter().copied().find(leads_here) else { return };
         let mut members = members_of(ledgers, &order);
         self.is_renewed = self.members.is_empty() && is_renewal(&order, &members, rows);
@@ -155,16 +135,16 @@ impl<'a> OrderCarts<'a> {
             members.truncate(1);
         }
         for member in members {
-            let row = row_of(ledgers, &member, rows).filter(|_| !member.is_part);
-            self.members.push((member, anchor, row));
+            self.members.push(CartMember { row: row_of(ledgers, &member, rows), ..member });
         }
+        self.anchors.insert(order.id, anchor);
         self.order = Some((shard, order));
     }
 
-    /// Shows the `confirmed` carts as sold, and so the held lines of all sold carts.
-    pub(super) fn anticipate(&mut self, confirmed: &BTreeSet<HoldId>) {
+    /// Shows the `confirmed` carts, and the held lines of all sold carts, as already sold.
+    pub(super) fn assume_confirmed(&mut self, confirmed: &BTreeSet<HoldId>) {
         let mut sells = false;
-        for (member, ..) in &mut self.members {
+        for member in &mut self.members {
             if member.line.is_none() {
                 sells = member.is_sold() || confirmed.contains(&member.cart);
             }
@@ -177,7 +157,7 @@ impl<'a> OrderCarts<'a> {
 
     /// Returns the own hold of a member's cart.
     pub(super) fn cart_of(&self, member: &CartMember) -> Option<&HoldView> {
-        self.members.iter().find(|(it, ..)| it.cart == member.cart)?.0.hold.as_ref()
+        self.members.iter().find(|it| it.cart == member.cart)?.hold.as_ref()
     }
 
     pub(super) fn is_of_order(&self, member: &CartMember) -> bool {
@@ -185,22 +165,22 @@ impl<'a> OrderCarts<'a> {
     }
 
     /// Returns whether a row stands for no hold outside an order.
-    pub(super) fn has_no_other(&self, ledgers: Shards<'_>, sale: &PaidSale) -> bool {
+    pub(super) fn is_order_only(&self, ledgers: Shards<'_>, sale: &PaidSale) -> bool {
         hold_of(ledgers, &sale.scope).is_none()
             && self.of_row(sale.row).all(|member| self.is_of_order(member))
     }
 
     /// Returns whether the order has a requested line for which no row stands.
     pub(super) fn has_line_without_row(&self) -> bool {
-        let mut lines = self.members.iter().filter(|(it, ..)| it.line.is_some() && !it.is_part);
-        lines.any(|(line, _, row)| row.is_none() && self.is_of_order(line))
+        let mut lines = self.members.iter().filter(|it| it.line.is_some() && !it.is_part);
+        lines.any(|line| line.row.is_none() && self.is_of_order(line))
     }
 
-    /// Returns whether rows that call themselves an order are another version of this one. The rows
-    /// of a sold order may have less, because units can have come back.
+    /// Returns whether rows with `as_order` have other units than the order, as after a lost edit.
+    /// The rows of a sold order may have fewer, because units can have come back.
     pub(super) fn is_other_version(&self, rows: &[&PaidSale]) -> bool {
         let Some((_, order)) = &self.order else { return false };
-        let is_whole = self.members.iter().all(|(member, ..)| member.hold.is_some());
+        let is_whole = self.members.iter().all(|member| member.hold.is_some());
         let differs = |sale: &&PaidSale| {
             let lines = || self.of_row(sale.row).filter_map(|line| line.hold.as_ref());
             let units: u64 = lines().map(|line| line.quantity).sum();
@@ -214,36 +194,35 @@ impl<'a> OrderCarts<'a> {
             && (rows.iter().any(differs) || !is_sold(order) && self.has_line_without_row())
     }
 
-    /// Takes the lines of other regions from a row that has units of its own region, and too few
-    /// for all. Their row may be missing or misspelt.
-    fn give_up_other_regions(&mut self, ledgers: Shards<'_>, sale: &PaidSale) {
+    /// Unassigns the lines of other regions from a row without a region, if the row has lines in
+    /// the default region and too few units for all. Their own row may be missing or misspelt.
+    fn unassign_other_regions(&mut self, ledgers: Shards<'_>, sale: &PaidSale) {
         let region = region_of(ledgers, &sale.scope);
         let is_other = |hold: &HoldView| Some(&hold.region) != region.as_ref();
         let holds = || self.of_row(sale.row).filter_map(|member| member.hold.as_ref());
         if holds().all(is_other) || holds().map(|it| it.quantity).sum::<u64>() <= sale.quantity {
             return;
         }
-        for (member, _, row) in &mut self.members {
-            row.take_if(|row| *row == sale.row && member.hold.as_ref().is_some_and(is_other));
+        for CartMember { row, hold, .. } in &mut self.members {
+            row.take_if(|row| *row == sale.row && hold.as_ref().is_some_and(is_other));
         }
     }
 
     pub(super) fn of_row(&self, row: usize) -> impl Iterator<Item = &CartMember> {
-        self.members.iter().filter(move |(.., own)| *own == Some(row)).map(|(member, ..)| member)
+        self.members.iter().filter(move |member| member.row == Some(row))
     }
 
     /// Returns a bundle's parts, each with its units in one unit of the bundle.
     pub(super) fn parts_of(&self, bundle: &CartMember) -> Vec<(&CartMember, u64)> {
-        let find = |&(line, each): &(usize, u64)| {
-            let mut members = self.members.iter().map(|(member, ..)| member);
-            Some((members.find(|it| it.cart == bundle.cart && it.line == Some(line))?, each))
-        };
-        bundle.parts.iter().filter_map(find).collect()
+        let line = bundle.line.and_then(|at| u8::try_from(at).ok());
+        let parts = self.cart_of(bundle).into_iter().flat_map(|cart| cart.parts_of(line));
+        let find = |at| self.members.iter().find(|it| it.cart == bundle.cart && it.line == at);
+        parts.filter_map(|part| Some((find(Some(usize::from(part.line)))?, part.each))).collect()
     }
 
     pub(super) fn has_released(&self) -> bool {
-        let mut carts = self.members.iter().filter(|(member, ..)| member.line.is_none());
-        carts.any(|(it, ..)| it.hold.as_ref().is_some_and(is_cancelled))
+        let mut carts = self.members.iter().filter(|member| member.line.is_none());
+        carts.any(|it| it.hold.as_ref().is_some_and(is_cancelled))
     }
 }
 
@@ -256,7 +235,8 @@ pub(super) fn show_as_sold(hold: &mut HoldView) {
 
 /// Returns the row of a line's item and region, or else the row of its item that names no region.
 fn row_of(ledgers: Shards<'_>, line: &CartMember, rows: &[&PaidSale]) -> Option<usize> {
-    let of_item = || rows.iter().filter(|sale| Some(&sale.scope.name) == line.name.as_ref());
+    let name = line.name.as_ref().filter(|_| !line.is_part)?;
+    let of_item = || rows.iter().filter(|sale| sale.scope.name == *name);
     let Some(hold) = &line.hold else { return of_item().next().map(|sale| sale.row) };
     let exact =
         of_item().find(|sale| region_of(ledgers, &sale.scope).as_ref() == Some(&hold.region));

@@ -16,7 +16,7 @@ use crate::seats::UnitChoice;
 use crate::{HoldState, HoldView, Place};
 
 impl HoldView {
-    /// Returns whether an order's body may have left a choice, given its requested lines.
+    /// Returns whether an order with these requested lines may have used `from` or the best seats.
     pub fn had_choice(&self, lines: &[HoldView]) -> bool {
         let known = OrderHash(self.cart().map_or(0, |cart| cart.terms.request));
         [false, true].into_iter().all(|names_regions| {
@@ -41,7 +41,7 @@ impl HoldView {
     }
 }
 
-/// Returns whether the rows stand for an unsold order in place of its `members`.
+/// Returns whether the rows come from a lost renewal of an unsold order with these `members`.
 pub(super) fn is_renewal(order: &HoldView, members: &[CartMember], rows: &[&PaidSale]) -> bool {
     if is_cancelled(order) || members.iter().any(CartMember::is_sold) {
         return false;

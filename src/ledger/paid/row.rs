@@ -6,13 +6,13 @@ use super::shards::{Shards, hold_by_id, hold_of, is_sold};
 use crate::seats::HOLD_UNITS_MAX;
 use crate::{HoldId, HoldState, HoldView, KeyScope, ShardId, Ship, UnixMs, paid_key};
 
-/// The way in which a row's units came into their purchase. Only `Paid` rows are recorded.
+/// The origin of a row's units. Only `Paid` rows are recorded; the others are only compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RowKind {
     Paid,
-    /// With a bundle of the checkout.
+    /// The part of a bundle (`line_included`).
     Part,
-    /// With the order's change of this number.
+    /// A line that the change with this number has added (`line_change`).
     Change(u64),
 }
 
@@ -30,20 +30,17 @@ pub struct PaidSale {
     pub row: usize,
     /// The item, region, buyer and key of the placement.
     pub scope: KeyScope,
-    /// The units that were paid for.
     pub quantity: u64,
-    /// The quantities of their lines, if the order has several on this item.
+    /// The quantity of each line, if the order has several on this item.
     pub line_units: Vec<u64>,
     pub kind: RowKind,
     /// The ids of the units, if they have names and the shop knows them.
     pub seats: Vec<String>,
     /// The units that have left.
     pub shipped: u64,
-    /// The hold that this one has replaced.
     pub predecessor: Option<SalePredecessor>,
     /// Whether the shop says that the units are a line of an order.
     pub as_order: bool,
-    /// The reference of that order.
     pub order_reference: Option<String>,
     /// The time of the payment, or the earliest one that the shop's record may mean.
     pub paid_at: Option<UnixMs>,
@@ -53,9 +50,9 @@ pub struct PaidSale {
 
 /// One hold's share of a row's shipped units.
 pub struct RowShipment {
-    pub(super) hold: Box<HoldView>,
+    pub(super) hold: HoldView,
     pub(super) units: u64,
-    /// The running totals that the hold or its parts have not reached. Never empty.
+    /// The commands that bring the hold and its parts up to that share. Never empty.
     pub lacking: Vec<(ShardId, Ship)>,
 }
 
@@ -78,7 +75,6 @@ impl PaidSale {
         }
     }
 
-    /// Returns the tenant, buyer and key, which the rows of one cart or order share.
     pub fn purchase(&self) -> (String, Option<String>, String) {
         let KeyScope { name, buyer, key, .. } = &self.scope;
         (name.tenant.clone(), buyer.clone(), key.clone())
@@ -88,16 +84,16 @@ impl PaidSale {
         matches!(self.kind, RowKind::Change(_))
     }
 
-    /// Returns the key under which the sale is placed if a sold cart has its own.
+    /// Returns the key to use if a sold cart already has the row's key.
     pub(super) fn substitute_key(&self) -> String {
         paid_key(&format!("{} {} {:?}", self.scope.key, self.quantity, self.seats))
     }
 
-    /// Returns the sale that an earlier recovery has made of these units under another key.
-    pub(super) fn substitute(&self, ledgers: Shards<'_>) -> Option<Box<HoldView>> {
+    /// Finds the substitute that an earlier recovery has sold for these units.
+    pub(super) fn substitute(&self, ledgers: Shards<'_>) -> Option<HoldView> {
         let scope = KeyScope { key: self.substitute_key(), ..self.scope.clone() };
         let find = || ledgers.find_record(|it| it.substitute(self.scope.borrowed(), self.quantity));
-        let found = hold_of(ledgers, &scope).map(|(_, hold)| hold).or_else(find);
+        let found = hold_of(ledgers, &scope).or_else(|| Some(*find()?));
         found.filter(|it| is_sold(it) && it.quantity == self.quantity && it.requested_lines() == 0)
     }
 
@@ -108,7 +104,7 @@ impl PaidSale {
         let holds =
             Vec::from_iter(holds.filter_map(|id| Some(hold_by_id(ledgers, *id, tenant)?.1)));
         let mut left = holds.iter().map(|it| it.shipped()).fold(self.shipped, u64::saturating_sub);
-        let share = |hold: Box<HoldView>| {
+        let share = |hold: HoldView| {
             let further = left.min(hold.unshipped());
             left = left.saturating_sub(further);
             let units = hold.shipped().saturating_add(further).min(self.shipped);
@@ -145,7 +141,6 @@ impl PaidSale {
     }
 }
 
-/// Returns the rows that a checkout has asked for.
 pub(super) fn paid_rows<'a>(rows: &[&'a PaidSale]) -> Vec<&'a PaidSale> {
     rows.iter().copied().filter(|it| it.kind == RowKind::Paid).collect()
 }

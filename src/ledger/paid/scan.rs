@@ -7,11 +7,11 @@ use crate::{BucketId, HoldView, Ledger, SearchPoint};
 
 /// The work of one step, in records read. The shard waits for the step.
 const STEP_COST_MAX: usize = 2_048;
-/// The view of a hold takes several allocations.
+/// The cost of a wanted hold, whose view takes several allocations.
 const HOLD_COST: usize = 32;
 
 impl Ledger {
-    /// Returns the wanted holds of one stretch with their keys, and the start of the next stretch.
+    /// Returns the wanted holds of one page with their keys, and the start of the next page.
     /// `is_wanted` gets each record with the name of its item.
     pub(crate) fn search_keys(
         &self,
@@ -21,14 +21,11 @@ impl Ledger {
     ) -> (Vec<(String, HoldView)>, Option<SearchPoint>) {
         let (mut found, mut left) = (Vec::new(), STEP_COST_MAX);
         for (name, key) in self.names.with_book(tenant, Bound::Included(&from.item)) {
-            let point = |(bucket, slot), sequence| SearchPoint {
-                item: name.into(),
-                bucket,
-                slot,
-                sequence,
+            let stop_at = |(bucket, slot), sequence| {
+                Some(SearchPoint { item: name.into(), bucket, slot, sequence })
             };
             if left == 0 {
-                return (found, Some(point((BucketId(0), 0), 0)));
+                return (found, stop_at((BucketId(0), 0), 0));
             }
             left = left.saturating_sub(1);
             let start = (name == from.item).then_some((from.bucket, from.slot));
@@ -41,7 +38,7 @@ impl Ledger {
                     let first = if Some(here) == start { from.sequence } else { 0 };
                     for (sequence, record) in records.records_from(first) {
                         if left == 0 {
-                            return (found, Some(point(here, sequence)));
+                            return (found, stop_at(here, sequence));
                         }
                         left = left.saturating_sub(1);
                         if record.status != RecordStatus::Voided

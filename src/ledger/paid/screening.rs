@@ -1,11 +1,11 @@
-//! Reads the verdict that the ledgers have for the keys of one purchase, and plans a missing one.
+//! The first step for a purchase: looks up its keys, and plans their confirms and refunds.
 
 use std::collections::BTreeSet;
 
 use super::book::{check_order, reference_of};
 use super::orders::{OrderCarts, appended_to, without};
 use super::row::paid_rows;
-use super::shards::{Shards, hold_of, is_cancelled, receipt, seats_of, unit_ids};
+use super::shards::{Shards, cart_id, hold_of, is_cancelled, receipt, seats_of, unit_ids};
 use super::{LostSale, PaidSale, RowResult, SalesMatch};
 use crate::collect::CollectTree;
 use crate::{
@@ -22,121 +22,98 @@ pub struct PaidHold {
 }
 
 impl<'a> SalesMatch<'a> {
-    /// Doubts the rows whose key has the opposite verdict, and notes the holds to confirm or end.
+    /// Lists paid rows with ended keys and refunded rows with sales. Notes what to confirm or end.
     pub fn screen(&mut self, ledgers: Shards<'_>, rows: &[&'a PaidSale]) {
         let rows = &paid_rows(rows)[..];
         let carts = OrderCarts::find(ledgers, rows, rows);
         if rows.iter().any(|sale| sale.is_refunded) {
             return self.screen_refund(ledgers, &carts, rows);
         }
+        let rows_of =
+            |id| carts.members.iter().filter_map(move |it| it.row.filter(|_| it.cart == id));
         let in_book = check_order(ledgers, &carts, rows);
         if let Some((shard, order)) = &carts.order
             && in_book.is_ok()
             && !carts.is_renewed
         {
-            self.note_paid(
-                (*shard, order),
-                order.paid_confirm_as(reference_of(rows)),
-                &carts,
-                None,
-            );
+            let confirm = order.paid_confirm_as(reference_of(rows));
+            let rows = rows_of(order.id).collect_tree();
+            self.note_paid(PaidHold { rows, shard: *shard, hold: (**order).clone(), confirm });
         }
+        let released = carts.has_released().then(|| "its cart was released".to_owned());
+        let why_unknown = in_book.err().or(released);
         for &sale in rows {
             let why = match receipt(ledgers, &sale.scope) {
                 Some((_, Receipt::Voided)) => Some("its key was voided".to_owned()),
                 Some((_, Receipt::Committed(_))) if sale.substitute(ledgers).is_some() => None,
                 Some((shard, Receipt::Committed(hold))) => {
                     if let Some(confirm) = confirm_of(&hold, sale, &carts) {
-                        self.note_paid((shard, &hold), confirm, &carts, Some(sale.row));
+                        let rows = rows_of(hold.id).chain([sale.row]).collect_tree();
+                        self.note_paid(PaidHold { rows, shard, hold: (*hold).clone(), confirm });
                     }
                     is_cancelled(&hold).then(|| format!("its hold {} was released", hold.id))
                 }
-                Some((_, Receipt::Unknown)) | None => in_book
-                    .clone()
-                    .err()
-                    .or(carts.has_released().then(|| "its cart was released".to_owned())),
+                Some((_, Receipt::Unknown)) | None => why_unknown.clone(),
             };
-            why.into_iter().for_each(|why| self.doubt(sale, why));
+            why.into_iter().for_each(|why| self.list(sale, why));
         }
     }
 
-    fn note_paid(
-        &mut self,
-        (shard, hold): (ShardId, &HoldView),
-        confirm: Confirm,
-        carts: &OrderCarts<'_>,
-        own_row: Option<usize>,
-    ) {
-        let members = carts.members.iter().filter(|(member, ..)| member.cart == hold.id);
-        let rows: BTreeSet<_> = members.filter_map(|(.., row)| *row).chain(own_row).collect_tree();
+    fn note_paid(&mut self, paid: PaidHold) {
+        let PaidHold { rows, hold, .. } = &paid;
         if hold.state == HoldState::Held && !rows.is_empty() && self.confirmed.insert(hold.id) {
             rows.iter().for_each(|row| self.settle(*row, RowResult::Confirmed));
-            self.held.push(PaidHold { rows, shard, hold: hold.clone(), confirm });
+            self.held.push(paid);
         }
     }
 
     /// Withdraws a confirm that the ledger has refused.
-    pub fn doubt_confirm(&mut self, paid: &PaidHold, why: &str) {
+    pub fn withdraw_confirm(&mut self, paid: &PaidHold, why: &str) {
         self.confirmed.remove(&paid.hold.id);
-        paid.rows.iter().for_each(|row| self.doubt(self.by_row[row], why.to_owned()));
+        paid.rows.iter().for_each(|row| self.list(self.by_row[row], why.to_owned()));
     }
 
     fn screen_refund(&mut self, ledgers: Shards<'_>, carts: &OrderCarts<'_>, rows: &[&PaidSale]) {
-        let own = rows.iter().filter_map(|it| {
-            it.substitute(ledgers).or_else(|| Some(hold_of(ledgers, &it.scope)?.1))
-        });
-        let members = carts.members.iter().filter_map(|(member, ..)| member.hold.clone());
+        let own = |it: &&PaidSale| it.substitute(ledgers).or_else(|| hold_of(ledgers, &it.scope));
+        let members = carts.members.iter().filter_map(|member| member.hold.clone());
         let later = carts.order.iter().flat_map(|(_, order)| appended_to(ledgers, order));
-        let holds: Vec<_> = members.chain(later).chain(own.map(|hold| *hold)).collect();
+        let holds: Vec<_> = members.chain(later).chain(rows.iter().filter_map(own)).collect();
         self.claimed.extend(holds.iter().map(|hold| hold.id));
         // An order stays sold when its lines come back one by one.
-        let has_lines = carts.members.iter().all(|(member, ..)| member.hold.is_some());
-        if let Some(sold) =
-            holds.iter().find(|it| it.sold > 0 && (it.has_own_units() || !has_lines))
-        {
-            let id = sold.facts.as_ref().and_then(|facts| facts.line).map_or(sold.id, |it| it.cart);
+        let has_lines = carts.members.iter().all(|member| member.hold.is_some());
+        let has_units = |it: &&HoldView| it.sold > 0 && (it.has_own_units() || !has_lines);
+        if let Some(id) = holds.iter().find(has_units).map(cart_id) {
             let why = format!(
                 "it was refunded, but {id} is sold. Repeat the return of that sale, or correct \
                  `checkout_refunded`"
             );
-            return rows.iter().for_each(|sale| self.doubt(sale, why.clone()));
+            return rows.iter().for_each(|sale| self.list(sale, why.clone()));
         }
         let is_order = carts.order.is_some() || rows.iter().any(|sale| sale.as_order);
         let is_used = |scope: &KeyScope| {
             receipt(ledgers, scope).is_some_and(|(_, it)| it != Receipt::Unknown)
         };
         for &sale in rows {
-            let lines = carts
-                .members
-                .iter()
-                .filter(|(it, _, row)| *row == Some(sale.row) && !carts.is_of_order(it));
-            let mut keys: Vec<_> = lines.map(|(_, anchor, _)| anchor.scope.clone()).collect();
-            keys.extend(
-                is_order.then(|| sale.scope.in_book()).into_iter().chain([sale.scope.clone()]),
-            );
+            let lines = carts.of_row(sale.row).filter(|it| !carts.is_of_order(it));
+            let mut keys: Vec<_> = lines.map(|it| carts.anchors[&it.cart].scope.clone()).collect();
+            keys.extend(is_order.then(|| sale.scope.in_book()));
+            keys.push(sale.scope.clone());
             keys.retain(is_used);
             let has_lost_more = sale.shipped > 0 && holds.iter().all(|it| it.shipped() == 0)
                 || sale.exchange().is_some() && keys.is_empty();
             if has_lost_more {
                 let why = "it was refunded, but its shipment or its `returns` is lost. Record it \
                            without `checkout_refunded`, and then return it";
-                self.doubt(sale, why.to_owned());
+                self.list(sale, why.to_owned());
             } else if keys.is_empty() {
-                let (sale, replaces) = (sale.clone(), Vec::new());
-                self.lost.push(LostSale {
-                    sale,
-                    key: None,
-                    replaces,
-                    joins_order: is_order,
-                    is_unknown: true,
-                });
+                let lost = LostSale::new(sale.clone(), is_order);
+                self.lost.push(LostSale { is_unknown: true, ..lost });
             } else {
                 keys.into_iter().for_each(|scope| self.note_refund(ledgers, sale.row, scope));
             }
         }
-        let doubted = rows.iter().find(|sale| self.doubts.contains_key(&sale.row));
-        if let Some(why) = doubted.map(|sale| self.doubts[&sale.row].why.clone()) {
-            rows.iter().for_each(|sale| self.doubt(sale, why.clone()));
+        if let Some(why) = rows.iter().find_map(|sale| self.listed.get(&sale.row)).cloned() {
+            rows.iter().for_each(|sale| self.list(sale, why.clone()));
         }
     }
 
@@ -144,18 +121,18 @@ impl<'a> SalesMatch<'a> {
     pub(super) fn note_refund(&mut self, ledgers: Shards<'_>, row: usize, scope: KeyScope) {
         let is_open = is_undecided(ledgers, &scope);
         if let Some(why) = ledgers.missing_volume(self.by_row[&row]).filter(|_| is_open)
-            && hold_of(ledgers, &scope).is_some_and(|(_, it)| it.replaced_by().is_some())
+            && hold_of(ledgers, &scope).is_some_and(|it| it.replaced_by().is_some())
         {
             // Its substitute may be sold.
-            self.doubt(self.by_row[&row], why);
+            self.list(self.by_row[&row], why);
         }
         self.settle(row, if is_open { RowResult::Ended } else { RowResult::Known });
         self.refunded.entry(scope).or_default().insert(row);
     }
 
-    /// Iterates over the refunded keys that are not in doubt, each with its rows.
+    /// Iterates over the refunded keys without a listed row, each with its rows.
     pub fn refunds(&self) -> impl Iterator<Item = (&KeyScope, &BTreeSet<usize>)> {
-        self.refunded.iter().filter(|(_, rows)| rows.iter().all(|it| !self.doubts.contains_key(it)))
+        self.refunded.iter().filter(|(_, rows)| rows.iter().all(|it| !self.listed.contains_key(it)))
     }
 }
 
@@ -167,7 +144,7 @@ pub(super) fn is_undecided(ledgers: Shards<'_>, scope: &KeyScope) -> bool {
             && !ledgers.has_filed_verdict(scope))
 }
 
-/// Returns the confirm that sells a row's share of the hold of its key, unless it has none.
+/// Returns the confirm for the hold of a row's key, or `None` if lines have all the row's units.
 fn confirm_of(hold: &HoldView, sale: &PaidSale, carts: &OrderCarts<'_>) -> Option<Confirm> {
     if hold.cart().is_some() {
         return Some(hold.paid_confirm());

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::{PaidSale, RowKind, purchases};
 use crate::UnixMs;
 
-/// Returns the rank of a purchase. At equal times, a successor follows the others.
+/// Returns the sort key of a purchase. At equal times, one with a predecessor comes last.
 pub(super) fn rank(rows: &[&PaidSale]) -> (Option<UnixMs>, bool, usize) {
     (rows[0].paid_at, rows.iter().any(|it| it.predecessor.is_some()), rows[0].row)
 }
@@ -22,16 +22,15 @@ impl SeatQueue {
         for rows in purchases(sales) {
             let (changes, paid): (Vec<_>, Vec<_>) = rows.into_iter().partition(|it| it.is_change());
             claims.extend(paid.iter().map(|sale| (rank(&paid), *sale)));
-            claims.extend(
-                changes.into_iter().filter(|it| it.paid_at.is_some()).map(|it| (rank(&[it]), it)),
-            );
+            let dated = changes.into_iter().filter(|it| it.paid_at.is_some());
+            claims.extend(dated.map(|change| (rank(&[change]), change)));
         }
         claims.retain(|(_, it)| !it.is_refunded && it.kind != RowKind::Part);
         claims.sort_by_key(|(rank, _)| *rank);
         let (mut last, mut queue) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for ((time, is_successor, _), sale) in claims {
             for seat in &sale.seats {
-                // Without times, an exchange may as well come before the other row.
+                // At equal or missing times, an exchange may be the earlier one: it never waits.
                 if let Some((earlier, other)) = last.insert((&sale.scope.name, seat), (time, sale))
                     && other.purchase() != sale.purchase()
                     && (earlier < time || !is_successor)
@@ -45,11 +44,8 @@ impl SeatQueue {
 
     /// Refuses a row that waits for another.
     pub fn check(&self, row: usize, is_recorded: impl Fn(usize) -> bool) -> Result<(), String> {
-        match self.0.get(&row).into_iter().flatten().find(|other| !is_recorded(**other)) {
-            Some(other) => {
-                Err(format!("row {other} had one of its seats before it. Settle that first"))
-            }
-            None => Ok(()),
-        }
+        let mut earlier = self.0.get(&row).into_iter().flatten();
+        let Some(other) = earlier.find(|it| !is_recorded(**it)) else { return Ok(()) };
+        Err(format!("row {other} had one of its seats before it. Settle that first"))
     }
 }

@@ -13,9 +13,9 @@ type ReplicaReader<'a> = dyn Fn(ShardId, &mut dyn FnMut(&Ledger)) + Sync + 'a;
 pub enum Shards<'a> {
     /// Ledgers that nothing else changes, indexed by shard.
     Offline(&'a [Ledger]),
-    /// The same, with all filed rows that the sales name.
+    /// The same, with all filed records that the sales name.
     WithFiled(&'a [Ledger], &'a FetchedRows),
-    /// This many replicas of a running node, with the filed rows that it has found so far.
+    /// This many replicas of a running node, with the filed records that it has found so far.
     Replicas(u16, &'a ReplicaReader<'a>, &'a FetchedRows, &'a MissListener<'a>),
 }
 
@@ -36,7 +36,6 @@ impl<'a> Shards<'a> {
         }
     }
 
-    /// Reads one shard.
     pub(crate) fn at<T>(self, shard: ShardId, read: impl Fn(&Ledger) -> Option<T>) -> Option<T> {
         match self {
             Shards::Offline(ledgers) | Shards::WithFiled(ledgers, _) => {
@@ -78,8 +77,8 @@ impl<'a> Shards<'a> {
         (0..self.count()).find_map(|shard| self.records_at(ShardId(shard), &read))
     }
 
-    pub(super) fn line(self, line: &LineRef) -> Option<Box<HoldView>> {
-        self.records_at(line.site.shard, |it| it.line(line))
+    pub(super) fn line(self, line: &LineRef) -> Option<HoldView> {
+        self.records_at(line.site.shard, |it| Some(*it.line(line)?))
     }
 
     /// Returns the units that a hold was sold for, including those returned since.
@@ -91,12 +90,11 @@ impl<'a> Shards<'a> {
         self.find_record(|it| it.is_filed(&hold.id, &hold.name.tenant).then_some(())).is_some()
     }
 
-    /// Returns whether history has the verdict of a key, so that a refund would change nothing.
+    /// Returns whether a key's outcome is filed, so that a refund would change nothing.
     pub fn has_filed_verdict(self, scope: &KeyScope) -> bool {
         self.find_record(|it| it.has_filed_verdict(scope.borrowed()).then_some(())).is_some()
     }
 
-    /// Reads the home shard of an item.
     pub(super) fn at_home<T>(
         self,
         name: &ItemName,
@@ -121,8 +119,8 @@ pub(super) fn region_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<String>
     scope.region.clone().or_else(|| ledgers.find(default))
 }
 
-/// Finds the shard that owns a key, and the key's receipt. A whole cart that a running cluster has
-/// recorded as a substitute counts as the key's own.
+/// Finds the shard that owns a key, and the key's receipt. If a cart is the key's substitute, the
+/// receipt shows that cart.
 pub fn receipt(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Receipt)> {
     ledgers.find_record(|records| {
         let (ledger, receipt) = (records.ledger, records.receipt(scope.borrowed())?);
@@ -131,33 +129,27 @@ pub fn receipt(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Receip
     })
 }
 
-/// Finds the hold of a key, and its shard.
-pub fn hold_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Box<HoldView>)> {
-    let (shard, Receipt::Committed(hold)) = receipt(ledgers, scope)? else { return None };
-    Some((shard, hold))
+pub fn hold_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<HoldView> {
+    let (_, Receipt::Committed(hold)) = receipt(ledgers, scope)? else { return None };
+    Some(*hold)
 }
 
-/// Finds the order of a row's buyer and key, or its substitute.
-pub fn order_of(ledgers: Shards<'_>, row: &KeyScope) -> Option<(ShardId, Box<HoldView>)> {
-    hold_of(ledgers, &row.in_book())
-}
-
-/// Finds a hold and its shard.
-pub fn hold_by_id(
-    ledgers: Shards<'_>,
-    id: HoldId,
-    tenant: &str,
-) -> Option<(ShardId, Box<HoldView>)> {
+pub fn hold_by_id(ledgers: Shards<'_>, id: HoldId, tenant: &str) -> Option<(ShardId, HoldView)> {
     ledgers.find_record(|it| {
-        Some((it.ledger.context.shard, it.ledger.view_of(&it.hold(&id, tenant)?)))
+        Some((it.ledger.context.shard, *it.ledger.view_of(&it.hold(&id, tenant)?)))
     })
+}
+
+/// Returns the id of a line's cart, or of the hold itself if it is no line.
+pub fn cart_id(hold: &HoldView) -> HoldId {
+    hold.facts.as_ref().and_then(|facts| facts.line).map_or(hold.id, |line| line.cart)
 }
 
 pub(super) fn is_sold(hold: &HoldView) -> bool {
     matches!(hold.state, HoldState::Sold | HoldState::Returned)
 }
 
-/// Returns whether the shop has released a hold. A release by a recovery is no verdict.
+/// Returns whether the shop, and not a recovery, has released a hold.
 pub(super) fn is_cancelled(hold: &HoldView) -> bool {
     hold.state == HoldState::Released
         && !matches!(hold.note.as_deref(), Some(PAID_NOTE | RECOVERY_NOTE))

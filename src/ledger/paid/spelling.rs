@@ -41,17 +41,17 @@ pub fn loose(name: &str) -> String {
     }
 }
 
-/// Returns a text that is equal for all keys whose rows can explain each other.
+/// Returns a text that is equal for all keys that may be spellings of each other.
 pub fn key_family(key: &str) -> String {
     let key = loose(key);
     rounded(&key).unwrap_or(key)
 }
 
-/// A form in which a row's key meets a stored key.
+/// A form in which a row's key is compared with a stored key.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum KeyForm {
     Loose(String),
-    /// The key has become a date, which no longer tells its text.
+    /// A spreadsheet has turned the key into a date, so its text is lost.
     AnyDate,
 }
 
@@ -67,7 +67,7 @@ impl KeyForm {
     }
 }
 
-/// Returns the loose form of a stored text, and those of the texts that it can decay to.
+/// Returns the loose forms of a stored text, and of the texts that an export can make of it.
 pub(super) fn damaged_forms(text: &str) -> impl Iterator<Item = String> + use<> {
     let own = loose(text);
     // An encoding writes `?` for the characters that it lacks.
@@ -134,8 +134,7 @@ pub(super) fn is_whole_date(key: &str) -> bool {
         && (has_year || key.contains(char::is_alphabetic))
 }
 
-/// Returns whether of two similar texts only `stored` can be the one that a spreadsheet has
-/// changed.
+/// Returns whether `stored` can be a damaged form of the similar text, but not the reverse.
 pub(super) fn corrects(text: &str, stored: &str) -> bool {
     text != stored
         && ((is_damaged(stored) && !is_damaged(text))

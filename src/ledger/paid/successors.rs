@@ -4,14 +4,13 @@
 
 use super::PaidSale;
 use super::orders::{appended_to, members_of};
-use super::shards::{Shards, hold_by_id, hold_of, is_sold, order_of, seats_of, unit_ids};
+use super::shards::{Shards, hold_by_id, hold_of, is_sold, seats_of, unit_ids};
 use crate::seats::UnitChoice;
 use crate::{HoldId, HoldState, HoldView, ItemName, KeyScope, Place, PlaceOptions, ReturnedUnits};
 
 /// The hold that a paid sale has replaced, as the shop's records have it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SalePredecessor {
-    /// The successor's `replaces`.
     pub hold: PredecessorName,
     /// The sold units that it gave back; zero if it was not sold.
     pub returned: u64,
@@ -21,27 +20,27 @@ pub struct SalePredecessor {
     pub restock: Option<bool>,
 }
 
-/// The way in which a row names the hold that it has replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PredecessorName {
-    /// The hold's id.
     Id(HoldId),
     /// The key of another row, whose hold may be lost and get a new id.
     Key(Box<KeyScope>),
 }
 
-impl SalePredecessor {
-    /// The reason to list an exchange whose predecessor is not sold.
-    pub(crate) const UNSOLD: &str = "the order in its `replaces` is not sold. Give that order a \
-                                     row with the units that were paid, and name it as `key:KEY`";
+const UNSOLD: &str = "the order in its `replaces` is not sold. Give that order a row with the \
+    units that were paid, and name it as `key:KEY`";
 
-    /// Finds the hold, or the one that a recovery has sold in its place.
-    pub fn find(&self, ledgers: Shards<'_>, tenant: &str) -> Option<Box<HoldView>> {
-        let (_, hold) = match &self.hold {
-            PredecessorName::Id(id) => hold_by_id(ledgers, *id, tenant)?,
+impl SalePredecessor {
+    /// Finds the predecessor, or its substitute.
+    pub fn find(&self, ledgers: Shards<'_>, tenant: &str) -> Option<HoldView> {
+        let hold = match &self.hold {
+            PredecessorName::Id(id) => hold_by_id(ledgers, *id, tenant)?.1,
             PredecessorName::Key(scope) => match hold_of(ledgers, scope) {
                 Some(found) => found,
-                None => return self.line_of(ledgers, &order_of(ledgers, scope)?.1, &scope.name),
+                None => {
+                    let order = hold_of(ledgers, &scope.in_book())?;
+                    return self.line_of(ledgers, &order, &scope.name);
+                }
             },
         };
         if let Some(line) = self.instead_of_line(ledgers, &hold) {
@@ -52,7 +51,7 @@ impl SalePredecessor {
     }
 
     /// Finds the counterpart of an expired order's line in the substitute of that order.
-    fn instead_of_line(&self, ledgers: Shards<'_>, line: &HoldView) -> Option<Box<HoldView>> {
+    fn instead_of_line(&self, ledgers: Shards<'_>, line: &HoldView) -> Option<HoldView> {
         let (_, order) = hold_by_id(ledgers, line.facts.as_ref()?.line?.cart, &line.name.tenant)?;
         let substitute =
             order.replaced_by().filter(|_| !order.has_own_units() && !is_sold(line))?;
@@ -60,22 +59,14 @@ impl SalePredecessor {
     }
 
     /// Finds an order's requested line on an item, if possible one that has the returned units.
-    fn line_of(
-        &self,
-        ledgers: Shards<'_>,
-        order: &HoldView,
-        name: &ItemName,
-    ) -> Option<Box<HoldView>> {
+    fn line_of(&self, ledgers: Shards<'_>, order: &HoldView, name: &ItemName) -> Option<HoldView> {
         let lines = members_of(ledgers, order).into_iter().filter(|it| !it.is_part);
         let has_units = |line: &HoldView| {
             line.sold >= self.returned && self.seats.iter().all(|it| seats_of(line).contains(it))
         };
-        lines
-            .filter_map(|it| it.hold)
-            .chain(appended_to(ledgers, order).into_iter().filter(|it| !it.is_part()))
-            .filter(|it| it.name == *name)
-            .max_by_key(has_units)
-            .map(Box::new)
+        let added = appended_to(ledgers, order).into_iter().filter(|it| !it.is_part());
+        let lines = lines.filter_map(|it| it.hold).chain(added);
+        lines.filter(|it| it.name == *name).max_by_key(has_units)
     }
 }
 
@@ -89,11 +80,10 @@ impl PaidSale {
     pub(super) fn check_returned(&self, ledgers: Shards<'_>) -> Result<(), String> {
         let Some(named) = self.exchange() else { return Ok(()) };
         let Some(old) = named.find(ledgers, &self.scope.name.tenant) else { return Ok(()) };
-        let own = hold_of(ledgers, &self.scope).or_else(|| order_of(ledgers, &self.scope));
-        let is_successor = own.and_then(|(_, hold)| hold.facts?.replaces).is_some();
-        if is_successor
-            || ledgers.confirmed_units(&old) >= Some(old.sold.saturating_add(named.returned))
-        {
+        let own = hold_of(ledgers, &self.scope).or_else(|| hold_of(ledgers, &self.scope.in_book()));
+        let is_successor = own.and_then(|hold| hold.facts?.replaces).is_some();
+        let units_before = old.sold.saturating_add(named.returned);
+        if is_successor || ledgers.confirmed_units(&old) >= Some(units_before) {
             return Ok(());
         }
         Err(format!(
@@ -111,13 +101,12 @@ impl PaidSale {
         {
             let old = named.find(ledgers, &name.tenant);
             let is_row = matches!(hold, PredecessorName::Key(_));
-            // `returns` proves a payment, which the release of the predecessor would deny.
+            // `returns` shows that the predecessor was paid, so it must not be released as unpaid.
             if old.as_ref().map_or(is_row, |old| *returned > 0 && !is_sold(old)) {
-                return Err(SalePredecessor::UNSOLD.to_owned());
+                return Err(UNSOLD.to_owned());
             }
-            if let Some(old) =
-                old.as_ref().filter(|it| it.state == HoldState::Sold && *returned > 0)
-            {
+            let sold = old.as_ref().filter(|it| it.state == HoldState::Sold);
+            if let Some(old) = sold.filter(|_| *returned > 0) {
                 let (hold, quantity, units) = (old.id, *returned, unit_ids(seats));
                 let write_off = *restock == Some(false);
                 let returned =

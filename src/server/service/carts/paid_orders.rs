@@ -30,7 +30,7 @@ impl Gateway {
         shards.any(|shard| self.read_local(shard, Ledger::is_recovered) == Some(true))
     }
 
-    /// Finds a separate sale of a new order that takes the steps. For a whole one, the ledger does.
+    /// Finds a separate sale of a new order that is placed in steps. The ledger checks the others.
     pub(super) async fn sale_of_split(
         &self,
         order: &CartOrder,
@@ -61,7 +61,7 @@ impl Gateway {
         Ok((holds.next().flatten(), holds.flatten().filter(HoldView::is_separate_sale).collect()))
     }
 
-    /// Finds the place of a separate sale with an order's key, unless the book has that order. A
+    /// Finds the scope of a separate sale with an order's key, unless the book has that order. A
     /// void names no items, so this reads all holds of the buyer.
     pub(crate) async fn separate_sale_of(
         &self,
@@ -106,7 +106,8 @@ impl Gateway {
         Err(CartError::Unknown)
     }
 
-    /// Completes a paid order from the holds of its key. Returns a decision if these make one.
+    /// Fills in a paid order's items and seats from the holds of its key. Returns a decision if
+    /// those holds already make it a replay or a refusal.
     pub(super) async fn prepare_paid_order(
         &self,
         order: &mut CartOrder,
@@ -261,20 +262,16 @@ fn choose_items<'a>(
     Ok(())
 }
 
-/// Gives each wish for the best seats those that a line of the ended order had.
+/// Gives each line that asks for the best seats the seats that it had in the ended order.
 fn name_seats(lines: &mut [Place], old: &[HoldView]) {
-    let named = |line: &Place| match &line.options.choice {
-        Some(UnitChoice::Named(ids)) => ids.iter().next().map(str::to_owned),
-        Some(UnitChoice::Best(_)) | None => None,
-    };
+    let named = |line: &Place| line.options.named_seats()?.iter().next().map(str::to_owned);
     for had in old {
         let Some(seats) = had.facts.as_ref().and_then(|facts| facts.units.as_ref()) else {
             continue;
         };
         let is_like = |it: &Place| it.name == had.name && it.quantity == had.quantity;
-        if !lines
-            .iter()
-            .any(|it| is_like(it) && named(it).is_some_and(|seat| seats.contains(&seat)))
+        let has_seat = |it: &Place| named(it).is_some_and(|seat| seats.contains(&seat));
+        if !lines.iter().any(|it| is_like(it) && has_seat(it))
             && let Some(line) = lines.iter_mut().find(|it| is_like(it) && named(it).is_none())
         {
             line.options.choice = Some(UnitChoice::Named(UnitIds(seats.join("\n"))));

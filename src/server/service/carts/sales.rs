@@ -5,7 +5,7 @@
 
 use futures_util::future::join_all;
 use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::paid::seats_of;
 use holdfast_ledger::{
     Answer, Command, Found, HoldState, HoldView, KeyScope, PAID_NOTE, Place, Receipt, Refusal,
     ScopeRef, paid_line_key,
@@ -18,8 +18,8 @@ use crate::service::gateway::{FailedReply, Gateway, Origin};
 use crate::shard::{Consistency, Outcome, Reply};
 
 impl Gateway {
-    /// Records an order whose placements are `paid`. A decision with a hold has a sale. `order`
-    /// ends with the lines that a refusal refers to.
+    /// Records an order whose placements are `paid`. Any hold in the decision is sold. If a line is
+    /// refused, the parts of bundles are appended to `order`, so that the index is valid.
     pub(crate) async fn record_sale(
         &self,
         order: &mut CartOrder,
@@ -126,19 +126,16 @@ impl Gateway {
         scopes: Vec<KeyScope>,
         deadline: Instant,
     ) -> Result<Vec<Option<HoldView>>, FailedReply> {
-        let mut reads = Vec::new();
-        for scope in scopes {
-            reads.push(async move {
-                loop {
-                    let reply = self.receipt(scope.clone(), Consistency::Leader, deadline).await;
-                    if reply.outcome != Outcome::InFlight {
-                        return reply;
-                    } else if !pause(deadline).await {
-                        return Reply::bare(Outcome::Late);
-                    }
+        let read = |scope: KeyScope| async move {
+            loop {
+                let reply = self.receipt(scope.clone(), Consistency::Leader, deadline).await;
+                if reply.outcome != Outcome::InFlight {
+                    return reply;
+                } else if !pause(deadline).await {
+                    return Reply::bare(Outcome::Late);
                 }
-            });
-        }
+            }
+        };
         let hold = |reply: Reply| {
             let outcome = FailedReply::check(reply.unknown_as_late())?.outcome;
             let Outcome::Found(Found::Receipt(Receipt::Committed(hold))) = outcome else {
@@ -146,7 +143,7 @@ impl Gateway {
             };
             Ok(Some(*hold))
         };
-        join_all(reads).await.into_iter().map(hold).collect()
+        join_all(Vec::from_iter(scopes.into_iter().map(read))).await.into_iter().map(hold).collect()
     }
 
     /// Sells a single hold, or places a cart.
@@ -160,9 +157,8 @@ impl Gateway {
             let reply = self.forward(place.into(), Consistency::Leader, deadline).await;
             if !needs_parts(&reply) {
                 let origin = Origin::of(&reply);
-                let Some(Answer::Hold { hold: cart, replayed }) =
-                    FailedReply::check(reply)?.into_answer()
-                else {
+                let answer = FailedReply::check(reply)?.into_answer();
+                let Some(Answer::Hold { hold: cart, replayed }) = answer else {
                     return Err(CartError::Unknown);
                 };
                 let decision = match replayed {
@@ -219,13 +215,9 @@ pub(super) fn missing_from(mut holds: Vec<&HoldView>, order: &CartOrder) -> Opti
         let holds = || holds.iter().filter(|hold| hold.name == place.name);
         let wanted = order.parts().filter(|(_, other)| other.name == place.name);
         let units: u64 = holds().map(|hold| hold.quantity).sum();
-        let seats = || holds().filter_map(|it| it.facts.as_ref()?.units.as_ref()).flatten();
-        let unknown = match &place.options.choice {
-            Some(UnitChoice::Named(ids)) => {
-                ids.iter().filter(|id| seats().all(|it| it != id)).count()
-            }
-            Some(UnitChoice::Best(_)) | None => 0,
-        };
+        let seats = || holds().flat_map(|it| seats_of(it));
+        let named = place.options.named_seats().into_iter().flat_map(|ids| ids.iter());
+        let unknown = named.filter(|id| seats().all(|it| it != id)).count();
         // A hold no longer names the seats that it has given back.
         units < wanted.map(|(_, other)| other.quantity).sum()
             || units < (seats().count() + unknown) as u64

@@ -1,8 +1,8 @@
-//! Runs the matcher of `ledger/paid/` on this node's replicas, in steps between which they apply.
+//! Runs the matcher of `ledger/paid/` on this node's replicas, which keep changing meanwhile.
 //!
-//! A run notes each record that it misses and that may be filed, with the state at which it missed
-//! it. The result counts only if history had none of them. Otherwise the matcher runs again with
-//! their rows. A sale that is filed between two reads is therefore never taken for a lost one.
+//! A run notes each record that is not in memory and may be filed, with the state of history at
+//! that read. If history had any of them, the matcher runs again with those records. A sale that is
+//! filed between two reads is therefore never taken for a lost one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,10 +17,10 @@ use parking_lot::Mutex;
 
 use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
-use crate::shard::{Outcome, Reply};
+use crate::shard::Reply;
 
-/// The steps of a first call after each shard's first. They cover about 8,000 records, so that a
-/// caller soon learns which rows need the whole search.
+/// The steps of the search in a first call, besides one for each shard. They cover about 8,000
+/// records, so that a caller soon learns which rows need the whole search.
 const FIRST_STEPS_MAX: usize = 4;
 /// The steps of a later call. They cover about two million records.
 const STEPS_MAX: usize = 1_024;
@@ -29,7 +29,6 @@ const LOOKUPS_AT_ONCE: usize = 8;
 /// The most volumes that a call searches for other spellings: about 130,000 orders of three lines.
 const VOLUMES_MAX: usize = 256;
 
-/// The reason why a check has no result.
 pub(crate) enum SalesCheckError {
     /// The deadline has passed, or the node lacks a replica, whose records would pass for missing.
     Late,
@@ -39,19 +38,12 @@ pub(crate) enum SalesCheckError {
     Lookup(FailedReply),
 }
 
-impl From<Outcome> for SalesCheckError {
-    fn from(outcome: Outcome) -> SalesCheckError {
-        SalesCheckError::Lookup(FailedReply(Box::new(Reply::bare(outcome))))
-    }
-}
-
-/// The lookups of one check.
 struct SalesLookups {
-    /// The records that history lacked when memory did. They can only be placed later.
+    /// The records that were neither in memory nor in history. They need no second lookup.
     absent: BTreeSet<Sought>,
-    /// The rows that the next run gets.
+    /// The filed records that the next run gets.
     hits: Vec<(ShardId, FiledHit)>,
-    /// The time after which the caller had better divide its rows, if it can.
+    /// The time at which to give up and ask for fewer rows. `None` for a single purchase.
     divide_at: Option<Instant>,
     deadline: Instant,
 }
@@ -63,7 +55,7 @@ fn halfway_to(deadline: Instant) -> Instant {
 
 impl Gateway {
     /// Checks the rows of one tenant, and returns the position of an unfinished search. `resumed`
-    /// has that position from an earlier call, and the rows that were doubtful then.
+    /// has that position from an earlier call, and the rows that were listed then.
     pub(crate) async fn check_sales(
         &self,
         (tenant, sales): (&str, &[PaidSale]),
@@ -82,7 +74,7 @@ impl Gateway {
         let count = u16::try_from(self.node.shards().len()).ok().filter(|count| *count > 0);
         let (count, purchases) = (count.ok_or(SalesCheckError::Late)?, purchases(sales));
         let steps = if resumed.is_some() { STEPS_MAX } else { FIRST_STEPS_MAX };
-        let (from, doubted) = resumed.unwrap_or_default();
+        let (from, listed) = resumed.unwrap_or_default();
         let (mut filed, misses) = (FetchedRows::default(), Mutex::new(BTreeMap::new()));
         let note_miss = |point: HistoryPoint, sought: Sought| {
             misses.lock().entry(sought).or_insert(point);
@@ -100,7 +92,7 @@ impl Gateway {
             for rows in &purchases {
                 found.screen(ledgers, rows);
                 found.compare(ledgers, rows);
-                // The thread also serves the sale.
+                // This thread also serves buyers' requests.
                 runtime::yield_now().await;
             }
             if !self.history_lacks(take_misses(), &mut lookups).await? {
@@ -115,8 +107,8 @@ impl Gateway {
                 }
                 runtime::yield_now().await;
             }
-            for sale in sales.iter().filter(|sale| doubted.contains(&sale.row)) {
-                found.doubt(sale, "an earlier page of this check has the reason".to_owned());
+            for sale in sales.iter().filter(|sale| listed.contains(&sale.row)) {
+                found.list(sale, "an earlier page of this check has the reason".to_owned());
             }
             // Memory comes first, because a sale may be filed meanwhile.
             if let Some(since) = found.lookalikes_since(ledgers).filter(|_| next.is_none()) {
@@ -131,7 +123,7 @@ impl Gateway {
         }
     }
 
-    /// Adds the filed rows of `since` or later that the sales may mean, the newest first.
+    /// Adds the filed records of `since` or later that the sales may mean, the newest first.
     async fn fetch_lookalikes(
         &self,
         sales: &[PaidSale],
@@ -184,7 +176,8 @@ impl Gateway {
             let find = |(sought, point)| router.filed_record(point, sought, deadline);
             let results = join_all(Vec::from_iter(some.iter().copied().map(find))).await;
             for ((sought, point), result) in some.iter().zip(results) {
-                let found = result.map_err(|outcome| *outcome)?;
+                let result = result.map_err(|outcome| FailedReply(Box::new(Reply::bare(*outcome))));
+                let found = result.map_err(SalesCheckError::Lookup)?;
                 if found == Some(None) {
                     lookups.absent.insert(*sought);
                 } else {

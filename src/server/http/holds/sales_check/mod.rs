@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use holdfast_client::api::ProblemKind;
 use holdfast_client::path_segment;
 use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::paid::{CheckedRow, RowVerdict, RowWarning, SaleCall, SalesCheck};
-use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::paid::{CheckedRow, RowResult, RowWarning, SaleCall, SalesCheck};
+use holdfast_ledger::seats::UnitIds;
 use holdfast_ledger::{KeyScope, Place};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -123,11 +123,8 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let doubted = rows.iter().filter(|it| it.result == CheckResult::Doubtful).map(|it| it.row);
     let next = next.filter(|_| rows.iter().any(|it| it.result == CheckResult::Pending));
     let next_cursor = next.map(|next| cursor_text(next, &Vec::from_iter(doubted)));
-    response::ok(&SalesCheckBody {
-        rows,
-        calls: calls.into_iter().map(call_body).collect(),
-        next_cursor,
-    })
+    let calls = calls.into_iter().map(call_body).collect();
+    response::ok(&SalesCheckBody { rows, calls, next_cursor })
 }
 
 fn failure(error: SalesCheckError) -> HttpError {
@@ -150,18 +147,18 @@ pub(crate) fn run_doc() -> RouteDoc {
 }
 
 fn row_body((row, found): (usize, CheckedRow), is_final: bool) -> CheckedRowBody {
-    let result = match found.verdict {
-        RowVerdict::Known => CheckResult::Known,
-        RowVerdict::Missing if is_final => CheckResult::Missing,
-        RowVerdict::Missing => CheckResult::Pending,
-        RowVerdict::Doubtful => CheckResult::Doubtful,
+    let result = match found.result {
+        Some(RowResult::Known) => CheckResult::Known,
+        Some(_) if is_final => CheckResult::Missing,
+        Some(_) => CheckResult::Pending,
+        None => CheckResult::Doubtful,
     };
     let warnings = found.warnings.into_iter().map(|warning| match warning {
         RowWarning::Undated => CheckWarning::Undated,
         RowWarning::UnknownPredecessor => CheckWarning::UnknownPredecessor,
         RowWarning::RestockAssumed => CheckWarning::RestockAssumed,
+        RowWarning::Misspelt => CheckWarning::Misspelt,
     });
-    let warnings = warnings.chain(found.is_misspelt.then_some(CheckWarning::Misspelt));
     let hold = found.hold.map(|id| id.to_string());
     CheckedRowBody { row, result, why: found.why, hold, warnings: warnings.collect() }
 }
@@ -192,10 +189,7 @@ fn call_body((rows, call): (BTreeSet<usize>, SaleCall)) -> SaleCallBody {
 fn sale_body(CartOrder { cart, lines }: &CartOrder) -> Value {
     let ids = |ids: &UnitIds| json!(Vec::from_iter(ids.iter()));
     let units = |place: &Place, item: Option<&str>| {
-        let named = match &place.options.choice {
-            Some(UnitChoice::Named(named)) => Some(ids(named)),
-            Some(UnitChoice::Best(_)) | None => None,
-        };
+        let named = place.options.named_seats().map(ids);
         let Place { quantity, region, .. } = place;
         without_nulls(json!({"item": item, "quantity": quantity, "units": named, "region": region}))
     };

@@ -9,14 +9,11 @@ use holdfast_ledger::paid::{
     PaidSale, hold_by_id, includes_of, members_of, order_from, seats_of, unit_ids, with_parts,
 };
 use holdfast_ledger::seats::UnitChoice;
-use holdfast_ledger::{
-    Answer, Command, HoldId, HoldState, HoldView, Homes, Ledger, Place, PlaceOptions, SetOrderBook,
-    ShardId,
-};
+use holdfast_ledger::{Command, HoldId, HoldState, HoldView, Homes, Ledger, Place, SetOrderBook};
 
+use super::decide;
 use super::history::recall_for;
 use super::placing::SalePlacer;
-use super::{confirm, decide, describe};
 
 impl SalePlacer<'_> {
     /// Sells rows as one order, or nothing. Returns the ids of each row's lines.
@@ -30,26 +27,21 @@ impl SalePlacer<'_> {
         }
         let home = homes.of(order.cart.name.borrowed());
         let open = Command::SetOrderBook(SetOrderBook::open(&order.cart.name.tenant));
-        decide(self.ledgers, home, open).map_err(describe)?;
+        decide(self.ledgers, home, open)?;
         for need in needs_of(self.ledgers, &order) {
             let of_line = |why| format!("its order's {:?} does not fit: {why}", need.name.item);
             self.make_room(&need, &need.probe()).map_err(of_line)?;
         }
-        let sold = match order.sole_command_for() {
-            Some(_) => self.sell_whole(home, &order)?,
-            None => self.sell_by_steps(home, &order)?,
+        let sold = if order.sole_command_for().is_some() {
+            let hold = self.place_new(home, order.whole())?;
+            decide(self.ledgers, home, Command::Confirm(hold.paid_confirm()))?;
+            hold
+        } else {
+            self.sell_cart(home, &order)?
         };
         let lines = members_of(Offline(self.ledgers), &sold).into_iter().skip(1);
         let mut ids = lines.filter_map(|line| Some(line.hold?.id));
         Ok(rows.iter().map(|sale| ids.by_ref().take(sale.lines().len()).collect()).collect())
-    }
-
-    fn sell_whole(&mut self, home: ShardId, order: &CartOrder) -> Result<Box<HoldView>, String> {
-        let answer = decide(self.ledgers, home, order.whole()).map_err(describe)?;
-        let Answer::Hold { hold, replayed: false } = answer else {
-            return Err("its key bought other units".to_owned());
-        };
-        confirm(self.ledgers, home, hold.paid_confirm()).map(|()| hold)
     }
 }
 
@@ -58,7 +50,7 @@ fn needs_of(ledgers: &[Ledger], order: &CartOrder) -> Vec<Place> {
     let given = given_back(ledgers, &order.cart);
     let need = |line: &Place| {
         let (given, mut need) = (given.iter().filter(|(it, _)| it.name == line.name), line.clone());
-        if let Some(UnitChoice::Named(ids)) = &line.options.choice {
+        if let Some(ids) = line.options.named_seats() {
             let kept: BTreeSet<_> = given.flat_map(|(it, _)| seats_of(it)).collect_tree();
             let seats: Vec<_> =
                 ids.iter().map(str::to_owned).filter(|it| !kept.contains(it)).collect();
@@ -77,9 +69,9 @@ fn needs_of(ledgers: &[Ledger], order: &CartOrder) -> Vec<Place> {
 
 /// Returns the holds from which an edit or an exchange gets units, with those units.
 fn given_back(ledgers: &[Ledger], order: &Place) -> Vec<(HoldView, u64)> {
-    let find = |id| Some(*hold_by_id(Offline(ledgers), id, &order.name.tenant)?.1);
+    let find = |id| Some(hold_by_id(Offline(ledgers), id, &order.name.tenant)?.1);
     let Some(old) = order.options.predecessor().and_then(find) else { return Vec::new() };
-    if let PlaceOptions { returns: Some(returned), .. } = &order.options {
+    if let Some(returned) = &order.options.returns {
         let share = |(id, each)| Some((find(id)?, returned.quantity.saturating_mul(each)));
         return with_parts(Offline(ledgers), &old).into_iter().filter_map(share).collect();
     }

@@ -1,18 +1,18 @@
 //! Finds the filed sales that the rows name, and recalls the few that a command needs.
 //!
-//! There is no index, so each volume is read once. Only the named rows stay in memory.
+//! There is no index, so each volume is read once. Only the named records stay in memory.
 
 use holdfast_ledger::history::FetchedRows;
 use holdfast_ledger::paid::{PaidSale, PredecessorName, WantedRows};
 use holdfast_ledger::{KeyScope, Ledger, Place, Query, ShardId};
 
-use super::{decide, describe};
+use super::decide;
 use crate::offline::volumes::{OfflineVolumes, VolumeProgress};
 
-/// The most rows of a shard that one command names: a key, a predecessor, and their substitutes.
+/// The most records of a shard that one command names: a key, a predecessor, and their substitutes.
 const RECALLS_MAX: usize = 4;
 
-/// Reads the filed rows of the sales' keys and predecessors, and their lookalikes.
+/// Reads the filed records of the sales' keys and predecessors, and their lookalikes.
 pub(in super::super) fn fetch_filed(
     ledgers: &[Ledger],
     volumes: &OfflineVolumes,
@@ -53,7 +53,7 @@ fn named_by(PaidSale { scope, predecessor, .. }: &PaidSale) -> Vec<Query> {
     queries
 }
 
-/// Recalls the key and the predecessor of a placement, as the gate of a running cluster does.
+/// Brings the key and the predecessor of a placement back into memory, as a running cluster does.
 pub(super) fn recall_for(
     ledgers: &mut [Ledger],
     filed: &FetchedRows,
@@ -62,9 +62,8 @@ pub(super) fn recall_for(
     for (shard, at) in (0..).map(ShardId).zip(0..ledgers.len()) {
         for _ in 0..RECALLS_MAX {
             let Some(recall) = filed.recall_for(&ledgers[at], place.borrowed()) else { break };
-            decide(ledgers, shard, recall).map_err(|why| {
-                format!("it names a filed sale that is refused: {}", describe(why))
-            })?;
+            decide(ledgers, shard, recall)
+                .map_err(|why| format!("it names a filed sale that is refused: {why}"))?;
         }
     }
     Ok(())

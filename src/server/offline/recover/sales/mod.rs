@@ -18,15 +18,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::cart::BrokenCart;
 use holdfast_ledger::history::FetchedRows;
-use holdfast_ledger::paid::Shards::{Offline, WithFiled};
+use holdfast_ledger::paid::Shards::{self, Offline, WithFiled};
 use holdfast_ledger::paid::{
     LookalikeCursor, LostSale, RowResult, RowWarning, SalesMatch, SeatQueue, includes_of,
     lacks_line, purchases, receipt,
 };
 pub use holdfast_ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
 use holdfast_ledger::{
-    Answer, Command, Confirm, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place,
-    RecordRefund, Refusal, ShardId,
+    Answer, Command, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place, RecordRefund,
+    Refusal, ShardId,
 };
 
 pub(super) use self::history::fetch_filed;
@@ -35,6 +35,7 @@ use self::placing::SalePlacer;
 pub use self::report::{SalesReport, UnfitSale, WarnedRows};
 use self::spellings::ItemSpellings;
 use super::pause::{apply_command, open_book};
+use crate::http::describe_refusal;
 
 /// The longest chain of lost exchanges that each depend on a later row. The rest is listed.
 const EXCHANGE_ROUNDS_MAX: usize = 16;
@@ -49,7 +50,7 @@ pub(super) struct SalesWork<'a> {
     placements: Vec<Vec<LostSale>>,
     /// For each hold whose row has a shipment, the row's units that have not left.
     unshipped: BTreeMap<HoldId, u64>,
-    /// The items that have restocked a parcel on an assumption, each with the first such row.
+    /// The items that were restocked for lack of `returns_restock`, each with the first such row.
     restocked: BTreeMap<ItemName, usize>,
     /// The listed rows that may need each item.
     withheld: BTreeMap<ItemName, BTreeSet<usize>>,
@@ -82,8 +83,8 @@ pub(super) fn confirm_held<'a>(
                 let gathered = Command::Gathered(Gathered { cart, tenant, has_all: true });
                 apply_command(ledgers, paid.shard, gathered);
             }
-            if let Err(why) = confirm(ledgers, paid.shard, paid.confirm.clone()) {
-                work.found.doubt_confirm(&paid, &why);
+            if let Err(why) = decide(ledgers, paid.shard, Command::Confirm(paid.confirm.clone())) {
+                work.found.withdraw_confirm(&paid, &why);
             }
         }
     }
@@ -92,7 +93,7 @@ pub(super) fn confirm_held<'a>(
 }
 
 impl SalesWork<'_> {
-    /// Finds the paid units that are not sold. Carts must be reconciled, and no time has passed.
+    /// Finds the unsold paid units. Call it after carts are reconciled, before the time advances.
     pub(super) fn find_lost(&mut self, shards: &[Ledger]) {
         let (ledgers, found) = (WithFiled(shards, self.filed), &mut self.found);
         self.purchases.iter().for_each(|rows| found.compare(ledgers, rows));
@@ -116,18 +117,17 @@ impl SalesWork<'_> {
         // This includes the keys whose records were forgotten when the time advanced.
         self.end_refunded(ledgers);
         let mut placer = SalePlacer::new(ledgers, self.filed);
-        let lost = std::mem::take(&mut self.placements);
-        let mut failed = self.place_each(&mut placer, lost);
+        let mut reasons = self.place_each(&mut placer);
         // An exchange may have freed the seats of a sale that failed before it.
         for _ in 0..EXCHANGE_ROUNDS_MAX {
-            let before = failed.len();
-            failed = self.place_each(&mut placer, failed.into_iter().map(|it| it.0).collect());
-            if failed.len() == before {
+            let before = reasons.len();
+            reasons = self.place_each(&mut placer);
+            if reasons.len() == before {
                 break;
             }
         }
-        for (lost, why) in failed {
-            lost.iter().for_each(|lost| self.found.doubt(&lost.sale, why.clone()));
+        for (lost, why) in self.placements.drain(..).zip(reasons) {
+            lost.iter().for_each(|lost| self.found.list(&lost.sale, why.clone()));
         }
         self.report.released = placer.released;
         self.ship_all(ledgers);
@@ -139,7 +139,7 @@ impl SalesWork<'_> {
             for hold in &*missing {
                 let name = hold.item.clone().map(|item| ItemName { tenant: tenant.clone(), item });
                 if name.is_none_or(|name| !self.withheld.contains_key(&name)) {
-                    self.found.doubt(anchor, lacks_line(hold.line.unwrap_or_default()));
+                    self.found.list(anchor, lacks_line(hold.line.unwrap_or_default()));
                 }
             }
         }
@@ -155,24 +155,20 @@ impl SalesWork<'_> {
             let needs_key = |it: &&PaidSale| it.as_order || scope.name.stock_item().is_some();
             failed.extend(sales.filter(needs_key).map(|sale| (sale, why.clone())));
         }
-        failed.into_iter().for_each(|(sale, why)| self.found.doubt(sale, why));
+        failed.into_iter().for_each(|(sale, why)| self.found.list(sale, why));
     }
 
-    /// Tries each placement once. Returns those that do not fit, with the reasons.
-    fn place_each(
-        &mut self,
-        placer: &mut SalePlacer<'_>,
-        placements: Vec<Vec<LostSale>>,
-    ) -> Vec<(Vec<LostSale>, String)> {
-        let mut failed = Vec::new();
-        for sales in placements {
+    /// Tries each placement once. Keeps those that do not fit, and returns their reasons.
+    fn place_each(&mut self, placer: &mut SalePlacer<'_>) -> Vec<String> {
+        let mut reasons = Vec::new();
+        for sales in std::mem::take(&mut self.placements) {
             let unshipped = |it: &HoldView| {
                 it.unshipped().min(*self.unshipped.get(&it.id).unwrap_or(&u64::MAX))
             };
             let warn = |it: &LostSale| self.found.warnings(placer.shards(), &it.sale, unshipped);
             let warnings: Vec<_> = sales.iter().map(warn).collect();
-            let SalesMatch { results, doubts, .. } = &self.found;
-            let is_recorded = |row| results.contains_key(&row) && !doubts.contains_key(&row);
+            let SalesMatch { results, listed, .. } = &self.found;
+            let is_recorded = |row| results.contains_key(&row) && !listed.contains_key(&row);
             let has_turn =
                 sales.iter().try_for_each(|it| self.queue.check(it.sale.row, is_recorded));
             let placed = has_turn.and_then(|()| match &sales[..] {
@@ -182,16 +178,17 @@ impl SalesWork<'_> {
             match placed {
                 Ok(holds) => {
                     for ((lost, holds), warnings) in sales.into_iter().zip(holds).zip(warnings) {
-                        warnings
-                            .into_iter()
-                            .for_each(|it| self.warn(placer.ledgers, &lost.sale, it));
+                        self.warn(placer.ledgers, &lost.sale, &warnings);
                         self.note_sold(lost, holds);
                     }
                 }
-                Err(why) => failed.push((sales, why)),
+                Err(why) => {
+                    self.placements.push(sales);
+                    reasons.push(why);
+                }
             }
         }
-        failed
+        reasons
     }
 
     fn note_sold(&mut self, lost: LostSale, holds: Vec<HoldId>) {
@@ -206,22 +203,19 @@ impl SalesWork<'_> {
         self.found.repaired.extend(lost.replaces);
     }
 
-    fn warn(&mut self, ledgers: &[Ledger], sale: &PaidSale, warning: RowWarning) {
-        match warning {
-            RowWarning::Undated => self.report.warned.undated.push(sale.row),
-            RowWarning::UnknownPredecessor => {
-                self.report.warned.unknown_predecessors.push(sale.row)
-            }
-            RowWarning::RestockAssumed => {
-                let (ledgers, tenant) = (WithFiled(ledgers, self.filed), &sale.scope.name.tenant);
-                let Some(old) = sale.exchange().and_then(|it| it.find(ledgers, tenant)) else {
-                    return;
-                };
-                let parts = includes_of(ledgers, &old.name).into_iter().map(|part| part.item);
-                for item in parts.chain([old.name.item]) {
-                    self.restocked
-                        .entry(ItemName { tenant: tenant.clone(), item })
-                        .or_insert(sale.row);
+    fn warn(&mut self, ledgers: &[Ledger], sale: &PaidSale, warnings: &[RowWarning]) {
+        let (ledgers, warned) = (WithFiled(ledgers, self.filed), &mut self.report.warned);
+        for warning in warnings {
+            match warning {
+                RowWarning::Undated => warned.undated.push(sale.row),
+                RowWarning::UnknownPredecessor => warned.unknown_predecessors.push(sale.row),
+                RowWarning::Misspelt => {} // `into_report` adds these, also for listed rows.
+                RowWarning::RestockAssumed => {
+                    let old =
+                        sale.exchange().and_then(|it| it.find(ledgers, &sale.scope.name.tenant));
+                    for name in old.iter().flat_map(|old| item_and_parts(ledgers, &old.name)) {
+                        self.restocked.entry(name).or_insert(sale.row);
+                    }
                 }
             }
         }
@@ -229,10 +223,13 @@ impl SalesWork<'_> {
 }
 
 fn unshipped_of(sale: &PaidSale, holds: &[HoldId]) -> impl Iterator<Item = (HoldId, u64)> {
-    holds
-        .iter()
-        .filter(|_| sale.shipped > 0)
-        .map(|id| (*id, sale.quantity.saturating_sub(sale.shipped)))
+    let unshipped = sale.quantity.saturating_sub(sale.shipped);
+    holds.iter().filter(|_| sale.shipped > 0).map(move |id| (*id, unshipped))
+}
+
+fn item_and_parts(ledgers: Shards<'_>, name: &ItemName) -> Vec<ItemName> {
+    let parts = includes_of(ledgers, name).into_iter();
+    parts.map(|it| ItemName { item: it.item, ..name.clone() }).chain([name.clone()]).collect()
 }
 
 /// Releases or voids a refunded key. A sale whose units came back stays as it is.
@@ -250,20 +247,12 @@ fn end_key(ledgers: &mut [Ledger], filed: &FetchedRows, scope: &KeyScope) -> Res
     }
     let (shard, _) = receipt(Offline(ledgers), scope).ok_or("the item has no such region")?;
     let refund = Command::RecordRefund(RecordRefund { scope: scope.clone() });
-    decide(ledgers, shard, refund).map(drop).map_err(describe)
+    decide(ledgers, shard, refund).map(drop)
 }
 
-fn confirm(ledgers: &mut [Ledger], shard: ShardId, confirm: Confirm) -> Result<(), String> {
-    decide(ledgers, shard, Command::Confirm(confirm)).map(drop).map_err(describe)
-}
-
-/// Applies a command, and separates its refusal from other answers.
-fn decide(ledgers: &mut [Ledger], shard: ShardId, command: Command) -> Result<Answer, Refusal> {
-    let answer = apply_command(ledgers, shard, command).ok_or(Refusal::NotOwner)?;
-    if let Answer::Refused(refusal) = answer { Err(refusal) } else { Ok(answer) }
-}
-
-/// Explains a refusal as the API would.
-fn describe(refusal: Refusal) -> String {
-    crate::http::describe_refusal(refusal)
+/// Applies a command. The error explains a refusal as the API would.
+fn decide(ledgers: &mut [Ledger], shard: ShardId, command: Command) -> Result<Answer, String> {
+    let answer =
+        apply_command(ledgers, shard, command).unwrap_or(Answer::Refused(Refusal::NotOwner));
+    if let Answer::Refused(refusal) = answer { Err(describe_refusal(refusal)) } else { Ok(answer) }
 }

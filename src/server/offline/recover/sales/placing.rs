@@ -7,24 +7,23 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::history::FetchedRows;
 use holdfast_ledger::paid::Shards::{self, Offline};
-use holdfast_ledger::paid::{LostSale, UNKNOWN_ITEM, hold_by_id, includes_of};
+use holdfast_ledger::paid::{LostSale, UNKNOWN_ITEM, cart_id, hold_by_id, includes_of};
 use holdfast_ledger::{
     Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, Homes, ItemName, ItemRef,
     KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId,
 };
 
 use super::history::recall_for;
-use super::{decide, describe};
+use super::{decide, describe_refusal};
 use crate::offline::recover::pause::apply_command;
 use crate::offline::recover::transfers;
 
-/// Places sales one after another.
 pub(super) struct SalePlacer<'a> {
     pub(super) ledgers: &'a mut [Ledger],
     pub(super) filed: &'a FetchedRows,
-    /// For each item and shard, the last hold that gave way. No earlier one is held.
+    /// For each item and shard, the last hold that was released, or `None` if no more are held.
     searched: BTreeMap<(ItemRef, ShardId), Option<HoldId>>,
-    /// The ids of the holds and carts that gave way.
+    /// The ids of the unpaid holds and carts that were released to make room.
     pub(super) released: Vec<String>,
 }
 
@@ -41,17 +40,19 @@ impl<'a> SalePlacer<'a> {
     pub(super) fn place(&mut self, lost: &LostSale) -> Result<HoldId, String> {
         let place = lost.placement(self.shards())?;
         recall_for(self.ledgers, self.filed, &place)?;
-        let includes = includes_of(Offline(self.ledgers), &place.name);
-        if !includes.is_empty() {
-            return self.sell_bundle(place, &includes);
+        if !includes_of(Offline(self.ledgers), &place.name).is_empty() {
+            return self.sell_bundle(place);
         }
         let command = Command::Place(place.clone());
         let shard = self.make_room(&place, &command)?;
-        let answer = decide(self.ledgers, shard, command).map_err(describe)?;
-        let Answer::Hold { hold, replayed: false } = answer else {
+        self.place_new(shard, command).map(|hold| hold.id)
+    }
+
+    pub(super) fn place_new(&mut self, shard: ShardId, place: Command) -> Result<HoldView, String> {
+        let Answer::Hold { hold, replayed: false } = decide(self.ledgers, shard, place)? else {
             return Err("its key bought other units".to_owned());
         };
-        Ok(hold.id)
+        Ok(*hold)
     }
 
     /// Frees units until the command of a placement would succeed, if possible without a deficit.
@@ -91,10 +92,9 @@ impl<'a> SalePlacer<'a> {
 
     /// Explains a refusal. For a seat it names the other buyer, whom the operator has to call.
     fn explain(&self, refusal: Refusal, shard: ShardId, name: &ItemName) -> String {
-        let Refusal::UnitsTaken { units, .. } = &refusal else { return describe(refusal) };
-        let holder = |seat: &String| match self.ledgers[usize::from(shard.0)]
-            .hold_of_unit(name.borrowed(), seat)
-        {
+        let Refusal::UnitsTaken { units, .. } = &refusal else { return describe_refusal(refusal) };
+        let ledger = &self.ledgers[usize::from(shard.0)];
+        let holder = |seat: &String| match ledger.hold_of_unit(name.borrowed(), seat) {
             Ok(Some(hold)) => {
                 let (state, buyer) = (hold.state.word(), hold.buyer.unwrap_or_default());
                 format!("seat {seat} is {state} to {buyer:?} in hold {}", hold.id)
@@ -149,9 +149,8 @@ impl<'a> SalePlacer<'a> {
 
     /// Releases a held hold, with the whole cart that it belongs to.
     fn displace(&mut self, shard: ShardId, hold: &HoldView) {
-        let cart = hold.facts.as_ref().and_then(|facts| facts.line).map(|line| line.cart);
-        let found = hold_by_id(Offline(self.ledgers), cart.unwrap_or(hold.id), &hold.name.tenant);
-        let (shard, hold) = found.unwrap_or_else(|| (shard, Box::new(hold.clone())));
+        let found = hold_by_id(Offline(self.ledgers), cart_id(hold), &hold.name.tenant);
+        let (shard, hold) = found.unwrap_or_else(|| (shard, hold.clone()));
         let (tenant, key) = (hold.name.tenant.clone(), PAID_NOTE.to_owned());
         let release = Release { hold: hold.id, tenant, key, reason: Some(PAID_NOTE.to_owned()) };
         let answer = decide(self.ledgers, shard, Command::Release(release));

@@ -1,13 +1,11 @@
 //! The result of each row, and the items that stay off sale for the rows that are not recorded.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use holdfast_ledger::paid::Shards::WithFiled;
-use holdfast_ledger::paid::{PaidSale, RowResult, hold_of, includes_of, members_of, order_of};
+use holdfast_ledger::paid::{PaidSale, RowResult, hold_of, members_of};
 use holdfast_ledger::{ItemName, Ledger};
 use serde::Serialize;
 
-use super::SalesWork;
+use super::{SalesWork, item_and_parts};
 use crate::offline::recover::ItemWarning;
 
 /// The number of sales with each result.
@@ -44,18 +42,13 @@ pub struct WarnedRows {
     pub assumed_parts: Vec<usize>,
 }
 
-/// A sale that cannot be recorded.
+/// A listed row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct UnfitSale {
-    /// The row's number in its file.
     pub row: usize,
-    /// The tenant.
     pub tenant: String,
-    /// The item.
     pub item: String,
-    /// The placement's key.
     pub key: String,
-    /// The cause.
     pub why: String,
 }
 
@@ -70,36 +63,30 @@ impl SalesWork<'_> {
     /// Keeps every item that a listed row may need off sale.
     pub(super) fn withhold(&mut self, ledgers: &[Ledger]) {
         let ledgers = WithFiled(ledgers, self.filed);
-        for (row, doubt) in &self.found.doubts {
-            let (scope, mut names) = (&self.found.by_row[row].scope, doubt.items.clone());
+        for row in self.found.listed.keys() {
+            let scope = &self.found.by_row[row].scope;
+            let mut names = self.found.needed_items[row].clone();
             names.extend(self.spellings.meant_by(&scope.name).into_iter().cloned());
-            names.extend(self.found.placed_parts.get(row).into_iter().flatten().cloned());
-            let own = [hold_of(ledgers, scope), order_of(ledgers, scope)];
-            for hold in
-                own.iter().flatten().map(|(_, it)| &**it).chain(self.found.lookalikes.get(row))
-            {
+            let own = [hold_of(ledgers, scope), hold_of(ledgers, &scope.in_book())];
+            for hold in own.iter().flatten().chain(self.found.lookalikes.get(row)) {
                 names.extend(members_of(ledgers, hold).into_iter().filter_map(|it| it.name));
             }
-            for name in names.into_iter().filter(|name| name.stock_item().is_some()) {
-                let parts = includes_of(ledgers, &name).into_iter();
-                let parts = parts.map(|it| ItemName { item: it.item, ..name.clone() });
-                for name in parts.chain([name.clone()]) {
-                    self.withheld.entry(name).or_default().insert(*row);
-                }
+            names.retain(|name| name.stock_item().is_some());
+            for name in names.iter().flat_map(|name| item_and_parts(ledgers, name)) {
+                self.withheld.entry(name).or_default().insert(*row);
             }
         }
     }
 
     /// Returns the report, and a warning for each item that must stay off sale.
     pub(in super::super) fn into_report(self) -> (SalesReport, Vec<ItemWarning>) {
-        let mut doubts = warnings(&self.withheld);
-        let SalesWork { mut found, mut report, restocked, .. } = self;
-        found.assumed_parts.retain(|row| !found.doubts.contains_key(row));
+        let SalesWork { mut found, mut report, withheld, restocked, .. } = self;
+        found.assumed_parts.retain(|row| !found.listed.contains_key(row));
         report.warned.assumed_parts.extend(found.assumed_parts);
         report.warned.misspelt.extend(found.misspelt);
-        for (row, doubt) in found.doubts {
+        for (row, why) in found.listed {
             found.results.remove(&row);
-            report.unfit.push(UnfitSale::new(found.by_row[&row], doubt.why));
+            report.unfit.push(UnfitSale::new(found.by_row[&row], why));
         }
         for result in found.results.into_values() {
             match result {
@@ -109,28 +96,25 @@ impl SalesWork<'_> {
                 RowResult::Ended => report.ended += 1,
             }
         }
+        let mut warnings = Vec::new();
+        for (name, rows) in withheld {
+            let (count, first) = (rows.len(), rows.first().copied().unwrap_or_default());
+            let why = format!(
+                "{count} of the paid sales that may need it could not be recorded, the first in \
+                 row {first}. Read each row's reason first: a misspelt or repeated row may mean a \
+                 sale that is recorded, and a lost return or change of an order may free the \
+                 units. Record the others with `holdfast sales record`, or refund them"
+            );
+            warnings.push(ItemWarning::new(&name, 0, why));
+        }
         for (name, row) in restocked {
             let why = format!(
                 "a parcel came back in the exchange of row {row}, and was restocked because the \
                  row has no `returns_restock`. Fill in that column, or remove the units that were \
                  written off"
             );
-            doubts.push(ItemWarning::new(&name, 0, why));
+            warnings.push(ItemWarning::new(&name, 0, why));
         }
-        (report, doubts)
+        (report, warnings)
     }
-}
-
-fn warnings(withheld: &BTreeMap<ItemName, BTreeSet<usize>>) -> Vec<ItemWarning> {
-    let warn = |(name, rows): (&ItemName, &BTreeSet<usize>)| {
-        let (count, first) = (rows.len(), rows.first().copied().unwrap_or_default());
-        let why = format!(
-            "{count} of the paid sales that may need it could not be recorded, the first in row \
-             {first}. Read each row's reason first: a misspelt or repeated row may mean a sale \
-             that is recorded, and a lost return or change of an order may free the units. \
-             Record the others with `holdfast sales record`, or refund them"
-        );
-        ItemWarning::new(name, 0, why)
-    };
-    withheld.iter().map(warn).collect()
 }

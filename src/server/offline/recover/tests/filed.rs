@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdfast_ledger::cart::CartOrder;
 use holdfast_ledger::history::{FetchedRows, HistoryPoint, Sought};
-use holdfast_ledger::paid::{RowVerdict, SalesMatch, Shards, WantedRows};
+use holdfast_ledger::paid::{SalesMatch, Shards, WantedRows};
 use holdfast_ledger::{
     Command, Define, GiveUpVolume, HoldState, HomeRule, Ledger, LimitChange, OrderBook, Place,
     SchemaVersion, SetLimits, SetOrderBook, ShardId, UnixMs,
@@ -193,11 +193,11 @@ fn missing_volume_lists_every_row_that_memory_lacks() {
 #[test]
 fn check_asks_for_an_order_that_is_filed_between_any_two_reads() {
     let rows = [line(0, "ann", 3)];
-    let verdict = |ledgers: Shards<'_>| {
+    let is_listed = |ledgers: Shards<'_>| {
         let mut found = SalesMatch::new(&rows);
         found.screen(ledgers, &[&rows[0]]);
         found.compare(ledgers, &[&rows[0]]);
-        found.into_check(ledgers).rows[&0].verdict
+        found.into_check(ledgers).rows[&0].result.is_none()
     };
     let mut wrong = 0;
     for filed_at in 0.. {
@@ -212,12 +212,12 @@ fn check_asks_for_an_order_that_is_filed_between_any_two_reads() {
         };
         let misses = Mutex::new(BTreeSet::new());
         let note_miss = |_: HistoryPoint, sought: Sought| misses.lock().extend([sought]);
-        if verdict(Shards::Replicas(1, &reader, &filed, &note_miss)) != RowVerdict::Doubtful {
+        if !is_listed(Shards::Replicas(1, &reader, &filed, &note_miss)) {
             let Shop(ledgers) = shop.into_inner();
             let history = ledgers[0].history();
             let wanted = WantedRows::new(misses.into_inner(), &[]);
             history.unsaved().for_each(|volume| filed.pick(history, volume, &wanted));
-            assert_eq!(verdict(Shards::WithFiled(&ledgers, &filed)), RowVerdict::Doubtful);
+            assert!(is_listed(Shards::WithFiled(&ledgers, &filed)));
             wrong += 1;
         } else if reads.into_inner() <= filed_at {
             break;
