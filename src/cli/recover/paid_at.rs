@@ -39,7 +39,7 @@ const RULE: &str = "must be a time such as 2027-01-31T09:30:00Z, a date with its
 /// The times of one file. Its other rows decide whether `01/02/2027` has the day first.
 pub(super) struct PaymentTimes {
     now: UnixMs,
-    /// Whether some cell can be read only with the day first, and only with the month first.
+    /// Whether a cell has shown that the day comes first, and whether one has shown the opposite.
     proven: [bool; 2],
     /// By row, a cell and both its readings.
     ambiguous: BTreeMap<usize, (String, [UnixMs; 2])>,

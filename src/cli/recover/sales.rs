@@ -77,7 +77,7 @@ impl SalesArg {
         )
     }
 
-    /// Adds to a refusal that the file had no effect: the run may repeat one that lacked it.
+    /// Adds to a usage error that no sale was recorded, in case an earlier run lacked `--sales`.
     pub(crate) fn unrecorded(&self, mut refusal: CliError) -> CliError {
         if let CliError::Usage(text) = &mut refusal
             && self.is_given()
@@ -129,8 +129,12 @@ pub(crate) fn read_sales(
         }
         if sale.as_order {
             let (reference, predecessor) = orders.entry(sale.purchase()).or_default();
-            agree(reference, sale.order_reference.as_ref(), row, "order_reference")?;
-            agree(predecessor, sale.predecessor.as_ref(), row, "replaces")?;
+            let rule = "differs from an earlier row of its order: give it only once";
+            if !agrees(reference, sale.order_reference.as_ref()) {
+                return Err(row.error("order_reference", rule));
+            } else if !agrees(predecessor, sale.predecessor.as_ref()) {
+                return Err(row.error("replaces", rule));
+            }
         }
         let KeyScope { name, region, buyer, key } = sale.scope.clone();
         match positions.entry((name.tenant, name.item, region, buyer, key, sale.kind)) {
@@ -156,19 +160,9 @@ pub(crate) fn read_sales(
     Ok(sales)
 }
 
-/// Checks a value that an order has once, and that any of its rows may give.
-fn agree<T: Clone + PartialEq>(
-    known: &mut Option<T>,
-    given: Option<&T>,
-    row: &TableRow<'_>,
-    column: &'static str,
-) -> Result<(), SheetError> {
-    if given.is_some_and(|given| known.get_or_insert_with(|| given.clone()) != given) {
-        return Err(
-            row.error(column, "differs from an earlier row of its order: give it only once")
-        );
-    }
-    Ok(())
+/// Remembers the first value that is given, and returns whether a later one equals it.
+fn agrees<T: Clone + PartialEq>(known: &mut Option<T>, given: Option<&T>) -> bool {
+    given.is_none_or(|given| known.get_or_insert_with(|| given.clone()) == given)
 }
 
 /// Gives each `key:KEY` the buyer and region of the row with that key and item. Of several such
@@ -203,7 +197,7 @@ fn resolve_keys(sales: &mut [PaidSale]) -> Result<(), CliError> {
 fn warn_of_parcels(sales: &[PaidSale], console: Console) {
     let in_part = sales.iter().filter(|sale| (1..sale.quantity).contains(&sale.shipped));
     let items: BTreeSet<_> = in_part.map(|sale| &sale.scope.name).collect();
-    let mut exchanges = sales.iter().filter(|it| it.predecessor.iter().any(|it| it.returned > 0));
+    let mut exchanges = sales.iter().filter(|it| it.exchange().is_some());
     if let Some(PaidSale { row, .. }) = exchanges.find(|sale| items.contains(&sale.scope.name)) {
         console.message(&format!(
             "note: row {row} may exchange units of an order that has shipped in part. `returns` \
@@ -218,19 +212,17 @@ fn flag_of(row: &TableRow<'_>, column: &'static str) -> Result<Option<bool>, She
         "t" | "f" => Ok(text == "t"),
         _ => cells::flag(text).map_err(|rule| row.error(column, rule)),
     };
-    row.text(column).filter(|text| !text.is_empty()).map(read).transpose()
+    filled(row, column).map(read).transpose()
 }
 
 fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetError> {
-    let name = |column: &'static str| {
-        let read = |_| row.name(column, NameRule::of(column));
-        row.text(column).filter(|text| !text.is_empty()).map(read).transpose()
-    };
+    let read_name = |column| row.name(column, NameRule::of(column));
+    let name = |column| filled(row, column).map(|_| read_name(column)).transpose();
     let tenant = name("tenant")?.unwrap_or_else(|| default_tenant.to_owned());
     let key = name("key")?.ok_or_else(|| row.error("key", "is empty: give the placement's key"))?;
     let key = unquoted(&key).unwrap_or(&key).to_owned();
     let seats = seats_of(row, "seats")?;
-    let quantity = match row.text("quantity").filter(|text| !text.is_empty()) {
+    let quantity = match filled(row, "quantity") {
         Some(text) => cells::number(text, 1, UNITS_MAX).map_err(|it| row.error("quantity", &it))?,
         None if seats.is_empty() => return Err(row.error("quantity", "is needed without `seats`")),
         None => seats.len() as u64,
@@ -240,46 +232,40 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
     }
     let (region, buyer) = (name("region")?, name("buyer")?);
     let scope = KeyScope { name: ItemName { tenant, item: row.item()? }, region, buyer, key };
-    let (shipped, predecessor) = (shipped_of(row, quantity)?, predecessor_of(row, &scope)?);
-    with_order(
-        PaidSale { shipped, predecessor, ..PaidSale::new(row.number(), scope, quantity, seats) },
-        row,
-    )
-}
-
-/// Reads the columns that only the rows of an order have.
-fn with_order(mut sale: PaidSale, row: &TableRow<'_>) -> Result<PaidSale, SheetError> {
-    // An older file may have its own column `order_reference`, which was ignored.
+    let mut sale = PaidSale::new(row.number(), scope, quantity, seats);
+    if let Some(text) = filled(row, "shipped") {
+        let rule = format!("must be the number of units that have left, from 0 to {quantity}");
+        sale.shipped = cells::number(text, 0, quantity).map_err(|_| row.error("shipped", &rule))?;
+    }
+    sale.predecessor = predecessor_of(row, &sale.scope)?;
     sale.as_order = flag_of(row, "as_order")?.unwrap_or(false);
-    let cell = |column| row.text(column).filter(|text| !text.is_empty());
-    let change = cell("line_change").map(|text| cells::number(text, 0, 255)).transpose();
+    let change = filled(row, "line_change").map(|text| cells::number(text, 0, 255)).transpose();
     let change = change.map_err(|rule| row.error("line_change", &rule))?;
     sale.kind = RowKind::of(flag_of(row, "line_included")?.unwrap_or(false), change);
     if !sale.as_order {
+        // An older file may use the column `order_reference` for something else.
         return Ok(sale);
     } else if sale.scope.buyer.is_none() {
         return Err(row.error("buyer", "is empty: an order has a buyer"));
-    } else if cell("order_reference").is_some_and(|text| text.len() > REFERENCE_BYTES_MAX) {
+    } else if filled(row, "order_reference").is_some_and(|text| text.len() > REFERENCE_BYTES_MAX) {
         let rule = format!("must have at most {REFERENCE_BYTES_MAX} bytes");
         return Err(row.error("order_reference", &rule));
     }
-    sale.order_reference = cell("order_reference").map(str::to_owned);
+    sale.order_reference = filled(row, "order_reference").map(str::to_owned);
     Ok(sale)
 }
 
-fn shipped_of(row: &TableRow<'_>, quantity: u64) -> Result<u64, SheetError> {
-    let Some(text) = row.text("shipped").filter(|text| !text.is_empty()) else { return Ok(0) };
-    let rule = format!("must be the number of units that have left, from 0 to {quantity}");
-    cells::number(text, 0, quantity).map_err(|_| row.error("shipped", &rule))
+/// Returns a cell, unless it is empty or the file lacks its column.
+fn filled<'a>(row: &'a TableRow<'_>, column: &str) -> Option<&'a str> {
+    row.text(column).filter(|it| !it.is_empty())
 }
 
 fn predecessor_of(
     row: &TableRow<'_>,
     own: &KeyScope,
 ) -> Result<Option<SalePredecessor>, SheetError> {
-    let cell = |column| row.text(column).filter(|text| !text.is_empty());
     let (mut returned, mut seats) = (0, Vec::new());
-    if let Some(text) = cell("returns") {
+    if let Some(text) = filled(row, "returns") {
         if let Ok(units) = cells::number(text, 0, UNITS_MAX) {
             returned = units;
         } else {
@@ -292,17 +278,15 @@ fn predecessor_of(
         }
     }
     let mut own = own.clone();
-    if cell("returns_item").is_some() {
+    if filled(row, "returns_item").is_some() {
         own.name.item = row.name("returns_item", NameRule::of("item"))?;
     }
     let name = |text: &str| match text.strip_prefix("key:").map(str::trim) {
-        Some(key) => {
-            Ok(PredecessorName::Key(Box::new(KeyScope { key: key.into(), ..own.clone() })))
-        }
+        Some(key) => Ok(PredecessorName::Key(Box::new(KeyScope { key: key.into(), ..own }))),
         None => text.parse().map(PredecessorName::Id),
     };
     let restock = flag_of(row, "returns_restock")?.filter(|_| returned > 0);
-    match cell("replaces").map(name) {
+    match filled(row, "replaces").map(name) {
         Some(Ok(hold)) => Ok(Some(SalePredecessor { hold, returned, seats, restock })),
         Some(Err(_)) => {
             Err(row.error("replaces", "must be the id of a hold, as in `hld_3f…`, or `key:KEY`"))
@@ -354,7 +338,7 @@ fn merge(first: &mut PaidSale, other: PaidSale, row: &TableRow<'_>) -> Result<()
         return Err(row.error("replaces", &rule));
     }
     let units = if is_counted { other.quantity } else { new.len() as u64 };
-    // Many exports have a row for each seat. One with `line_change` has a row for each line.
+    // Many exports have a row for each seat. A file with `line_change` has a row for each line.
     let is_line = is_counted || units > 1 || row.text("line_change").is_some();
     if first.as_order && units > 0 && (is_line || !first.line_units.is_empty()) {
         first.line_units.extend(first.line_units.is_empty().then_some(first.quantity));

@@ -4,7 +4,7 @@ use holdfast_server::offline::recover::WarnedRows;
 
 use crate::output::format::{counted, listed};
 
-/// `--json` has all rows.
+/// The most rows that a warning names. `--json` has all.
 const ROWS_SHOWN: usize = 30;
 
 const UNKNOWN_PREDECESSORS: &str = "`returns` took nothing back in ROWS: no hold has the id in \

@@ -57,11 +57,11 @@ pub(super) async fn check(
         if page.rows.len() != sales.len() {
             return Err(CallError::Invalid("the node has not checked every row".to_owned()));
         }
-        for row in page.rows.iter_mut().filter(|row| row.result == CheckResult::Doubtful) {
-            row.why = reasons.entry(row.row).or_insert(row.why.take()).clone();
-        }
-        // Each page has seen other records.
+        // A page reports only its own findings, so those of earlier pages are carried over.
         for row in &mut page.rows {
+            if row.result == CheckResult::Doubtful {
+                row.why = reasons.entry(row.row).or_insert(row.why.take()).clone();
+            }
             if row.warnings.contains(&CheckWarning::Misspelt) {
                 misspelt.insert(row.row);
             } else if misspelt.contains(&row.row) {

@@ -159,9 +159,8 @@ async fn record_one(
     }
     let (path, units) = (item_path(&name.item, "/sales"), Some(seats).filter(|it| !it.is_empty()));
     let body = json!({"buyer": buyer, "region": region, "quantity": quantity, "units": units});
-    Ok(client
-        .send(Method::POST, &path, Some(&without_nulls(body)), Some(key), client.deadline())
-        .await?)
+    let body = without_nulls(body);
+    Ok(client.send(Method::POST, &path, Some(&body), Some(key), client.deadline()).await?)
 }
 
 /// Names the items that have promised more units than their stock and allowance cover.
@@ -217,15 +216,13 @@ impl RecordReport {
                     report.refused.push(UnfitSale::new(sale, why))
                 }
             }
-            for warning in
-                warnings.into_iter().filter(|it| has_changed || *it == CheckWarning::Misspelt)
-            {
+            let warned = &mut report.warned;
+            for warning in warnings {
                 match warning {
-                    CheckWarning::Misspelt => report.warned.misspelt.push(sale.row),
-                    CheckWarning::Undated => report.warned.undated.push(sale.row),
-                    CheckWarning::UnknownPredecessor => {
-                        report.warned.unknown_predecessors.push(sale.row)
-                    }
+                    CheckWarning::Misspelt => warned.misspelt.push(sale.row),
+                    _ if !has_changed => {}
+                    CheckWarning::Undated => warned.undated.push(sale.row),
+                    CheckWarning::UnknownPredecessor => warned.unknown_predecessors.push(sale.row),
                     CheckWarning::RestockAssumed => report.restock_assumed.push(sale.row),
                 }
             }

@@ -20,7 +20,6 @@ use crate::response::decode;
 const STILL_MISSING: &str = "the cluster still lacks some of its units. Settle the other rows of \
                              its key, and run the command again";
 
-/// The result of a row so far.
 #[derive(Default)]
 pub(super) struct RowProgress {
     pub(super) state: RowState,
@@ -49,7 +48,7 @@ enum RecordPass {
     Quick,
     /// The rows without a predecessor.
     Plain,
-    /// Also the successors, which may take units of a sale that an earlier pass has recorded.
+    /// Also the rows with a predecessor, which an earlier pass may have recorded.
     All,
 }
 
@@ -83,7 +82,11 @@ impl<'a> SalesRecorder<'a> {
         while may_wait && done < Some(recorder.count_done()) {
             done = Some(recorder.count_done());
             for row in recorder.sales.keys() {
-                recorder.rows.entry(*row).and_modify(RowProgress::retry);
+                if let state @ RowState::Refused(_) =
+                    &mut recorder.rows.entry(*row).or_default().state
+                {
+                    *state = RowState::Open;
+                }
             }
             recorder.pass(&open, RecordPass::All).await?;
         }
@@ -119,7 +122,7 @@ impl<'a> SalesRecorder<'a> {
                     Err(error) => return Err(check_failure(error)),
                 }
             };
-            // The second half of a group finds the sales of the first as lookalikes.
+            // A group is safe to split: its second half finds the sales of the first as lookalikes.
             if let [group] = &slice[..] {
                 slice = purchases(group.iter().copied());
             }
@@ -144,7 +147,12 @@ impl<'a> SalesRecorder<'a> {
             let missing = page.rows.iter().filter(|it| it.result == CheckResult::Missing);
             let missing: HashSet<_> = missing.map(|it| it.row).collect();
             let known = page.rows.iter().filter(|it| it.result == CheckResult::Known);
-            self.hold_back(&missing, &known.map(|it| it.row).collect());
+            let known: HashSet<_> = known.map(|it| it.row).collect();
+            for row in &missing {
+                let is_recorded =
+                    |it| known.contains(&it) || self.rows[&it].state == RowState::Done;
+                self.queue.check(*row, is_recorded).unwrap_or_else(|why| self.refuse(*row, &why));
+            }
             let mut calls = page.calls;
             let named: HashSet<_> = calls.iter().flat_map(|call| call.rows.clone()).collect();
             calls.retain(|call| {
@@ -154,7 +162,7 @@ impl<'a> SalesRecorder<'a> {
             slice.retain(|group| group.iter().any(|sale| active.contains(&sale.row)));
             let waiting: HashSet<_> = slice.iter().flatten().map(|sale| sale.row).collect();
             for found in page.rows {
-                self.note_check((named.contains(&found.row), waiting.contains(&found.row)), found);
+                self.note_check(named.contains(&found.row), waiting.contains(&found.row), found);
             }
             // A predecessor is sold and shipped before its successor takes its units.
             let is_plain =
@@ -171,16 +179,8 @@ impl<'a> SalesRecorder<'a> {
         Ok(())
     }
 
-    /// Refuses the `missing` rows that wait for an earlier buyer of their seats.
-    fn hold_back(&mut self, missing: &HashSet<usize>, known: &HashSet<usize>) {
-        for row in missing {
-            let is_recorded = |it| known.contains(&it) || self.rows[&it].state == RowState::Done;
-            self.queue.check(*row, is_recorded).unwrap_or_else(|why| self.refuse(*row, &why));
-        }
-    }
-
     /// Notes a row's result. `is_waiting` says that its group will be checked again.
-    fn note_check(&mut self, (has_call, is_waiting): (bool, bool), found: CheckedRowBody) {
+    fn note_check(&mut self, has_call: bool, is_waiting: bool, found: CheckedRowBody) {
         let Some(row) = self.rows.get_mut(&found.row).filter(|it| it.state == RowState::Open)
         else {
             return;
@@ -239,14 +239,6 @@ impl<'a> SalesRecorder<'a> {
     }
 }
 
-impl RowProgress {
-    fn retry(&mut self) {
-        if matches!(self.state, RowState::Refused(_)) {
-            self.state = RowState::Open;
-        }
-    }
-}
-
 async fn send_in_order(
     client: &Client,
     calls: Vec<SaleCallBody>,
@@ -265,7 +257,7 @@ async fn send_in_order(
     results
 }
 
-/// Returns whether other calls may succeed. Refunds need a later schema version than sales.
+/// Returns whether a refusal affects only this call. A cluster too old for refunds may take sales.
 fn concerns_rows(call: &SaleCallBody, problem: &Problem) -> bool {
     match problem.reason_code() {
         Some("scope") => false,
