@@ -291,7 +291,7 @@ fn print_made(
         }
         NewCluster::Restored { .. } | NewCluster::Closed { .. } => {
             "start empty nodes on the other machines; repeat lost shipments and returns, and lost \
-             changes of orders"
+             changes of orders and items; settle listed rows with `holdfast sales record`"
         }
     };
     let flags = flags_for_new_node(global);

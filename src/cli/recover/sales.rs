@@ -16,11 +16,11 @@ use holdfast_server::offline::recover::{PaidSale, PredecessorName, SalePredecess
 
 use super::outcome::NewCluster;
 use super::paid_at::PaymentTimes;
+use super::warnings::notes_on_file;
 use crate::item::sheet::SheetError;
 use crate::item::sheet::cells;
 use crate::item::sheet::table::{TableFormat, TableRow, read_table};
 use crate::output::Console;
-use crate::output::format::counted;
 use crate::{CliError, GlobalArgs};
 
 const FORMAT: TableFormat = TableFormat {
@@ -144,15 +144,8 @@ pub(crate) fn read_sales(
         sales.push(sale);
         Ok(())
     })?;
-    if let Some(first) = sales.iter().find(|it| it.kind == RowKind::Paid && it.line_units.len() > 1)
-    {
-        console.message(&format!(
-            "note: {} of one order have the item of row {}. Each such row is a line of its own",
-            counted(first.line_units.len(), "row"),
-            first.row
-        ));
-    }
     times.resolve(&mut sales).map_err(CliError::Usage)?;
+    notes_on_file(&sales).for_each(|note| console.message(&note));
     if sales.iter().any(|sale| sale.predecessor.is_some()) {
         resolve_keys(&mut sales)?;
         warn_of_parcels(&sales, console);
@@ -197,8 +190,12 @@ fn resolve_keys(sales: &mut [PaidSale]) -> Result<(), CliError> {
 fn warn_of_parcels(sales: &[PaidSale], console: Console) {
     let in_part = sales.iter().filter(|sale| (1..sale.quantity).contains(&sale.shipped));
     let items: BTreeSet<_> = in_part.map(|sale| &sale.scope.name).collect();
-    let mut exchanges = sales.iter().filter(|it| it.exchange().is_some());
-    if let Some(PaidSale { row, .. }) = exchanges.find(|sale| items.contains(&sale.scope.name)) {
+    let takes_from_parcel = |sale: &&PaidSale| match sale.exchange().map(|it| &it.hold) {
+        Some(PredecessorName::Key(old)) => items.contains(&old.name),
+        Some(PredecessorName::Id(_)) => items.contains(&sale.scope.name),
+        None => false,
+    };
+    if let Some(PaidSale { row, .. }) = sales.iter().find(takes_from_parcel) {
         console.message(&format!(
             "note: row {row} may exchange units of an order that has shipped in part. `returns` \
              takes unshipped units first. If a parcel came back instead, check what is left to ship"
@@ -242,6 +239,7 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
     let change = filled(row, "line_change").map(|text| cells::number(text, 0, 255)).transpose();
     let change = change.map_err(|rule| row.error("line_change", &rule))?;
     sale.kind = RowKind::of(flag_of(row, "line_included")?.unwrap_or(false), change);
+    sale.shows_parts = row.text("line_included").is_some();
     if !sale.as_order {
         // An older file may use the column `order_reference` for something else.
         return Ok(sale);

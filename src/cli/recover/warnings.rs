@@ -1,5 +1,6 @@
 //! The warnings about rows of paid sales.
 
+use holdfast_ledger::paid::{PaidSale, RowKind, SeatQueue};
 use holdfast_server::offline::recover::WarnedRows;
 
 use crate::output::format::{counted, listed};
@@ -22,15 +23,29 @@ const MISSPELT: &str = "a spreadsheet or an export seems to have changed the key
 const ASSUMED_PARTS: &str = "the bundles of ROWS took the parts that they include now. If they \
     were sold with others, those would sell again. In that case, restore again with a row for each \
     part, marked in `line_included`";
+const REPEATED: &str = "the item of ROWS stands again in the same order, and each row counts as a \
+    line. Make sure that two exports do not overlap";
+const TIED: &str = "ROWS share seats and have equal or no times, so the upper row gets its seat \
+    first. If that buyer came later, sort the rows by their payments, and restore again";
 
 pub(crate) fn warnings(warned: &WarnedRows) -> impl Iterator<Item = String> {
     let WarnedRows { unknown_predecessors, undated, misspelt, assumed_parts } = warned.clone();
     let texts = [UNKNOWN_PREDECESSORS, UNDATED, MISSPELT, ASSUMED_PARTS];
     let all = [unknown_predecessors, undated, misspelt, assumed_parts].into_iter().zip(texts);
-    all.filter(|(rows, _)| !rows.is_empty()).map(|(mut rows, text)| {
-        rows.sort_unstable();
-        let (count, first) = (counted(rows.len(), "row"), listed(rows.iter().take(ROWS_SHOWN)));
-        let more = if rows.len() > ROWS_SHOWN { ", …" } else { "" };
-        format!("warning: {}", text.replace("ROWS", &format!("{count} ({first}{more})")))
-    })
+    all.filter_map(warning)
+}
+
+pub(super) fn notes_on_file(sales: &[PaidSale]) -> impl Iterator<Item = String> {
+    let repeated = sales.iter().filter(|it| it.kind == RowKind::Paid && it.line_units.len() > 1);
+    let rows = [repeated.map(|it| it.row).collect(), SeatQueue::of(sales).ties.concat()];
+    rows.into_iter().zip([REPEATED, TIED]).filter_map(warning)
+}
+
+fn warning((mut rows, text): (Vec<usize>, &str)) -> Option<String> {
+    rows.sort_unstable();
+    rows.dedup();
+    let (count, first) = (counted(rows.len(), "row"), listed(rows.iter().take(ROWS_SHOWN)));
+    let more = if rows.len() > ROWS_SHOWN { ", …" } else { "" };
+    let text = text.replace("ROWS", &format!("{count} ({first}{more})"));
+    (!rows.is_empty()).then(|| format!("warning: {text}"))
 }

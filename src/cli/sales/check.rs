@@ -102,7 +102,7 @@ fn row_body(sale: &PaidSale) -> Value {
         "quantity": sale.quantity,
         "seats": Some(&sale.seats).filter(|seats| !seats.is_empty()),
         "lines": Some(&sale.line_units).filter(|lines| lines.len() > 1),
-        "line_included": (sale.kind == RowKind::Part).then_some(true),
+        "line_included": sale.shows_parts.then_some(sale.kind == RowKind::Part),
         "line_change": if let RowKind::Change(number) = sale.kind { Some(number) } else { None },
         "shipped": sale.shipped,
         "as_order": sale.as_order,

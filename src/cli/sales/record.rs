@@ -9,7 +9,6 @@ use std::path::PathBuf;
 use clap::Args;
 use holdfast_client::api::UNITS_MAX;
 use holdfast_client::{Answered, Client};
-use holdfast_ledger::paid::RowKind;
 use holdfast_ledger::{ItemName, KeyScope};
 use holdfast_server::http::{CheckResult, CheckWarning};
 use holdfast_server::offline::recover::{PaidSale, UnfitSale, WarnedRows};
@@ -202,11 +201,13 @@ async fn record_all(
 impl RecordReport {
     fn of(sales: &[PaidSale], mut rows: BTreeMap<usize, RowProgress>) -> RecordReport {
         let mut report = RecordReport::default();
-        let shows_parts = sales.iter().any(|sale| sale.kind == RowKind::Part);
         for sale in sales {
             let RowProgress { state, has_changed, has_parts, warnings } =
                 rows.remove(&sale.row).unwrap_or_default();
-            report.warned.assumed_parts.extend((has_parts && !shows_parts).then_some(sale.row));
+            report
+                .warned
+                .assumed_parts
+                .extend((has_parts && !sale.shows_parts).then_some(sale.row));
             match state {
                 RowState::Open => report.remaining += 1,
                 RowState::Done if !has_changed => report.known += 1,

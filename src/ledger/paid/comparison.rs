@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::book::needs_new_order;
-use super::orders::{CartMember, OrderCarts, show_as_sold, unsold_part};
+use super::orders::{CartMember, OrderCarts, appended_to, show_as_sold, unsold_part};
 use super::row::paid_rows;
 use super::shards::{Shards, hold_of, includes_of, is_sold, seats_of};
 use super::{LostSale, PaidSale, RowKind, RowResult, SalesMatch};
-use crate::{HoldView, KeyScope};
+use crate::{HoldId, HoldView, KeyScope};
 
-const OTHER_PARTS: &str = "its order has got other parts than its bundles include now. Repeat the \
-    lost change or creation of the bundle, and then run `holdfast sales record`";
+const OTHER_PARTS: &str = "the rows with `line_included` are not the parts that the order's \
+    bundles include now. Repeat the bundle's lost change, and run `holdfast sales record`";
 
 /// A cart's id as text, and the index of one of its lines.
 pub(crate) type LineAddress = (String, Option<usize>);
@@ -125,12 +125,26 @@ fn has_same_parts(ledgers: Shards<'_>, rows: &[&PaidSale]) -> bool {
     then == now
 }
 
-/// Returns the reason to list the row of a change that its order lacks.
-fn lost_change(ledgers: Shards<'_>, sale: &PaidSale) -> Option<String> {
-    let RowKind::Change(number) = sale.kind else { return None };
-    let changes = hold_of(ledgers, &sale.scope.in_book()).and_then(|order| order.facts?.changes);
-    (changes.map_or(0, |it| it.count.into()) < number)
-        .then(|| format!("change {number} of its order is lost. Repeat that change"))
+/// Returns the lines that the row of a change stands for, or the reason to list it.
+fn added_lines(ledgers: Shards<'_>, sale: &PaidSale, number: u64) -> Result<Vec<HoldId>, String> {
+    let order = hold_of(ledgers, &sale.scope.in_book()).unwrap_or_default();
+    let changes = order.facts.as_ref().and_then(|facts| facts.changes.as_ref());
+    if changes.map_or(0, |it| it.count.into()) < number {
+        return Err(format!("change {number} of its order is lost. Repeat that change"));
+    }
+    let mut lines = appended_to(ledgers, &order);
+    let lacks_line = lines.len() < order.appended_lines().len();
+    let added_by = |line: &HoldView| Some(u64::from(line.facts.as_ref()?.added_by?));
+    lines.retain(|line| line.name == sale.scope.name && added_by(line) == Some(number));
+    let has_units = lacks_line || lines.iter().map(|it| it.quantity).sum::<u64>() >= sale.quantity;
+    let is_named = |seat| sale.seats.is_empty() || sale.seats.contains(seat);
+    if has_units && lines.iter().flat_map(seats_of).all(is_named) {
+        return Ok(lines.iter().map(|line| line.id).collect());
+    }
+    Err(format!(
+        "change {number} of its order has added other units. Restore again, and repeat the changes \
+         of orders and bundles in their sequence. Or mend the order, and correct the row"
+    ))
 }
 
 impl<'a> SalesMatch<'a> {
@@ -144,7 +158,7 @@ impl<'a> SalesMatch<'a> {
         self.paid_carts.extend(carts.anchors.keys());
         self.renewed.extend(carts.order.iter().filter(|_| carts.is_renewed).map(|it| it.1.id));
         let needs_new_order = needs_new_order(ledgers, &carts, rows);
-        let has_parts = all.iter().any(|it| it.kind == RowKind::Part);
+        let has_parts = all.iter().any(|it| it.shows_parts);
         let unmarked_parts = unmarked_parts(ledgers, if has_parts { &[] } else { rows });
         let facts = OrderFacts { ledgers, carts, needs_new_order, has_parts, unmarked_parts };
         for sale in fitting {
@@ -155,11 +169,15 @@ impl<'a> SalesMatch<'a> {
         let has_other_parts =
             has_parts && (is_lost || rows.is_empty()) && !has_same_parts(ledgers, all);
         for sale in all {
-            if has_other_parts && !sale.is_change() {
+            if let RowKind::Change(number) = sale.kind {
+                self.settle(sale.row, RowResult::Known);
+                match added_lines(ledgers, sale, number) {
+                    Ok(lines) => drop(self.holds.insert(sale.row, lines)),
+                    Err(why) => self.list(sale, why),
+                }
+            } else if has_other_parts {
                 self.list(sale, OTHER_PARTS.to_owned());
-            } else if let Some(why) = lost_change(ledgers, sale) {
-                self.list(sale, why);
-            } else if sale.kind != RowKind::Paid {
+            } else if sale.kind == RowKind::Part {
                 self.settle(sale.row, RowResult::Known);
             } else if is_lost && !has_parts && !includes_of(ledgers, &sale.scope.name).is_empty() {
                 self.assumed_parts.insert(sale.row);

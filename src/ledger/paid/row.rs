@@ -34,6 +34,8 @@ pub struct PaidSale {
     /// The quantity of each line, if the order has several on this item.
     pub line_units: Vec<u64>,
     pub kind: RowKind,
+    /// Whether the parts of all bundles have rows.
+    pub shows_parts: bool,
     /// The ids of the units, if they have names and the shop knows them.
     pub seats: Vec<String>,
     /// The units that have left.
@@ -66,6 +68,7 @@ impl PaidSale {
             seats,
             line_units: Vec::new(),
             kind: RowKind::Paid,
+            shows_parts: false,
             shipped: 0,
             predecessor: None,
             as_order: false,

@@ -13,8 +13,13 @@ pub(super) fn rank(rows: &[&PaidSale]) -> (Option<UnixMs>, bool, usize) {
     (rows[0].paid_at, rows.iter().any(|it| it.predecessor.is_some()), rows[0].row)
 }
 
-/// For each row, the rows that had its seats before it.
-pub struct SeatQueue(BTreeMap<usize, Vec<usize>>);
+#[derive(Default)]
+pub struct SeatQueue {
+    /// For each row, the rows that had its seats before it.
+    earlier: BTreeMap<usize, Vec<usize>>,
+    /// The pairs of such rows whose times are equal or missing.
+    pub ties: Vec<[usize; 2]>,
+}
 
 impl SeatQueue {
     pub fn of<'a>(sales: impl IntoIterator<Item = &'a PaidSale>) -> SeatQueue {
@@ -27,7 +32,7 @@ impl SeatQueue {
         }
         claims.retain(|(_, it)| !it.is_refunded && it.kind != RowKind::Part);
         claims.sort_by_key(|(rank, _)| *rank);
-        let (mut last, mut queue) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let (mut last, mut queue) = (BTreeMap::new(), SeatQueue::default());
         for ((time, is_successor, _), sale) in claims {
             for seat in &sale.seats {
                 // At equal or missing times, an exchange may be the earlier one: it never waits.
@@ -35,16 +40,17 @@ impl SeatQueue {
                     && other.purchase() != sale.purchase()
                     && (earlier < time || !is_successor)
                 {
-                    queue.entry(sale.row).or_default().push(other.row);
+                    queue.earlier.entry(sale.row).or_default().push(other.row);
+                    queue.ties.extend((earlier == time).then_some([other.row, sale.row]));
                 }
             }
         }
-        SeatQueue(queue)
+        queue
     }
 
     /// Refuses a row that waits for another.
     pub fn check(&self, row: usize, is_recorded: impl Fn(usize) -> bool) -> Result<(), String> {
-        let mut earlier = self.0.get(&row).into_iter().flatten();
+        let mut earlier = self.earlier.get(&row).into_iter().flatten();
         let Some(other) = earlier.find(|it| !is_recorded(**it)) else { return Ok(()) };
         Err(format!("row {other} had one of its seats before it. Settle that first"))
     }

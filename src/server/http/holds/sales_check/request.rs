@@ -61,7 +61,7 @@ struct PaidRowRequest {
     /// The quantities of their lines, if the order has several on this item.
     #[schema(max_items = 100)]
     lines: Option<Vec<u64>>,
-    /// Whether the units came with a bundle. Such a row is compared, and not recorded.
+    /// Whether the units came with a bundle. With this member, all parts need rows.
     line_included: Option<bool>,
     /// The number of the change that has added the units. Such a row is not recorded either.
     #[schema(maximum = 255)]
@@ -138,6 +138,7 @@ fn read_row(fields: &mut Fields<'_>, tenant: &str, at: usize) -> Option<PaidSale
         shipped: fields.integer("shipped", 0, quantity.unwrap_or(UNITS_MAX)).unwrap_or(0),
         predecessor: fields.object("replaces", |it| read_predecessor(it, tenant)).flatten(),
         line_units: read_line_units(fields, quantity),
+        shows_parts: fields.has("line_included"),
         kind: RowKind::of(fields.flag("line_included"), fields.integer("line_change", 0, 255)),
         as_order,
         order_reference: fields.text("order_reference", REFERENCE_BYTES_MAX).map(String::from),
