@@ -182,6 +182,9 @@ async fn every_call_that_configures_or_operates_is_audited_as_the_manual_says() 
             }
         }
     }
+    let sale = json!({"op": "sale", "item": "mug", "key": "k", "quantity": 1});
+    let batch = call(OPERATOR, "POST /v1/holds:batch").json(json!({"operations": [sale]}));
+    batch.gets(200, &fleet, 1).await;
     lines.push("PUT /v1/items/last".to_owned());
     for line in &lines {
         call(OPERATOR, line).on(&mut fleet.caller(1)).await;
@@ -192,6 +195,7 @@ async fn every_call_that_configures_or_operates_is_audited_as_the_manual_says() 
     })
     .await;
     let logs = [fleet.stderr_of(1), stored];
+    assert_eq!(logs.each_ref().map(|log| log.contains("holds:batch")), [true, false]);
     for line in lines {
         let is_logged = !line.contains("/links/");
         let is_stored = is_logged && !line.contains("/sales") && !line.ends_with("/refund");

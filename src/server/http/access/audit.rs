@@ -48,7 +48,7 @@ pub(super) fn record(access: &AccessControl, route: Route, call: &HttpCall, resp
     };
     let line = serde_json::to_string(&ActionBody::new(None, &action)).unwrap_or_default();
     tracing::info!(target: "audit", "{line}");
-    if !is_refused && !route.is_about_paid_sales() {
+    if !is_refused && route.is_administrative() && !route.is_about_paid_sales() {
         access.audit.push(action);
     }
 }

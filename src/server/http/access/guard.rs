@@ -176,7 +176,8 @@ impl HttpState {
 
     /// Records an administrative call, and removes the header that the caller may not see.
     pub(crate) fn conclude(&self, route: Route, call: &HttpCall, response: &mut Response) {
-        if route.is_administrative() {
+        if route.is_administrative() || response.extensions().get::<audit::AuditDetail>().is_some()
+        {
             audit::record(&self.access, route, call, response);
         }
         if call.clearance.hides_positions() {

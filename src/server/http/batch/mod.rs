@@ -20,6 +20,7 @@ use utoipa::openapi::Required;
 
 use self::bodies::{BatchBody, ResultBody};
 use self::grant_writer::GrantWriter;
+use super::access::audit::AuditDetail;
 use super::carts::order;
 use super::holds::requests::BatchRequest;
 use super::holds::shortage;
@@ -47,7 +48,17 @@ use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parsed = parse(state, call);
     let _in_flight = charge(state, call, parsed.as_ref().ok())?;
-    execute(state, call, parsed?).await
+    let batch = parsed?;
+    let has_sale = !batch.is_plain && batch.parsed.iter().any(is_sale);
+    let mut response = execute(state, call, batch).await?;
+    if has_sale {
+        response.extensions_mut().insert(AuditDetail("paid sales".to_owned()));
+    }
+    Ok(response)
+}
+
+fn is_sale(operation: &ParsedOperation) -> bool {
+    matches!(operation, ParsedOperation::Cart(order) if order.cart.options.paid)
 }
 
 pub(crate) fn run_doc() -> RouteDoc {
@@ -114,7 +125,7 @@ fn parse(state: &HttpState, call: &HttpCall) -> Result<ParsedBatch, HttpError> {
     }
     let (mut parsed, packer) = read_all(operations, tenant);
     for operation in &mut parsed {
-        if matches!(operation, ParsedOperation::Cart(order) if order.cart.options.paid)
+        if is_sale(operation)
             && let Err(failure) = call.require(Route::RecordSale.permission())
         {
             *operation = ParsedOperation::Invalid(Box::new(failure));
