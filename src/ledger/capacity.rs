@@ -125,12 +125,12 @@ impl Ledger {
     /// Returns the operator's warning if version 8 would begin with a grace period on this shard.
     /// `allows_history` says whether the cluster can then have a history without a regroup.
     pub fn grace_warning(&self, allows_history: bool) -> Option<String> {
-        let regroup = if allows_history { "" } else { "`holdfast regroup` and then " };
+        let verb = if allows_history { "cluster limits --history 3660d" } else { "regroup" };
         (!self.has_v8_rules() && self.has_overdue_shipment()).then(|| {
             format!(
                 "Unshipped sales have kept the later sales of their items beyond the retention. \
                  Version 8 forgets those later sales after {GRACE_DAYS} days. To keep them, run \
-                 {regroup}`holdfast cluster limits --history 3660d` within that time"
+                 `holdfast {verb}` within that time"
             )
         })
     }

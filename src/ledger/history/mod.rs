@@ -40,7 +40,7 @@ pub use self::volume::{FiledHit, Volume, VolumeName};
 use super::Ledger;
 
 /// The history of a cluster that was founded with `--shop`, in ms: ten years.
-pub(super) const SHOP_HISTORY_MS: u64 = 3_660 * 86_400_000;
+pub const SHOP_HISTORY_MS: u64 = 3_660 * 86_400_000;
 /// The longest history, in ms: a hundred years.
 pub const HISTORY_MS_MAX: u64 = 10 * SHOP_HISTORY_MS;
 

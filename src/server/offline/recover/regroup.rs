@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::events::{EventCursor, EventPosition};
+use holdfast_ledger::history::SHOP_HISTORY_MS;
 use holdfast_ledger::{
     Answer, Command, HomeRule, Homes, Ledger, LimitChange, NodeId, SchemaVersion, SetLimits,
     ShardId, regroup as regroup_ledgers,
@@ -22,8 +23,6 @@ use super::{
 
 /// The least number of shards that a regroup gives unasked: that of a founding with `--shop`.
 const SHARDS_USUAL: u16 = 4;
-/// The history of a cluster that had none, in ms: that of a founding with `--shop`.
-const HISTORY_MS_USUAL: u64 = 3_660 * 86_400_000;
 
 /// The changes that a regroup would make.
 #[derive(Debug, Serialize)]
@@ -83,7 +82,7 @@ impl ClusterRegroup {
             homes_before: before.rule,
             schema_before: ledgers[0].schema(),
             shards,
-            history_ms: history_ms.filter(|ms| *ms > 0).unwrap_or(HISTORY_MS_USUAL),
+            history_ms: history_ms.filter(|ms| *ms > 0).unwrap_or(SHOP_HISTORY_MS),
             tenants: moves(&ledgers, Homes { shards, rule: HomeRule::Tenant }),
             absent_nodes,
             lagging_webhooks: lagging_webhooks(&ledgers, old.identity.cluster_id),
