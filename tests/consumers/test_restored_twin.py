@@ -8,6 +8,7 @@ twin that never burned. `TWIN_SEEDS=200` runs more.
 import csv
 import os
 import random
+import re
 import subprocess
 import time
 from collections import Counter
@@ -27,6 +28,7 @@ WAREHOUSES = ["tea/berlin", "tea/lyon"]
 TOTALS = {"mug": 14, "cap": 8, "kit": 9, "tea/berlin": 2, "tea/lyon": 9}
 COLUMNS = "tenant item buyer key quantity seats as_order order_reference checkout_paid_at"
 COLUMNS += " checkout_refunded line_included line_change"
+RESTORE_FLAGS = "--sales=paid.csv", "--to=new", "--accept-loss", "--yes"
 
 
 class Site:
@@ -212,7 +214,7 @@ class Twin:
         return results
 
     def outcome(self):
-        """Lets the open baskets be abandoned, and returns the verdicts, the stock and the orders."""
+        """Lets the open baskets be abandoned, and returns the verdicts, stock and orders."""
         for key in self.open_keys():
             self.shop["payments"][key]["state"] = "declined"
         for key, number in self.changed.items():
@@ -235,8 +237,7 @@ def restore(site, twins):
         twin.rows.sort(key=lambda row: row[2])
         site.export(f"{twin.tenant}.csv", twin.rows)
     site.export("paid.csv", [row for twin in twins for row in twin.rows])
-    flags = "--sales=paid.csv", "--to=new", "--accept-loss", "--yes"
-    assert site.exit_code("restore", "backup", *flags) in (0, 4)
+    assert site.exit_code("restore", "backup", *RESTORE_FLAGS) in (0, 4)
     with site.node("new"):
         retry(lambda: site.call("reopen", "--tokens"))
         for twin in twins:
@@ -276,3 +277,36 @@ def test_restored_shop_equals_the_one_that_never_burned(binary, tmp_path, first)
     for twin, restored, expected in zip(twins, restore(site, twins), unburnt, strict=True):
         assert restored == expected, twin.tenant
     assert len(+done) == 10, done
+
+
+def test_operator_learns_of_a_misstep_and_can_mend_it(binary, tmp_path, capfd):
+    site = Site(binary, tmp_path)
+    staff = Client(site.url)
+    with site.node("old"):
+        site.call("cluster", "init", "--nodes", site.url, "--shop")
+        for item, total in {"mug": 2, "cap": 2, "hall": 0}.items():
+            staff.put_item(item, {"total": total})
+        staff.put_item("kit", {"total": 2, "includes": [{"item": "mug", "quantity": 1}]})
+        staff.put_section("hall", {"section": "s", "rows": [{"numbers": [1, 2]}]})
+        site.call("backup", "--to=backup")
+        seat, other = staff.units("hall")
+    (tmp_path / "paid.csv").write_text(
+        "item,buyer,key,quantity,seats,as_order,order_reference,line_included,line_change,shipped\n"
+        f"hall,zed,z,1,{seat},yes,z,,,\ncap,zed,z,1,,yes,z,,1,1\nhall,zed,z,1,{seat},yes,z,,2,\n"
+        f"hall,ann,a,1,{seat},yes,a,,,\nkit,max,m,1,,yes,m,,,\n"
+    )
+    assert site.exit_code("restore", "backup", *RESTORE_FLAGS) == 4
+    printed = "".join(capfd.readouterr())
+    assert "2 rows (2, 5) share seats" in printed
+    assert re.search("row 6: .* are not the parts", printed)
+    with site.node("new"):
+        retry(lambda: site.call("item", "resume", "mug"))
+        change = partial(staff.change, next(staff.find_orders("z")).id)
+        assert "first pause every item" in change(key="c1", lines=[{"item": "cap"}]).detail
+        staff.pause_item("mug")
+        assert isinstance(change(key="c1", lines=[{"item": "cap"}]), Done)
+        assert seat in change(key="c2", lines=[{"item": "hall", "units": [seat]}]).detail
+        assert isinstance(change(key="c2", lines=[{"item": "hall", "units": [other]}]), Done)
+        assert site.exit_code("sales", "record", "--from=paid.csv") == 1
+        assert re.search("row 4: .* has added other units", capfd.readouterr().out)
+        assert staff.stock(["cap"])["cap"].shipped == 1

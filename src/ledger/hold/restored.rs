@@ -120,7 +120,7 @@ impl<'a> RestoredShard<'a> {
             Some(ChangeObstacle::Refused(_)) => {
                 names_paused_item() || (change.is_final && self.has_old_paused_line(&head))
             }
-            None => !is_paused(head.item) && names_paused_item(),
+            Some(ChangeObstacle::Reopened) | None => !is_paused(head.item) && names_paused_item(),
         }
     }
 

@@ -4,6 +4,7 @@
 //! pause of an item that the backup had counts as the recovery's.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -60,6 +61,15 @@ impl Ledger {
         let is_empty =
             item.record.layout.len() == 1 && self.buckets_of(key).all(|it| it.units() == 0);
         (!item.has_first_pause() && !is_empty).then_some(false)
+    }
+
+    /// Returns whether the recovery's pause lasts on a tenant, and none of its items is on sale.
+    pub fn is_tenant_still_shut(&self, tenant: &str) -> bool {
+        let items = self.names.of_tenant(tenant, Bound::Unbounded);
+        let mut items = items.filter_map(|(_, key)| self.live_item(key));
+        self.keeps_tenants_whole()
+            && self.tenant_awaits_reopening(tenant)
+            && items.all(|item| item.record.mode != Mode::Open)
     }
 
     /// Returns whether the recovery's pause lasts on any of a tenant's items that are at home here.

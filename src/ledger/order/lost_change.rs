@@ -26,6 +26,8 @@ pub enum ChangeObstacle {
     LostChoice {
         line: usize,
     },
+    /// The orders were resumed, while an item of the change is still paused.
+    Reopened,
     Refused(Refusal),
 }
 
@@ -36,7 +38,7 @@ impl Ledger {
         self.known_operation(&head.record, &change.key).1.is_none().then_some(head)
     }
 
-    /// Returns the obstacle of a change, other than a pause.
+    /// Returns the obstacle of a change. A pause of the book is none.
     #[doc(hidden)]
     pub fn obstacle_of(&self, change: &ChangeOrder) -> Option<ChangeObstacle> {
         let head = self.order_without(change)?;
@@ -49,7 +51,12 @@ impl Ledger {
         }
         let Answer::Refused(why) = *self.plan_change(order, change).err()? else { return None };
         let is_pause = matches!(why.without_line(), Refusal::ItemPaused { .. });
-        (!is_pause).then_some(ChangeObstacle::Refused(why))
+        if !is_pause {
+            return Some(ChangeObstacle::Refused(why));
+        }
+        let is_open = head.item.record.mode == Mode::Open;
+        (is_open && self.tenant_awaits_reopening(&change.tenant))
+            .then_some(ChangeObstacle::Reopened)
     }
 
     fn leaves_choice(&self, tenant: &str, line: &WholeLine) -> bool {
@@ -68,7 +75,8 @@ impl Ledger {
         let HoldRef { record, item: book, .. } = order.head;
         let is_old = self.recovered_at().is_some_and(|at| record.placed_at <= at.0);
         let has_lost_id = change.returns.iter().any(|returned| {
-            matches!(&returned.line, LineSelector::Hold(id) if self.hold(id, &change.tenant).is_err())
+            let LineSelector::Hold(id) = &returned.line else { return false };
+            self.hold(id, &change.tenant).is_err()
         });
         let has_choice = change.lines.iter().any(|line| self.leaves_choice(&change.tenant, line));
         let has_two_forms = has_lost_id || has_choice || book.record.mode == Mode::Paused;

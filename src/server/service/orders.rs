@@ -40,7 +40,10 @@ impl Gateway {
 
     /// Returns false if a tenant's book is known to be open. Only a recovery pauses one.
     pub(crate) fn may_have_paused_book(&self, tenant: &str) -> bool {
-        let is_open = |it: &Ledger| it.is_recovered() && !it.is_book_paused(tenant);
+        // A lagging replica may lack the second pause, which `pause_idle_book` makes.
+        let is_open = |it: &Ledger| {
+            it.is_recovered() && !it.tenant_awaits_reopening(tenant) && !it.is_book_paused(tenant)
+        };
         self.is_recovered()
             && self.read_local(self.home_of(OrderBook::of(tenant)), is_open) != Some(true)
     }
@@ -70,8 +73,10 @@ impl Gateway {
             if *why == Refusal::HoldNotFound {
                 return it.recovery_after(&change.order).map(|_| ChangeObstacle::OtherId);
             }
-            let is_withheld = *why == Refusal::ItemPaused { reason: PauseReason::Operator };
-            is_withheld.then(|| it.obstacle_of(change))?
+            let is_withheld =
+                *why.without_line() == Refusal::ItemPaused { reason: PauseReason::Operator };
+            (is_withheld && it.is_recovered())
+                .then(|| it.obstacle_of(&ChangeOrder { may_record: true, ..change.clone() }))?
         })?
     }
 
@@ -87,15 +92,30 @@ impl Gateway {
         tenants
     }
 
-    /// Resumes a tenant's book, if it has one. A failure is definite for the caller's own change.
-    pub(crate) async fn resume_book(
+    /// Pauses a restored tenant's book again if the change at `origin` has left no item on sale.
+    pub(crate) async fn pause_idle_book(
         &self,
         tenant: &str,
+        origin: &Origin,
         deadline: Instant,
     ) -> Result<(), FailedReply> {
-        let resume = SetMode { name: OrderBook::of(tenant).owned(), mode: Mode::Open };
-        let reply =
-            self.forward(Command::SetMode(resume).into(), Consistency::Leader, deadline).await;
+        self.still_lags(origin, deadline).await;
+        let is_idle = |it: &Ledger| !it.is_book_paused(tenant) && it.is_tenant_still_shut(tenant);
+        if self.read_local(self.home_of(OrderBook::of(tenant)), is_idle) == Some(true) {
+            self.set_book_mode(tenant, Mode::Paused, deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// Sets the mode of a tenant's book, if it has one. A failure is definite for the caller.
+    pub(crate) async fn set_book_mode(
+        &self,
+        tenant: &str,
+        mode: Mode,
+        deadline: Instant,
+    ) -> Result<(), FailedReply> {
+        let set = SetMode { name: OrderBook::of(tenant).owned(), mode };
+        let reply = self.forward(Command::SetMode(set).into(), Consistency::Leader, deadline).await;
         if reply.outcome != Outcome::Answered(Answer::Refused(Refusal::ItemNotFound)) {
             let reply = FailedReply::check(reply.unknown_as_late())?;
             self.still_lags(&Origin::of(&reply), deadline).await;

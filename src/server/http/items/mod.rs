@@ -271,6 +271,9 @@ pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> 
     }
     let command = Command::SetMode(SetMode { name, mode });
     let (answer, origin) = state.change(call, command).await?;
+    if mode == Mode::Paused && state.gateway.is_recovered() {
+        Box::pin(state.gateway.pause_idle_book(call.tenant()?, &origin, call.deadline()?)).await?;
+    }
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let (item, status) = spread::await_propagation(state, call, item).await?;
     Ok(item_response(status, *item, &origin))

@@ -1,6 +1,6 @@
 //! Ends the pause that a restore or a recovery has put on a tenant's order book.
 
-use holdfast_ledger::{ItemName, ItemView};
+use holdfast_ledger::{ItemName, ItemView, Mode};
 
 use super::book::OrderBookBody;
 use crate::http::openapi::route_doc::RouteDoc;
@@ -13,7 +13,7 @@ use crate::http::state::HttpState;
 pub(crate) async fn resume(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     call.optional_fields()?.finish()?;
-    state.gateway.resume_book(call.tenant()?, call.deadline()?).await?;
+    state.gateway.set_book_mode(call.tenant()?, Mode::Open, call.deadline()?).await?;
     super::book::read(state, &call.without_redirect()).await
 }
 
@@ -36,7 +36,7 @@ pub(crate) async fn resume_before(
     if state.gateway.may_have_paused_book(&name.tenant)
         && puts_on_sale(state.item_steps(call)?.read(name).await?.as_deref())
     {
-        state.gateway.resume_book(&name.tenant, call.deadline()?).await?;
+        state.gateway.set_book_mode(&name.tenant, Mode::Open, call.deadline()?).await?;
     }
     Ok(())
 }

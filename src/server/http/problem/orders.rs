@@ -30,6 +30,9 @@ pub(crate) fn undecided_change(obstacle: ChangeObstacle) -> HttpError {
         ChangeObstacle::LostChoice { line } => {
             format!("To repeat a lost change, name the item and the seats that line {line} had got")
         }
+        ChangeObstacle::Reopened => {
+            "To repeat a lost change, first pause every item that is on sale".to_owned()
+        }
         ChangeObstacle::Refused(why) => format!("It cannot act now: {}", describe_refusal(why)),
     };
     let detail = format!("The change waits until the restore's pause is over. {cause}.");

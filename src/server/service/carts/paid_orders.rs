@@ -25,7 +25,7 @@ const PAGE_HOLDS: usize = 1_000;
 
 impl Gateway {
     /// Returns whether a recovery or a restore has made the cluster.
-    pub(in crate::service) fn is_recovered(&self) -> bool {
+    pub(crate) fn is_recovered(&self) -> bool {
         let mut shards = self.node.shards().into_iter();
         shards.any(|shard| self.read_local(shard, Ledger::is_recovered) == Some(true))
     }

@@ -96,6 +96,7 @@ impl Twins {
                 it.paused_order_books().count(),
                 it.is_book_paused("t"),
                 it.tenant_awaits_reopening("t"),
+                it.is_tenant_still_shut("t"),
             )
         });
         self.agree("last change", |it| it.last_change());
