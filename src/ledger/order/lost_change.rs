@@ -44,12 +44,15 @@ impl Ledger {
         let head = self.order_without(change)?;
         let order = head.order()?;
         let choice = change.lines.iter().position(|line| self.leaves_choice(&change.tenant, line));
+        let refusal = self.plan_change(order, change).err();
+        // A refusal that is not final is no verdict, and says more.
+        let choice = choice.filter(|_| change.is_final || refusal.is_none());
         if self.is_sold_by_substitute(&head) {
             return Some(ChangeObstacle::OtherId);
         } else if let Some(line) = choice.filter(|_| head.item.record.mode == Mode::Paused) {
             return Some(ChangeObstacle::LostChoice { line });
         }
-        let Answer::Refused(why) = *self.plan_change(order, change).err()? else { return None };
+        let Answer::Refused(why) = *refusal? else { return None };
         let is_pause = matches!(why.without_line(), Refusal::ItemPaused { .. });
         if !is_pause {
             return Some(ChangeObstacle::Refused(why));
