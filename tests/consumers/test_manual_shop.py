@@ -112,8 +112,8 @@ class History:
             return {"hold": line.id, "units": self.client.get_hold(line.id).units[:units]}
         return {"hold": line.id, "quantity": units}
 
-    def buy(self):
-        key, (lines, cents), card = next(self.keys), self.basket(3), None
+    def buy(self, basket=None):
+        key, (lines, cents), card = next(self.keys), basket or self.basket(3), None
         if self.dice.random() < 0.4:
             card = f"card/{key}"
             self.client.put_item(card, {"total": CARD_CENTS, "ships": False})
@@ -233,9 +233,9 @@ class History:
     def close(self):
         self.client.close_item(self.pick(bool)[1].item)
 
-    def delete(self):
+    def delete(self, among=PRICES):
         waits = self.dice.random() < 0.7
-        sold = self.pick(lambda it: it.unsent or not waits)[1].item
+        sold = self.pick(lambda it: it.item in among and (it.unsent or not waits))[1].item
         item = self.dice.choice(
             [it for it in (sold, *PARTS.get(sold, ())) if it not in self.deleted]
         )
@@ -245,6 +245,11 @@ class History:
             assert not line.sent + line.unsent or line.id in [it["id"] for it in named["sales"]]
             self.done["undeliverable"] += bool(line.unsent and item not in NEVER_SHIP)
             line.unsent *= item in NEVER_SHIP
+
+    def break_a_bundle(self):
+        bundle = self.dice.choice(list(PARTS))
+        self.buy(([{"item": bundle}], PRICES[bundle]))
+        self.delete(among=[bundle])
 
     def delete_card(self):
         order, _ = self.pick(bool)
@@ -272,7 +277,7 @@ class History:
         usual = [self.buy] * 3 + [self.buy_more, self.cancel_units, self.cancel_the_rest]
         usual += [self.send_units_back, self.pass_on, self.ship_a_line_by_hand, self.pack]
         usual += [self.count_teapots, self.repeat_callback, self.return_the_rest_by_hand]
-        for step in self.dice.choices(rare + 4 * usual, k=STEPS):
+        for step in [*self.dice.choices(rare + 4 * usual, k=STEPS), self.break_a_bundle]:
             with suppress(StopIteration):
                 step()
                 self.done[step.__name__] += 1
@@ -312,4 +317,4 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary):
             history = History(url, seed, done)
             history.run()
             history.check()
-    assert len(+done) == 18, done
+    assert len(+done) == 19, done
