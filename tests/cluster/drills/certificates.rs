@@ -121,7 +121,7 @@ async fn node_with_a_foreign_certificate_is_cut_off_until_it_is_replaced() {
     // A refusal before this reload would pass for the one that is awaited below.
     wait_reloads(&fleet, 1).await;
     fleet.certify(3, "foreign").await;
-    fleet.wait_logged(3, "reloaded the peer certificate", 2).await;
+    fleet.wait_logged(3, RELOADED, 2).await;
     fleet.succeed(&format!("item list --ca foreign/ca.pem --url {}", fleet.https(3))).await;
     sell_through_every_node(&fleet, "trusted").await;
 
