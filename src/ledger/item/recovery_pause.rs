@@ -9,15 +9,15 @@ use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{ItemKey, StoredItem};
-use crate::{ItemName, Ledger, Mode, NameRef};
+use crate::{ItemName, Ledger, Mode, NameRef, UnixMs};
 
-/// The items at home that [`StoredItem::has_first_pause`], by a hash of their tenant. Derived.
+/// The items at home that [`StoredItem::has_first_pause`], by tenant hash and age. Derived.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct PausedItems(BTreeSet<(u64, ItemKey)>);
+pub(crate) struct PausedItems(BTreeSet<(u64, UnixMs, ItemKey)>);
 
 impl PausedItems {
     pub(crate) fn note(&mut self, key: ItemKey, item @ StoredItem { record, .. }: &StoredItem) {
-        let entry = (xxh3_64(record.name.tenant.as_bytes()), key);
+        let entry = (xxh3_64(record.name.tenant.as_bytes()), record.created_at, key);
         if item.has_first_pause() && record.home.is_some() && !record.retired {
             self.0.insert(entry);
         } else {
@@ -39,8 +39,8 @@ impl Ledger {
     pub fn note_recovery_pause(&mut self, has_paused: &dyn Fn(&ItemName) -> bool) {
         let is_operators = |StoredItem { record, .. }: &StoredItem| {
             let was_paused = record.mode == Mode::Paused && !has_paused(&record.name);
-            let is_first = !self.is_recovered() && self.has_v8_rules() && record.home.is_some();
-            was_paused && (record.is_reopened || is_first)
+            let is_new = Some(record.created_at) > self.recovered_at() && record.home.is_some();
+            was_paused && (record.is_reopened || (is_new && self.has_v8_rules()))
         };
         let wrong = self.items.iter().filter(|(_, it)| it.record.is_reopened != is_operators(it));
         for key in Vec::from_iter(wrong.map(|(key, _)| key)) {
@@ -75,10 +75,8 @@ impl Ledger {
     /// Returns whether the recovery's pause lasts on any of a tenant's items that are at home here.
     pub fn tenant_awaits_reopening(&self, tenant: &str) -> bool {
         let hash = xxh3_64(tenant.as_bytes());
-        let paused = self.context.paused_items.0.range((hash, ItemKey::default())..);
-        let mut items = paused.take_while(|it| it.0 == hash).filter_map(|it| self.live_item(it.1));
-        items.any(|StoredItem { record, .. }| {
-            record.name.tenant == tenant && Some(record.created_at) <= self.recovered_at()
-        })
+        let paused = self.context.paused_items.0.range((hash, UnixMs(0), ItemKey::default())..);
+        let old = paused.take_while(|it| it.0 == hash && Some(it.1) <= self.recovered_at());
+        old.filter_map(|it| self.live_item(it.2)).any(|it| it.record.name.tenant == tenant)
     }
 }

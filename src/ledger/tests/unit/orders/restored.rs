@@ -68,6 +68,17 @@ fn later_pause_withholds_no_verdict_until_the_next_restore() {
     }
 }
 
+#[test]
+fn operators_pause_of_an_item_from_between_two_restores_delays_no_order() {
+    let mut shop = shop_of(SchemaVersion::EIGHTH);
+    restore(&mut shop);
+    shop.define("new", Some(1), unlimited());
+    shop.set_mode("new", Mode::Paused);
+    shop.ledger.note_recovery_pause(&|_| false);
+    shop.ledger.set_lost_ids_aside(UnixMs(shop.now));
+    assert_eq!(withheld(&shop, &shop.order("ann", "new|b").whole()), None);
+}
+
 /// The resume of one item had reopened all orders.
 #[test]
 fn unknown_key_waits_for_the_items_that_it_names_and_for_all_if_one_is_lost() {
