@@ -112,6 +112,9 @@ impl<'a> RestoredShard<'a> {
     fn change_waits(&self, change @ ChangeOrder { tenant, .. }: &ChangeOrder) -> bool {
         let ledger = self.ledger;
         let Some(head) = ledger.order_without(change) else { return false };
+        if !is_paused(head.item) && !ledger.tenant_awaits_reopening(tenant) {
+            return ledger.is_sold_by_substitute(&head);
+        }
         let names_paused_item =
             || self.waiting_line(tenant, &ledger.with_parts(tenant, &change.lines).0).is_some();
         match ledger.obstacle_of(change) {
