@@ -53,6 +53,7 @@ async fn both(fleet: &mut Fleet, to: &str, codes: [i32; 2], check: impl AsyncFn(
     assert_eq!(offline["unfit"], online["refused"]);
     for warning in ["undated", "misspelt"] {
         assert_eq!(list(&offline[warning]), list(&online[warning]), "{warning}");
+        assert_ne!(offline[warning], json!([]), "a restore omits an empty list");
     }
     assert_eq!(
         [&offline["known"], &offline["ended"], &json!(0)],

@@ -23,7 +23,7 @@ pub struct SalesReport {
     pub shipped: usize,
     /// The unpaid holds and carts that were released to free those units.
     pub released: Vec<String>,
-    #[serde(flatten)]
+    #[serde(flatten, serialize_with = "without_empty_lists")]
     pub warned: WarnedRows,
     /// The sales that are not recorded, by row.
     pub unfit: Vec<UnfitSale>,
@@ -40,6 +40,11 @@ pub struct WarnedRows {
     pub misspelt: Vec<usize>,
     /// Their bundles were recorded with the present parts, because no row shows the real ones.
     pub assumed_parts: Vec<usize>,
+}
+
+fn without_empty_lists<S: serde::Serializer>(rows: &WarnedRows, out: S) -> Result<S::Ok, S::Error> {
+    let (lists, empty) = (serde_json::json!(rows), serde_json::json!([]));
+    out.collect_map(lists.as_object().into_iter().flatten().filter(|it| *it.1 != empty))
 }
 
 /// A listed row.
