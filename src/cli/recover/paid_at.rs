@@ -55,13 +55,11 @@ impl PaymentTimes {
         if matches!(text, "" | "NULL" | "null" | "\\N") {
             return Ok(None);
         }
-        let ms = text.parse::<Timestamp>().map(Timestamp::as_millisecond).ok();
-        let ms = ms.or(text.get(..13).filter(|_| text.len() != 14).and_then(|it| it.parse().ok()));
+        let cell = text.trim_start_matches('\'').to_lowercase();
+        let exact = exact_ms_of(&cell);
         let read = |is_day_first| {
-            let seconds = seconds_of(&text.trim_start_matches('\'').to_lowercase(), is_day_first)?;
-            PLAUSIBLE_S
-                .contains(&seconds)
-                .then(|| UnixMs(ms.unwrap_or(seconds * 1_000).unsigned_abs()))
+            let ms = exact.or_else(|| Some(seconds_of(&cell, is_day_first)? * 1_000))?;
+            PLAUSIBLE_S.contains(&(ms / 1_000)).then(|| UnixMs(ms.unsigned_abs()))
         };
         let (at, time) = match [true, false].map(read) {
             [None, None] => return Err(RULE),
@@ -109,17 +107,23 @@ impl PaymentTimes {
     }
 }
 
+/// Reads a timestamp, or a Unix time in milliseconds or a finer unit.
+fn exact_ms_of(text: &str) -> Option<i64> {
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
+    if is_digits(whole) && is_digits(fraction) && matches!(whole.len(), 13 | 16 | 19) {
+        return whole[..13].parse().ok();
+    }
+    text.parse().map(Timestamp::as_millisecond).ok()
+}
+
 /// Returns the earliest Unix time that a cell in lower case can mean.
 fn seconds_of(text: &str, is_day_first: bool) -> Option<i64> {
-    if let Ok(exact) = text.parse::<Timestamp>() {
-        return Some(exact.as_second());
-    }
     let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
     if is_digits(whole) && is_digits(fraction) {
         return match whole.len() {
             5 => Some((whole.parse::<i64>().ok()? - EPOCH_SERIAL) * DAY_S - OFFSET_S_MAX),
             8 | 14 => Some(midnight(&whole[..4], &whole[4..6], &whole[6..8])? - OFFSET_S_MAX),
-            10 | 13 | 16 | 19 => whole[..10].parse().ok(),
+            10 => whole.parse().ok(),
             _ => None,
         };
     }

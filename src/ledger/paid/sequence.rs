@@ -30,7 +30,8 @@ impl SeatQueue {
             let dated = changes.into_iter().filter(|it| it.paid_at.is_some());
             claims.extend(dated.map(|change| (rank(&[change]), change)));
         }
-        claims.retain(|(_, it)| !it.is_refunded && it.kind != RowKind::Part);
+        claims
+            .retain(|(_, it)| !it.seats.is_empty() && !it.is_refunded && it.kind != RowKind::Part);
         claims.sort_by_key(|(rank, _)| *rank);
         let (mut last, mut queue) = (BTreeMap::new(), SeatQueue::default());
         for ((time, is_successor, _), sale) in claims {
