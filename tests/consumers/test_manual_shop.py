@@ -15,7 +15,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from holdfast import Done, Held, Pending, Sold
-from servers import dev_node
+from servers import dev_node, wait_until
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/checkout.md").read_text()
 PROGRAM = "".join(re.findall(r"(?ms)^```python\n(.*?)^```", PAGE))
@@ -283,6 +283,8 @@ class History:
                 self.done[step.__name__] += 1
         self.count_teapots(delivered=2 * PRE_ORDERS)
         self.cancel_broken_bundles()
+        # An order is short while the lines of a deleted item are being erased.
+        wait_until("none waits", lambda: not any(it.short for it in self.client.orders_to_ship()))
         self.pack()
 
     def check(self):
