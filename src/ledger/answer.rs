@@ -148,6 +148,11 @@ impl Placed {
 }
 
 impl Answer {
+    /// Returns whether the command must be repeated with the facts of other shards.
+    pub(super) fn lacks_facts(&self) -> bool {
+        matches!(self, Answer::Refused(Refusal::LinesUnread { .. }))
+    }
+
     /// Restates the answer to one line as the refusal of its whole command.
     pub(super) fn of_line(self, line: usize, item: &str) -> Box<Answer> {
         Box::new(Answer::Refused(if let Answer::Refused(why) = self {

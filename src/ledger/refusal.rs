@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::cart::BundlePart;
-use super::{HoldId, HoldView, ReplaceObstacle, ShardId, UnixMs};
+use super::{HoldId, HoldView, NoteLines, ReplaceObstacle, ShardId, UnixMs};
 
 /// The reason why a command was refused. A refused command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,9 +180,13 @@ pub enum Refusal {
     MayBeFiled,
     /// A shipment's `unit_count` is not the order's.
     OrderChanged { hold: Box<HoldView> },
-    /// The order's lines do not ship in one command. The node that took the call compares the
-    /// shipment's `unit_count`.
+    /// Under schema version 8, the order's lines do not ship in one command. The node that took the
+    /// call compares the shipment's `unit_count`.
     NotCompared { hold: Box<HoldView> },
+    /// The command lacks the order's lines on other shards. The node that took the call reads them.
+    LinesUnread { hold: Box<HoldView> },
+    /// The line's order is on another shard. The node that took the call sends it this note.
+    OrderDecides(Box<NoteLines>),
 }
 
 impl Refusal {

@@ -57,11 +57,6 @@ impl Ledger {
         let new = context.hash(name, |out| pair.encode(out));
         context.digest.replace(old, new);
         bucket.pairs.insert(peer.0, pair);
-        if in_transit(bucket) > 0 {
-            context.unsettled.insert(key);
-        } else {
-            context.unsettled.remove(&key);
-        }
         pair
     }
 }

@@ -72,6 +72,8 @@ pub(super) struct StockCounters {
     pub(super) shelf: Option<TrackedShelf>,
     /// The part of the total that the item does not have. See `shelf/mod.rs`.
     pub(super) excess: u64,
+    /// Whether the records of a deleted item wait for `OrdersTold`.
+    pub(super) must_tell_orders: bool,
 }
 
 /// Cumulative counters with one other bucket.
@@ -95,6 +97,8 @@ pub(super) struct Bucket {
     pub(super) stock: StockCounters,
     /// Counters by peer.
     pub(super) pairs: LazyBox<SmallMap<u16, TransferCounters>>,
+    /// By bucket, the write-offs that the total reflects. See `shelf/write_off.rs`.
+    pub(super) reported: LazyBox<SmallMap<u16, u64>>,
     /// Units accepted from all peers.
     pub(super) accepted: u64,
     /// Units sent to all peers.

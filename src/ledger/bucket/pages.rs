@@ -59,7 +59,7 @@ impl Bucket {
         ] {
             put_u64(out, value);
         }
-        if let Some(shelf) = &Shelf::of(stock) {
+        if let Some(shelf) = &Shelf::of(self) {
             tagged::encode(shelf, out);
         }
     }

@@ -93,7 +93,9 @@ impl Ledger {
             let over = retention.retired && retention.erase_after <= self.context.now.0;
             let is_empty = bucket.is_forgotten();
             for line in self.context.erased_lines.take().into_iter().flatten() {
-                self.note_erased_line((key.home, key.item), &line);
+                let item = self.items.get(&(key.home, key.item));
+                let name = item.map(|it| it.record.name.item.clone()).unwrap_or_default();
+                self.note_erased_line(&name, &line);
             }
             if over && is_empty {
                 budget = budget.saturating_sub(self.erase_bucket(key, budget));
@@ -302,6 +304,7 @@ impl Ledger {
         let receipts = first(&bucket.holds.generations, false);
         let sales = first(&bucket.holds.sales, true);
         match retention.retired {
+            true if bucket.stock.must_tell_orders => None,
             true if bucket.is_forgotten() => Some(retention.erase_after),
             true => Some(0),
             false => receipts.into_iter().chain(sales).min(),

@@ -57,6 +57,30 @@ impl HoldView {
         UnixMs(self.placed_at.0.saturating_add(self.cart().map_or(0, |it| it.terms.life_ms)))
     }
 
+    /// Adds the lines that were read from their shards.
+    pub fn attach(&mut self, lines: &[HoldView]) {
+        let attached = |line: HoldView| {
+            let HoldView { id, region, state, quantity, sold, placed_at, revision, .. } = line;
+            let (item, reference, note, facts) =
+                (line.name.item, line.reference, line.note, line.facts);
+            AttachedLine {
+                id,
+                item,
+                region,
+                state,
+                quantity,
+                sold,
+                placed_at,
+                revision,
+                reference,
+                note,
+                facts,
+            }
+        };
+        self.facts.get_or_insert_default().lines =
+            Some(lines.iter().cloned().map(attached).collect());
+    }
+
     /// Returns the lines that existed when a cart's answer was made, if it has them.
     pub fn attached_lines(&self) -> Option<Vec<HoldView>> {
         let lines = self.facts.as_ref()?.lines.as_ref()?;

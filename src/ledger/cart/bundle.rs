@@ -14,6 +14,7 @@ use super::{CartPart, CartRole, LINES_MAX, LineSite};
 use crate::bucket::Bucket;
 use crate::item::lookup::first_bucket;
 use crate::item::{ItemKey, StoredItem};
+use crate::order::distant::{DistantLines, SeenTotals};
 use crate::page::tagged::is_default;
 use crate::page::value;
 use crate::planted::{Fault, planted};
@@ -120,7 +121,7 @@ impl RecordPart for BundleLine {
     const TAG: PartTag = PartTag::BundleLine;
 }
 
-/// The facts that bundles and the return of a whole cart add to a hold.
+/// The facts that bundles, and the returns that reach lines, add to a hold.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BundleFacts {
@@ -129,14 +130,22 @@ pub struct BundleFacts {
     pub(super) returns: Option<ReturnDebt>,
     /// The hold's returns after shipment.
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) came_back: ReturnTotals,
+    pub(crate) came_back: ReturnTotals,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) distant: Option<DistantLines>,
+    /// See [`SeenTotals::has_missed`].
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) has_missed: bool,
 }
 
 impl BundleFacts {
     pub(crate) fn of(record: &HoldRecord<'_>) -> Option<Box<BundleFacts>> {
         let parts = record.parts;
         let (expansion, line, returns) = (parts.get(), parts.get(), parts.get());
-        let facts = BundleFacts { expansion, line, returns, ..BundleFacts::default() };
+        let (distant, SeenTotals { has_missed, .. }) =
+            (parts.get(), parts.get().unwrap_or_default());
+        let facts =
+            BundleFacts { expansion, line, returns, distant, has_missed, ..BundleFacts::default() };
         (facts != BundleFacts::default())
             .then(|| Box::new(BundleFacts { came_back: record.parcel_totals(), ..facts }))
     }

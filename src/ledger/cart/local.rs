@@ -3,13 +3,16 @@
 //! A cart is local if each of its items has one bucket, on the cart's shard; no line's item has a
 //! draw; and several wishes for one hall all name their seats. The ledger decides that when it
 //! applies the entry, after the key and the cart's own item.
+//!
+//! An order that cannot take the steps may also have a line whose region has only bucket 0.
 
 use super::new_lines::NewLines;
 use super::{CartOrder, CartTerms, LINES_MAX, LineSite};
+use crate::item::StoredItem;
 use crate::item::lookup::first_bucket;
 use crate::seats::UnitChoice;
 use crate::validate::{Checked, refuse, require};
-use crate::{Answer, BucketRef, Ledger, NameRef, PlaceRef, Refusal};
+use crate::{Answer, BucketRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal};
 
 /// The reason why an item keeps a cart from being local.
 #[derive(Debug, Clone, Copy)]
@@ -44,22 +47,30 @@ pub(crate) struct LocalItems<'a> {
     life_ms: u64,
     /// Each wish for a hall, and whether it names its seats.
     halls: Vec<(BucketRef, bool)>,
+    has_no_steps: bool,
 }
 
 impl LocalItems<'_> {
     pub(crate) fn of(ledger: &Ledger) -> LocalItems<'_> {
-        LocalItems { ledger, life_ms: u64::MAX, halls: Vec::new() }
+        LocalItems { ledger, life_ms: u64::MAX, halls: Vec::new(), has_no_steps: false }
     }
 
     fn add(
         &mut self,
-        name: NameRef<'_>,
+        (name, region): (NameRef<'_>, Option<&str>),
         choice: Option<&UnitChoice>,
         is_line: bool,
     ) -> Result<BucketRef, Distance> {
         let (key, item) = self.ledger.named(name).ok_or(Distance::NotHere)?;
         let bucket = self.ledger.buckets.get(&first_bucket(key)).ok_or(Distance::Spread)?;
-        if item.record.layout.len() != 1 {
+        let is_at_home = || {
+            self.has_no_steps
+                && self.ledger.sells_at_home(
+                    item,
+                    item.region(region).map(|it| it.ordinal).unwrap_or_default(),
+                )
+        };
+        if item.record.layout.len() != 1 && !is_at_home() {
             return Err(Distance::Spread);
         } else if is_line && item.draw_rules().is_some() {
             // Only the gate enforces a draw, and only that of the cart's own item.
@@ -87,10 +98,14 @@ impl LocalItems<'_> {
         ability: Option<&str>,
     ) -> Checked<CartTerms> {
         let (shard, mut sites) = (self.ledger.context.shard, Vec::with_capacity(new.lines.len()));
+        self.has_no_steps = ability.is_some();
         for (number, line) in new.lines.iter().enumerate() {
             for (at, item) in line.items().enumerate() {
                 let name = NameRef { tenant: new.tenant, item };
-                match (self.add(name, line.choice.as_ref(), true), ability) {
+                match (
+                    self.add((name, line.region.as_deref()), line.choice.as_ref(), true),
+                    ability,
+                ) {
                     (Ok(bucket), _) => {
                         sites.extend((at == 0).then_some(LineSite { shard, bucket }))
                     }
@@ -108,6 +123,12 @@ impl LocalItems<'_> {
 }
 
 impl Ledger {
+    /// Returns whether bucket 0 takes all new holds of a region.
+    pub(crate) fn sells_at_home(&self, item: &StoredItem, region: RegionOrdinal) -> bool {
+        let mut others = item.record.layout.iter().skip(1);
+        others.len() == 0 || (self.has_v9_rules() && others.all(|it| it.region != region))
+    }
+
     /// Returns whether this replica would take an expanded order by one command.
     #[doc(hidden)]
     pub fn is_local(&self, order: &CartOrder) -> bool {
@@ -121,7 +142,8 @@ impl Ledger {
             && (!order.cart.options.paid || order.cart.borrowed().order().is_some())
             && (1..=LINES_MAX).contains(&order.lines.len())
             && order.parts().all(|(line, it)| {
-                items.add(it.name.borrowed(), it.options.choice.as_ref(), line.is_some()).is_ok()
+                let name = (it.name.borrowed(), it.region.as_deref());
+                items.add(name, it.options.choice.as_ref(), line.is_some()).is_ok()
             })
     }
 
@@ -138,7 +160,7 @@ impl Ledger {
             "need a cluster founded with --shop",
         )?;
         let mut items = LocalItems::of(self);
-        if items.add(cart.name, cart.options.choice.as_ref(), false).is_err()
+        if items.add((cart.name, cart.region), cart.options.choice.as_ref(), false).is_err()
             || (cart.options.paid && order.is_none())
         {
             return refuse(Refusal::NotLocal);

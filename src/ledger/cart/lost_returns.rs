@@ -1,11 +1,13 @@
-//! Brings bundles and their parts into agreement after `holdfast recover`, in which either may
-//! have lost a return that the other has.
+//! Brings bundles and their parts, and orders and their distant lines, into agreement after
+//! `holdfast recover`, in which either may have lost a return that the other has.
 
-use super::RecordAddress;
 use super::bundle::{BundleLine, PartSite};
-use super::returns::{ReturnDebt, ReturnTotals};
+use super::returns::{ReturnDebt, ReturnDelivery, ReturnTotals};
+use super::{LinePart, RecordAddress, line_number};
+use crate::order::Carried;
+use crate::order::distant::{DistantLines, SeenTotals};
 use crate::record::HoldRecord;
-use crate::{Command, HoldView, Ledger, Return, ReturnOptions, Ship};
+use crate::{Command, HoldView, Ledger, LineNote, NoteLines, Return, ReturnOptions, Ship};
 
 /// A return that a bundle's shard has lost, and that a part proves.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +20,33 @@ pub struct LostReturn {
     pub is_repeated: bool,
 }
 
+/// Raises each order's totals to those that its lines have applied, and delivers them again.
+/// Otherwise the order's next return would vanish in a line's greater total. Returns each line that
+/// has followed a lost decision, with the units that it gave back. Run this before
+/// [`reconcile_returns`].
+pub fn reconcile_totals(ledgers: &mut [Ledger]) -> Vec<(HoldView, u64)> {
+    let lines = find(ledgers, |record| record.parts.has::<SeenTotals>()).into_iter();
+    let lost = lines.filter_map(|(shard, at)| raise_head(ledgers, shard, at)).collect();
+    for (shard, at) in find(ledgers, |record| record.parts.has::<DistantLines>()) {
+        deliver(ledgers, (shard, at), HoldView::all_totals);
+    }
+    lost
+}
+
+fn raise_head(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Option<(HoldView, u64)> {
+    let (view, record) = (*ledgers[shard].view_at(at)?, ledgers[shard].hold_at(at)?.record);
+    let (LinePart { cart: order, .. }, line) =
+        (record.parts.get()?, line_number(record.key)?.into());
+    let (seen, tenant) = (record.seen_totals(), view.name.tenant.clone());
+    let home = ledgers.iter_mut().find(|it| it.hold(&order, &tenant).is_ok())?;
+    let known = home.head_at(order.address())?.order()?.distant().totals_of(line);
+    let totals = seen.max(known);
+    let lost = totals.returned().checked_sub(known.returned()).filter(|units| *units > 0)?;
+    let note = LineNote::Wants { line, totals };
+    home.decide_now(Command::NoteLines(NoteLines { order, tenant, note }));
+    Some((view, lost))
+}
+
 /// Repeats the returns that only parts know of, and delivers every return again. `ledgers` are all
 /// shards, in order, and their carts must be reconciled. Returns those that need an operator.
 pub fn reconcile_returns(ledgers: &mut [Ledger]) -> Vec<LostReturn> {
@@ -26,7 +55,7 @@ pub fn reconcile_returns(ledgers: &mut [Ledger]) -> Vec<LostReturn> {
     // A cart's delivery may give one of its lines a return to pass on.
     for _ in 0..2 {
         for (shard, at) in find(ledgers, |record| record.parts.has::<ReturnDebt>()) {
-            deliver(ledgers, shard, at);
+            deliver(ledgers, (shard, at), HoldView::all_returns);
         }
     }
     lost
@@ -50,13 +79,8 @@ fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Optio
         if after_shipment && proven.units() > hold.shipped().max(known.units()) {
             // Named units ship together.
             let shipped = hold.facts.as_ref()?.units.is_none().then_some(proven.units());
-            let ship = Ship {
-                hold: hold.id,
-                tenant: tenant.clone(),
-                shipped,
-                line_count: None,
-                unit_count: None,
-            };
+            let (tenant, carried) = (tenant.clone(), Some(Box::new(Carried::Nothing)));
+            let ship = Ship { hold: hold.id, tenant, shipped, carried, ..Ship::default() };
             ledgers[shard].decide_now(Command::Ship(ship));
         }
         for (units, write_off) in proven.with(known, u64::saturating_sub).by_write_off() {
@@ -96,8 +120,12 @@ fn seen_by(
     Some(seen.scaled(part.each, |units, each| units.checked_div(each).unwrap_or(0)))
 }
 
-fn deliver(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Option<()> {
-    let delivery = ledgers[shard].view_at(at)?.all_returns()?;
+fn deliver(
+    ledgers: &mut [Ledger],
+    (shard, at): (usize, RecordAddress),
+    delivery_of: fn(&HoldView) -> Option<ReturnDelivery>,
+) -> Option<()> {
+    let delivery = delivery_of(&*ledgers[shard].view_at(at)?)?;
     let answers = delivery
         .messages()
         .map(|(shard, command)| Some(ledgers.get_mut(usize::from(shard.0))?.decide_now(command)));

@@ -17,12 +17,13 @@ use serde::{Deserialize, Serialize};
 
 use super::bundle::{BundleFacts, PartSite};
 use super::{LinePart, LineRef, LineSet, line_key};
+use crate::order::distant::DistantLines;
 use crate::record::parts::{PartTag, RecordPart};
 use crate::record::{HoldRecord, RecordStatus};
 use crate::validate::{Checked, refuse};
 use crate::{
-    Answer, Command, HoldId, HoldState, HoldView, LinesReturned, PartParcels, Refusal, ReturnLine,
-    ReturnOptions, ShardId,
+    Answer, Command, HoldId, HoldState, HoldView, LineNote, LinesReturned, NoteLines, PartParcels,
+    Refusal, ReturnLine, ReturnOptions, ShardId,
 };
 
 /// Running totals of returned units. Neither ever falls.
@@ -92,13 +93,23 @@ impl BundleFacts {
 
     /// Returns the numbers of the lines that have kept units which they were to return.
     pub fn stayed_sold(&self) -> Vec<usize> {
-        self.returns.iter().flat_map(|debt| debt.stayed_sold.lines()).collect()
+        let of_change = self.distant.as_ref().map(|lines| lines.missed);
+        self.returns
+            .map(|debt| debt.stayed_sold)
+            .or(of_change)
+            .unwrap_or_default()
+            .lines()
+            .collect()
     }
 }
 
 impl HoldRecord<'_> {
-    /// Returns whether the hold's leader has a return to deliver.
+    /// Returns whether the hold's leader has a return, or the totals of distant lines, to deliver.
     pub(crate) fn owes_returns(&self) -> bool {
+        self.is_returning() || self.parts.get::<DistantLines>().is_some_and(|lines| lines.is_owed)
+    }
+
+    pub(crate) fn is_returning(&self) -> bool {
         self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.is_delivered)
     }
 
@@ -180,6 +191,8 @@ pub struct ReturnDelivery {
     tenant: String,
     owed: OwedReturns,
     came_back: u64,
+    /// Present if the messages are those of a round of `order/distant.rs`.
+    round: Option<u64>,
 }
 
 impl HoldView {
@@ -200,9 +213,28 @@ impl HoldView {
         self.pays_for_others() || lines.iter().any(is_sold) || (lacks_line && !is_all_back)
     }
 
-    /// Returns the delivery of the hold's returns, unless every line has acknowledged them.
+    /// Returns the hold's next delivery, unless its lines have acknowledged everything.
     pub fn owed_returns(&self) -> Option<ReturnDelivery> {
-        self.bundle().filter(|facts| facts.is_returning()).and_then(|_| self.all_returns())
+        let facts = self.bundle()?;
+        if facts.distant.as_ref().is_some_and(|lines| lines.is_owed) {
+            return self.all_totals();
+        }
+        facts.is_returning().then(|| self.all_returns())?
+    }
+
+    /// Returns the delivery of an order's totals to its distant lines.
+    pub(super) fn all_totals(&self) -> Option<ReturnDelivery> {
+        let (DistantLines { round, totals, .. }, all) =
+            (self.bundle()?.distant.as_ref()?, self.lines());
+        let message = |&(at, totals): &(usize, _)| {
+            Some((
+                at,
+                ReturnLine { of_order: Some(totals), ..ReturnLine::of(all.get(at)?.clone()) },
+            ))
+        };
+        let (lines, round) = (totals.iter().filter_map(message).collect(), Some(*round));
+        let (hold, tenant, owed) = (self.id, self.name.tenant.clone(), OwedReturns::default());
+        Some(ReturnDelivery { lines, hold, tenant, owed, came_back: 0, round })
     }
 
     /// Returns the delivery of all returns that the hold has ever passed on.
@@ -217,9 +249,10 @@ impl HoldView {
             if !self.has_own_units() {
                 parcels.came_back = came_back.scaled(u64::MAX, u64::saturating_mul);
             }
-            lines.extend(requested.map(|(at, line)| {
-                (at, ReturnLine { line, totals, parcels, bundle_never_ships: false })
-            }));
+            lines
+                .extend(requested.map(|(at, line)| {
+                    (at, ReturnLine { totals, parcels, ..ReturnLine::of(line) })
+                }));
         }
         let shipped = if came_back.units() > 0 { self.shipped().max(came_back.units()) } else { 0 };
         for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0 || shipped > 0)
@@ -227,12 +260,13 @@ impl HoldView {
             let [totals, came_back] =
                 [owed.own, came_back].map(|it| it.scaled(part.each, u64::saturating_mul));
             let parcels = PartParcels { shipped: shipped.saturating_mul(part.each), came_back };
-            let line = self.line_of(part);
-            let message = ReturnLine { line, totals, parcels, bundle_never_ships: !self.ships() };
+            let empty = ReturnLine::of(self.line_of(part));
+            let message =
+                ReturnLine { totals, parcels, bundle_never_ships: !self.ships(), ..empty };
             lines.push((usize::from(part.line), message));
         }
-        let tenant = self.name.tenant.clone();
-        Some(ReturnDelivery { lines, hold: self.id, tenant, owed, came_back: came_back.units() })
+        let (tenant, came_back) = (self.name.tenant.clone(), came_back.units());
+        Some(ReturnDelivery { lines, hold: self.id, tenant, owed, came_back, round: None })
     }
 
     /// Identifies the line that holds one of this hold's [`HoldView::bundle_parts`].
@@ -251,7 +285,20 @@ impl ReturnDelivery {
 
     /// Returns the command of step 3 if `answers` acknowledge all [`Self::messages`].
     pub fn conclusion_from(&self, answers: &[Option<Answer>]) -> Option<Command> {
-        self.conclusion(|at, command| command.receipt(answers.get(at)?.as_ref()?))
+        let last = self.conclusion(|at, command| command.receipt(answers.get(at)?.as_ref()?))?;
+        let Some(round) = self.round else { return Some(last) };
+        let (mut done, mut missed) = (LineSet::default(), LineSet::default());
+        for ((line, _), answer) in self.lines.iter().zip(answers) {
+            let Some(Answer::Hold { hold, .. }) = answer else { continue };
+            if hold.units_to_ship() == 0 {
+                done.insert(*line);
+            }
+            if hold.bundle().is_some_and(|facts| facts.has_missed) {
+                missed.insert(*line);
+            }
+        }
+        let note = LineNote::Delivered { round, done, missed };
+        Some(Command::NoteLines(NoteLines { order: self.hold, tenant: self.tenant.clone(), note }))
     }
 
     /// Returns the command of step 3 if `receipt_at` has a receipt for each message.

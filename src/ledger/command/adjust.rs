@@ -320,6 +320,9 @@ impl Ledger {
                 plan.quota = changed(plan.quota);
             }
         }
+        if lower > 0 && self.has_v9_rules() {
+            self.fit_quotas(key);
+        }
         total_before
     }
 

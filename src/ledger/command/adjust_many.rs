@@ -14,7 +14,7 @@ use crate::page::value;
 /// The most items of one command: a large delivery note, and a few milliseconds of an entry.
 pub const JOINT_ITEMS_MAX: usize = 250;
 
-/// Adds and removes units of different items of one bucket each.
+/// Adds and removes units of different items. It only adds to a spread one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdjustMany {
     pub tenant: String,
@@ -128,7 +128,8 @@ impl AdjustMany {
         require(is_first, "item", "must not repeat an item: send the sum of its deltas")?;
         let (name, units) = (self.name_of(own).owned(), delta.unsigned_abs());
         let rule = "must have one bucket: adjust a spread item by a call of its own";
-        require(ledger.item_at_home(&name)?.1.record.layout.len() == 1, "item", rule)?;
+        let is_sole = ledger.item_at_home(&name)?.1.record.layout.len() == 1;
+        require(is_sole || (*delta > 0 && ledger.has_v9_rules()), "item", rule)?;
         let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
         let (key, reason) = (self.key.clone(), self.reason.clone());
         let adjust = Adjust { name, key, change, reason, only_free: *only_free };

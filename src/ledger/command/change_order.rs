@@ -9,9 +9,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::prelude::*;
 use crate::cart::WholeLine;
 use crate::hold::transitions::HoldRef;
-use crate::order::ORDER_LINES_MAX;
 use crate::order::change::{OrderChangePlan, SECOND_ORDER};
 use crate::order::typed::HoldKind;
+use crate::order::{Carried, ORDER_LINES_MAX};
+use crate::page::tagged::is_default;
 use crate::page::value;
 use crate::record::{HoldOperation, OperationReceipt};
 use crate::seats::UnitIds;
@@ -31,6 +32,9 @@ pub struct ChangeOrder {
     pub is_final: bool,
     /// Whether the caller may record sales, and so repeat a lost change in a paused book.
     pub may_record: bool,
+    /// The facts of other shards (`order/carried.rs`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub carried: Option<Box<Carried>>,
 }
 
 /// The sold units that a change gives back.
@@ -62,6 +66,10 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
     /// The effect is planned again, once the order is settled.
     type Plan = ();
 
+    fn since(change: &Box<Self>) -> SchemaVersion {
+        if change.carried.is_some() { SchemaVersion::NINTH } else { SchemaVersion::EIGHTH }
+    }
+
     fn destination(change: &Box<Self>) -> Destination<'_> {
         Destination::of_hold(&change.order, &change.tenant)
     }
@@ -75,7 +83,7 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
         validate::key(&change.key)?;
         change.check_lists()?;
         let head = ledger.hold(&change.order, &change.tenant)?;
-        if head.order().is_some_and(|it| it.acts_at_once(ledger) && !it.is_settled(ledger)) {
+        if head.order().is_some_and(|it| it.acts_at_once(ledger) && it.settles_first(ledger)) {
             return Ok(());
         }
         change.decide(ledger).map(drop)
@@ -147,7 +155,10 @@ impl ChangeOrder {
                 return answer_now(Answer::Hold { hold, replayed: true });
             }
             check_retry(ledger.operation_conflict(acts.arguments, known, &head.record))?;
-            let why = ledger.plan_change(order, self).err().and_then(|it| lasting(&it));
+            let why = match ledger.plan_change(order, self) {
+                Err(answer) if answer.lacks_facts() => return Err(answer),
+                planned => planned.err().and_then(|it| lasting(&it)),
+            };
             return refuse(Refusal::Final { why: why.unwrap_or(Box::new(Refusal::KeyVoided)) });
         } else if !head.record.has_room_for_change() {
             return self.never(&format!(
@@ -180,6 +191,7 @@ impl ChangeOrder {
 fn lasting(answer: &Answer) -> Option<Box<Refusal>> {
     use Refusal::{ItemPaused, LinesEnding, NotOwner};
     let Answer::Refused(why) = answer else { return None };
-    (!matches!(why.without_line(), ItemPaused { .. } | LinesEnding | NotOwner))
-        .then(|| why.clone().into())
+    (!matches!(why.without_line(), ItemPaused { .. } | LinesEnding | NotOwner)
+        && !answer.lacks_facts())
+    .then(|| why.clone().into())
 }

@@ -31,9 +31,11 @@ impl Handler for Gathered {
             return ledger.already_done(&hold);
         };
         cart.is_gathered = true;
-        let complete =
-            gathered.has_all.then(|| (hold.record.parts.with(&cart), cart.terms.life_ms));
-        Ok((hold.address(), complete))
+        let mut parts = hold.record.parts.with(&cart);
+        if let Some(order) = hold.order() {
+            order.mark_unshippable(ledger, &mut parts);
+        }
+        Ok((hold.address(), gathered.has_all.then_some((parts, cart.terms.life_ms))))
     }
 
     fn apply(_: &Self, (at, complete): Self::Plan, ledger: &mut Ledger) -> Answer {

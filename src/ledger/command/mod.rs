@@ -43,7 +43,10 @@ mod lower_begin;
 mod lower_commit;
 pub(super) mod manual_transfer;
 mod move_stock;
+mod note_lines;
+mod note_write_offs;
 mod open_bucket;
+mod orders_told;
 mod place;
 mod prelude;
 mod read_line;
@@ -81,11 +84,12 @@ pub use self::{
     configure::*, confirm::*, copy_answered::*, count::*, define::*, define_spread::*,
     delete_at_revision::*, delete_begin::*, draw_value::*, end_line::*, erase_copy::*, extend::*,
     gathered::*, give_up_volume::*, irregular::*, lines_ended::*, lines_returned::*,
-    lower_begin::*, lower_commit::*, open_bucket::*, place::*, read_line::*, recall::*,
-    record_actions::*, record_refund::*, release::*, remove_webhook::*, retire::*, return_line::*,
-    return_units::*, scope::*, send_stock::*, set_access::*, set_layout::*, set_limits::*,
-    set_link::*, set_mark::*, set_mode::*, set_order_book::*, set_roster::*, set_schema::*,
-    set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*, webhook_reached::*,
+    lower_begin::*, lower_commit::*, note_lines::*, note_write_offs::*, open_bucket::*,
+    orders_told::*, place::*, read_line::*, recall::*, record_actions::*, record_refund::*,
+    release::*, remove_webhook::*, retire::*, return_line::*, return_units::*, scope::*,
+    send_stock::*, set_access::*, set_layout::*, set_limits::*, set_link::*, set_mark::*,
+    set_mode::*, set_order_book::*, set_roster::*, set_schema::*, set_section::*, set_webhook::*,
+    settle_stock::*, ship::*, void::*, webhook_reached::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
 
@@ -314,6 +318,12 @@ commands! {
     8 Recall(Recall),
     /// Forgets a volume of history that is lost.
     8 GiveUpVolume(GiveUpVolume),
+    /// Tells an order about its lines on other shards.
+    9 NoteLines(NoteLines),
+    /// Reports the units that a bucket has written off.
+    9 NoteWriteOffs(NoteWriteOffs),
+    /// Lets a deleted item's bucket erase its lines.
+    9 OrdersTold(OrdersTold),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

@@ -4,12 +4,13 @@ use super::prelude::*;
 use super::ship::ShipPlan;
 use crate::cart::{BundleLine, LineRef, RecordAddress, ReturnTotals, is_line_key};
 use crate::hold::transitions::{HoldEffect, HoldRef};
+use crate::order::distant::LineTotals;
 use crate::page::tagged::is_default;
 use crate::record::RecordStatus;
 use crate::record::parts::OwnedParts;
 
-/// Brings a line's returned units up to `totals`, as far as they have not shipped. Units that are
-/// to be written off stay sold on an item of several buckets. Answers like [`ReadLine`].
+/// Brings a line's returned units up to `totals`, as far as they have not shipped. Answers like
+/// [`ReadLine`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReturnLine {
     pub(crate) line: LineRef,
@@ -19,6 +20,9 @@ pub struct ReturnLine {
     /// Whether the line is a part of a bundle with `ships: false`, whose write-off means the parts.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) bundle_never_ships: bool,
+    /// The totals of a line whose order is on another shard. The other totals are then zero.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) of_order: Option<LineTotals>,
 }
 
 /// A line's share of its bundle's or order's shipments. Empty until a parcel has come back.
@@ -40,7 +44,9 @@ impl Handler for ReturnLine {
     type Plan = Option<RecordAddress>;
 
     fn since(returned: &Self) -> SchemaVersion {
-        if returned.bundle_never_ships {
+        if returned.of_order.is_some() {
+            SchemaVersion::NINTH
+        } else if returned.bundle_never_ships {
             SchemaVersion::EIGHTH
         } else if is_default(&returned.parcels) {
             SchemaVersion::SIXTH
@@ -59,7 +65,9 @@ impl Handler for ReturnLine {
         let is_valid = is_line_key(&line.key) && validate::is_wide_name(&line.buyer);
         require(is_valid, "line", "is malformed")?;
         let Some(hold) = ledger.line_hold(line) else { return Ok(None) };
+        let seen = hold.record.seen_totals();
         let is_done = hold.record.status != RecordStatus::Held
+            && returned.of_order.is_none_or(|totals| totals.max(seen) == seen)
             && returned.shipment_of(&hold, ledger).is_none()
             && returned.change_of(&hold, ledger).is_none()
             && PARCELS.iter().all(|options| returned.parcel_of(&hold, *options, ledger).is_none());
@@ -74,6 +82,9 @@ impl Handler for ReturnLine {
         // The return proves the sale, whose own message may still be on its way.
         EndLine::execute(&EndLine { line: returned.line.clone(), is_sold: true }, ledger);
         let line = &returned.line;
+        if let Some(totals) = returned.of_order {
+            ledger.follow_order(at, totals);
+        }
         if let Some(plan) = ledger.line_hold(line).and_then(|it| returned.shipment_of(&it, ledger))
         {
             ledger.record_shipment(plan);
@@ -102,6 +113,12 @@ impl Handler for ReturnLine {
 }
 
 impl ReturnLine {
+    /// Returns a command that takes nothing.
+    pub(crate) fn of(line: LineRef) -> ReturnLine {
+        let (totals, parcels, bundle_never_ships, of_order) = Default::default();
+        ReturnLine { line, totals, parcels, bundle_never_ships, of_order }
+    }
+
     /// Returns the units that this command would take back from its line.
     pub(crate) fn effect_on(&self, line: &HoldRef<'_>, ledger: &Ledger) -> ReturnTotals {
         let mut line = *line;
@@ -127,7 +144,7 @@ impl ReturnLine {
     /// Plans the shipment that a part has not heard of.
     fn shipment_of(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<ShipPlan> {
         let shipped = self.parcels.shipped.min(hold.record.shippable());
-        let is_due = shipped > hold.record.shipped() && !ledger.follows_parcels(hold);
+        let is_due = shipped > hold.record.shipped() && !ledger.follows_parcels(&hold.record);
         is_due.then(|| ledger.plan_shipment(hold, shipped))
     }
 
@@ -168,7 +185,7 @@ impl ReturnLine {
         let damaged = due.written_off.min(record.unshipped());
         let units = ReturnTotals {
             restocked: due.restocked.min(record.unshipped().saturating_sub(damaged)),
-            written_off: if hold.item.check_write_off().is_ok() { damaged } else { 0 },
+            written_off: if ledger.check_write_off(hold.item).is_ok() { damaged } else { 0 },
         };
         let parts = if is_part {
             let totals = Some(seen.with(self.totals, u64::max)).filter(|_| due.units() > 0)?;

@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::cart::ReturnTotals;
 use crate::hold::transitions::{HoldEffect, Transition};
+use crate::order::Carried;
 use crate::order::typed::OrderRef;
 use crate::page::tagged::is_default;
 use crate::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
@@ -26,6 +27,9 @@ pub struct Return {
     /// Whether the sender has found that the hold is a part which no bundle can return any more.
     #[serde(default)]
     pub is_orphan: bool,
+    /// The facts of other shards (`order/carried.rs`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub carried: Option<Box<Carried>>,
 }
 
 /// The options of a return. Its receipt stores them as bits (`record/encoding.rs`).
@@ -46,7 +50,9 @@ impl Handler for Return {
 
     fn since(returned: &Self) -> SchemaVersion {
         let ReturnOptions { write_off, lines, after_shipment } = returned.options;
-        if after_shipment || returned.is_orphan {
+        if returned.carried.is_some() {
+            SchemaVersion::NINTH
+        } else if after_shipment || returned.is_orphan {
             SchemaVersion::SEVENTH
         } else if write_off || lines {
             SchemaVersion::SIXTH

@@ -4,8 +4,10 @@
 //! end a day after the placement, long before some parcels leave.
 
 use super::prelude::*;
-use crate::cart::RecordAddress;
+use crate::cart::{RecordAddress, line_number};
 use crate::hold::transitions::HoldRef;
+use crate::order::Carried;
+use crate::order::distant::LineTotals;
 use crate::order::typed::HoldKind;
 use crate::page::tagged::is_default;
 use crate::record::RecordStatus;
@@ -13,7 +15,7 @@ use crate::record::parts::OwnedParts;
 use crate::shelf::shipments::Shipped;
 
 /// Raises the number of a hold's shipped units.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ship {
     pub hold: HoldId,
     /// The requesting tenant. Another tenant's hold is not found.
@@ -26,6 +28,9 @@ pub struct Ship {
     /// The shippable units that those lines had then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unit_count: Option<u64>,
+    /// The facts of other shards (`order/carried.rs`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub carried: Option<Box<Carried>>,
 }
 
 /// A record and its new parts.
@@ -36,6 +41,9 @@ impl Handler for Ship {
     type Plan = Option<ShipPlan>;
 
     fn since(ship: &Self) -> SchemaVersion {
+        if ship.carried.is_some() {
+            return SchemaVersion::NINTH;
+        }
         let has_count = ship.line_count.is_some() || ship.unit_count.is_some();
         if has_count { SchemaVersion::EIGHTH } else { SchemaVersion::SIXTH }
     }
@@ -46,13 +54,17 @@ impl Handler for Ship {
 
     fn check(ship: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         validate::name("tenant", &ship.tenant)?;
-        let is_alone = ship.unit_count.is_some() && ship.line_count.is_none();
-        require(!is_alone, "line_count", "is required beside `unit_count`")?;
+        let lacks_count = ship.unit_count.is_some() && ship.line_count.is_none();
+        require(!lacks_count, "line_count", "is required beside `unit_count`")?;
         let hold = ledger.hold(&ship.hold, &ship.tenant)?;
-        let record = hold.record;
+        let (record, is_alone) = (hold.record, ship.carried.as_deref() == Some(&Carried::Nothing));
         match hold.kind() {
-            HoldKind::Order(order) if ship.shipped.is_none() && order.acts_at_once(ledger) => {
-                if order.is_settled(ledger) {
+            HoldKind::Order(order)
+                if ship.shipped.is_none()
+                    && (ledger.has_v9_rules() || order.acts_at_once(ledger))
+                    && !(is_alone && order.has_distant_lines(ledger)) =>
+            {
+                if !order.settles_first(ledger) {
                     ledger.plan_order_shipment(order, ship)?;
                 }
                 return Ok(None);
@@ -86,6 +98,9 @@ impl Handler for Ship {
         }
         let is_whole = hold.bucket.hall.is_none() || shipped == all;
         require(is_whole, "shipped", "must be all sold units: named units ship together")?;
+        if let Some(note) = ledger.note_of_shipment(&hold, shipped).filter(|_| !is_alone) {
+            return refuse(Refusal::OrderDecides(Box::new(note)));
+        }
         Ok(Some(ledger.plan_shipment(&hold, shipped)))
     }
 
@@ -99,6 +114,16 @@ impl Handler for Ship {
 }
 
 impl Ledger {
+    /// Returns the note for a line's order, if a change on another shard could cancel the units.
+    fn note_of_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> Option<NoteLines> {
+        let HoldKind::Line(order) = hold.kind() else { return None };
+        let is_distant = hold.item.record.home.is_none() && order.bucket == BucketId(0);
+        (is_distant && self.keeps_tenants_whole() && self.has_v9_rules()).then_some(())?;
+        let totals = LineTotals { shipped, ..hold.record.seen_totals() };
+        let note = LineNote::Wants { line: line_number(hold.record.key)?.into(), totals };
+        Some(NoteLines { order, tenant: hold.item.record.name.tenant.clone(), note })
+    }
+
     /// Plans a sold hold's new running total.
     pub(crate) fn plan_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> ShipPlan {
         let mut parts = hold.record.parts.with(&Shipped(shipped));

@@ -19,7 +19,7 @@ pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
     let outflow = sum(&[stock.available, stock.held, stock.sold, stock.written_off, bucket.sent]);
     let home = item.record.home.as_ref().filter(|_| bucket.key.bucket == BucketId(0));
     let total_holds = home.is_none_or(|home| {
-        sum(&[home.total, stock.written_off]) == u128::from(stock.received)
+        sum(&[home.total, stock.written_off, bucket.all_reported()]) == u128::from(stock.received)
             && sum(&[stock.held, stock.sold]) <= u128::from(home.total)
     });
     let hall_holds = bucket.hall.as_ref().is_none_or(|it| it.taken() == (stock.held, stock.sold));
@@ -66,6 +66,11 @@ impl Ledger {
             let item_key = (key.home, key.item);
             let Some(item) = items.get(&item_key) else { continue };
             context.spread_changes.note_bucket(bucket, item);
+            if bucket.has_duties(item) {
+                context.unsettled.insert(key);
+            } else {
+                context.unsettled.remove(&key);
+            }
             context.totals.count_change(bucket, &item.record.name.tenant, context.now);
             // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);

@@ -57,14 +57,17 @@ impl HoldRef<'_> {
 
 impl Ledger {
     /// Returns whether history keeps a due row. An order that has only expired has no verdict, and
-    /// a bundle without its cart could not find its parts again.
+    /// a bundle whose cart has left this shard could not find its parts again.
     pub(crate) fn keeps_row(&self, row: &[HoldRef<'_>], now: UnixMs) -> bool {
         let Some(HoldRef { record: head, .. }) = row.first() else { return false };
         let is_kept = |it: &HoldRef<'_>| self.is_within_history(it.record.placed_at, now);
         let is_abandoned = head.status == RecordStatus::Expired
             && !head.names_substitute()
             && !head.has_returned_units();
-        let is_orphan = head.parts.has::<LinePart>() && head.has_bundle_parts();
+        let was_here = |LinePart { cart, .. }| {
+            !self.has_v9_rules() || self.buckets.contains_key(&cart.address().0)
+        };
+        let is_orphan = head.parts.get().is_some_and(was_here) && head.has_bundle_parts();
         !is_abandoned && !is_orphan && row.iter().any(is_kept)
     }
 
@@ -107,9 +110,8 @@ impl Ledger {
         for hold @ HoldRef { location, sequence, item, record, .. } in row {
             let ships = match hold.order() {
                 Some(_) if !record.awaits_shipment() => false,
-                Some(_) => {
-                    record.parts.get().is_some_and(|cart| !self.has_all_lines(&cart))
-                        || row.iter().any(HoldRef::ships_by_filing)
+                Some(order) => {
+                    order.may_ship_elsewhere(self) || row.iter().any(HoldRef::ships_by_filing)
                 }
                 None => hold.ships_by_filing(),
             };

@@ -51,7 +51,7 @@ impl HoldView {
         let is_returning = self.bundle().is_some_and(|facts| facts.is_returning());
         let kept = match (line.state, self.state) {
             (HoldState::Held, _) => line.quantity,
-            // A spread line stays sold when it is written off.
+            // Under schema version 8, a spread line stays sold when it is written off.
             (_, HoldState::Returned) if !is_returning && self.came_back() > 0 => 0,
             (_, HoldState::Returned) if !is_returning => line.with_buyer(),
             (_, _) => line.sold,

@@ -14,21 +14,20 @@ use serde::{Deserialize, Serialize};
 use super::ORDER_LINES_MAX;
 use super::handover::OrderHandover;
 use super::shipping::ShippedLines;
-use super::typed::{OrderRef, OrderedLine};
+use super::typed::{LineRecord, OrderRef, OrderedLine};
 use crate::cart::line_check::Exemptions;
 use crate::cart::local::LocalItems;
 use crate::cart::new_lines::NewLines;
-use crate::cart::{
-    CartPart, LinePart, LineSite, RecordAddress, ReturnDebt, ReturnTotals, WholeLine, check_size,
-};
-use crate::hold::transitions::{HoldEffect, HoldRef};
+use crate::cart::{CartPart, LinePart, LineSite, ReturnDebt, ReturnTotals, WholeLine, check_size};
+use crate::hold::transitions::HoldEffect;
+use crate::hold::view::hold_view;
 use crate::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::record::{HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus};
 use crate::shelf::shipments::{CameBack, NeverShips, Shipped};
 use crate::validate::{self, Checked, invalid, refuse, require};
 use crate::{
-    Answer, BucketRef, ChangeOrder, ChangedUnits, Demand, HoldView, Ledger, LineSelector, Mode,
-    PlacePlan, Refusal, ReturnOptions, UnixMs,
+    Answer, BucketRef, ChangeOrder, ChangedUnits, Demand, HoldId, HoldView, Ledger, LineSelector,
+    Mode, PlacePlan, Refusal, ReturnOptions, UnixMs,
 };
 
 /// The advice for an order that cannot take a change.
@@ -91,7 +90,8 @@ impl HoldRecord<'_> {
 /// One checked return of a change.
 #[derive(Debug)]
 struct LineReturn {
-    at: RecordAddress,
+    id: HoldId,
+    number: usize,
     units: u64,
     options: ReturnOptions,
     /// The line's parts after this return and the earlier ones.
@@ -101,6 +101,7 @@ struct LineReturn {
 /// A checked change.
 #[derive(Debug)]
 pub(crate) struct OrderChangePlan {
+    /// The returns of the lines on this shard.
     returns: Vec<LineReturn>,
     /// The requested lines and their parts.
     lines: Vec<WholeLine>,
@@ -136,15 +137,19 @@ impl Ledger {
                 &format!("names an order with an item on several shards. {SECOND_ORDER}"),
             );
         }
-        let known = order.lines(self);
+        let known = order.lines(self, order.check_carried(self, change.carried.as_deref())?);
         // A line that is gone may have been sold.
         let lacks_line = known.iter().flat_map(OrderedLine::holds).count() < order.line_count();
-        if known.iter().all(|line| line.hold.record.sold == 0)
+        if known.iter().all(|line| line.own.record.sold == 0)
             && !(lacks_line && head.record.sold > 0)
         {
             return refuse(Refusal::Emptied { hold: self.view_of(head) });
         }
-        let (returns, credits) = self.plan_returns(&known, &change.returns)?;
+        let (mut returns, credits) = self.plan_returns(order, &known, &change.returns)?;
+        let mut distant = order.distant();
+        for it in returns.extract_if(.., |it| self.hold_at(it.id.address()).is_none()) {
+            distant.raise(it.number, |totals| totals.add_return(it.units, it.options));
+        }
         let (lines, expansion) = self.with_parts(&change.tenant, &change.lines);
         let too_many = format!(
             "must be fewer: an order has room for at most 100, with its earlier lines and the \
@@ -177,6 +182,7 @@ impl Ledger {
         changes.lines.extend(sites.into_iter().enumerate().map(appended));
         plan.lines.iter_mut().for_each(|line| line.parts.set(&AddedBy(changes.count)));
         plan.parts = self.parts_after_change(order, &changes, &plan.lines);
+        distant.store(&mut plan.parts)?;
         let after = HoldRecord { parts: plan.parts.borrowed(), ..head.record };
         let fits =
             lines.is_empty() || (after.has_room_for_change() && check_size(&plan.parts).is_ok());
@@ -212,6 +218,7 @@ impl Ledger {
     /// Checks the returns in the sequence in which they act, and sums their credits.
     fn plan_returns(
         &self,
+        order: OrderRef<'_>,
         lines: &[OrderedLine<'_>],
         returns: &[ChangedUnits],
     ) -> Checked<(Vec<LineReturn>, OrderHandover)> {
@@ -221,16 +228,22 @@ impl Ledger {
         let mut bundles = BTreeMap::new();
         for (index, returned) in sorted {
             let checked = self.select_line(lines, returned).and_then(|line| {
-                bundles.extend((!line.parts.is_empty()).then_some((line.number, line.hold)));
-                self.plan_line_return(&after_returns(line.hold, &plans), returned, &mut credits)
+                bundles.extend((!line.parts.is_empty()).then_some((line.own.number, line.own)));
+                let line =
+                    OrderedLine { own: after_returns(line.own, &plans), parts: line.parts.clone() };
+                self.plan_line_return(order, &line, returned, &mut credits)
             });
             plans.push(checked.map_err(|answer| of_return(answer, index))?);
         }
         let early = &plans[..plans.partition_point(|it| !it.options.write_off)];
         for bundle in bundles.into_values() {
+            let parts_after = |returns| {
+                let bundle = after_returns(bundle, returns).local(self);
+                bundle.map(|it| self.returning_parts(&it)).unwrap_or_default()
+            };
             // A write-off restocks a part that never ships, but only after the new lines are sold.
-            let mut in_time = self.returning_parts(&after_returns(bundle, early)).into_iter();
-            for (part, back) in self.returning_parts(&after_returns(bundle, &plans)) {
+            let mut in_time = parts_after(early).into_iter();
+            for (part, back) in parts_after(&plans) {
                 let restocked = in_time.next().map_or(0, |it| it.1.restocked).min(back.restocked);
                 let written_off = back.units().saturating_sub(restocked);
                 credits.add(&part, ReturnTotals { restocked, written_off }, part.record.buyer);
@@ -245,53 +258,79 @@ impl Ledger {
         lines: &'a [OrderedLine<'a>],
         returned: &ChangedUnits,
     ) -> Checked<&'a OrderedLine<'a>> {
-        let (field, is_named): (_, &dyn Fn(&HoldRef<'_>) -> bool) = match &returned.line {
-            LineSelector::Item(item) => ("item", &move |it| it.item.record.name.item == *item),
-            LineSelector::Hold(id) => ("hold", &move |it| it.id(self) == *id),
+        let (field, is_named): (_, &dyn Fn(HoldId) -> bool) = match &returned.line {
+            LineSelector::Item(item) => ("item", &move |id| {
+                self.live_item((id.home, id.item)).is_some_and(|it| it.record.name.item == *item)
+            }),
+            LineSelector::Hold(named) => ("hold", &move |id| id == *named),
         };
-        let named = || lines.iter().filter(|it| is_named(&it.hold) && !it.hold.record.is_part());
-        let has_seats = |line: &HoldRef<'_>| {
+        let named = || lines.iter().filter(|it| is_named(it.own.id) && !it.own.record.is_part());
+        let has_seats = |line: &LineRecord<'_>| {
             returned.units.as_ref().is_none_or(|ids| {
-                line.unit_bits(ids, returned.quantity).is_ok_and(|(bits, kept)| bits & !kept == 0)
+                let bits =
+                    line.local(self).and_then(|it| it.unit_bits(ids, returned.quantity).ok());
+                bits.is_some_and(|(bits, kept)| bits & !kept == 0)
             })
         };
-        let able = Vec::from_iter(named().filter(|OrderedLine { hold, .. }| {
-            self.returnable(hold, returned.options_for(hold, self)) > 0 && has_seats(hold)
-        }));
+        let able = Vec::from_iter(
+            named().filter(|it| returned.terms_for(it, self).1 > 0 && has_seats(&it.own)),
+        );
         if able.len() > 1 {
-            let ids = Vec::from_iter(able.iter().map(|line| line.hold.id(self).to_string()));
+            let ids = Vec::from_iter(able.iter().map(|line| line.own.id.to_string()));
             return invalid(
                 field,
                 &format!("is in several lines. Name one in `hold` instead: {}", ids.join(", ")),
             );
         }
         // Without an able line, the nearest one explains the refusal.
-        let nearest = || named().max_by_key(|it| (has_seats(&it.hold), it.hold.record.sold));
+        let nearest = || named().max_by_key(|it| (has_seats(&it.own), it.own.record.sold));
         let rule = "must be that of one of the order's `lines`. A part comes back with its bundle";
         able.first().copied().or_else(nearest).map_or_else(|| invalid(field, rule), Ok)
     }
 
+    /// A distant line has no seats, and gives the new lines no credit.
     fn plan_line_return(
         &self,
-        line: &HoldRef<'_>,
+        order: OrderRef<'_>,
+        line: &OrderedLine<'_>,
         returned: &ChangedUnits,
         credits: &mut OrderHandover,
     ) -> Checked<LineReturn> {
-        let (units, options, sold) =
-            (returned.quantity, returned.options_for(line, self), line.record.sold);
+        let (LineRecord { number, id, record }, local) = (line.own, line.own.local(self));
+        let (units, (options, most), sold) =
+            (returned.quantity, returned.terms_for(line, self), record.sold);
         validate::quantity("quantity", units)?;
-        let named = returned.units.as_ref().map(|ids| line.unit_bits(ids, units)).transpose()?;
+        let rule = "must be left out: the item has no named units";
+        require(local.is_some() || returned.units.is_none(), "units", rule)?;
+        let named = returned.units.as_ref().zip(local).map(|(ids, it)| it.unit_bits(ids, units));
+        let named = named.transpose()?.map(|(bits, _)| bits);
         if named.is_none() && units > sold {
             return invalid("quantity", &format!("must be at most {sold}, the line's sold units"));
         }
-        let seats = line.return_units(units, named.map(|(bits, _)| bits))?;
-        self.check_returnable(line, units, options)?;
         let back = ReturnTotals::of(units, options.write_off);
-        let parts = self.parts_after_return(line, seats, back, options);
-        let seats = line.handed_over(parts.as_ref()).filter(|_| !options.write_off);
-        credits.add(line, back, line.record.buyer).seats.extend(seats);
-        let parts = parts.unwrap_or_else(|| line.record.parts.owned());
-        Ok(LineReturn { at: line.address(), units, options, parts })
+        let parts = if let Some(line) = &local {
+            let seats = line.return_units(units, named)?;
+            options.check_units(units, most, || self.view_of(line))?;
+            self.check_returnable(line, units, options)?;
+            let parts = self.parts_after_return(line, seats, back, options);
+            let seats = line.handed_over(parts.as_ref()).filter(|_| !options.write_off);
+            credits.add(line, back, record.buyer).seats.extend(seats);
+            parts
+        } else {
+            options.check_units(units, most, || self.distant_view(order, line.own))?;
+            self.totals_after_return(&record, None, back, options)
+        };
+        let parts = parts.unwrap_or_else(|| record.parts.owned());
+        Ok(LineReturn { id, number, units, options, parts })
+    }
+
+    fn distant_view(&self, OrderRef { head }: OrderRef<'_>, line: LineRecord<'_>) -> Box<HoldView> {
+        let (id, record) = (line.id, HoldRecord { buyer: head.record.buyer, ..line.record });
+        let Some(item) = self.live_item((id.home, id.item)) else { return self.view_of(head) };
+        let (name, region) = (item.record.name.clone(), item.region_name(id.region));
+        let mut view = hold_view(id, name, &region, &record, self.now());
+        view.set_facts(record.own_facts(self.now()));
+        view
     }
 
     /// Applies a change that was planned after the sweep for its units.
@@ -317,9 +356,9 @@ impl Ledger {
     }
 
     fn take_back_all<'a>(&mut self, returns: impl Iterator<Item = &'a LineReturn>) {
-        for LineReturn { at, units, options, parts } in returns {
-            self.return_at(*at, *units, *options, Some(parts));
-            self.settle_at_once(*at);
+        for LineReturn { id, units, options, parts, .. } in returns {
+            self.return_at(id.address(), *units, *options, Some(parts));
+            self.settle_at_once(id.address());
         }
     }
 
@@ -349,18 +388,20 @@ impl Ledger {
 }
 
 impl ChangedUnits {
-    /// A shop sends one option for a whole parcel, also for the gift card that paid for it.
-    fn options_for(&self, line: &HoldRef<'_>, ledger: &Ledger) -> ReturnOptions {
-        let may_be_out = line.record.ships() || ledger.in_parcels(line) > 0;
-        let after_shipment = self.after_shipment && may_be_out;
-        ReturnOptions { write_off: self.write_off, after_shipment, lines: false }
+    /// Returns the options for a line, and the most units that they can take. A shop sends one
+    /// option for a whole parcel, also for the gift card that paid for it.
+    fn terms_for(&self, line: &OrderedLine<'_>, ledger: &Ledger) -> (ReturnOptions, u64) {
+        let (record, parts) = (&line.own.record, line.parts.iter().map(|it| (it.0.record, it.1)));
+        let out = ledger.in_parcels_with(record, parts);
+        let after_shipment = self.after_shipment && (record.ships() || out > 0);
+        let options = ReturnOptions { write_off: self.write_off, after_shipment, lines: false };
+        (options, if after_shipment { out } else { record.unshipped() })
     }
 }
 
 /// Returns a line as it will be after these returns.
-fn after_returns<'a>(mut line: HoldRef<'a>, returns: &'a [LineReturn]) -> HoldRef<'a> {
-    let at = line.address();
-    for LineReturn { units, parts, .. } in returns.iter().filter(|it| it.at == at) {
+fn after_returns<'a>(mut line: LineRecord<'a>, returns: &'a [LineReturn]) -> LineRecord<'a> {
+    for LineReturn { units, parts, .. } in returns.iter().filter(|it| it.number == line.number) {
         HoldEffect::Return { units: *units }.on(&mut line.record);
         line.record.parts = parts.borrowed();
     }

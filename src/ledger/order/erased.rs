@@ -1,18 +1,19 @@
 //! The paid units that an order has lost, because their item was deleted before they shipped.
 //!
 //! The entries after a deletion erase its item's lines. From schema version 9 on, each unshipped
-//! one leaves a note in its order's head, if that is on the same shard. The order is then on the
-//! list to ship until its next shipment or its return, even if no line is left.
+//! one leaves a note in its order's head. The order is then on the list to ship until its next
+//! shipment or its return, even if no line is left.
+//!
+//! A shop's bucket on another shard keeps its records until its leader has sent those notes.
 
 use serde::{Deserialize, Serialize};
 
 use super::shipping::ShippedLines;
-use crate::cart::{BundleLine, LinePart, LineSet, RecordAddress, check_size, line_number};
-use crate::item::ItemKey;
+use crate::cart::{BundleLine, LinePart, LineSet, check_size, line_number};
 use crate::record::parts::{PartTag, RecordPart};
 use crate::record::{HoldRecord, RecordStatus};
 use crate::shelf::shipments::Shipped;
-use crate::{BucketRef, HoldView, Ledger};
+use crate::{BucketRef, Command, HoldId, HoldView, Ledger, LineNote, NoteLines};
 
 /// The record part of an order that has lost unshipped lines.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,10 +31,10 @@ impl RecordPart for ErasedLines {
 }
 
 /// A line between its erasure and the note in its order.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ErasedLine {
-    order: RecordAddress,
-    number: u8,
+    order: HoldId,
+    pub(crate) number: u8,
     unshipped: u64,
     role: Option<BundleLine>,
 }
@@ -42,7 +43,7 @@ impl ErasedLine {
     /// Returns `None` unless the record is a line whose units are still on the shelf.
     pub(crate) fn of(record: &HoldRecord<'_>) -> Option<ErasedLine> {
         Some(ErasedLine {
-            order: record.parts.get::<LinePart>()?.cart.address(),
+            order: record.parts.get::<LinePart>()?.cart,
             number: line_number(record.key)?,
             unshipped: Some(record.on_shelf()).filter(|units| *units > 0)?,
             role: record.parts.get(),
@@ -58,11 +59,11 @@ impl HoldView {
 }
 
 impl Ledger {
-    /// Returns whether a bucket of a deleted item still has records, so that notes may be missing.
+    /// Returns whether a bucket's deleted item still has records, so that notes may be missing.
     #[doc(hidden)]
     pub fn is_erasing(&self, key: BucketRef) -> bool {
         self.live_item((key.home, key.item)).is_none()
-            && self.buckets.get(&key).is_some_and(|bucket| !bucket.is_forgotten())
+            && self.buckets_of((key.home, key.item)).any(|bucket| !bucket.is_forgotten())
     }
 
     /// Returns whether orders may wait for the notes of the next entries.
@@ -74,9 +75,30 @@ impl Ledger {
         self.has_v9_rules() && buckets.any(|it| it.shipped() < it.stock.sold)
     }
 
+    pub(crate) fn set_must_tell_orders(&mut self, key: BucketRef, must_tell: bool) {
+        if let Some(bucket) = self.buckets.get_mut(&key) {
+            bucket.touch(&mut self.context);
+            bucket.stock.must_tell_orders = must_tell;
+        }
+        self.schedule_forgetting(key);
+    }
+
+    /// Returns the notes for the lines in one slot of such a bucket, or `None` after the last slot.
+    #[doc(hidden)]
+    pub fn notes_of_erasure(&self, key: BucketRef, slot: u16) -> Option<Vec<Command>> {
+        let name = &self.items.get(&(key.home, key.item))?.record.name;
+        let records =
+            self.buckets.get(&key)?.slot(slot).into_iter().flat_map(|it| it.records_from(0));
+        let notes = records.filter_map(|(_, record)| ErasedLine::of(&record)).map(|line| {
+            let (order, note) = (line.order, LineNote::Erased { item: name.item.clone(), line });
+            Command::NoteLines(NoteLines { order, tenant: name.tenant.clone(), note })
+        });
+        (slot < self.context.settings.slots).then(|| notes.collect())
+    }
+
     /// Notes an erased line of `item` in its order. Returns `None` if there is no such paid order.
-    pub(crate) fn note_erased_line(&mut self, item: ItemKey, line: &ErasedLine) -> Option<()> {
-        let head = self.head_at(line.order).filter(|it| it.record.confirmed > 0)?;
+    pub(crate) fn note_erased_line(&mut self, item: &str, line: &ErasedLine) -> Option<()> {
+        let head = self.head_at(line.order.address()).filter(|it| it.record.confirmed > 0)?;
         let (order, mut parts) = (head.order()?, head.record.parts.owned());
         // The order may have shipped between the deletion and this entry.
         if let (RecordStatus::Sold, shipped @ 1..) = (head.record.status, order.shipped_lines()) {
@@ -88,15 +110,19 @@ impl Ledger {
             sites.iter().for_each(|part| note.broken.insert(part.line.into()));
         }
         if let Some(BundleLine::Part(_)) = line.role {
-            for bundle in order.lines(self) {
-                if let Some(BundleLine::Bundle(sites)) = bundle.hold.record.parts.get()
-                    && sites.iter().any(|part| part.line == line.number)
-                {
-                    note.broken.insert(bundle.number);
+            let view = self.full_view(&head);
+            for (number, bundle) in (0..=u8::MAX).zip(view.lines()) {
+                let sites = match self.line_hold(&bundle) {
+                    Some(bundle) => self.full_view(&bundle).bundle_parts(),
+                    None if bundle.site.shard == self.context.shard => continue,
+                    None => view.parts_of(Some(number)),
+                };
+                if sites.iter().any(|part| part.line == line.number) {
+                    note.broken.insert(number.into());
                 }
             }
         } else {
-            note.goods.push((self.items.get(&item)?.record.name.item.clone(), line.unshipped));
+            note.goods.push((item.to_owned(), line.unshipped));
             parts.set(&note);
             let grown = HoldRecord { parts: parts.borrowed(), ..head.record };
             if !grown.has_room_for_change() || check_size(&parts).is_err() {
@@ -105,7 +131,7 @@ impl Ledger {
             }
         }
         parts.set(&note);
-        self.set_parts(line.order, Some(&parts));
+        self.set_parts(line.order.address(), Some(&parts));
         Some(())
     }
 }

@@ -27,8 +27,7 @@ use crate::{
 
 const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart or a single hold. \
                            An exchange needs `returns`";
-const OF_ONE_BUCKET: &str =
-    "must be on an item of one bucket: return it, and place the order without it";
+const OF_ONE_BUCKET: &str = "must be on an item of one bucket: change its order, or return it and place the order without it";
 
 /// The life that an order continues. Times are ledger times.
 #[derive(Debug, Clone, Copy)]
@@ -182,7 +181,7 @@ impl Ledger {
     ) -> Checked<Succession> {
         let rule = "must be the `id` of one of the order's `lines`, not of the order";
         require(old.order().is_none(), "returns.hold", rule)?;
-        require(old.item.record.layout.len() == 1, "returns.hold", OF_ONE_BUCKET)?;
+        require(self.sells_at_home(old.item, old.location.region), "returns.hold", OF_ONE_BUCKET)?;
         let parts = old.record.parts;
         if let (Some(BundleLine::Part(_)), Some(LinePart { cart, .. })) = (parts.get(), parts.get())
         {

@@ -60,7 +60,7 @@ impl Ledger {
         order.head.record.parts.get::<CartPart>().filter(|cart| cart.is_gathered)?;
         let is_unchanged = |HoldRef { item, bucket, record, .. }: &HoldRef<'_>| {
             matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
-                && item.record.layout.len() == 1
+                && self.sells_at_home(item, bucket.stock.region)
                 && item.draw_rules().is_none()
                 && bucket.hall.is_some() == record.parts.has::<HoldUnits>()
         };

@@ -45,6 +45,9 @@ impl Ledger {
         let order = head.order()?;
         let choice = change.lines.iter().position(|line| self.leaves_choice(&change.tenant, line));
         let refusal = self.plan_change(order, change).err();
+        if refusal.as_ref().is_some_and(|it| it.lacks_facts()) {
+            return None;
+        }
         // A refusal that is not final is no verdict, and says more.
         let choice = choice.filter(|_| change.is_final || refusal.is_none());
         if self.is_sold_by_substitute(&head) {

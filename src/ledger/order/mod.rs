@@ -19,13 +19,16 @@
 //! | `change.rs` | the change of a paid order | yes |
 //! | `lost_change.rs` | the repeat of a change after a restore | yes |
 //! | `shipping.rs`, `returns.rs` | the shipment and the return of an order | for one command |
+//! | `carried.rs`, `distant.rs` | the lines on other shards, after the sale | no |
 //! | `unshipped.rs` | the list of the orders to ship | yes |
 //! | `erased.rs` | the unshipped lines of deleted items | yes |
 //! | `billing.rs` | the units that the buyer pays for | no |
 
 pub(super) mod billing;
 mod book;
+mod carried;
 pub(super) mod change;
+pub(super) mod distant;
 pub(super) mod erased;
 pub(super) mod handover;
 mod late;
@@ -42,6 +45,7 @@ pub(super) mod typed;
 pub(super) mod unshipped;
 
 pub use self::book::OrderBook;
+pub use self::carried::Carried;
 pub use self::locations::LOCATIONS_MAX;
 pub use self::lost_change::ChangeObstacle;
 pub use self::payment::PAYMENT_MS_MAX;

@@ -74,8 +74,8 @@ impl Ledger {
         }
         let allowed_ms = self.head_at(at).and_then(|mut head| {
             head.record.parts = parts.borrowed();
-            let is_local = |_: &u64| OrderRef { head: &head }.is_local(self);
-            head.item.settings().hold_for_payment_ms.filter(is_local)
+            let applies = |_: &u64| self.has_v9_rules() || OrderRef { head: &head }.is_local(self);
+            head.item.settings().hold_for_payment_ms.filter(applies)
         });
         self.revise_at(at, Some(parts), |record| {
             change(record);

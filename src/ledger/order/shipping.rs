@@ -1,4 +1,4 @@
-//! Ships a local order within one command.
+//! Ships an order by one command.
 //!
 //! A shipment has no key, and a change can append lines between two copies of it. The head
 //! therefore stores how many lines have shipped whole. Later lines ship only if the call names a
@@ -14,11 +14,11 @@ use super::typed::{OrderRef, OrderedLine};
 use crate::cart::RecordAddress;
 use crate::hold::replace::Successor;
 use crate::hold::transitions::HoldRef;
-use crate::record::RecordStatus;
 use crate::record::parts::{OwnedParts, PartTag, RecordPart};
+use crate::record::{HoldRecord, RecordStatus};
 use crate::shelf::shipments::Shipped;
 use crate::validate::{Checked, answer_now, invalid, refuse};
-use crate::{Answer, Ledger, Refusal, Ship, ShipPlan};
+use crate::{Answer, HoldView, Ledger, Refusal, Ship, ShipPlan};
 
 /// A shipment reads no further exchange once it has this many of their lines.
 const EXCHANGED_LINES_MAX: usize = 100;
@@ -73,12 +73,22 @@ impl OrderRef<'_> {
 
 /// Returns whether a line from the number `first` on has units to ship.
 pub(super) fn awaits_shipment(lines: &[OrderedLine<'_>], first: usize) -> bool {
-    let later = lines.iter().filter(|line| line.number >= first);
+    let later = lines.iter().filter(|line| line.own.number >= first);
     later.flat_map(OrderedLine::holds).any(|it| it.record.awaits_shipment())
 }
 
+impl Ship {
+    /// Returns whether an order's lines have the shipment's `unit_count`, if it names one.
+    pub fn matches(&self, order: &HoldView, lines: &[HoldView]) -> bool {
+        self.line_count.zip(self.unit_count).is_none_or(|(count, units)| {
+            let packed = order.numbers_of(lines).partition_point(|number| *number < count);
+            HoldView::unit_count(&lines[..packed]) == units
+        })
+    }
+}
+
 impl Ledger {
-    /// Checks the shipment of a settled order that acts at once.
+    /// Checks the shipment of a settled order.
     pub(crate) fn plan_order_shipment(
         &self,
         order @ OrderRef { head }: OrderRef<'_>,
@@ -88,9 +98,10 @@ impl Ledger {
         if !is_sold && before == 0 {
             return self.ended(&self.sale_instead_of(head)?.unwrap_or(*head));
         }
-        let lines = order.lines(self);
+        let lines = order.lines(self, order.check_carried(self, ship.carried.as_deref())?);
         if let Some((count, units)) = ship.line_count.zip(ship.unit_count) {
-            let packed = lines.iter().filter(|it| it.number < count).flat_map(OrderedLine::holds);
+            let packed =
+                lines.iter().filter(|it| it.own.number < count).flat_map(OrderedLine::holds);
             let shippable = packed.filter(|it| it.record.ships()).map(|it| it.record.shippable());
             if shippable.fold(0, u64::saturating_add) != units {
                 return refuse(Refusal::OrderChanged { hold: self.view_with_lines(head) });
@@ -101,38 +112,41 @@ impl Ledger {
             return answer_now(self.shipment_answer(head, false, true));
         }
         let count = order.reach(&lines, ship.line_count)?;
-        let covered = || lines.iter().filter(|line| line.number < count);
-        let own = || covered().flat_map(OrderedLine::holds);
-        let exchanged = self.exchanged_lines(&lines);
+        let covered = || lines.iter().filter(|line| line.own.number < count);
+        let own = || covered().flat_map(OrderedLine::holds).map(|it| &it.record);
+        let exchanged = self.exchanged_lines(head, &lines);
         // A line that is gone may have been sold.
         let lacks_line = lines.iter().flat_map(OrderedLine::holds).count() < order.line_count();
-        let has_units = |it: &HoldRef<'_>| it.record.shippable() > 0;
+        let has_units = |it: &HoldRecord<'_>| it.shippable() > 0;
         if before == 0 && !lacks_line && !own().chain(&exchanged).any(has_units) {
             return refuse(Refusal::Emptied { hold: self.view_of(head) });
         }
         let (mut plan, has_later) = (OrderShipment::default(), awaits_shipment(&lines, count));
-        plan.leaves_lines = has_later || exchanged.iter().any(|it| it.record.awaits_shipment());
-        for line in covered() {
-            let units =
-                line.hold.record.sold.saturating_add(line.hold.record.parcel_totals().units());
-            for (hold, each) in [(line.hold, 1)].iter().chain(&line.parts) {
-                let share = units.saturating_mul(*each);
-                let total = share.min(hold.record.shippable());
-                if hold.record.ships() && total > hold.record.shipped() {
-                    plan.records.push(self.plan_shipment(hold, total));
+        plan.leaves_lines = has_later || exchanged.iter().any(HoldRecord::awaits_shipment);
+        let mut distant = order.distant();
+        for OrderedLine { own, parts } in covered() {
+            let units = own.record.sold.saturating_add(own.record.parcel_totals().units());
+            for (line, each) in [(*own, 1)].iter().chain(parts) {
+                let total = units.saturating_mul(*each).min(line.record.shippable());
+                if line.record.ships() && total > line.record.shipped() {
+                    match line.local(self) {
+                        Some(hold) => plan.records.push(self.plan_shipment(&hold, total)),
+                        None => distant.raise(line.number, |totals| totals.shipped = total),
+                    }
                 }
             }
         }
-        let has_parcel = lacks_line || own().any(|it| has_units(it) && it.record.ships());
+        let has_parcel = lacks_line || own().any(|it| has_units(it) && it.ships());
         let counted = ShippedLines(count.max(before));
         if has_parcel && !has_later && !head.record.parts.has::<Shipped>() {
             let (at, mut parts) = self.plan_shipment(head, 1);
             if counted.0 > order.placed_lines() {
                 parts.set(&counted);
             }
+            distant.store(&mut parts)?;
             plan.records.push((at, parts));
-        } else if count > before {
-            plan.head = Some(head.record.parts.with(&counted));
+        } else if count > before || distant.is_owed {
+            distant.store(plan.head.insert(head.record.parts.with(&counted)))?;
         } else if plan.records.is_empty() {
             return answer_now(self.shipment_answer(head, plan.leaves_lines, true));
         }
@@ -140,24 +154,26 @@ impl Ledger {
     }
 
     /// Returns the holds that the same buyer has got in exchange for these lines, and for those.
-    fn exchanged_lines<'a>(&'a self, lines: &[OrderedLine<'a>]) -> Vec<HoldRef<'a>> {
-        let successor = |HoldRef { item, record, .. }: &HoldRef<'_>| {
+    fn exchanged_lines(
+        &self,
+        head: &HoldRef<'_>,
+        lines: &[OrderedLine<'_>],
+    ) -> Vec<HoldRecord<'_>> {
+        let successor = |record: &HoldRecord<'_>| {
             let Successor(id) = record.parts.get()?;
-            self.hold(&id, &item.record.name.tenant)
-                .ok()
-                .filter(|it| it.record.buyer == record.buyer)
+            let hold = self.hold(&id, &head.item.record.name.tenant).ok();
+            hold.filter(|it| it.record.buyer == head.record.buyer)
         };
-        let mut unread = Vec::from_iter(lines.iter().filter_map(|line| successor(&line.hold)));
+        let mut unread = Vec::from_iter(lines.iter().filter_map(|it| successor(&it.own.record)));
         let mut found = Vec::new();
         while let Some(next) = unread.pop().filter(|_| found.len() < EXCHANGED_LINES_MAX) {
             let holds = next.order().map_or_else(|| vec![next], |it| it.holds(self).collect());
-            unread.extend(holds.iter().filter_map(successor));
-            found.extend(holds);
+            unread.extend(holds.iter().filter_map(|it| successor(&it.record)));
+            found.extend(holds.iter().map(|it| it.record));
         }
         found
     }
 
-    /// Ships an order that acts at once.
     pub(crate) fn ship_order(&mut self, at: RecordAddress, ship: &Ship) -> Option<Answer> {
         self.settle_order(at);
         let plan = match self.plan_order_shipment(self.head_at(at)?.order()?, ship) {
@@ -169,6 +185,7 @@ impl Ledger {
         }
         if let Some(parts) = &plan.head {
             self.set_parts(at, Some(parts));
+            self.schedule_forgetting(at.0);
         }
         Some(self.shipment_answer(&self.head_at(at)?, plan.leaves_lines, false))
     }

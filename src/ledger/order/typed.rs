@@ -1,10 +1,12 @@
 //! The kinds of holds, and an order with its lines. A rule of orders takes an [`OrderRef`], so it
 //! cannot be given another kind of hold.
 
+use super::carried::CarriedLine;
 use super::change::OrderChanges;
 use crate::cart::{BundleLine, CartPart, LinePart, LineRef, RecordAddress, line_key};
 use crate::hold::transitions::HoldRef;
 use crate::item::StoredItem;
+use crate::record::HoldRecord;
 use crate::record::summary::RecordSummary;
 use crate::{HoldId, Ledger, UnixMs};
 
@@ -26,13 +28,27 @@ pub(crate) struct OrderRef<'a> {
     pub(crate) head: &'a HoldRef<'a>,
 }
 
+/// A line or a part, wherever it is.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LineRecord<'a> {
+    pub(crate) number: usize,
+    pub(crate) id: HoldId,
+    pub(crate) record: HoldRecord<'a>,
+}
+
 /// A line that the shop has asked for, or a part whose bundle is gone.
 #[derive(Debug)]
 pub(crate) struct OrderedLine<'a> {
-    pub(crate) number: usize,
-    pub(crate) hold: HoldRef<'a>,
+    pub(crate) own: LineRecord<'a>,
     /// The parts of a bundle, each with its units in one unit of the bundle.
-    pub(crate) parts: Vec<(HoldRef<'a>, u64)>,
+    pub(crate) parts: Vec<(LineRecord<'a>, u64)>,
+}
+
+impl<'a> LineRecord<'a> {
+    /// Returns the hold with this record, unless the line is distant.
+    pub(crate) fn local(&self, ledger: &'a Ledger) -> Option<HoldRef<'a>> {
+        Some(HoldRef { record: self.record, ..ledger.hold_at(self.id.address())? })
+    }
 }
 
 impl HoldRef<'_> {
@@ -57,8 +73,8 @@ impl HoldRef<'_> {
 
 impl<'a> OrderedLine<'a> {
     /// Iterates over the line and its parts.
-    pub(crate) fn holds(&self) -> impl Iterator<Item = &HoldRef<'a>> {
-        std::iter::once(&self.hold).chain(self.parts.iter().map(|(part, _)| part))
+    pub(crate) fn holds(&self) -> impl Iterator<Item = &LineRecord<'a>> {
+        std::iter::once(&self.own).chain(self.parts.iter().map(|(part, _)| part))
     }
 }
 
@@ -80,19 +96,32 @@ impl OrderRef<'_> {
         self.line_refs(ledger).filter_map(|line| ledger.line_hold(&line))
     }
 
-    /// Returns the lines that this shard has, each with its parts.
-    pub(crate) fn lines(self, ledger: &Ledger) -> Vec<OrderedLine<'_>> {
-        let mut holds = Vec::from_iter(self.line_refs(ledger).map(|line| ledger.line_hold(&line)));
+    /// Returns the lines that this shard has and the carried ones, each with its parts.
+    pub(crate) fn lines<'a>(
+        self,
+        ledger: &'a Ledger,
+        carried: &'a [CarriedLine],
+    ) -> Vec<OrderedLine<'a>> {
+        let find = |(number, line): (usize, LineRef)| {
+            if line.site.shard == ledger.context.shard {
+                let hold = ledger.line_hold(&line)?;
+                return Some(LineRecord { number, id: hold.id(ledger), record: hold.record });
+            }
+            let CarriedLine { id, record, .. } = carried.iter().find(|it| it.number == number)?;
+            let record = HoldRecord::decode(record)?;
+            (id.address().0 == line.site.bucket).then_some(LineRecord { number, id: *id, record })
+        };
+        let mut holds = Vec::from_iter(self.line_refs(ledger).enumerate().map(find));
         let line = |number: usize| {
-            let hold = holds[number].take()?;
+            let own = holds[number].take()?;
             let mut parts = Vec::new();
-            if let Some(BundleLine::Bundle(sites)) = hold.record.parts.get() {
+            if let Some(BundleLine::Bundle(sites)) = own.record.parts.get() {
                 // A bundle precedes its parts.
                 parts.extend(sites.iter().filter_map(|part| {
                     Some((holds.get_mut(usize::from(part.line))?.take()?, part.each))
                 }));
             }
-            Some(OrderedLine { number, hold, parts })
+            Some(OrderedLine { own, parts })
         };
         (0..self.line_count()).filter_map(line).collect()
     }
@@ -121,15 +150,23 @@ impl OrderRef<'_> {
             && ledger.items_of_local_lines(record).all(is_here)
     }
 
-    /// Returns whether one command ships, changes or returns all lines. A changed order stays so if
-    /// one of its items is spread later, because a line never leaves its shard.
+    /// Returns whether one command changes or returns all lines. Under schema version 8, a spread
+    /// item prevents that unless the order was changed before.
     pub(crate) fn acts_at_once(self, ledger: &Ledger) -> bool {
+        if ledger.has_v9_rules() {
+            return ledger.keeps_tenants_whole();
+        }
         ledger.has_v8_rules()
             && (self.head.record.parts.has::<OrderChanges>() || self.is_local(ledger))
     }
 
+    /// Returns whether the gate cannot judge a command, because its entry settles the lines first.
+    pub(crate) fn settles_first(self, ledger: &Ledger) -> bool {
+        !self.is_settled(ledger) && !self.has_distant_lines(ledger)
+    }
+
     /// Returns false if a sale or a return has not reached all lines within its entry's budget.
-    pub(crate) fn is_settled(self, ledger: &Ledger) -> bool {
+    fn is_settled(self, ledger: &Ledger) -> bool {
         let owing = &ledger.context.carts.owing;
         let owes = |hold: HoldRef<'_>| owing.contains_key(&hold.address());
         owing.is_empty() || !(owes(*self.head) || self.holds(ledger).any(owes))

@@ -6,15 +6,17 @@
 
 use std::collections::BTreeMap;
 
+use super::distant::DistantLines;
 use super::erased::ErasedLines;
 use super::typed::OrderRef;
 use super::{FoundOrders, OrderBook, OrderPosition};
-use crate::cart::{LinePart, LineRef, RecordAddress};
+use crate::cart::{CartPart, LinePart, LineSet, LineSite, RecordAddress};
 use crate::compact::BlockSet;
 use crate::item::lookup::first_bucket;
+use crate::record::parts::OwnedParts;
 use crate::record::summary::RecordSummary;
 use crate::record::{HoldRecord, RecordStatus};
-use crate::{BucketRef, Ledger};
+use crate::{BucketRef, Command, HoldState, HoldView, Ledger, LineNote, NoteLines};
 
 #[derive(Debug, Default)]
 pub(crate) struct ShippingIndex {
@@ -44,6 +46,11 @@ impl ShippingIndex {
         self.noted.push((order, if has_begun { began } else { ShippingChange::Ceased }));
     }
 
+    /// Notes an order whose distant lines have changed.
+    pub(crate) fn judge(&mut self, order: RecordAddress) {
+        self.noted.push((order, ShippingChange::Ceased));
+    }
+
     /// Takes an order off the list.
     pub(crate) fn remove(&mut self, book: BucketRef, order: OrderPosition) {
         if let Some(orders) = self.orders.get_mut(&book) {
@@ -53,15 +60,53 @@ impl ShippingIndex {
 }
 
 impl OrderRef<'_> {
-    /// An erased line, or one on another shard, counts as unshipped until the order's own shipment.
+    /// An erased line counts as unshipped until the order's own shipment.
     fn awaits_shipment(self, ledger: &Ledger) -> bool {
         let record = &self.head.record;
-        let awaits = |line: LineRef| match line.site.shard == ledger.context.shard {
-            true => ledger.line_hold(&line).is_some_and(|it| it.record.awaits_shipment()),
-            false => record.shipped() == 0,
-        };
-        let has_erased = record.parts.has::<ErasedLines>() && record.shipped() == 0;
-        record.status == RecordStatus::Sold && (has_erased || self.line_refs(ledger).any(awaits))
+        let may_wait = || record.parts.has::<ErasedLines>() || self.may_ship_elsewhere(ledger);
+        record.status == RecordStatus::Sold
+            && (self.holds(ledger).any(|it| it.record.awaits_shipment())
+                || (record.shipped() == 0 && may_wait()))
+    }
+
+    /// Returns whether a line on another shard is not known to have nothing left to ship.
+    pub(crate) fn may_ship_elsewhere(self, ledger: &Ledger) -> bool {
+        let done = self.distant().done;
+        self.distant_sites(ledger).any(|(number, _)| !done.contains(number))
+    }
+
+    fn distant_sites(self, ledger: &Ledger) -> impl Iterator<Item = (usize, LineSite)> {
+        let sites =
+            self.head.record.parts.get::<CartPart>().into_iter().flat_map(|it| it.terms.sites);
+        sites.enumerate().filter(|(_, site)| site.shard != ledger.context.shard)
+    }
+
+    /// Marks the distant lines of a shop's new order whose items never ship.
+    pub(crate) fn mark_unshippable(self, ledger: &Ledger, parts: &mut OwnedParts) {
+        let mut lines = DistantLines::default();
+        for (number, LineSite { bucket, .. }) in self.distant_sites(ledger) {
+            if ledger.live_item((bucket.home, bucket.item)).is_some_and(|item| !item.ships()) {
+                lines.done.insert(number);
+            }
+        }
+        if !lines.done.is_empty() && ledger.has_v9_rules() && ledger.keeps_tenants_whole() {
+            parts.set(&lines);
+        }
+    }
+}
+
+impl HoldView {
+    /// Returns the note that takes a listed order off the list, if its `lines` have shipped or come
+    /// back by their own ids. An absent line has no other end, unless a deletion notes one later.
+    pub fn note_if_shipped(&self, lines: &[HoldView]) -> Option<Command> {
+        let is_open = |it: &HoldView| it.state == HoldState::Held || it.units_to_ship() > 0;
+        if lines.iter().any(is_open) || self.erased_lines().is_some() {
+            return None;
+        }
+        let mut done = LineSet::default();
+        (0..self.placed_lines()).for_each(|line| done.insert(line));
+        let (tenant, note) = (self.name.tenant.clone(), LineNote::Done(done));
+        Some(Command::NoteLines(NoteLines { order: self.id, tenant, note }))
     }
 }
 

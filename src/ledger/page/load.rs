@@ -7,7 +7,6 @@ use super::digest::DigestSum;
 use super::dirty::DirtyPages;
 use super::varint::VarintReader;
 use super::{PAGE_VERSION, PageId, PageKind, tagged, value};
-use crate::bucket::escrow::in_transit;
 use crate::bucket::floors::EMPTY_SLOTS;
 use crate::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
 use crate::bucket::{Bucket, StockCounters, TransferCounters};
@@ -202,7 +201,7 @@ impl PageLoader {
         let mut reader = VarintReader::new(body);
         let mut small = || u16::try_from(reader.u64()?).ok();
         let (region, place, places) = (RegionOrdinal(small()?), small()?, small()?);
-        let mut stock = StockCounters {
+        let stock = StockCounters {
             region,
             place: (place, places),
             floor: reader.u64()?,
@@ -215,15 +214,14 @@ impl PageLoader {
             credits: reader.u64()?,
             ..StockCounters::default()
         };
+        let mut bucket = Bucket::new(key, stock);
         if !reader.is_done() {
-            let shelf: Shelf = tagged::decode(reader.rest())?;
-            (stock.shelf, stock.excess) = (shelf.tracked(), shelf.excess);
+            tagged::decode::<Shelf>(reader.rest())?.load_into(&mut bucket);
         }
         if place >= places {
             return None;
         }
         let context = &mut self.ledger.context;
-        let mut bucket = Bucket::new(key, stock);
         bucket.digest_share = context.hash(page, |out| bucket.encode(out));
         context.digest.replace(0, bucket.digest_share);
         self.ledger.buckets.insert(bucket);
@@ -365,13 +363,13 @@ fn free_names(ledger: &mut Ledger) {
     }
 }
 
-/// Restores earmarks and the set of buckets with unacknowledged transfers.
+/// Restores earmarks and the set of buckets with duties.
 fn earmark(ledger: &mut Ledger) {
     let Ledger { items, buckets, context, .. } = ledger;
     for bucket in buckets.values_mut() {
         let key = bucket.key;
         let Some(item) = items.get(&(key.home, key.item)) else { continue };
-        if !item.record.retired && in_transit(bucket) > 0 {
+        if bucket.has_duties(item) {
             context.unsettled.insert(key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };

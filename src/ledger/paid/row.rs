@@ -115,10 +115,10 @@ impl PaidSale {
                 let (shard, view) = hold_by_id(ledgers, hold, tenant)?;
                 let shipped = Some(units.saturating_mul(each).min(view.shippable()));
                 let is_behind = view.state == HoldState::Sold && Some(view.shipped()) < shipped;
-                let (tenant, line_count, unit_count) = (tenant.clone(), None, None);
+                let tenant = tenant.clone();
                 // The units of a filed sale count as gone, even if they never ship.
                 (is_behind && !ledgers.is_filed(&view))
-                    .then_some((shard, Ship { hold, tenant, shipped, line_count, unit_count }))
+                    .then_some((shard, Ship { hold, tenant, shipped, ..Ship::default() }))
             };
             let lacking = Vec::from_iter(with_parts(ledgers, &hold).into_iter().filter_map(lack));
             (!lacking.is_empty()).then_some(RowShipment { hold, units, lacking })

@@ -12,7 +12,7 @@ use crate::item::lookup::bucket_ref;
 use crate::item::{ItemKey, StoredItem};
 use crate::{
     AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,
-    Levels, PairLevel,
+    Levels, NoteWriteOffs, PairLevel,
 };
 
 /// The maximum number of buckets, and of items, in one query for duties.
@@ -35,6 +35,14 @@ impl DutyCursor {
     /// Returns whether the scan of items has wrapped around.
     pub fn has_passed_items(&self) -> bool {
         self.item.is_none()
+    }
+}
+
+impl Bucket {
+    /// Returns whether [`Ledger::next_duties`] must visit the bucket.
+    pub(crate) fn has_duties(&self, item: &StoredItem) -> bool {
+        self.stock.must_tell_orders
+            || (!item.record.retired && (in_transit(self) > 0 || self.owes_write_offs()))
     }
 }
 
@@ -112,9 +120,17 @@ impl Ledger {
         (duties, DutyCursor { bucket, item })
     }
 
-    /// Adds a delivery for each receiver with unacknowledged units.
+    /// Adds a delivery for each receiver with unacknowledged units, and the reports for home.
     fn deliveries_of(&self, bucket: &Bucket, duties: &mut Vec<Duty>) {
         let (from, item) = (bucket.key.bucket, self.items.get(&(bucket.key.home, bucket.key.item)));
+        let home = item.map(|it| self.homes().of(it.record.name.borrowed())).unwrap_or_default();
+        if bucket.stock.must_tell_orders {
+            return duties.push(Duty::TellOrders { bucket: bucket.key, home });
+        } else if bucket.owes_write_offs() {
+            let units = bucket.stock.written_off;
+            let note = NoteWriteOffs { at: bucket.key, from, units, may_fall: false };
+            duties.push(Duty::ReportWriteOffs { note, home });
+        }
         for (peer, pair) in bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked) {
             let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };
             let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);

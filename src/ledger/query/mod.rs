@@ -13,8 +13,8 @@ pub use self::audit::{Audit, BucketAudit, CountMismatch, Recount};
 use super::link::ItemLinks;
 use super::{
     AcceptStock, BucketId, BucketRef, Configure, EraseCopy, HoldId, HoldState, HoldView, ItemName,
-    ItemNumber, ItemRef, ItemView, KeyScope, LowerBegin, Mode, PauseReason, RegionOrdinal, Roster,
-    ShardId, ShelfFigures, UnixMs,
+    ItemNumber, ItemRef, ItemView, KeyScope, LowerBegin, Mode, NoteWriteOffs, PauseReason,
+    RegionOrdinal, Roster, ShardId, ShelfFigures, UnixMs,
 };
 
 /// A read-only request to the ledger.
@@ -148,6 +148,10 @@ pub enum Found {
 /// Work that a shard's leader repeats until its completion is logged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Duty {
+    /// Propose the note for bucket 0 on the shard `home`, and then here as it is.
+    ReportWriteOffs { note: NoteWriteOffs, home: ShardId },
+    /// Propose the bucket's `notes_of_erasure` on the shard `home`, and then `OrdersTold` here.
+    TellOrders { bucket: BucketRef, home: ShardId },
     /// Propose `accept` on the receiver's shard, then log the answer here with `SettleStock`.
     Deliver {
         /// The latest cumulative counters.

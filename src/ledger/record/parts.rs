@@ -40,6 +40,8 @@ pub(crate) enum PartTag {
     Exchanged = 21,
     ErasedLines = 22,
     Unsent = 23,
+    DistantLines = 24,
+    SeenTotals = 25,
 }
 
 impl PartTag {
@@ -50,7 +52,7 @@ impl PartTag {
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 23;
+const TAG_MAX: u8 = 25;
 const _: () = assert!((TAG_MAX as u32) < u32::BITS, "each tag needs a bit");
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.

@@ -22,6 +22,7 @@ use super::bucket::{Bucket, StockCounters};
 use super::command::TotalDelta;
 use super::item::ItemKey;
 use super::item::lookup::first_bucket;
+use super::page::tagged::is_default;
 use super::validate::{Checked, infeasible, require};
 use super::{Ledger, Obstacle, QUANTITY_MAX};
 
@@ -38,28 +39,40 @@ pub(super) struct TrackedShelf {
     lost: Option<u64>,
 }
 
-/// The stored form of a bucket's excess and [`TrackedShelf`].
-#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+/// The stored form of a bucket's excess, its [`TrackedShelf`], and the units that have left it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Shelf {
     allowance: i64,
-    pub(super) excess: u64,
+    excess: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lost: Option<u64>,
-    /// Whether the bucket has only a deficit.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     untracked: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    reported: Vec<(u16, u64)>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    must_tell_orders: bool,
 }
 
 impl Shelf {
     /// Returns `None` if the bucket has nothing to store.
-    pub(super) fn of(&StockCounters { shelf, excess, .. }: &StockCounters) -> Option<Shelf> {
+    pub(super) fn of(bucket: &Bucket) -> Option<Shelf> {
+        let StockCounters { shelf, excess, must_tell_orders, .. } = bucket.stock;
         let (allowance, lost) = shelf.map_or((0, None), |shelf| (shelf.allowance, shelf.lost));
         let untracked = shelf.is_none();
-        (!untracked || excess > 0).then_some(Shelf { allowance, excess, lost, untracked })
+        (!untracked || excess > 0 || must_tell_orders || !bucket.reported.is_empty()).then(|| {
+            let reported = bucket.reported.iter().map(|(from, units)| (*from, *units)).collect();
+            Shelf { allowance, excess, lost, untracked, reported, must_tell_orders }
+        })
     }
 
-    pub(super) fn tracked(self) -> Option<TrackedShelf> {
-        (!self.untracked).then_some(TrackedShelf { allowance: self.allowance, lost: self.lost })
+    pub(super) fn load_into(self, Bucket { stock, reported, .. }: &mut Bucket) {
+        let tracked = TrackedShelf { allowance: self.allowance, lost: self.lost };
+        (stock.shelf, stock.excess) = ((!self.untracked).then_some(tracked), self.excess);
+        stock.must_tell_orders = self.must_tell_orders;
+        for (from, units) in self.reported {
+            reported.insert(from, units);
+        }
     }
 }
 
@@ -200,7 +213,7 @@ impl Ledger {
         self.shift_sole_total(item, total.saturating_sub(old), old.saturating_sub(total));
     }
 
-    /// Changes the total of an item of one bucket, and its revision. The units must be available.
+    /// Changes the total in bucket 0, and the revision. The units must be available.
     fn shift_sole_total(&mut self, key: ItemKey, raise: u64, lower: u64) {
         let Some(item) = self.touch_item(key) else { return };
         item.revise();

@@ -56,7 +56,8 @@ refusal_labels! {
     OpenHolds => "open-holds",
     UseAdjustments => "use-adjustments",
     RevisionMismatch | OrderChanged => "revision-mismatch",
-    NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled | NotCompared => "not-owner",
+    NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled | NotCompared | LinesUnread
+        | OrderDecides => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",

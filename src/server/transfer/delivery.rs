@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use holdfast_ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, CopyAnswered, Delete, Duty, DutyCursor,
-    ItemRef, Refusal, SettleStock, ShardId,
+    ItemRef, NoteWriteOffs, OrdersTold, Refusal, SettleStock, ShardId,
 };
 use tokio::sync::watch;
 
@@ -38,6 +38,7 @@ enum DutyKey {
     Deliver(BucketPair),
     Copy(ItemRef, ShardId),
     Item(ItemRef),
+    Report(BucketRef),
 }
 
 type BucketPair = (BucketRef, BucketId);
@@ -117,7 +118,7 @@ impl Delivery {
             }
         }
         self.attempts.forget_settled(|name| match name {
-            DutyKey::Deliver(_) => next.has_passed_buckets(),
+            DutyKey::Deliver(_) | DutyKey::Report(_) => next.has_passed_buckets(),
             DutyKey::Copy(..) | DutyKey::Item(_) => next.has_passed_items(),
         });
     }
@@ -152,6 +153,8 @@ impl Attempts {
 fn key_of(duty: &Duty) -> (DutyKey, u64) {
     match duty {
         Duty::Deliver { accept, .. } => (DutyKey::Deliver((accept.to, accept.from)), accept.sent),
+        Duty::ReportWriteOffs { note, .. } => (DutyKey::Report(note.at), note.units),
+        Duty::TellOrders { bucket, .. } => (DutyKey::Report(*bucket), 0),
         Duty::Configure { shard, configure } => {
             (DutyKey::Copy(configure.item, *shard), configure.revision)
         }
@@ -165,6 +168,15 @@ fn key_of(duty: &Duty) -> (DutyKey, u64) {
 async fn perform(exchange: &StockExchange, shard: ShardId, duty: Duty) -> bool {
     match duty {
         Duty::Deliver { accept, shard: to } => deliver(exchange, shard, accept, to).await,
+        Duty::ReportWriteOffs { note, home } => {
+            let at_home =
+                NoteWriteOffs { at: BucketRef { bucket: BucketId(0), ..note.at }, ..note };
+            exchange.execute(home, Command::NoteWriteOffs(at_home)).await == Some(Answer::Noted)
+                && exchange.execute(shard, Command::NoteWriteOffs(note)).await.is_some()
+        }
+        Duty::TellOrders { bucket, home } => {
+            tell_orders(exchange, (shard, bucket), home).await.is_some()
+        }
         Duty::Configure { shard: to, configure } => {
             update_copy(exchange, shard, configure.item, to, Command::Configure(configure)).await
         }
@@ -195,6 +207,30 @@ async fn deliver(
     let from = BucketRef { bucket: accept.from, ..accept.to };
     let settle = SettleStock { from, to: accept.to.bucket, accepted };
     matches!(exchange.execute(donor, Command::SettleStock(settle)).await, Some(Answer::Settled))
+}
+
+/// Notes the unshipped lines of a deleted item's bucket in their orders, and lets it erase them.
+async fn tell_orders(
+    exchange: &StockExchange,
+    (shard, bucket): (ShardId, BucketRef),
+    home: ShardId,
+) -> Option<Answer> {
+    let replica = &exchange.router.shard(shard)?.replica;
+    let (mut slots, mut notes) = (0..u16::MAX, Vec::new());
+    loop {
+        while notes.len() < DUTIES_PER_POLL
+            && let Some(more) =
+                slots.next().and_then(|slot| replica.read().ledger.notes_of_erasure(bucket, slot))
+        {
+            notes.extend(more);
+        }
+        if notes.is_empty() {
+            return exchange.execute(shard, Command::OrdersTold(OrdersTold(bucket))).await;
+        }
+        let some = notes.split_off(notes.len().saturating_sub(DUTIES_PER_POLL));
+        let answers = join_all(some.into_iter().map(|note| exchange.execute(home, note))).await;
+        answers.iter().all(Option::is_some).then_some(())?;
+    }
 }
 
 /// Sends a command to an item's copy, and records the copy's state on the home shard.

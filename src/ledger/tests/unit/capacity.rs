@@ -133,6 +133,7 @@ fn shorter_retention_keeps_the_unshipped_sales_of_a_tracked_item() {
         shipped: None,
         line_count: None,
         unit_count: None,
+        carried: None,
     };
     shard.apply(8 * HOUR_MS, vec![Command::Count(count), Command::Ship(ship)]);
     assert_eq!(shard.ledger.sales_older_than(HOUR_MS, shard.ledger.now()), 1);

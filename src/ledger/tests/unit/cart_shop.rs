@@ -68,6 +68,7 @@ pub(super) fn ship(hold: HoldId, shipped: u64) -> Command {
         shipped: Some(shipped),
         line_count: None,
         unit_count: None,
+        carried: None,
     })
 }
 

@@ -251,14 +251,23 @@ pub(crate) fn transition_command(
                 after_shipment: fields.flag("after_shipment"),
             };
             let (units, is_orphan) = (choice::units(fields, &mut quantity), false);
-            Command::Return(Return { hold, tenant, key, quantity, units, options, is_orphan })
+            Command::Return(Return {
+                hold,
+                tenant,
+                key,
+                quantity,
+                units,
+                options,
+                is_orphan,
+                carried: None,
+            })
         }
         HoldAction::Ship => {
             let shipped = fields.integer("shipped", 0, UNITS_MAX);
             let line_count =
                 fields.integer("line_count", 1, ORDER_LINES_MAX as u8).map(usize::from);
             let unit_count = fields.integer("unit_count", 0, UNITS_MAX);
-            Command::Ship(Ship { hold, tenant, shipped, line_count, unit_count })
+            Command::Ship(Ship { hold, tenant, shipped, line_count, unit_count, carried: None })
         }
         HoldAction::Change => orders::change::read(fields, hold, tenant, key),
         HoldAction::Place | HoldAction::Sale | HoldAction::Void => {

@@ -24,9 +24,7 @@ pub(crate) enum Subject {
     Extend(Extend),
     Reacquire(Confirm),
     Return(Return),
-    Ship(ShipReach),
-    /// The shipment of an order with a `unit_count`.
-    ShipCounted(Ship),
+    Ship(Ship, ShipReach),
 }
 
 impl Subject {
@@ -39,12 +37,12 @@ impl Subject {
         } else if let Command::Return(returned) = command {
             Subject::Return(returned.clone())
         } else if let Command::Ship(ship) = command {
-            match (fields.flag("lines"), ship.shipped) {
-                _ if ship.unit_count.is_some() => Subject::ShipCounted(ship.clone()),
-                (false, _) => Subject::Ship(ShipReach::Own),
-                (true, Some(_)) => Subject::Ship(ShipReach::Parts),
-                (true, None) => Subject::Ship(ShipReach::Whole),
-            }
+            let reach = match (fields.flag("lines"), ship.shipped) {
+                (false, _) => ShipReach::Own,
+                (true, Some(_)) => ShipReach::Parts,
+                (true, None) => ShipReach::Whole,
+            };
+            Subject::Ship(ship.clone(), reach)
         } else if let Command::Confirm(confirm @ Confirm { units: Some(_), .. }) = command {
             Subject::ConfirmUnits(confirm.clone())
         } else {
@@ -54,23 +52,49 @@ impl Subject {
 
     /// Returns whether the operation needs [`Subject::complete`].
     pub(crate) fn continues_after(&self, reply: &Reply) -> bool {
-        matches!(self, Subject::Ship(ShipReach::Parts | ShipReach::Whole))
-            || (matches!(self, Subject::Ship(_)) && shows_order(reply))
-            || (matches!(self, Subject::ShipCounted(_)) && !shows_order(reply))
-            || refusing_cart(reply).is_some()
+        use Refusal::{LinesUnread, NotCompared, OrderDecides, PartOfBundle};
+        let Outcome::Answered(answer) = &reply.outcome else { return false };
+        matches!(self, Subject::Ship(_, ShipReach::Parts | ShipReach::Whole))
+            || (matches!(self, Subject::Ship(..) | Subject::Change(_)) && shows_order(reply))
+            || matches!(
+                answer,
+                Answer::Refused(
+                    LinesUnread { .. } | NotCompared { .. } | OrderDecides(_) | PartOfBundle { .. }
+                )
+            )
     }
 
-    /// Ships a hold's lines, or returns an orphan, and replaces the reply by the final one.
+    /// Takes the steps on other shards, and replaces the reply by the final one.
     pub(crate) async fn complete(
         &self,
         state: &HttpState,
         reply: &mut Reply,
         deadline: Instant,
     ) -> Result<(), HttpError> {
-        if let Subject::Ship(reach) = self {
-            state.gateway.ship_lines(reply, *reach, deadline).await;
-        } else if let Subject::ShipCounted(ship) = self {
-            Box::pin(state.gateway.ship_counted(reply, ship, deadline)).await;
+        let gateway = &state.gateway;
+        let is_unread = matches!(
+            reply.outcome,
+            Outcome::Answered(Answer::Refused(Refusal::LinesUnread { .. }))
+        );
+        if let Subject::Change(change) = self {
+            let mut command = Command::ChangeOrder(change.clone());
+            gateway.decide_with_lines(&mut command, reply, deadline).await;
+            if let (Command::ChangeOrder(change), Outcome::Answered(Answer::Refused(why))) =
+                (&command, &reply.outcome)
+                && let Some(obstacle) = gateway.obstacle_of(change, why)
+            {
+                return Err(orders::undecided_change(obstacle).with_origin(Origin::of(reply)));
+            }
+        } else if let (Subject::Ship(ship, _), true) = (self, is_unread) {
+            gateway.decide_with_lines(&mut Command::Ship(ship.clone()), reply, deadline).await;
+        } else if let Subject::Ship(ship, reach) = self {
+            gateway.ship_by_order(ship, reply, deadline).await;
+            gateway.ship_lines(reply, *reach, deadline).await;
+            Box::pin(gateway.ship_counted(reply, ship, deadline)).await;
+        } else if let (Subject::Return(returned), true) = (self, is_unread) {
+            gateway
+                .decide_with_lines(&mut Command::Return(returned.clone()), reply, deadline)
+                .await;
         } else if let (Subject::Return(returned), Some(cart)) = (self, refusing_cart(reply))
             && state.gateway.is_orphan(returned, cart, deadline).await?
         {
@@ -85,8 +109,7 @@ impl Subject {
     /// Returns [`HoldResult::leaves_lines`].
     pub(crate) fn leaves_lines(&self, done: &HoldResult) -> bool {
         let leaves = |reach: ShipReach| done.hold.iter().any(|it| reach.leaves_lines_of(it));
-        matches!(self, Subject::Ship(reach) if leaves(*reach))
-            || (matches!(self, Subject::ShipCounted(_)) && leaves(ShipReach::Whole))
+        matches!(self, Subject::Ship(_, reach) if leaves(*reach))
     }
 }
 
@@ -160,8 +183,10 @@ pub(crate) async fn conclude(
         (action, &reply.outcome)
     {
         lines = hold.attached_lines();
-    } else if let (Some(Subject::ShipCounted(_)), Outcome::Answered(answer)) =
-        (subject, &reply.outcome)
+    } else if let (
+        Some(Subject::Ship(Ship { unit_count: Some(_), .. }, _)),
+        Outcome::Answered(answer),
+    ) = (subject, &reply.outcome)
     {
         lines = state.gateway.settle_answer(answer, deadline).await;
     }

@@ -238,7 +238,11 @@ impl AuditSums {
         };
         let (available, held, sold, written_off) =
             (sum(|b| b.available), sum(|b| b.held), sum(|b| b.sold), sum(|b| b.written_off));
-        let in_transit: i128 = self.pairs.values().map(|(s, r)| wide(*s) - wide(*r)).sum();
+        let mut in_transit: i128 = self.pairs.values().map(|(s, r)| wide(*s) - wide(*r)).sum();
+        if self.buckets.iter().any(|b| b.id != 0 && b.written_off > 0) {
+            // Such units are on their way out of the total.
+            in_transit += wide(total) + wide(written_off) - wide(sum(|b| b.received));
+        }
         let in_all = wide(available) + wide(held) + wide(sold) + in_transit;
         if in_all != wide(total) {
             broken

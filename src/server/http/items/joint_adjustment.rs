@@ -31,7 +31,7 @@ pub(crate) struct JointAdjustmentRequest {
     /// The reason, at most 256 bytes.
     #[schema(min_length = 1, max_length = 256)]
     reason: String,
-    /// The changes, each for another counted item of one bucket.
+    /// The changes, each for another counted item. A spread item's must be positive.
     #[schema(min_items = 1, max_items = 250)]
     changes: Vec<ItemDeltaRequest>,
     /// Stores a refusal of the stock under the key, so that no attempt with that key acts later.

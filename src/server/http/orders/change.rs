@@ -47,7 +47,7 @@ pub(crate) fn read(fields: &mut Fields<'_>, order: HoldId, tenant: String, key: 
         }
         Some(WholeLine::of(&line))
     });
-    let (is_final, may_record) = (fields.flag("final"), false);
+    let is_final = fields.flag("final");
     Command::ChangeOrder(Box::new(ChangeOrder {
         order,
         tenant,
@@ -55,7 +55,7 @@ pub(crate) fn read(fields: &mut Fields<'_>, order: HoldId, tenant: String, key: 
         returns,
         lines,
         is_final,
-        may_record,
+        ..ChangeOrder::default()
     }))
 }
 

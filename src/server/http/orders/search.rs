@@ -21,6 +21,8 @@ use crate::shard::Consistency;
 
 /// The most orders of a page, and the default.
 pub(crate) const PAGE_ORDERS_MAX: u32 = 100;
+/// The most pages of one call that turn out to have only shipped orders.
+const EMPTY_PAGES_MAX: usize = 8;
 const PARAMETERS: [&str; 5] = ["reference", "unshipped", "limit", "cursor", "consistency"];
 
 /// A page of orders.
@@ -51,7 +53,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
     let limit = parameters.limit_to(PAGE_ORDERS_MAX, PAGE_ORDERS_MAX)? as usize;
     let wrong = || parameters.wrong("cursor", "the `next_cursor` of the previous page");
-    let from = parameters.text("cursor").map(|it| position_of(it).ok_or_else(wrong)).transpose()?;
+    let mut from =
+        parameters.text("cursor").map(|it| position_of(it).ok_or_else(wrong)).transpose()?;
     let (consistency, tenant) = (parameters.consistency(Consistency::Leader)?, call.tenant()?);
     let book = Query::Item(OrderBook::of(tenant).owned());
     let (_, origin) = state.find(call, book, consistency).await?;
@@ -63,14 +66,30 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         Some(text) if !find(text, (None, 1)).await.map_err(failed)?.orders.is_empty() => Some(text),
         Some(_) | None => spaced,
     };
-    let found = match reference {
-        Some(reference) => find(reference, (from, limit)).await.map_err(failed)?,
-        None => {
-            state.gateway.unshipped_orders(tenant, from, limit).ok_or_else(HttpError::late_read)?
+    let mut page = Vec::new();
+    // Only the leaders of distant lines prove that those have shipped.
+    let judges_lines = reference.is_none() && consistency != Consistency::Local;
+    for _ in 0..EMPTY_PAGES_MAX {
+        let found = match reference {
+            Some(reference) => find(reference, (from, limit)).await.map_err(failed)?,
+            None => state
+                .gateway
+                .unshipped_orders(tenant, from, limit)
+                .ok_or_else(HttpError::late_read)?,
+        };
+        let lines = state
+            .gateway
+            .lines_of_all(&found.orders, consistency, deadline)
+            .await
+            .map_err(failed)?;
+        (page, from) = (found.orders.into_iter().zip(lines).collect(), found.next);
+        if judges_lines {
+            state.gateway.drop_shipped(&mut page, deadline).await;
         }
-    };
-    let lines =
-        state.gateway.lines_of_all(&found.orders, consistency, deadline).await.map_err(failed)?;
+        if !judges_lines || !page.is_empty() || from.is_none() {
+            break;
+        }
+    }
     let mut cover = state.gateway.shelf_cover();
     let body = |(order, lines): (HoldView, Option<Vec<HoldView>>)| {
         let shown = lines.as_deref().unwrap_or_default();
@@ -81,8 +100,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
         body.lines.iter_mut().flatten().zip(short).for_each(|(line, units)| line.mark_short(units));
         body
     };
-    let orders = found.orders.into_iter().zip(lines).map(body).collect();
-    let next_cursor = found.next.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence));
+    let orders = page.into_iter().map(body).collect();
+    let next_cursor = from.map(|it| format!("{}-{}-{}", it.placed_at, it.slot, it.sequence));
     Ok(response::json(StatusCode::OK, &OrderPage { orders, next_cursor }, &origin))
 }
 

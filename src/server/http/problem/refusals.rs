@@ -119,6 +119,8 @@ fn failure_of(refused: Refusal) -> HttpError {
         | Refusal::LinesEnding
         | Refusal::MayBeFiled
         | Refusal::NotCompared { .. }
+        | Refusal::LinesUnread { .. }
+        | Refusal::OrderDecides(_)
         | Refusal::UnderWay { .. }
         | Refusal::NotAnswered { .. } => paused("moving"),
         Refusal::NotUnderWay | Refusal::LowerInSteps => {

@@ -138,7 +138,11 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
                 }
                 Duty::Erase { shard, erase } => (shard, erase.item, Command::EraseCopy(erase)),
                 // Transfers and pending operations resume once the cluster runs.
-                Duty::Deliver { .. } | Duty::Lower { .. } | Duty::Delete { .. } => continue,
+                Duty::Deliver { .. }
+                | Duty::ReportWriteOffs { .. }
+                | Duty::TellOrders { .. }
+                | Duty::Lower { .. }
+                | Duty::Delete { .. } => continue,
             };
             if let Some(Answer::Copy(state)) = apply_command(ledgers, shard, command) {
                 let answered = Command::CopyAnswered(CopyAnswered { item, shard, state });

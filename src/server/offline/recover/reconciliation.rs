@@ -18,8 +18,11 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::{BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns};
-use holdfast_ledger::{Batch, ItemName, Ledger, LogIndex, UnixMs};
+use holdfast_ledger::cart::{
+    BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns, reconcile_totals,
+};
+use holdfast_ledger::paid::cart_id;
+use holdfast_ledger::{Batch, HoldView, ItemName, Ledger, LogIndex, UnixMs};
 
 use super::sales::{self, PaidSale, SalesReport};
 use super::{ItemWarning, links, pause, roster, shelves, transfers};
@@ -73,6 +76,7 @@ pub(super) fn reconcile_shards(
     let filed = sales::fetch_filed(ledgers, volumes, paid, &options.progress);
     let mut sales = sales::confirm_held(ledgers, paid, &filed);
     let mut broken_carts = reconcile_carts(ledgers);
+    let lost_changes = reconcile_totals(ledgers);
     let lost_returns = reconcile_returns(ledgers);
     sales.find_lost(ledgers);
     let stamp = latest_time(ledgers);
@@ -94,6 +98,7 @@ pub(super) fn reconcile_shards(
         doubts.extend(cart.missing.iter().map(|hold| cart_warning(cart, hold)));
     }
     doubts.extend(lost_returns.iter().map(return_warning));
+    doubts.extend(lost_changes.iter().map(change_warning));
     if options.closes {
         pause::close_all(ledgers);
     } else if !options.is_lossless {
@@ -159,6 +164,17 @@ fn cart_warning(cart: &BrokenCart, missing: &CartHold) -> ItemWarning {
 
 fn stock_item(hold: &CartHold) -> Option<&str> {
     hold.item.as_deref().filter(|item| !item.is_empty())
+}
+
+/// Warns about a line whose order has lost a change, and with it that change's receipt.
+fn change_warning((line, units): &(HoldView, u64)) -> ItemWarning {
+    let (order, buyer) = (cart_id(line), line.buyer.as_deref().unwrap_or_default());
+    let why = format!(
+        "order {order} of buyer {buyer:?} has lost a change or a return, for which its line {} has \
+         given back {units} already. Repeat a change without that return",
+        line.id
+    );
+    ItemWarning::new(&line.name, 0, why)
 }
 
 /// Warns about a bundle whose shard has lost a return, and with it that return's receipt.

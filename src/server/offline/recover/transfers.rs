@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::{
     AcceptStock, Answer, BucketId, BucketRef, Command, Found, ItemName, ItemRef, Ledger, Level,
-    PairLevel, Query, RegionOrdinal, SendStock, SettleStock, ShardId,
+    NoteWriteOffs, PairLevel, Precheck, Query, RegionOrdinal, SendStock, SettleStock, ShardId,
 };
 
 use super::ItemWarning;
@@ -42,6 +42,16 @@ pub(super) fn reconcile(ledgers: &mut [Ledger]) -> Vec<ItemWarning> {
     items.retain(|_, (name, shards)| shards.len() > 1 && shards.contains(&home_of(ledgers, name)));
     let mut doubts = Vec::new();
     for (item, (name, _)) in items {
+        // Either side may have lost a write-off. The bucket that has the units decides.
+        for LocatedBucket { level, .. } in buckets_of(ledgers, item) {
+            let at = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
+            let note =
+                NoteWriteOffs { at, from: level.bucket, units: level.written_off, may_fall: true };
+            let (home, note) = (home_of(ledgers, &name), Command::NoteWriteOffs(note));
+            if matches!(ledgers[usize::from(home.0)].precheck(&note), Precheck::Admit(_)) {
+                apply_command(ledgers, home, note);
+            }
+        }
         let units = reconcile_item(ledgers, item);
         if units > 0 {
             let why = format!(

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_ledger::cart::LineRef;
-use holdfast_ledger::{Answer, BucketRef, Command, HoldId, HoldView, NameRef};
+use holdfast_ledger::{Answer, BucketRef, Command, HoldId, HoldView, ItemRef, Ledger, NameRef};
 
 use super::pause;
 use crate::runtime::{self, Instant};
@@ -29,10 +29,17 @@ impl Gateway {
         cart: &HoldView,
         deadline: Instant,
     ) -> Option<Vec<HoldView>> {
+        self.lines_until(cart, settle_deadline(deadline)).await
+    }
+
+    pub(super) async fn lines_until(
+        &self,
+        cart: &HoldView,
+        deadline: Instant,
+    ) -> Option<Vec<HoldView>> {
         if let Some(lines) = cart.attached_lines() {
             return Some(lines);
         }
-        let deadline = settle_deadline(deadline);
         let is_sold = cart.cart().map(|_| cart.owed_end())?;
         let command = |line: LineRef| match is_sold {
             Some(is_sold) => line.end(is_sold),
@@ -75,13 +82,13 @@ impl Gateway {
     }
 
     /// Runs steps 2 and 3 of `ledger/cart/returns.rs`, and returns the lines that exist.
-    async fn deliver_returns(
+    pub(super) async fn deliver_returns(
         &self,
         hold: &mut HoldView,
         deadline: Instant,
     ) -> Option<Vec<HoldView>> {
-        let Some(delivery) = hold.owed_returns() else { return Some(Vec::new()) };
-        loop {
+        let mut lines = Vec::new();
+        while let Some(delivery) = hold.owed_returns() {
             let commands = delivery.messages().map(|(_, command)| command).collect();
             let replies = self.send(commands, Consistency::Leader, deadline).await;
             let answers: Vec<_> = replies.into_iter().map(Reply::into_answer).collect();
@@ -92,12 +99,12 @@ impl Gateway {
                 // The rest of the view stays that of the caller's own return.
                 hold.facts.as_mut()?.bundle = settled.facts?.bundle;
                 let line = |it| if let Answer::Hold { hold, .. } = it { Some(*hold) } else { None };
-                return Some(answers.into_iter().flatten().filter_map(line).collect());
-            }
-            if !pause(deadline).await {
+                lines = answers.into_iter().flatten().filter_map(line).collect();
+            } else if !pause(deadline).await {
                 return None;
             }
         }
+        Some(lines)
     }
 
     /// Returns the lines that exist, or `None` if the hold is no cart.
@@ -143,10 +150,11 @@ impl Gateway {
     /// Waits briefly until the orders show the deletion of a line's item, which `origin` has done.
     pub(crate) async fn await_erasure(&self, line: &HoldView, origin: &Origin, deadline: Instant) {
         let (HoldId { home, item, bucket, .. }, deadline) = (line.id, settle_deadline(deadline));
-        let (shard, key) = (self.home_of(line.name.borrowed()), BucketRef { home, item, bucket });
+        let key = BucketRef { home, item, bucket };
         self.still_lags(origin, deadline).await;
-        let is_busy = || self.read_local(shard, |it| it.is_erasing(key)) == Some(true);
-        while is_busy() && pause(deadline).await {}
+        let has_lines = |it: &Ledger| it.is_erasing(key) || !it.is_deleted(ItemRef { home, item });
+        let is_busy = |shard| self.read_local(shard, has_lines) == Some(true);
+        while self.node.shards().into_iter().any(is_busy) && pause(deadline).await {}
     }
 
     pub(in crate::service) fn local_line(&self, line: &LineRef) -> Option<HoldView> {
@@ -173,6 +181,6 @@ impl Gateway {
     }
 }
 
-fn settle_deadline(deadline: Instant) -> Instant {
+pub(super) fn settle_deadline(deadline: Instant) -> Instant {
     (deadline - REPLY_MARGIN).min(runtime::now() + SETTLE_MAX)
 }

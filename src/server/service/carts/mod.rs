@@ -1,6 +1,7 @@
 //! Places a cart: a hold with lines. `ledger/cart` describes the protocol.
 
 pub(super) mod bundles;
+mod distant;
 pub(super) mod extension;
 pub(super) mod lines;
 pub(super) mod obstacle;

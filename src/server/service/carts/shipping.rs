@@ -12,7 +12,7 @@ use super::lines::REPLY_MARGIN;
 use super::pause;
 use crate::runtime::Instant;
 use crate::service::gateway::Gateway;
-use crate::shard::{Consistency, Outcome, Reply};
+use crate::shard::{Outcome, Reply};
 
 /// The holds that a shipment covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,7 +56,7 @@ enum LineShipment {
 }
 
 impl Gateway {
-    /// Ships an order with a spread item, whose `unit_count` its ledger could not compare. The
+    /// Ships an order with distant lines and a `unit_count` under schema version 8. The
     /// lines are read before the shipment, and again after it, when none can be cancelled any more.
     pub(crate) async fn ship_counted(&self, reply: &mut Reply, ship: &Ship, deadline: Instant) {
         let Outcome::Answered(Answer::Refused(Refusal::NotCompared { hold })) = &reply.outcome
@@ -68,7 +68,7 @@ impl Gateway {
             return;
         }
         let plain = Command::Ship(Ship { unit_count: None, ..ship.clone() });
-        *reply = Box::pin(self.forward(plain.into(), Consistency::Leader, deadline)).await;
+        *reply = self.ask_leader(plain, deadline).await;
         Box::pin(self.ship_lines(reply, ShipReach::Whole, deadline)).await;
         if let Outcome::Answered(Answer::Hold { hold, .. }) = &reply.outcome
             && let Some(failure) = self.compare_units(hold, ship, deadline).await
@@ -167,7 +167,10 @@ impl Gateway {
     ) -> (LineShipment, Option<Box<HoldView>>) {
         let (mut command, mut result) = (line.clone().read(), LineShipment::Repeated);
         loop {
-            let reply = Box::pin(self.forward(command.into(), Consistency::Leader, deadline)).await;
+            let mut reply = self.ask_leader(command.clone(), deadline).await;
+            if let Command::Ship(ship) = &command {
+                Box::pin(self.ship_by_order(ship, &mut reply, deadline)).await;
+            }
             command = match reply.into_answer() {
                 Some(Answer::Noted) => return (LineShipment::Absent, None),
                 Some(Answer::Hold { hold, .. }) if hold.state == HoldState::Held => {
@@ -181,13 +184,8 @@ impl Gateway {
                         return (result, Some(hold));
                     }
                     result = LineShipment::Recorded;
-                    Command::Ship(Ship {
-                        hold: hold.id,
-                        tenant: hold.name.tenant,
-                        shipped: Some(total),
-                        line_count: None,
-                        unit_count: None,
-                    })
+                    let (tenant, shipped) = (hold.name.tenant, Some(total));
+                    Command::Ship(Ship { hold: hold.id, tenant, shipped, ..Ship::default() })
                 }
                 // A refusal means that the line has changed since it was read.
                 Some(_) | None if pause(deadline).await => line.clone().read(),

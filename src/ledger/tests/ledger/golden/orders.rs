@@ -70,6 +70,7 @@ impl World {
             lines: line.goods("lines", &Place::default()).iter().map(WholeLine::of).collect(),
             is_final: line.flag("final"),
             may_record: false,
+            carried: None,
         })
     }
 

@@ -21,6 +21,7 @@ impl World {
                 shipped: line.number("shipped")?,
                 line_count: line.number("line_count")?.map(|it| it as usize),
                 unit_count: None,
+                carried: None,
             }),
             _ => {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);

@@ -306,6 +306,7 @@ pub(super) fn ship_order(order: &HoldView, line_count: Option<usize>) -> Command
         shipped: None,
         line_count,
         unit_count: None,
+        carried: None,
     })
 }
 

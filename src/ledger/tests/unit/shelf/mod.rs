@@ -32,6 +32,7 @@ impl Order {
             shipped,
             line_count: None,
             unit_count: None,
+            carried: None,
         })
     }
 }

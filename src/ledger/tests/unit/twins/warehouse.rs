@@ -28,6 +28,7 @@ impl Market {
                     shipped: some,
                     line_count: None,
                     unit_count: None,
+                    carried: None,
                 }),
             );
         }

@@ -3,6 +3,7 @@
 //! This is the last step, because a sale that is placed again has a new id, and because a successor
 //! can take only unshipped units.
 
+use holdfast_ledger::order::Carried;
 use holdfast_ledger::paid::Shards::WithFiled;
 use holdfast_ledger::{Command, Ledger};
 
@@ -18,7 +19,11 @@ impl SalesWork<'_> {
             }
             let shares = sale.lost_shipments(WithFiled(ledgers, self.filed), &holds);
             let was_lost = !shares.is_empty();
-            let ship = |(shard, units)| decide(ledgers, shard, Command::Ship(units)).map(drop);
+            let ship = |(shard, units)| {
+                let mut ship = Command::Ship(units);
+                ship.carry(Carried::Nothing);
+                decide(ledgers, shard, ship).map(drop)
+            };
             match shares.into_iter().flat_map(|share| share.lacking).try_for_each(ship) {
                 Ok(()) => self.report.shipped += usize::from(was_lost),
                 Err(why) => self.found.list(sale, format!("it is sold, but not shipped: {why}")),

@@ -1,0 +1,51 @@
+//! Takes the units that another bucket has written off out of the total (`shelf/write_off.rs`).
+
+use super::prelude::*;
+use crate::bucket::shift;
+
+/// Raises a bucket's counter of reported write-offs: first at bucket 0, and then at the sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NoteWriteOffs {
+    pub at: BucketRef,
+    /// The bucket that has written the units off.
+    pub from: BucketId,
+    /// Its cumulative units.
+    pub units: u64,
+    /// Whether the counter may fall, because a restore has lost write-offs of that bucket.
+    pub may_fall: bool,
+}
+
+impl Handler for NoteWriteOffs {
+    /// The counter's old value.
+    type Plan = u64;
+
+    fn destination(note: &Self) -> Destination<'_> {
+        Destination::Bucket(note.at, None)
+    }
+
+    fn check(note: &Self, ledger: &Ledger) -> Checked<u64> {
+        let known = ledger.live_bucket(note.at)?.reported_by(note.from);
+        let is_new = note.units > known || (note.may_fall && note.units < known);
+        if is_new && note.from != BucketId(0) { Ok(known) } else { answer_now(Answer::Noted) }
+    }
+
+    fn apply(note: &Self, known: u64, ledger: &mut Ledger) -> Answer {
+        let key = (note.at.home, note.at.item);
+        let Some(bucket) = ledger.buckets.get_mut(&note.at) else { return Answer::Noted };
+        bucket.touch(&mut ledger.context);
+        bucket.reported.insert(note.from.0, note.units);
+        if note.at.bucket == BucketId(0)
+            && let Some(item) = ledger.touch_item(key)
+        {
+            item.revise();
+            let region = item.placement(note.from).map(|it| item.region_name(it.region));
+            let Some(home) = &mut item.record.home else { return Answer::Noted };
+            let quota = region.and_then(|it| home.plans.get_mut(&(*it).to_owned()));
+            for units in quota.map(|plan| &mut plan.quota).into_iter().chain([&mut home.total]) {
+                shift(units, known, note.units, &mut false);
+            }
+            ledger.fit_quotas(key);
+        }
+        Answer::Noted
+    }
+}

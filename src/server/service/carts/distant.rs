@@ -1,0 +1,118 @@
+//! Brings an order and its lines on other shards together for a shipment, a return or a change.
+//! `ledger/order/distant.rs` has the protocol.
+
+use futures_util::future::join_all;
+use holdfast_ledger::order::Carried;
+use holdfast_ledger::{Answer, Command, HoldView, Refusal, Ship};
+
+use super::lines::{REPLY_MARGIN, settle_deadline};
+use super::pause;
+use crate::runtime::Instant;
+use crate::service::gateway::Gateway;
+use crate::shard::{Consistency, Outcome, Reply};
+
+impl Gateway {
+    /// Repeats a command for as long as its reply asks for the order's lines. A shipment or a change
+    /// is then delivered, and its outcome is unknown unless every line answers in time.
+    pub(crate) async fn decide_with_lines(
+        &self,
+        command: &mut Command,
+        reply: &mut Reply,
+        deadline: Instant,
+    ) {
+        let (deadline, is_return) =
+            (deadline - REPLY_MARGIN, matches!(command, Command::Return(_)));
+        let mut is_repeat = false;
+        while let Outcome::Answered(Answer::Refused(Refusal::LinesUnread { hold })) =
+            &mut reply.outcome
+        {
+            let until = if is_return { settle_deadline(deadline) } else { deadline };
+            let has_time = !std::mem::replace(&mut is_repeat, true) || pause(deadline).await;
+            match self.settled_lines(hold, until).await.filter(|_| has_time) {
+                Some(lines) => command.carry(Carried::of(hold, &lines)),
+                // A whole return takes whatever the lines have, and its leader delivers it later.
+                None if is_return => command.carry(Carried::Nothing),
+                None => return reply.outcome = Outcome::Unknown,
+            }
+            *reply = self.ask_leader(command.clone(), deadline).await;
+        }
+        let Outcome::Answered(Answer::Hold { hold, .. }) = &mut reply.outcome else { return };
+        if is_return {
+            return;
+        }
+        let Some(lines) = self.settled_lines(hold, deadline).await else {
+            return reply.outcome = Outcome::Unknown;
+        };
+        hold.attach(&lines);
+        // A line may have been cancelled by its own id since the reading. Now none can be.
+        if let Command::Ship(ship) = command
+            && !ship.matches(hold, &lines)
+        {
+            let refusal = Refusal::OrderChanged { hold: hold.clone() };
+            reply.outcome = Outcome::Answered(Answer::Refused(refusal));
+        }
+    }
+
+    /// Completes the shipment of a line whose reply leaves the decision to its order.
+    pub(crate) async fn ship_by_order(&self, ship: &Ship, reply: &mut Reply, deadline: Instant) {
+        let (mut command, mut has_acted) = (Command::Ship(ship.clone()), false);
+        while let Outcome::Answered(Answer::Refused(Refusal::OrderDecides(note))) = &reply.outcome {
+            *reply = self.ask_leader(Command::NoteLines((**note).clone()), deadline).await;
+            if let Outcome::Answered(Answer::Hold { hold, replayed }) = &mut reply.outcome {
+                has_acted |= !*replayed;
+                let is_delivered = self.deliver_returns(hold, deadline).await.is_some();
+                if !is_delivered || (*replayed && !pause(deadline).await) {
+                    return reply.outcome = Outcome::Unknown;
+                }
+            } else if reply.outcome == Outcome::Answered(Answer::Noted) {
+                command.carry(Carried::Nothing);
+            } else {
+                break;
+            }
+            *reply = self.ask_leader(command.clone(), deadline).await;
+        }
+        if let Outcome::Answered(Answer::Hold { replayed, .. }) = &mut reply.outcome {
+            *replayed &= !has_acted;
+        } else if has_acted && !matches!(reply.outcome, Outcome::Answered(_)) {
+            reply.outcome = Outcome::Unknown;
+        }
+    }
+
+    /// Takes the orders whose distant lines have nothing left to ship off a page, and tells them.
+    pub(crate) async fn drop_shipped(
+        &self,
+        page: &mut Vec<(HoldView, Option<Vec<HoldView>>)>,
+        deadline: Instant,
+    ) {
+        let mut notes = Vec::new();
+        page.retain(|(order, lines)| {
+            let note = lines.as_ref().and_then(|lines| order.note_if_shipped(lines));
+            note.map(|note| notes.push(note)).is_none()
+        });
+        if !notes.is_empty() {
+            self.send(notes, Consistency::Leader, settle_deadline(deadline)).await;
+        }
+    }
+
+    /// Delivers all that an order and its bundles owe, and then reads the lines that exist.
+    async fn settled_lines(
+        &self,
+        order: &mut HoldView,
+        deadline: Instant,
+    ) -> Option<Vec<HoldView>> {
+        self.deliver_returns(order, deadline).await?;
+        loop {
+            let mut lines = self.lines_until(order, deadline).await?;
+            if lines.iter().all(|line| line.owed_returns().is_none()) {
+                return Some(lines);
+            }
+            order.facts.as_mut()?.lines = None;
+            let onward = lines.iter_mut().map(|line| self.deliver_returns(line, deadline));
+            join_all(onward).await.into_iter().try_for_each(|it| it.map(drop))?;
+        }
+    }
+
+    pub(super) async fn ask_leader(&self, command: Command, deadline: Instant) -> Reply {
+        Box::pin(self.forward(command.into(), Consistency::Leader, deadline)).await
+    }
+}
