@@ -150,7 +150,7 @@ impl Placed {
 impl Answer {
     /// Returns whether the command must be repeated with the facts of other shards.
     pub(super) fn lacks_facts(&self) -> bool {
-        matches!(self, Answer::Refused(Refusal::LinesUnread { .. }))
+        matches!(self, Answer::Refused(Refusal::LinesUnread { .. } | Refusal::Unreferred { .. }))
     }
 
     /// Restates the answer to one line as the refusal of its whole command.

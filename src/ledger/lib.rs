@@ -51,6 +51,7 @@ mod bucket;
 pub mod capacity;
 pub mod cart;
 pub mod codec;
+mod collapse;
 // The client needs this file and `printable` as well, and neither crate may depend on the other.
 #[path = "../../clients/rust/src/collect.rs"]
 #[expect(unreachable_pub, reason = "the client exports it")]
@@ -99,6 +100,7 @@ pub mod webhooks;
 
 pub use answer::*;
 pub use capacity::LimitChange;
+pub use collapse::Referral;
 pub use command::*;
 pub use entry::prefetch::{KeyHasher, PREFETCH_MAX, Prefetched};
 pub use entry::rules::EntryBudget;

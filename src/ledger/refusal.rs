@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::cart::BundlePart;
-use super::{HoldId, HoldView, NoteLines, ReplaceObstacle, ShardId, UnixMs};
+use super::{HoldId, HoldView, KeyScope, NoteLines, Referral, ReplaceObstacle, ShardId, UnixMs};
 
 /// The reason why a command was refused. A refused command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,12 +187,38 @@ pub enum Refusal {
     LinesUnread { hold: Box<HoldView> },
     /// The line's order is on another shard. The node that took the call sends it this note.
     OrderDecides(Box<NoteLines>),
+    /// The key's bucket is dormant. The node that took the call repeats it on the home shard.
+    Referred(Referral),
+    /// The lines need the referrals that the receipts of these scopes get on these shards.
+    Unreferred { scopes: Vec<(ShardId, KeyScope)> },
+    /// The count of a collapsed item needs the units that these shards have shipped.
+    ShipmentsUnread { shards: Vec<ShardId> },
 }
 
 impl Refusal {
     /// Returns the refusal of the line that has caused this one, or else this one.
     pub fn without_line(&self) -> &Refusal {
         if let Refusal::Line { why, .. } = self { why } else { self }
+    }
+
+    /// Returns the refusal that has caused this one, and the item of its line if it has one.
+    pub fn cause(&self) -> (&Refusal, Option<&str>) {
+        if let Refusal::Line { item, why, .. } = self {
+            (why, Some(item))
+        } else if let Refusal::NotRenewed { why, .. } = self {
+            why.cause()
+        } else {
+            (self, None)
+        }
+    }
+
+    /// Replaces the [`Refusal::cause`].
+    pub fn set_cause(&mut self, cause: Refusal) {
+        if let Refusal::Line { why, .. } | Refusal::NotRenewed { why, .. } = self {
+            why.set_cause(cause);
+        } else {
+            *self = cause;
+        }
     }
 
     /// Returns whether another change of the stock could lift the refusal of an adjustment.

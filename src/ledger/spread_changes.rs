@@ -22,7 +22,7 @@ pub struct SpreadChanges {
 impl SpreadChanges {
     /// Notes a changed bucket. Call this before the running totals count it.
     pub(super) fn note_bucket(&mut self, bucket: &Bucket, item: &StoredItem) {
-        if item.record.layout.len() > 1 {
+        if !item.is_whole() {
             self.buckets.entry(bucket.key).or_default().get_or_insert(bucket.counted_given());
         }
     }

@@ -14,8 +14,8 @@ use crate::page::value;
 use crate::planted::{Fault, planted};
 use crate::seats::{UnitChoice, UnitIds, UnitWish};
 use crate::{
-    Answer, Command, Gathered, HoldState, HoldView, ItemName, Place, PlaceOptions, PlaceRef,
-    Refusal, UnixMs,
+    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, MoveLine, Place,
+    PlaceOptions, PlaceRef, Refusal, UnixMs,
 };
 
 impl Place {
@@ -152,6 +152,8 @@ pub enum CartStep {
     Probe(usize),
     Cart,
     Line(usize),
+    /// The `MoveLine` in the cart, or in the bundle with this number.
+    Move(Option<usize>),
     Decision,
 }
 
@@ -204,12 +206,14 @@ pub struct CartDriver<'a> {
     /// The gathering cart, once it is placed.
     cart: Option<Box<HoldView>>,
     lines: Vec<Option<HoldView>>,
+    /// A line whose bucket has become dormant.
+    referred: Option<usize>,
 }
 
 impl<'a> CartDriver<'a> {
     pub fn new(order: &'a CartOrder, survey: CartSurvey) -> CartDriver<'a> {
         let (turns, lines) = ((0..order.lines.len()).collect(), vec![None; order.lines.len()]);
-        CartDriver { order, survey, seated: None, turns, cart: None, lines }
+        CartDriver { order, survey, seated: None, turns, cart: None, lines, referred: None }
     }
 
     /// Continues a gathering cart. `refused` is the result of [`CartOrder::expand_as`].
@@ -260,6 +264,10 @@ impl<'a> CartDriver<'a> {
     }
 
     fn pending_for(&self, cart: &HoldView) -> Vec<(CartStep, Command)> {
+        if let Some((of, hold, line)) = self.outdated_site(cart) {
+            let moved = MoveLine { hold, tenant: cart.name.tenant.clone(), line };
+            return vec![(CartStep::Move(of), Command::MoveLine(moved))];
+        }
         let has_all = self.lines.iter().all(Option::is_some);
         if has_all || self.survey.refused.is_some() {
             let decision = Gathered { cart: cart.id, tenant: cart.name.tenant.clone(), has_all };
@@ -290,6 +298,19 @@ impl<'a> CartDriver<'a> {
         missing.filter_map(command).collect()
     }
 
+    /// Returns the cart or a bundle, and a line that it still expects in a dormant bucket.
+    fn outdated_site(&self, cart: &HoldView) -> Option<(Option<usize>, HoldId, usize)> {
+        let of_bundle = |(at, line): (usize, &Option<HoldView>)| {
+            let bundle = line.as_ref().filter(|_| self.survey.refused.is_none())?;
+            let mut parts =
+                bundle.bundle_parts().into_iter().filter(|it| it.site.bucket.bucket.0 != 0);
+            let part = parts.find(|it| cart.sites().nth(it.line.into()) != Some(it.site))?;
+            Some((Some(at), bundle.id, part.line.into()))
+        };
+        let of_cart = self.referred.map(|line| (None, cart.id, line));
+        of_cart.or_else(|| self.lines.iter().enumerate().find_map(of_bundle))
+    }
+
     /// Takes the answer to a pending command. Returns the outcome if the attempt is over.
     pub fn advance(&mut self, step: CartStep, answer: Answer) -> Option<CartOutcome> {
         match step {
@@ -302,7 +323,17 @@ impl<'a> CartDriver<'a> {
                     return self.line_refused(None);
                 }
             }
-            CartStep::Line(at) => {
+            CartStep::Move(None) => {
+                let Answer::Hold { hold, .. } = answer else { return self.decided(answer) };
+                if !hold.is_gathering() {
+                    return Some(CartOutcome::Known(hold));
+                }
+                (self.cart, self.referred) = (Some(hold), None);
+            }
+            CartStep::Line(at) if matches!(answer, Answer::Refused(Refusal::Referred(_))) => {
+                self.referred = Some(at);
+            }
+            CartStep::Line(at) | CartStep::Move(Some(at)) => {
                 if let Answer::Hold { hold, .. } = answer {
                     // A line that is no longer held proves that the decision is already made.
                     self.lines[at] = Some(*hold);
@@ -320,7 +351,9 @@ impl<'a> CartDriver<'a> {
         let now = self.cart.as_ref().map_or(self.survey.open_by, |cart| cart.now);
         let is_early =
             matches!(refusal, Refusal::SaleNotOpen { opens_at: Some(opens), .. } if opens <= now);
-        if refusal != Refusal::NotOwner && (!is_early || planted(Fault::EarlyLineRefused)) {
+        if !matches!(refusal, Refusal::NotOwner | Refusal::Referred(_))
+            && (!is_early || planted(Fault::EarlyLineRefused))
+        {
             self.survey.refused.get_or_insert((at, refusal));
         }
     }

@@ -6,11 +6,13 @@
 //! | with a credit | on sale if it takes more, else not paused | the rest | the rest |
 //! | of a recorded sale | paused | none | a deficit, where one is allowed |
 
+use std::collections::BTreeMap;
+
 use crate::hold::paid::check_paused;
 use crate::hold::transitions::HoldRef;
 use crate::seats::holds::HoldUnits;
 use crate::validate::{self, Checked};
-use crate::{Demand, Ledger, PlacePlan, PlaceRef};
+use crate::{Demand, Ledger, PlacePlan, PlaceRef, RegionOrdinal};
 
 /// A line that needs units.
 #[derive(Debug, Clone, Copy)]
@@ -33,8 +35,8 @@ pub(crate) enum Exemptions {
 pub(crate) struct BucketCredit {
     /// The units that become free.
     pub(crate) units: u64,
-    /// The units that stop counting against the limit of the order's buyer.
-    pub(crate) allowance: u64,
+    /// The units that stop counting against the limit of the order's buyer, by region.
+    pub(crate) allowance: BTreeMap<RegionOrdinal, u64>,
     /// The named units that the order may keep, for each hold that has some.
     pub(crate) seats: Vec<HoldUnits>,
 }
@@ -60,7 +62,7 @@ impl Ledger {
                 validate::quantity("quantity", place.quantity)?;
                 validate::reference("reference", place.reference)?;
                 let found @ (_, item, bucket) =
-                    self.locate(self.hashes(place.buyer, place.key), place.key_scope())?;
+                    self.locate_placement(self.hashes(place.buyer, place.key), place)?;
                 item.check_expanded(place, bucket)?;
                 let seats = credit.map_or(Ok(None), |it| bucket.units_of_line(place, &it.seats))?;
                 (found, place.buyer, place.quantity, seats)
@@ -89,7 +91,7 @@ impl Ledger {
             bucket,
             buyer,
             limit,
-            wanted.saturating_sub(given.allowance),
+            wanted.saturating_sub(given.allowance.get(&location.region).copied().unwrap_or(0)),
         )?;
         plan.demand.free = match extra {
             0 => 0,

@@ -4,7 +4,8 @@
 //! draw; and several wishes for one hall all name their seats. The ledger decides that when it
 //! applies the entry, after the key and the cart's own item.
 //!
-//! An order that cannot take the steps may also have a line whose region has only bucket 0.
+//! A line's item may also be collapsed. An order that cannot take the steps may also have a line
+//! whose region has only bucket 0.
 
 use super::new_lines::NewLines;
 use super::{CartOrder, CartTerms, LINES_MAX, LineSite};
@@ -32,9 +33,10 @@ impl Distance {
             Distance::Draw => "has a draw",
             Distance::OpenWishes => "is in several lines, and not all name their `units`",
         };
+        let or = if matches!(self, Distance::Spread) { ", or collapse the item" } else { "" };
         let rule = format!(
             "cannot be in an order with {ability}, because `{item}` {cause}. Put it into an \
-             order of its own"
+             order of its own{or}"
         );
         Refusal::invalid(field, &rule)
     }
@@ -70,7 +72,7 @@ impl LocalItems<'_> {
                     item.region(region).map(|it| it.ordinal).unwrap_or_default(),
                 )
         };
-        if item.record.layout.len() != 1 && !is_at_home() {
+        if item.record.layout.len() != 1 && !(is_line && item.is_collapsed()) && !is_at_home() {
             return Err(Distance::Spread);
         } else if is_line && item.draw_rules().is_some() {
             // Only the gate enforces a draw, and only that of the cart's own item.
@@ -126,7 +128,7 @@ impl Ledger {
     /// Returns whether bucket 0 takes all new holds of a region.
     pub(crate) fn sells_at_home(&self, item: &StoredItem, region: RegionOrdinal) -> bool {
         let mut others = item.record.layout.iter().skip(1);
-        others.len() == 0 || (self.has_v9_rules() && others.all(|it| it.region != region))
+        item.is_whole() || (self.has_v9_rules() && others.all(|it| it.region != region))
     }
 
     /// Returns whether this replica would take an expanded order by one command.

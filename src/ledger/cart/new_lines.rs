@@ -15,7 +15,8 @@ use crate::seats::UnitChoice;
 use crate::seats::holds::HoldUnits;
 use crate::validate::{Checked, require};
 use crate::{
-    Answer, BucketRef, HoldId, Ledger, NameRef, Place, PlaceOptions, PlacePlan, PlaceRef, Refusal,
+    Answer, BucketRef, HoldId, Ledger, NameRef, Place, PlaceOptions, PlacePlan, PlaceRef, Referral,
+    Refusal,
 };
 
 /// A line of a whole cart. It has the cart's tenant and buyer.
@@ -23,9 +24,9 @@ use crate::{
 #[serde(default)]
 pub struct WholeLine {
     pub item: String,
-    pub(crate) quantity: u64,
+    pub quantity: u64,
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) region: Option<String>,
+    pub(crate) region: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) reference: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
@@ -86,6 +87,7 @@ pub(crate) struct NewLines<'a> {
     /// The expired order whose seats they take again.
     pub(crate) renews: Option<&'a HoldId>,
     pub(crate) exemptions: Exemptions,
+    pub(crate) referrals: &'a [Referral],
 }
 
 impl<'a> NewLines<'a> {
@@ -165,6 +167,21 @@ impl Ledger {
         terms: &mut CartTerms,
         plan: &mut PlacePlan,
     ) -> Checked<()> {
+        self.plan_each_line(new, terms, plan).or_else(|answer| {
+            if matches!(&*answer, Answer::Refused(why) if *why.without_line() == Refusal::NotOwner)
+            {
+                self.check_referred(new)?;
+            }
+            Err(answer)
+        })
+    }
+
+    fn plan_each_line(
+        &self,
+        new: NewLines<'_>,
+        terms: &mut CartTerms,
+        plan: &mut PlacePlan,
+    ) -> Checked<()> {
         plan.lines.reserve_exact(new.lines.len());
         for (number, line) in new.lines.iter().enumerate().filter(|(_, line)| !line.has_from()) {
             let bucket = terms.sites[number].bucket;
@@ -212,6 +229,7 @@ impl Ledger {
             bundle,
             paid: new.exemptions == Exemptions::RecordedSale,
             renews: new.renews.copied().map(Box::new),
+            referrals: new.referrals.to_vec(),
             ..PlaceOptions::default()
         }
     }
@@ -232,7 +250,7 @@ impl Ledger {
             return check(earlier);
         }
         // The line's own shortage comes before the limit of both, so that `from` passes over it.
-        let (_, item, bucket) = self.locate(self.hashes(line.buyer, line.key), line.key_scope())?;
+        let (_, item, bucket) = self.locate_placement(self.hashes(line.buyer, line.key), line)?;
         check(0).and_then(|_| check(earlier)).map_err(|mut answer| {
             if let Answer::Refused(why) = &mut *answer {
                 self.count_as_held(why, earlier, (item, bucket));
@@ -252,7 +270,7 @@ impl Ledger {
             *held = held.saturating_add(earlier);
         } else if let Refusal::InsufficientStock { available } = why {
             *available = available.saturating_sub(earlier);
-            if *available == 0 {
+            if *available == 0 && item.record.layout.len() == 1 {
                 *why = self.sold_out(item, bucket);
             }
         }

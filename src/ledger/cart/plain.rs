@@ -76,12 +76,13 @@ impl<'a> PlainCart<'a> {
             pay_within_ms,
             reacquire,
             renews: None,
+            ref referrals,
         } = *options
         else {
             return None;
         };
         let CartRole::Whole { request, ref lines } = **role else { return None };
-        let (tenant, buyer) = (name.tenant, buyer?);
+        let (tenant, buyer) = (name.tenant, buyer.filter(|_| referrals.is_empty())?);
         let own = PlainLine { item: name.item, quantity, region, reference };
         let lines = lines.iter().map(PlainLine::of).collect::<Option<_>>()?;
         Some(PlainCart {

@@ -6,6 +6,7 @@ use super::{
 use crate::hold::grant::KeyLocation;
 use crate::hold::transitions::HoldRef;
 use crate::item::StoredItem;
+use crate::item::lookup::first_bucket;
 use crate::order::typed::HoldKind;
 use crate::planted::{Fault, planted};
 use crate::record::parts::OwnedParts;
@@ -49,7 +50,9 @@ impl Ledger {
         require(is_line_key(place.key), "key", "must be the key of a line")?;
         if location.bucket != *bucket && !planted(Fault::LineOfSuccessor) {
             // An older item of this name is a leftover copy, which a fresh layout avoids.
-            let is_older = location.bucket.item < bucket.item;
+            // The same item's copy has yet to hear of a collapse.
+            let is_older =
+                location.bucket.item < bucket.item || *bucket == first_bucket(location.item);
             return refuse(if is_older { Refusal::NotOwner } else { Refusal::ItemNotFound });
         }
         let allowed = item.rules.hold.lifetime_ms_max;
@@ -247,9 +250,7 @@ impl Ledger {
         let item = (site.bucket.home, site.bucket.item);
         self.live_item(item)?;
         let (bucket, hashes) = (self.buckets.get(&site.bucket)?, self.hashes(Some(buyer), key));
-        let sequence = self.known_placement(bucket, hashes, Some(buyer), key).map(|(_, at)| at);
-        let region = bucket.stock.region;
-        Some(KeyLocation { item, bucket: site.bucket, region, slot: hashes.slot, sequence })
+        Some(bucket.location_of(hashes, self.known_placement(bucket, hashes, Some(buyer), key)))
     }
 
     /// Returns whether this replica shows that a line is ended, or can no longer be placed.
@@ -267,7 +268,13 @@ impl Ledger {
     pub fn site_of(&self, line: &Place) -> Option<(LineSite, u64)> {
         let scope = line.borrowed().key_scope();
         let (location, item, _) = self.locate(self.hashes(scope.buyer, scope.key), scope).ok()?;
-        let site = LineSite { shard: self.context.shard, bucket: location.bucket };
+        let mut site = LineSite { shard: self.context.shard, bucket: location.bucket };
+        if item.is_collapsed() {
+            site = LineSite {
+                shard: self.homes().of(scope.name),
+                bucket: first_bucket(location.item),
+            };
+        }
         Some((site, item.rules.hold.lifetime_ms_max))
     }
 

@@ -31,6 +31,7 @@ impl<'a> PlaceRef<'a> {
             lines: self.whole_lines(),
             first: 0,
             expansion,
+            referrals: &self.options.referrals,
             renews: self.options.renews.as_deref(),
             exemptions: if self.options.paid { Exemptions::RecordedSale } else { Exemptions::None },
         }

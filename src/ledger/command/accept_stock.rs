@@ -46,7 +46,12 @@ impl Handler for AcceptStock {
     }
 
     fn apply(accept: &Self, (units, floor, region): Self::Plan, ledger: &mut Ledger) -> Answer {
-        let floor = floor.saturating_sub(ledger.pay_owed(accept.to, region, floor));
+        let mut floor = floor.saturating_sub(ledger.pay_owed(accept.to, region, floor));
+        let key = (accept.to.home, accept.to.item);
+        if ledger.items.get(&key).is_some_and(StoredItem::is_collapsed) {
+            floor = 0;
+            ledger.outdate_counts(key);
+        }
         let Some(bucket) = ledger.buckets.get_mut(&accept.to) else {
             return Answer::Refused(Refusal::NotOwner);
         };

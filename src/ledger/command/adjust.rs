@@ -194,7 +194,7 @@ impl Ledger {
         change: Change,
     ) -> Checked<(TotalDelta, Demand)> {
         let TotalDelta { raise, lower, region } = total_delta(change, item, home)?;
-        if lower > 0 && item.record.layout.len() > 1 {
+        if lower > 0 && !item.is_whole() {
             return refuse(Refusal::LowerInSteps);
         }
         if lower > 0 {
@@ -261,7 +261,8 @@ impl Ledger {
             let units = change.wanted.saturating_sub(before);
             self.note_adjustment(change.item, cause, units, &adjust.reason);
         }
-        StockEffect { total_before: u64::try_from(before).ok(), is_no_op }
+        let elsewhere = self.tracked(change.item).map_or(0, Bucket::units_elsewhere);
+        StockEffect { total_before: elsewhere.checked_add_signed(before), is_no_op }
     }
 
     /// Changes the total and stores the receipt.
@@ -372,7 +373,7 @@ fn shelf_change(
         }
         Change::Set { total, if_revision } => {
             check_revision(if_revision, item.record.revision)?;
-            ("set_total", signed(total))
+            ("set_total", signed(total).saturating_sub_unsigned(bucket.units_elsewhere()))
         }
         Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
     };
@@ -429,7 +430,7 @@ pub(crate) fn total_delta(
         Some(_) => u64::MAX,
         None => home.total.saturating_sub(quotas),
     };
-    if lower > spare {
+    if lower > spare && !item.is_collapsed() {
         return infeasible("delta", Obstacle::Quotas);
     }
     Ok(TotalDelta { raise, lower, region })

@@ -128,7 +128,7 @@ impl AdjustMany {
         require(is_first, "item", "must not repeat an item: send the sum of its deltas")?;
         let (name, units) = (self.name_of(own).owned(), delta.unsigned_abs());
         let rule = "must have one bucket: adjust a spread item by a call of its own";
-        let is_sole = ledger.item_at_home(&name)?.1.record.layout.len() == 1;
+        let is_sole = ledger.item_at_home(&name)?.1.is_whole();
         require(is_sole || (*delta > 0 && ledger.has_v9_rules()), "item", rule)?;
         let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
         let (key, reason) = (self.key.clone(), self.reason.clone());

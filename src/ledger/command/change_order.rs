@@ -35,6 +35,9 @@ pub struct ChangeOrder {
     /// The facts of other shards (`order/carried.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub carried: Option<Box<Carried>>,
+    /// The referrals of the new lines (`collapse/referral.rs`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub referrals: Vec<Referral>,
 }
 
 /// The sold units that a change gives back.
@@ -67,7 +70,8 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
     type Plan = ();
 
     fn since(change: &Box<Self>) -> SchemaVersion {
-        if change.carried.is_some() { SchemaVersion::NINTH } else { SchemaVersion::EIGHTH }
+        let has_facts = change.carried.is_some() || !change.referrals.is_empty();
+        if has_facts { SchemaVersion::NINTH } else { SchemaVersion::EIGHTH }
     }
 
     fn destination(change: &Box<Self>) -> Destination<'_> {

@@ -126,6 +126,9 @@ impl Confirm {
                     ledger.check_sale_window(hold.item)?;
                 }
                 check_buyer(hold.item, record.buyer)?;
+                if hold.item.is_dormant(hold.bucket.key) {
+                    return refuse(Refusal::InsufficientStock { available: 0 });
+                }
                 let rules = if ledger.has_v4_rules() { *hold.item.rules } else { record.rules };
                 let parts = sell_units()?;
                 let (bucket, buyer) = (hold.bucket, record.buyer);

@@ -4,6 +4,7 @@ use super::prelude::*;
 use crate::bucket::Bucket;
 use crate::item::adjustments::{CountReceipt, RecordedChange};
 use crate::item::lookup::first_bucket;
+use crate::page::tagged::is_default;
 use crate::shelf::ShelfChange;
 
 /// Sets the wanted total of an item, and makes the item tracked.
@@ -17,6 +18,9 @@ pub struct Count {
     pub report: ShelfReport,
     /// The caller's reason, at most 256 bytes.
     pub reason: String,
+    /// For a collapsed item: the units that its other shards have shipped, as read just now.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shipped_elsewhere: Option<u64>,
 }
 
 /// The figures of a count. At least one must be given.
@@ -37,6 +41,10 @@ pub struct CountedUnits {
 
 impl Handler for Count {
     type Plan = (ShelfChange, CountReceipt);
+
+    fn since(count: &Self) -> SchemaVersion {
+        count.shipped_elsewhere.map_or(SchemaVersion::SIXTH, |_| SchemaVersion::NINTH)
+    }
 
     fn destination(count: &Self) -> Destination<'_> {
         Destination::Home(count.name.borrowed())
@@ -59,11 +67,18 @@ impl Handler for Count {
         let bucket = ledger.live_bucket(first_bucket(key))?;
         let field = if report.counted.is_some() { "on_hand" } else { "allowance" };
         let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();
-        require(is_sole, field, "needs an item of one bucket: use `delta` or `set_total`")?;
+        require(
+            is_sole || item.is_collapsed(),
+            field,
+            "needs an item of one bucket: use `delta` or `set_total`",
+        )?;
         require(bucket.hall.is_none(), field, "needs an item without sections: block units")?;
         ledger.check_not_linked(key, field)?;
         ledger.check_idle(home)?;
         check_revision(if_revision, item.record.revision)?;
+        if item.is_collapsed() {
+            count.check_dormant(field, (key, home), ledger)?;
+        }
         let change = report.change_of(key, bucket)?;
         let is_equal = bucket.has_shelf(change);
         if !is_equal {
@@ -114,6 +129,30 @@ impl Count {
         Ok(())
     }
 
+    /// Refuses while a dormant bucket's units could lie on the shelf, which is that of bucket 0.
+    fn check_dormant(
+        &self,
+        field: &str,
+        (key, home): (ItemKey, &HomeRecord),
+        ledger: &Ledger,
+    ) -> Checked<()> {
+        let shards = Vec::from_iter(home.copies.iter().map(|copy| copy.shard));
+        if home.copies.iter().any(|copy| copy.revision < home.config) {
+            return refuse(Refusal::NotAnswered { shards });
+        }
+        let Some(read) = self.shipped_elsewhere else {
+            return refuse(Refusal::ShipmentsUnread { shards });
+        };
+        let dormant = ledger.buckets_of(key).filter(|it| it.key.bucket != BucketId(0));
+        let shipped = dormant.map(Bucket::shipped).fold(read, u64::saturating_add);
+        let left = ledger.live_bucket(first_bucket(key))?.units_elsewhere().saturating_sub(shipped);
+        let rule = format!(
+            "must wait for {left} of the units from before the collapse, which are held, unshipped \
+             or on their way home. Ship those sales first, or use `delta`"
+        );
+        require(left == 0, field, &rule)
+    }
+
     /// Returns the first field in which the count differs from the receipt of its key.
     fn conflict_with(&self, known: &AdjustmentRecord) -> Option<&'static str> {
         let RecordedChange::Count(first) = &known.change else { return Some("on_hand") };
@@ -132,14 +171,17 @@ impl Count {
 
 impl ShelfReport {
     fn change_of(self, item: ItemKey, bucket: &Bucket) -> Checked<ShelfChange> {
-        let most = bucket.shipped();
+        let elsewhere = bucket.units_elsewhere();
+        let most = bucket.shipped().saturating_add(elsewhere);
         let real_units = match self.counted {
             None => bucket.wanted().saturating_sub(bucket.shelf_allowance()),
             Some(CountedUnits { shipped, .. }) if shipped > most => {
                 let rule = format!("must be at most {most}: send the item's figure, as read");
                 return invalid("shipped", &rule);
             }
-            Some(CountedUnits { on_hand, shipped }) => on_hand.saturating_add_unsigned(shipped),
+            Some(CountedUnits { on_hand, shipped }) => {
+                on_hand.saturating_add_unsigned(shipped).saturating_sub_unsigned(elsewhere)
+            }
         };
         let allowance = self.allowance.unwrap_or(bucket.shelf_allowance());
         Ok(ShelfChange { item, wanted: real_units.saturating_add(allowance), allowance })

@@ -80,7 +80,16 @@ impl Define {
         let retention = &mut definition.settings.sold_retention_ms;
         *retention = retention.or(item.settings().sold_retention_ms);
         definition.settings.ships = definition.settings.ships.or(item.settings().ships);
+        definition.settings.collapsed = item.is_collapsed();
         definition
+    }
+
+    /// Returns whether the request names no regions, or those of an item. After a collapse, the
+    /// request that has created the item stays valid.
+    fn has_regions_of(&self, item: &StoredItem, home: &HomeRecord) -> bool {
+        let mut regions = self.regions.clone();
+        regions.values_mut().filter(|_| item.is_collapsed()).for_each(|plan| plan.floor = 0);
+        regions.is_empty() || regions == home.plans.to_tree()
     }
 }
 
@@ -124,13 +133,13 @@ impl Ledger {
             self.check_counted(key)?;
             return refuse(Refusal::UseAdjustments { total: home.total });
         }
-        if !define.regions.is_empty() && define.regions != home.plans.to_tree() {
+        if !define.has_regions_of(item, home) {
             return infeasible("regions", Obstacle::FixedRegions);
         }
         if StoredDefinition::new(define.definition_for(item)) == record.definition {
             return self.item_unchanged(key);
         }
-        self.check_settings(define, found, record.layout.len())?;
+        self.check_settings(define, found, if item.is_whole() { 1 } else { record.layout.len() })?;
         Ok(DefinePlan::Change(key))
     }
 

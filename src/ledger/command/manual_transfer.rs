@@ -68,7 +68,10 @@ impl Ledger {
         }
         match self.known_move(item, &adjust.key, send)? {
             Some(_) => answer_now(Answer::Noted),
-            None => Ok(()),
+            None => {
+                let is_dormant = item.is_dormant(BucketRef { bucket: send.to, ..send.from });
+                require(!is_dormant, "to", "must be 0, because the item is collapsed")
+            }
         }
     }
 

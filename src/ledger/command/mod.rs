@@ -15,6 +15,7 @@ mod advance;
 mod archive;
 mod batch;
 mod change_order;
+mod collapse;
 mod configure;
 mod confirm;
 mod copy_answered;
@@ -27,6 +28,7 @@ mod delete_begin;
 mod delete_commit;
 mod draw_value;
 mod end_line;
+mod end_referred;
 mod erase_copy;
 #[cfg(test)]
 mod example;
@@ -42,6 +44,7 @@ mod lower_abort;
 mod lower_begin;
 mod lower_commit;
 pub(super) mod manual_transfer;
+mod move_line;
 mod move_stock;
 mod note_lines;
 mod note_write_offs;
@@ -80,16 +83,16 @@ mod webhook_reached;
 pub use self::example::SetLabel;
 pub use self::final_adjust::*;
 pub use self::{
-    accept_stock::*, adjust::*, adjust_many::*, archive::*, batch::*, change_order::*,
+    accept_stock::*, adjust::*, adjust_many::*, archive::*, batch::*, change_order::*, collapse::*,
     configure::*, confirm::*, copy_answered::*, count::*, define::*, define_spread::*,
-    delete_at_revision::*, delete_begin::*, draw_value::*, end_line::*, erase_copy::*, extend::*,
-    gathered::*, give_up_volume::*, irregular::*, lines_ended::*, lines_returned::*,
-    lower_begin::*, lower_commit::*, note_lines::*, note_write_offs::*, open_bucket::*,
-    orders_told::*, place::*, read_line::*, recall::*, record_actions::*, record_refund::*,
-    release::*, remove_webhook::*, retire::*, return_line::*, return_units::*, scope::*,
-    send_stock::*, set_access::*, set_layout::*, set_limits::*, set_link::*, set_mark::*,
-    set_mode::*, set_order_book::*, set_roster::*, set_schema::*, set_section::*, set_webhook::*,
-    settle_stock::*, ship::*, void::*, webhook_reached::*,
+    delete_at_revision::*, delete_begin::*, draw_value::*, end_line::*, end_referred::*,
+    erase_copy::*, extend::*, gathered::*, give_up_volume::*, irregular::*, lines_ended::*,
+    lines_returned::*, lower_begin::*, lower_commit::*, move_line::*, note_lines::*,
+    note_write_offs::*, open_bucket::*, orders_told::*, place::*, read_line::*, recall::*,
+    record_actions::*, record_refund::*, release::*, remove_webhook::*, retire::*, return_line::*,
+    return_units::*, scope::*, send_stock::*, set_access::*, set_layout::*, set_limits::*,
+    set_link::*, set_mark::*, set_mode::*, set_order_book::*, set_roster::*, set_schema::*,
+    set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*, webhook_reached::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
 
@@ -324,6 +327,12 @@ commands! {
     9 NoteWriteOffs(NoteWriteOffs),
     /// Lets a deleted item's bucket erase its lines.
     9 OrdersTold(OrdersTold),
+    /// Lets a spread item sell from bucket 0 again (home shard).
+    9 Collapse(Collapse),
+    /// Voids a key that a dormant bucket has referred (home shard).
+    9 EndReferred(EndReferred),
+    /// Moves the site of a line whose bucket has become dormant.
+    9 MoveLine(MoveLine),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

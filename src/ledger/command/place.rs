@@ -5,6 +5,7 @@
 
 use super::prelude::*;
 use crate::bucket::{Bucket, HOUR_MS};
+use crate::collapse::ReferredHold;
 use crate::hold::buyer_limit::check_buyer;
 use crate::hold::grant::{KeyLocation, new_hold};
 use crate::hold::replace::Succession;
@@ -187,6 +188,7 @@ impl Ledger {
             pay_within_ms: _,
             reacquire: _,
             renews: _,
+            referrals: _,
         } = place.options;
         require(alternatives.is_none(), "from", "can only be used in a line of an order")?;
         if *paid {
@@ -200,7 +202,7 @@ impl Ledger {
             return invalid("ttl_ms", "must be at least 1");
         }
         let buyer = place.buyer;
-        let found @ (location, item, bucket) = self.locate(hashes, place.key_scope())?;
+        let found @ (location, item, bucket) = self.locate_placement(hashes, place)?;
         if planted(Fault::LimitBeforeKey) {
             self.grant(location, bucket, buyer, item.rules.limit, place.quantity)?;
         }
@@ -308,6 +310,7 @@ impl Ledger {
             pay_within_ms: _,
             reacquire: _,
             renews: _,
+            referrals: _,
         } = place.options;
         let record = &hold.record;
         record.check_same_predecessor(place.options)?;
@@ -381,7 +384,9 @@ impl Ledger {
             bucket.reclaim(place.quantity, context);
         }
         record.expires_at = plan.expires_at.unwrap_or(record.expires_at);
-        record.parts = plan.parts.borrowed();
+        let referred =
+            ReferredHold::of(location, item, bucket).map(|it| plan.parts.borrowed().with(&it));
+        record.parts = referred.as_ref().unwrap_or(&plan.parts).borrowed();
         if fits_extensions {
             record.fit_extensions();
         }

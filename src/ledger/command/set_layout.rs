@@ -45,6 +45,10 @@ impl Handler for SetLayout {
         check_revision(set.if_revision, item.record.revision)?;
         ledger.check_idle(home)?;
         ledger.check_counted(key)?;
+        let is_new =
+            |(name, plan): (_, &RegionPlan)| plan.floor > 0 || !home.plans.contains_key(name);
+        let rule = "cannot be added, or get a floor, after a collapse: create a new item for that";
+        require(!item.is_collapsed() || !set.regions.iter().any(is_new), "regions", rule)?;
         let quotas = sum_of_quotas(&set.regions)?;
         require(quotas <= home.total, "regions", "the quotas must sum to at most the total")?;
         let mut regions: Vec<RegionInfo> =

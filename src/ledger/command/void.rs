@@ -2,8 +2,11 @@
 //! still gathering.
 
 use super::prelude::*;
+use crate::bucket::Bucket;
+use crate::collapse::ReferredHold;
 use crate::hold::grant::KeyLocation;
 use crate::hold::transitions::HoldRef;
+use crate::record::parts::OwnedParts;
 use crate::record::{HoldRecord, RecordStatus};
 
 /// Voids a placement key, so later placements with it are refused.
@@ -22,10 +25,7 @@ impl Handler for Void {
     }
 
     fn check(void: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        let KeyScope { buyer, key, .. } = &void.scope;
-        validate::scope(&void.scope)?;
-        let hashes = ledger.hashes(buyer.as_deref(), key);
-        let (location, item, bucket) = ledger.locate(hashes, void.scope.borrowed())?;
+        let (location, item, bucket) = void.locate(ledger, &[])?;
         let Some(sequence) = location.sequence else { return Ok(location) };
         let Some(record) = bucket.record(location.slot, sequence) else { return Ok(location) };
         if record.status == RecordStatus::Voided {
@@ -60,6 +60,22 @@ impl Handler for Void {
     }
 }
 
+impl Void {
+    pub(super) fn locate<'a>(
+        &self,
+        ledger: &'a Ledger,
+        referrals: &[Referral],
+    ) -> Checked<(KeyLocation, &'a StoredItem, &'a Bucket)> {
+        let scope = self.scope.borrowed();
+        validate::scope(&self.scope)?;
+        ledger.admit_key(
+            ledger.locate(ledger.hashes(scope.buyer, scope.key), scope)?,
+            scope,
+            referrals,
+        )
+    }
+}
+
 impl Ledger {
     /// Stores the record that voids an unused key.
     pub(super) fn void_key(
@@ -75,7 +91,10 @@ impl Ledger {
             return Answer::Refused(Refusal::NotOwner);
         };
         let UnixMs(now) = context.now;
+        let mut parts = OwnedParts::default();
+        ReferredHold::of(location, item, bucket).inspect(|it| parts.set(it));
         let record = HoldRecord {
+            parts: parts.borrowed(),
             placed_at: now,
             expires_at: now,
             revision: context.index.0,

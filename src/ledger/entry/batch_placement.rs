@@ -273,7 +273,7 @@ impl Ledger {
 
     /// Starts a run of placements like `first`. Returns `None` if they need the general path.
     fn start_run<'a>(&self, first: PlaceRef<'a>) -> Option<PlacementRun<'a>> {
-        let (key, item) = self.item_named(first.name).ok()?;
+        let (key, item) = self.item_named(first.name).ok().filter(|it| !it.1.is_collapsed())?;
         let region = item.region(first.region)?;
         let mut buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
         let (bucket, None) = (buckets.next()?, buckets.next()) else { return None };

@@ -110,9 +110,8 @@ impl<'a> KnownRecords<'a> {
     ) -> Option<&'a FiledHit> {
         let ((rows, note_miss), mut uses) = (self.filed?, HistoryUse::default());
         seek(self.ledger.history(), &mut uses);
-        let sought = uses.absent.pop()?;
-        let hit = rows.records.get(&sought);
-        if hit.is_none() {
+        let hit = uses.absent.iter().find_map(|sought| rows.records.get(sought));
+        for sought in uses.absent.into_iter().filter(|_| hit.is_none()) {
             note_miss(self.ledger.history().point(), sought);
         }
         hit

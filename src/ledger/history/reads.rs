@@ -3,7 +3,6 @@
 use super::volume::FiledRecord;
 use super::{FiledHit, HistoryUse, HistoryView, IndexRange, Sought};
 use crate::cart::LineRef;
-use crate::hold::grant::KeyLocation;
 use crate::hold::transitions::HoldRef;
 use crate::item::AdjustmentRecord;
 use crate::order::references::{PAGE_LINES_MAX, references};
@@ -16,8 +15,7 @@ impl<'a> HistoryView<'a> {
     pub(super) fn hold_of(self, filed: &FiledRecord<'a>) -> Option<HoldRef<'a>> {
         let ((key, slot, sequence), record) = filed.hold()?;
         let (item, bucket) = ((key.home, key.item), self.ledger.buckets.get(&key)?);
-        let region = bucket.stock.region;
-        let location = KeyLocation { item, bucket: key, region, slot, sequence: Some(sequence) };
+        let location = bucket.location_at((slot, sequence), &record);
         Some(HoldRef { location, sequence, item: self.ledger.live_item(item)?, bucket, record })
     }
 

@@ -17,13 +17,14 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 use super::volume::{FiledRecord, FiledRow};
 use super::{HistoryView, RowId, Volume};
 use crate::cart::RecordAddress;
+use crate::collapse::ReferredHold;
 use crate::item::ItemKey;
 use crate::key::hashes::SlotHasher;
 use crate::order::OrderPosition;
 use crate::order::references::references;
 use crate::page::{PageId, PageKind};
 use crate::record::{HoldRecord, RecordStatus};
-use crate::{BucketRef, HoldId, NameRef, SearchPoint, Settings, unquoted};
+use crate::{BucketRef, HoldId, NameRef, RegionOrdinal, SearchPoint, Settings, unquoted};
 
 /// The first byte of a key. Zero is left to the index for its own entries.
 #[derive(Debug, Clone, Copy)]
@@ -189,11 +190,19 @@ impl IndexTerms {
 
     /// Returns the key that a record answers.
     pub(super) fn key_of(self, bucket: BucketRef, record: &HoldRecord<'_>) -> Option<Sought> {
-        record.has_key().then(|| self.key(bucket, record.buyer, record.key))
+        let region = record.parts.get().map(|it: ReferredHold| it.region).unwrap_or_default();
+        record.has_key().then(|| self.key((bucket, region), record.buyer, record.key))
     }
 
-    pub(super) fn key(self, bucket: BucketRef, buyer: Option<&str>, key: &str) -> Sought {
-        let bucket = PageId::of_bucket(PageKind::Bucket, bucket, 0, 0).bytes();
+    /// Only bucket 0 can have the keys of several regions, and its own has the ordinal 0.
+    pub(super) fn key(
+        self,
+        (bucket, region): (BucketRef, RegionOrdinal),
+        buyer: Option<&str>,
+        key: &str,
+    ) -> Sought {
+        let region = if bucket.bucket.0 == 0 { region.0 } else { 0 };
+        let bucket = PageId::of_bucket(PageKind::Bucket, bucket, region, 0).bytes();
         let seed = self.hash(&[&bucket, buyer.unwrap_or_default().as_bytes()]);
         Sought::Key(xxh3_128_with_seed(unquoted(key).unwrap_or(key).as_bytes(), seed))
     }

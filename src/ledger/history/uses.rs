@@ -11,9 +11,10 @@ use crate::cart::{CartRole, LineRef};
 use crate::hold::replace::Successor;
 use crate::hold::transitions::HoldRef;
 use crate::item::ItemRecord;
+use crate::item::lookup::first_bucket;
 use crate::{
-    Command, Destination, EndLine, HoldId, NameRef, PlaceRef, Query, ReadLine, ReturnLine, Scope,
-    ScopeRef, UnixMs,
+    Command, Destination, EndLine, HoldId, NameRef, PlaceRef, Query, ReadLine, RegionOrdinal,
+    ReturnLine, Scope, ScopeRef, UnixMs,
 };
 
 /// The dependence of one statement on history.
@@ -130,7 +131,10 @@ impl<'a> HistoryView<'a> {
         let hashes = self.ledger.hashes(scope.buyer, scope.key);
         let found @ (location, item, _) = self.ledger.locate(hashes, scope).ok()?;
         if location.sequence.is_none() && self.may_have_holds_of(&item.record) {
-            uses.absent.push(self.terms().key(location.bucket, scope.buyer, scope.key));
+            let has_both = item.is_dormant(location.bucket) && item.record.home.is_some();
+            let buckets = has_both.then(|| first_bucket(location.item)).into_iter();
+            let key = |bucket| self.terms().key((bucket, location.region), scope.buyer, scope.key);
+            uses.absent.extend(buckets.chain([location.bucket]).map(key));
         }
         HoldRef::at(found)
     }
@@ -143,8 +147,11 @@ impl<'a> HistoryView<'a> {
             if self.ledger.buckets.contains_key(&cart.address().0) {
                 return self.seek_id(&cart, &item.record.name.tenant, uses);
             }
-            let key = || self.terms().key(line.site.bucket, Some(&line.buyer), &line.key);
-            uses.absent.extend(self.may_have_holds_of(&item.record).then(key));
+            let regions = if item.is_collapsed() { item.record.regions.len() } else { 1 };
+            let regions = (0..).map(RegionOrdinal).take(regions);
+            let key = |it| self.terms().key((line.site.bucket, it), Some(&line.buyer), &line.key);
+            uses.absent.extend(regions.filter(|_| self.may_have_holds_of(&item.record)).map(key));
+            uses.absent.dedup();
             None
         })
     }

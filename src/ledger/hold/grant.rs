@@ -23,9 +23,21 @@ pub(crate) struct KeyLocation {
     pub(crate) item: ItemKey,
     pub(crate) bucket: BucketRef,
     pub(crate) region: RegionOrdinal,
+    /// The buyer's held and sold units in a dormant bucket (`collapse/mod.rs`).
+    pub(crate) referred: (u64, u64),
     pub(crate) slot: u16,
     /// The sequence of the key's record, if it has one.
     pub(crate) sequence: Option<u64>,
+}
+
+impl Bucket {
+    /// Returns the location of a key, given the slot and sequence of its record.
+    #[inline]
+    pub(crate) fn location_of(&self, hashes: KeyHashes, known: Option<(u16, u64)>) -> KeyLocation {
+        let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
+        let (item, region) = ((self.key.home, self.key.item), self.stock.region);
+        KeyLocation { item, bucket: self.key, region, referred: (0, 0), slot, sequence }
+    }
 }
 
 /// Returns the record of a hold that is placed now.
@@ -67,6 +79,9 @@ impl Ledger {
             });
         };
         let region = region.ordinal;
+        if item.is_collapsed() {
+            return self.locate_collapsed((item_key, item), region, (hashes, scope));
+        }
         let owner = buyer.unwrap_or(key);
         let bucket = self.buckets_of(item_key).find(|bucket| {
             let (place, places) = bucket.stock.place;
@@ -75,10 +90,8 @@ impl Ledger {
                     || planted(Fault::ForeignBuyer))
         });
         let Some(bucket) = bucket else { return refuse(Refusal::NotOwner) };
-        let known = self.known_placement(bucket, hashes, buyer, key);
-        let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
         Ok((
-            KeyLocation { item: item_key, bucket: bucket.key, region, slot, sequence },
+            bucket.location_of(hashes, self.known_placement(bucket, hashes, buyer, key)),
             item,
             bucket,
         ))
@@ -151,12 +164,11 @@ impl Ledger {
         limit: Option<u64>,
         quantity: u64,
     ) -> Checked<Option<(u64, u64)>> {
-        let now = self.context.now.0;
         let secret = &self.context.settings.tag_key;
         let mut allowance = None;
         if let Some(limit) = limit {
             let (held, sold) = match buyer {
-                Some(buyer) => bucket.usage(location.slot, buyer, now, &self.context.hasher),
+                Some(buyer) => self.usage_at(location, bucket, buyer),
                 None => (0, 0),
             };
             let sold = if planted(Fault::LimitForgetsSales) { 0 } else { sold };

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::cart::{BundleRole, CartRole};
 use crate::page::tagged::is_default;
 use crate::seats::UnitChoice;
-use crate::{HoldId, ReturnedUnits, SchemaVersion};
+use crate::{HoldId, Referral, ReturnedUnits, SchemaVersion};
 
 /// The fields that most placements do not have. Each new field of a placement belongs here.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,25 +40,31 @@ pub struct PlaceOptions {
     /// The expired order that is renewed. A line takes its seats again.
     #[serde(skip_serializing_if = "is_default")]
     pub renews: Option<Box<HoldId>>,
+    /// The referral of the key, or those of a whole cart's lines (`collapse/referral.rs`).
+    #[serde(skip_serializing_if = "is_default")]
+    pub referrals: Vec<Referral>,
 }
 
 impl PlaceOptions {
     /// Returns the options of a plain placement.
     #[inline]
     pub const fn none() -> &'static PlaceOptions {
-        &PlaceOptions {
-            choice: None,
-            wait_ms: None,
-            cart: None,
-            replaces: None,
-            returns: None,
-            bundle: None,
-            confirm: false,
-            paid: false,
-            alternatives: None,
-            pay_within_ms: None,
-            reacquire: false,
-            renews: None,
+        const {
+            &PlaceOptions {
+                choice: None,
+                wait_ms: None,
+                cart: None,
+                replaces: None,
+                returns: None,
+                bundle: None,
+                confirm: false,
+                paid: false,
+                alternatives: None,
+                pay_within_ms: None,
+                reacquire: false,
+                renews: None,
+                referrals: Vec::new(),
+            }
         }
     }
 
@@ -90,9 +96,12 @@ impl PlaceOptions {
             pay_within_ms,
             reacquire,
             renews,
+            referrals,
         } = self;
         let is_whole = matches!(cart.as_deref(), Some(CartRole::Whole { .. }));
-        if pay_within_ms.is_some() || *reacquire || renews.is_some() {
+        if !referrals.is_empty() {
+            SchemaVersion::NINTH
+        } else if pay_within_ms.is_some() || *reacquire || renews.is_some() {
             SchemaVersion::EIGHTH
         } else if *confirm
             || *paid

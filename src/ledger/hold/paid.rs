@@ -195,7 +195,7 @@ impl Ledger {
 
     fn plan_lost_sale(&self, place: PlaceRef<'_>) -> Checked<PlacePlan> {
         let found @ (location, item, bucket) =
-            self.locate(self.hashes(place.buyer, place.key), place.key_scope())?;
+            self.locate_placement(self.hashes(place.buyer, place.key), place)?;
         self.check_cart_role(place, location, item)?;
         if let Some(order) = place.order() {
             order.check_form()?;
@@ -239,8 +239,7 @@ impl Ledger {
 
     fn allows_deficit(&self, item: &StoredItem, bucket: &Bucket) -> bool {
         item.record.home.as_ref().is_some_and(|home| home.lowering.is_none())
-            && item.record.layout.len() == 1
-            && bucket.pairs.is_empty()
+            && ((item.record.layout.len() == 1 && bucket.pairs.is_empty()) || bucket.is_tracked())
             && bucket.hall.is_none()
             && (self.has_v7_rules() || bucket.is_tracked())
     }
@@ -283,7 +282,7 @@ impl Ledger {
         if let Some(old) = lapsed.filter(|_| self.has_v7_rules()) {
             let parts = self.buckets.get(&bucket).and_then(|found| {
                 let id = self.id_of(found, slot, sequence, self.now().0);
-                Some(found.record(old.1, old.2)?.parts.with(&Successor(id)))
+                Some(self.hold_at(old)?.record.parts.with(&Successor(id)))
             });
             self.set_parts(old, parts.as_ref());
         }

@@ -51,6 +51,8 @@ impl<'a> RestoredShard<'a> {
     pub fn withhold(&self, command: &Command) -> Option<Answer> {
         let waits = if let Some(place) = command.placing() {
             return self.withhold_placement(place);
+        } else if let Command::EndReferred(end) = command {
+            return self.withhold(&end.plain());
         } else if let Command::ChangeOrder(change) = command {
             self.change_waits(change)
         } else if let Command::Confirm(it) = command {

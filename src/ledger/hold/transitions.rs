@@ -37,6 +37,7 @@ impl<'a> HoldRef<'a> {
     ) -> Option<HoldRef<'a>> {
         let sequence = location.sequence?;
         let record = bucket.record(location.slot, sequence)?;
+        let location = bucket.location_at((location.slot, sequence), &record);
         Some(HoldRef { location, sequence, item, bucket, record })
     }
 
@@ -110,13 +111,7 @@ impl Ledger {
 && (self.recoveries.get().is_empty() || self.tag_of(id, record.placed_at) == id.tag)
         };
         let Some(record) = record.filter(is_match) else { return refuse(Refusal::HoldNotFound) };
-        let location = KeyLocation {
-            item: item_key,
-            bucket: bucket_key,
-            region: id.region,
-            slot: id.slot,
-            sequence: Some(id.sequence),
-        };
+        let location = bucket.location_at((id.slot, id.sequence), &record);
         Ok(HoldRef { location, sequence: id.sequence, item, bucket, record })
     }
 
@@ -124,9 +119,8 @@ impl Ledger {
     pub(crate) fn hold_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
         let ((key, slot, sequence), item_key) = (at, (at.0.home, at.0.item));
         let (item, bucket) = (self.live_item(item_key)?, self.buckets.get(&key)?);
-        let (record, region) = (bucket.record(slot, sequence)?, bucket.stock.region);
-        let location =
-            KeyLocation { item: item_key, bucket: key, region, slot, sequence: Some(sequence) };
+        let record = bucket.record(slot, sequence)?;
+        let location = bucket.location_at((slot, sequence), &record);
         Some(HoldRef { location, sequence, item, bucket, record })
     }
 

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::transitions::HoldRef;
 use crate::bucket::Bucket;
+use crate::collapse::ReferredHold;
 use crate::item::StoredItem;
 use crate::record::HoldRecord;
 use crate::{HoldFacts, HoldId, ItemName, Ledger, SchemaVersion, UnixMs};
@@ -219,7 +220,7 @@ pub(crate) fn hold_view(
     Box::new(HoldView {
         id,
         name,
-        region: region.to_owned(),
+        region: record.parts.get().map_or_else(|| region.to_owned(), |it: ReferredHold| it.name),
         buyer: record.buyer.map(str::to_owned),
         state: record.status_at(now.0).hold_state().unwrap_or(HoldState::Released),
         quantity: record.quantity,

@@ -107,8 +107,11 @@ impl Definition {
             sold_retention_ms,
             hold_for_payment_ms: payment_ms,
             ships,
+            collapsed,
         } = settings;
-        if payment_ms.is_some() || ships.is_some() {
+        if *collapsed {
+            SchemaVersion::NINTH
+        } else if payment_ms.is_some() || ships.is_some() {
             SchemaVersion::EIGHTH
         } else if sold_retention_ms.is_some() {
             SchemaVersion::SEVENTH
@@ -165,7 +168,11 @@ impl Ledger {
     /// a replica that loads from pages.
     pub(crate) fn redefine(&mut self, key: ItemKey, definition: &Definition) {
         let Some(item) = self.items.get_mut(&key) else { return };
+        let was_collapsed = item.is_collapsed();
         item.define(definition.clone());
+        if was_collapsed != definition.settings.collapsed {
+            self.end_floors(key);
+        }
         let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
         for bucket in buckets {
             self.schedule_forgetting(bucket);

@@ -30,6 +30,9 @@ pub struct ItemSettings {
     /// not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ships: Option<bool>,
+    /// Whether every bucket but 0 is dormant. Only `Collapse` sets it, and a [`Define`] keeps it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub collapsed: bool,
 }
 
 impl ItemSettings {
@@ -65,6 +68,7 @@ impl Ledger {
             sold_retention_ms,
             hold_for_payment_ms,
             ships: _,
+            collapsed: _,
         } = &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;

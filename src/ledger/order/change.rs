@@ -168,6 +168,7 @@ impl Ledger {
             first: order.line_count() as u8,
             expansion: Some(&expansion),
             renews: None,
+            referrals: &change.referrals,
             exemptions,
         };
         let mut plan = PlacePlan::new(head.location, Demand::default());
@@ -377,6 +378,7 @@ impl Ledger {
             first: head.order()?.line_count() as u8,
             expansion: None,
             renews: None,
+            referrals: &change.referrals,
             exemptions: plan.exemptions,
         };
         let link = LinePart { cart: change.order, latest };

@@ -69,7 +69,8 @@ impl OrderHandover {
         let credit = self.credits.entry(hold.bucket.key).or_default();
         credit.units = credit.units.saturating_add(back.restocked);
         if hold.record.buyer == buyer {
-            credit.allowance = credit.allowance.saturating_add(back.units());
+            let allowance = credit.allowance.entry(hold.location.region).or_default();
+            *allowance = allowance.saturating_add(back.units());
         }
         credit
     }

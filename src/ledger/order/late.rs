@@ -61,6 +61,7 @@ impl Ledger {
         let is_unchanged = |HoldRef { item, bucket, record, .. }: &HoldRef<'_>| {
             matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
                 && self.sells_at_home(item, bucket.stock.region)
+                && !item.is_dormant(bucket.key)
                 && item.draw_rules().is_none()
                 && bucket.hall.is_some() == record.parts.has::<HoldUnits>()
         };

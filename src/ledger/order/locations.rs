@@ -38,7 +38,8 @@ impl Ledger {
             let name = NameRef { tenant, item };
             let bucket = first_bucket(self.item_named(name)?.0);
             let credit = order.credit_in(bucket);
-            let needs_missing_units = |&BucketCredit { allowance, .. }: &BucketCredit| {
+            let needs_missing_units = |credit: &BucketCredit| {
+                let allowance = credit.allowance.clone();
                 let no_units = BucketCredit { allowance, ..BucketCredit::default() };
                 self.has_v8_rules()
                     && self

@@ -61,7 +61,7 @@ impl Refusal {
         use Refusal::{HoldConfirmed, HoldReleased, ItemPaused, NotLocal, NotOwner, Throttled};
         let why = self.without_line();
         !matches!(why, ItemPaused { .. } | Throttled(_) | NotOwner | NotLocal)
-            && !matches!(why, Refusal::Unexpanded { .. })
+            && !matches!(why, Refusal::Unexpanded { .. } | Refusal::Unreferred { .. })
             && !matches!(self, HoldConfirmed { .. } | HoldReleased { .. })
     }
 }

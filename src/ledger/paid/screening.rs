@@ -139,9 +139,10 @@ impl<'a> SalesMatch<'a> {
 /// Returns whether the record of a refund would change a key.
 pub(super) fn is_undecided(ledgers: Shards<'_>, scope: &KeyScope) -> bool {
     let refund = Command::RecordRefund(RecordRefund { scope: scope.clone() });
-    receipt(ledgers, scope).is_none()
-        || (ledgers.any(|it| matches!(it.precheck(&refund), Precheck::Admit(_)))
-            && !ledgers.has_filed_verdict(scope))
+    receipt(ledgers, scope).is_none_or(|(_, receipt)| {
+        let acts = || ledgers.any(|it| matches!(it.precheck(&refund), Precheck::Admit(_)));
+        (receipt == Receipt::Unknown || acts()) && !ledgers.has_filed_verdict(scope)
+    })
 }
 
 /// Returns the confirm for the hold of a row's key, or `None` if lines have all the row's units.

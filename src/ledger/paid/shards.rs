@@ -122,11 +122,18 @@ pub(super) fn region_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<String>
 /// Finds the shard that owns a key, and the key's receipt. If a cart is the key's substitute, the
 /// receipt shows that cart.
 pub fn receipt(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Receipt)> {
-    ledgers.find_record(|records| {
+    let read = |records: KnownRecords<'_>| {
         let (ledger, receipt) = (records.ledger, records.receipt(scope.borrowed())?);
         let cart = records.substitute(scope.borrowed(), 0).filter(|it| it.requested_lines() > 0);
         Some((ledger.context.shard, cart.map_or(receipt, Receipt::Committed)))
-    })
+    };
+    // Two shards may have the key of a collapsed item.
+    let mut owners = (0..ledgers.count()).filter_map(|at| ledgers.records_at(ShardId(at), read));
+    let first = owners.next()?;
+    let is_collapsed =
+        || ledgers.at_home(&scope.name, |it| Some(it.is_collapsed(scope.name.borrowed())));
+    let has_other = first.1 == Receipt::Unknown && is_collapsed() == Some(true);
+    has_other.then(|| owners.next()).flatten().or(Some(first))
 }
 
 pub fn hold_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<HoldView> {

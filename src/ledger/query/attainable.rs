@@ -44,7 +44,9 @@ impl Ledger {
             // Only the other clusters know their stock.
             None if self.is_linked(key) => place.quantity,
             None => {
-                let buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
+                let buckets = self
+                    .buckets_of(key)
+                    .filter(|it| it.stock.region == region.ordinal || item.is_collapsed());
                 buckets.map(Bucket::unsold).fold(0, u64::saturating_add)
             }
         };
@@ -52,7 +54,7 @@ impl Ledger {
             let Some(buyer) = place.buyer else { return Some(limit) };
             let hashes = self.hashes(place.buyer, place.key);
             let (location, _, bucket) = self.locate(hashes, place.key_scope()).ok()?;
-            let (_, sold) = bucket.usage(location.slot, buyer, now.0, &self.context.hasher);
+            let (_, sold) = self.usage_at(location, bucket, buyer);
             Some(limit.saturating_sub(sold))
         });
         let is_whole = item.record.layout.len() == 1;

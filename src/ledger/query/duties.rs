@@ -42,7 +42,12 @@ impl Bucket {
     /// Returns whether [`Ledger::next_duties`] must visit the bucket.
     pub(crate) fn has_duties(&self, item: &StoredItem) -> bool {
         self.stock.must_tell_orders
-            || (!item.record.retired && (in_transit(self) > 0 || self.owes_write_offs()))
+            || (!item.record.retired
+                && (in_transit(self) > 0 || self.owes_write_offs() || self.must_drain(item)))
+    }
+
+    fn must_drain(&self, item: &StoredItem) -> bool {
+        item.is_dormant(self.key) && self.stock.available > 0
     }
 }
 
@@ -131,6 +136,7 @@ impl Ledger {
             let note = NoteWriteOffs { at: bucket.key, from, units, may_fall: false };
             duties.push(Duty::ReportWriteOffs { note, home });
         }
+        duties.extend(item.filter(|it| bucket.must_drain(it)).map(|_| Duty::Drain(bucket.key)));
         for (peer, pair) in bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked) {
             let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };
             let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);

@@ -13,8 +13,8 @@ use crate::item::{ItemKey, StoredItem};
 use crate::key::hashes::slot_of;
 use crate::record::HoldRecord;
 use crate::{
-    Availability, BucketStock, Found, HoldId, HoldState, ItemName, KeyScope, Ledger, Mode, NameRef,
-    PauseReason, Query, Receipt, ShardId, SoldOutItem, StockFacts,
+    Availability, BucketStock, Found, HoldId, HoldState, ItemName, Ledger, Mode, NameRef,
+    PauseReason, Query, Receipt, ScopeRef, ShardId, SoldOutItem, StockFacts,
 };
 
 /// The maximum number of results: one more than the largest page, to detect a next page.
@@ -40,7 +40,7 @@ impl Ledger {
                     self.view_of(&hold)
                 })
             }
-            Query::Receipt(scope) => Found::Receipt(self.find_receipt(scope)?),
+            Query::Receipt(scope) => self.find_receipt(scope.borrowed())?,
             Query::Item(name) => {
                 let (key, item) = named(name)?;
                 Found::Item(Box::new(item.view(key)?))
@@ -82,12 +82,16 @@ impl Ledger {
         item.region(None).map(|region| &*region.name)
     }
 
-    fn find_receipt(&self, scope: &KeyScope) -> Option<Receipt> {
-        let hashes = self.hashes(scope.buyer.as_deref(), &scope.key);
-        let (location, ..) = self.locate(hashes, scope.borrowed()).ok()?;
-        let Some(sequence) = location.sequence else { return Some(Receipt::Unknown) };
+    fn find_receipt(&self, scope: ScopeRef<'_>) -> Option<Found> {
+        let found = self.locate(self.hashes(scope.buyer, scope.key), scope).ok()?;
+        let Ok((location, ..)) = self.admit_key(found, scope, &[]) else {
+            return self.referral_of(scope).map(Found::Referred);
+        };
+        let Some(sequence) = location.sequence else {
+            return Some(Found::Receipt(Receipt::Unknown));
+        };
         let hold = self.view_at((location.bucket, location.slot, sequence));
-        Some(hold.map_or(Receipt::Voided, Receipt::Committed))
+        Some(Found::Receipt(hold.map_or(Receipt::Voided, Receipt::Committed)))
     }
 
     /// Returns a tenant's items on this shard from `after` on, by name.
@@ -208,8 +212,8 @@ impl Ledger {
             } else {
                 (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
             };
-            let empty = item.record.layout.len() == 1
-                && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
+            let empty =
+                item.is_whole() && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
             (empty || closed || paused.is_some()).then(|| SoldOutItem {
                 item: item.record.name.item.clone(),
                 number: key.1,

@@ -14,7 +14,7 @@ use super::link::ItemLinks;
 use super::{
     AcceptStock, BucketId, BucketRef, Configure, EraseCopy, HoldId, HoldState, HoldView, ItemName,
     ItemNumber, ItemRef, ItemView, KeyScope, LowerBegin, Mode, NoteWriteOffs, PauseReason,
-    RegionOrdinal, Roster, ShardId, ShelfFigures, UnixMs,
+    Referral, RegionOrdinal, Roster, ShardId, ShelfFigures, UnixMs,
 };
 
 /// A read-only request to the ledger.
@@ -143,11 +143,15 @@ pub enum Found {
         now: UnixMs,
     },
     Links(Box<ItemLinks>),
+    /// The key's bucket is dormant and does not know it. The home shard may.
+    Referred(Referral),
 }
 
 /// Work that a shard's leader repeats until its completion is logged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Duty {
+    /// Send the free units of this dormant bucket to bucket 0.
+    Drain(BucketRef),
     /// Propose the note for bucket 0 on the shard `home`, and then here as it is.
     ReportWriteOffs { note: NoteWriteOffs, home: ShardId },
     /// Propose the bucket's `notes_of_erasure` on the shard `home`, and then `OrdersTold` here.

@@ -42,6 +42,7 @@ pub(crate) enum PartTag {
     Unsent = 23,
     DistantLines = 24,
     SeenTotals = 25,
+    Referred = 26,
 }
 
 impl PartTag {
@@ -52,7 +53,7 @@ impl PartTag {
 }
 
 /// The greatest tag that this build reads.
-const TAG_MAX: u8 = 25;
+const TAG_MAX: u8 = 26;
 const _: () = assert!((TAG_MAX as u32) < u32::BITS, "each tag needs a bit");
 
 /// A value that a feature stores with a hold. All parts of a hold must fit in 1,100 bytes.

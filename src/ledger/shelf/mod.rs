@@ -193,7 +193,8 @@ impl Ledger {
     /// Returns the figures of a tracked item.
     pub(super) fn shelf_of(&self, item: ItemKey) -> Option<ShelfFigures> {
         let bucket = self.tracked(item)?;
-        bucket.shelf_figures(bucket.live(self.context.now.0))
+        let own = bucket.shelf_figures(bucket.live(self.context.now.0))?;
+        Some(ShelfFigures { shipped: own.shipped.saturating_add(bucket.units_elsewhere()), ..own })
     }
 
     /// Makes an item tracked, and brings its total as near to the wanted one as its holds allow.

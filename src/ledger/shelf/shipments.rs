@@ -193,7 +193,9 @@ impl Ledger {
     /// Fails the counts that began before a parcel came back. Such a count may find the parcel's
     /// units on the shelf, and would add them once more with the `shipped` that it has read.
     pub(crate) fn outdate_counts(&mut self, key: ItemKey) {
-        let is_sole = self.items.get(&key).is_some_and(|item| item.record.layout.len() == 1);
+        let is_sole = self.items.get(&key).is_some_and(|item| {
+            item.record.layout.len() == 1 || (item.is_collapsed() && item.record.home.is_some())
+        });
         if is_sole
             && self.hall(key).is_none()
             && let Some(item) = self.touch_item(key)

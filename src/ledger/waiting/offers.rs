@@ -118,7 +118,7 @@ impl Ledger {
             return list.first_to_end().map(ListStep::End);
         }
         if let Some(hold) = list.first_covered_by(bucket.sellable(now))
-            && self.check_on_sale(item, bucket.stock.region).is_ok()
+            && item.record.regions.iter().any(|it| self.check_on_sale(item, it.ordinal).is_ok())
             && (self.check_sale_window(item).is_ok() || planted(Fault::OfferSkipsWindow))
         {
             let is_live = hold.ends_at > now || planted(Fault::LapsedWaitServed);

@@ -245,6 +245,8 @@ routes! {
     GiveUpVolume DELETE "/admin/v1/history/{shard}/{volume}" give_up_volume Cluster(OPERATE)
         => admin::history::{give_up, give_up_doc};
     Docs GET "/docs" docs Public => openapi::page::{read, read_doc};
+    CollapseItem POST "/v1/items/{item}/collapse" collapse_item Tenant(CONFIGURE)
+        => items::{collapse, collapse_doc};
 }
 
 impl Route {

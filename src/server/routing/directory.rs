@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use holdfast_ledger::{
     BucketId, BucketPlacement, BucketRef, ItemRef, ItemView, NameRef, RegionOrdinal, ScopeRef,
@@ -99,12 +99,18 @@ impl Layouts {
 pub(crate) struct Directory {
     known: RwLock<Layouts>,
     count: AtomicUsize,
+    has_collapsed: AtomicBool,
 }
 
 impl Directory {
     /// Returns whether the cache is empty, without taking the lock.
     pub(crate) fn is_empty(&self) -> bool {
         self.count.load(Ordering::Acquire) == 0
+    }
+
+    /// Returns whether the cache has ever had a collapsed item.
+    pub(crate) fn has_collapsed(&self) -> bool {
+        self.has_collapsed.load(Ordering::Relaxed)
     }
 
     /// Returns the layout of an item, if it is spread and known here.
@@ -137,6 +143,7 @@ impl Directory {
         if !is_newer(&self.known.read()) {
             return;
         }
+        self.has_collapsed.fetch_or(view.is_collapsed(), Ordering::Relaxed);
         let layout = SpreadLayout { view: view.clone() };
         let mut known = self.known.write();
         if !is_newer(&known) {

@@ -25,7 +25,9 @@ pub use history::HistoryReader;
 pub(crate) use history::{HistoryConversation, LocalHistory, PossibleCopy, VolumeHoldings};
 pub use leader_preference::LeaderPreference;
 pub use member::{MemberSpec, uuid_bytes, uuid_hex};
-pub(crate) use replies::{Positioned, Routed, ShardGroups, is_dry, is_misrouted, no_such_shard};
+pub(crate) use replies::{
+    Positioned, Routed, ShardGroups, is_dry, is_misrouted, is_referred, no_such_shard,
+};
 pub(crate) use router::Router;
 #[cfg(all(test, not(feature = "sim")))]
 pub(crate) use {directory::Directory, target::shard_of};

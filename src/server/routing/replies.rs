@@ -14,6 +14,17 @@ pub(crate) fn is_misrouted(reply: &Reply) -> bool {
     matches!(
         &reply.outcome,
         Outcome::Answered(Answer::Refused(Refusal::NotOwner)) | Outcome::Found(Found::NotFound)
+    ) || is_referred(reply)
+}
+
+/// Returns whether a statement needs the facts of a dormant bucket on its item's home shard.
+pub(crate) fn is_referred(reply: &Reply) -> bool {
+    use Refusal::{Referred, ShipmentsUnread, Unreferred};
+    matches!(
+        &reply.outcome,
+        Outcome::Answered(Answer::Refused(
+            Referred(_) | Unreferred { .. } | ShipmentsUnread { .. }
+        )) | Outcome::Found(Found::Referred(_))
     )
 }
 
@@ -51,9 +62,10 @@ pub(crate) fn is_moving(reply: &Reply) -> bool {
     matches!(reply.outcome, Outcome::Paused(PauseReason::Moving))
 }
 
-/// Returns whether a placement found too little stock in its bucket.
+/// Returns whether a placement or one of its lines found too little stock in its bucket.
 pub(crate) fn is_dry(reply: &Reply) -> bool {
-    matches!(&reply.outcome, Outcome::Answered(Answer::Refused(Refusal::InsufficientStock { .. })))
+    let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else { return false };
+    matches!(why.cause().0, Refusal::InsufficientStock { .. })
 }
 
 /// Returns the reply for a hold or bucket that does not exist.
@@ -101,7 +113,7 @@ pub(crate) struct ShardGroups(pub(crate) BTreeMap<ShardId, (Vec<usize>, Vec<Addr
 
 impl ShardGroups {
     #[inline]
-    pub(super) fn push(&mut self, at: usize, addressed: Addressed) {
+    pub(crate) fn push(&mut self, at: usize, addressed: Addressed) {
         let (positions, statements) = self.0.entry(addressed.shard).or_default();
         positions.push(at);
         statements.push(addressed);

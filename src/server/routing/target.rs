@@ -29,7 +29,11 @@ fn named(statement: &Statement) -> Destination<'_> {
             Query::Roster => Destination::Shard(ROSTER_SHARD),
         },
         Statement::Command(PackedCommand::Place(place)) => {
-            Destination::Owner(place.borrowed().key_scope())
+            let place = place.borrowed();
+            match place.options.referrals.is_empty() {
+                true => Destination::Owner(place.key_scope()),
+                false => Destination::Home(place.name),
+            }
         }
         Statement::Command(PackedCommand::Other(command)) => command.destination(),
     }

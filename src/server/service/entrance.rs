@@ -21,7 +21,7 @@ use crate::membership::{Coordinator, Reconciler};
 use crate::peer::Network;
 use crate::raft::PackedCommand;
 use crate::routing::{
-    MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, no_such_shard,
+    MemberSpec, Positioned, Routed, Router, ShardGroups, is_misrouted, is_referred, no_such_shard,
 };
 use crate::runtime::Instant;
 use crate::shard::{Addressed, Consistency, Hop, Reply, Request, ShardHandle, Statement};
@@ -88,8 +88,11 @@ impl Service {
     /// Answers one request by its deadline.
     #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, request: Request) -> Reply {
-        let Request { statement, deadline, consistency, hop } = request;
+        let Request { mut statement, deadline, consistency, hop } = request;
         let router = &self.router;
+        if router.directory.has_collapsed() {
+            self.refer_locally(&mut statement);
+        }
         // Most requests for a sold-out item end here, without leaving this thread.
         if let Some(shard) = router.shard_for(&statement)
             && let Some(handle) = router.shard(shard)
@@ -101,7 +104,11 @@ impl Service {
                 handle.count_refusal(&statement, &mut reply);
             }
             let addressed = Addressed { shard, statement, consistency };
-            return self.exchange.wait_if_dry(addressed, reply, deadline).await;
+            let reply = self.exchange.wait_if_dry(&addressed, reply, deadline).await;
+            if !is_referred(&reply) {
+                return reply;
+            }
+            statement = addressed.statement;
         }
         let failures = router.learn_missing([&statement], deadline).await;
         let Some(shard) = router.shard_for(&statement).filter(|_| !failures.blocks(&statement))
@@ -111,8 +118,10 @@ impl Service {
         let addressed = Addressed { shard, statement, consistency };
         if consistency == Consistency::Local
             && let Some(reply) = router.answer_from_memory(&addressed)
+            && let reply = router.with_history(&addressed, reply, deadline).await
+            && !is_referred(&reply)
         {
-            return router.with_history(&addressed, reply, deadline).await;
+            return reply;
         }
         let mut replies = self.answer_shard(shard, vec![addressed], deadline, hop).await;
         let reply = replies.pop().unwrap_or_else(Reply::unknown);
@@ -122,8 +131,11 @@ impl Service {
 
     /// Answers each request, in order. The deadline and hop of the first apply to all.
     #[doc(hidden)]
-    pub async fn serve_all(self: Arc<Self>, requests: Vec<Request>) -> Vec<Reply> {
+    pub async fn serve_all(self: Arc<Self>, mut requests: Vec<Request>) -> Vec<Reply> {
         let Some(&Request { deadline, hop, .. }) = requests.first() else { return Vec::new() };
+        if self.router.directory.has_collapsed() {
+            requests.iter_mut().for_each(|it| self.refer_locally(&mut it.statement));
+        }
         let (mut groups, mut replies) = self.router.group(requests, deadline).await;
         // If one shard gets all requests, its replies are already in order.
         if groups.0.len() == 1
@@ -164,14 +176,14 @@ impl Service {
             }
         }
         let address = |(statement, consistency)| Addressed { shard, statement, consistency };
-        let mut statements: Vec<_> = statements.into_iter().map(address).collect();
+        let statements: Vec<_> = statements.into_iter().map(address).collect();
         if statements.len() == 1
             && let Some(mut reply) = self.router.answer_from_memory(&statements[0])
         {
             if !planted(Fault::ForwardedRefusalIsFree) {
                 handle.count_refusal(&statements[0].statement, &mut reply);
             }
-            return vec![self.exchange.wait_if_dry(statements.remove(0), reply, deadline).await];
+            return vec![self.exchange.wait_if_dry(&statements[0], reply, deadline).await];
         }
         let mut routed = self.router.answer_locally(statements, deadline).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
@@ -204,11 +216,14 @@ impl Service {
         let mut routed = self.router.route(shard, statements, deadline, hop).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         self.router.forward_moved(&mut routed, deadline, hop).await;
+        if !routed.misrouted.is_empty() {
+            self.follow_referrals(&mut routed, deadline).await;
+        }
         routed
     }
 
     /// Runs one attempt per shard concurrently, so a slow shard delays no other shard's pull.
-    async fn attempt_all(
+    pub(super) async fn attempt_all(
         &self,
         groups: ShardGroups,
         deadline: Instant,

@@ -14,6 +14,7 @@ mod node_api;
 mod orders;
 mod peers;
 mod reads;
+mod referrals;
 mod reports;
 mod status;
 #[cfg(all(test, not(feature = "sim")))]

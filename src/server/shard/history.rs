@@ -66,9 +66,10 @@ pub(super) fn needs_lookup(command: &PackedCommand, replica: &Replica, ledger: &
 /// Answers a query, unless history may have the record that memory lacks.
 pub(super) fn outcome_of(query: &Query, replica: &Replica, ledger: &Ledger) -> Outcome {
     let found = ledger.run_query(query);
-    let is_open = matches!(found, Found::NotFound | Found::Receipt(Receipt::Unknown))
-        && !ledger.history().is_empty()
-        && replica.to_look_up(&ledger.history().use_by_query(query), ledger).next().is_some();
+    let is_open =
+        matches!(found, Found::NotFound | Found::Referred(_) | Found::Receipt(Receipt::Unknown))
+            && !ledger.history().is_empty()
+            && replica.to_look_up(&ledger.history().use_by_query(query), ledger).next().is_some();
     if is_open { MAY_BE_FILED } else { Outcome::Found(found) }
 }
 

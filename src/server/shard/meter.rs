@@ -57,7 +57,7 @@ refusal_labels! {
     UseAdjustments => "use-adjustments",
     RevisionMismatch | OrderChanged => "revision-mismatch",
     NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled | NotCompared | LinesUnread
-        | OrderDecides => "not-owner",
+        | OrderDecides | Referred | Unreferred | ShipmentsUnread => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",

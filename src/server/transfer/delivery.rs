@@ -39,6 +39,7 @@ enum DutyKey {
     Copy(ItemRef, ShardId),
     Item(ItemRef),
     Report(BucketRef),
+    Drain(BucketRef),
 }
 
 type BucketPair = (BucketRef, BucketId);
@@ -118,7 +119,9 @@ impl Delivery {
             }
         }
         self.attempts.forget_settled(|name| match name {
-            DutyKey::Deliver(_) | DutyKey::Report(_) => next.has_passed_buckets(),
+            DutyKey::Deliver(_) | DutyKey::Report(_) | DutyKey::Drain(_) => {
+                next.has_passed_buckets()
+            }
             DutyKey::Copy(..) | DutyKey::Item(_) => next.has_passed_items(),
         });
     }
@@ -154,6 +157,7 @@ fn key_of(duty: &Duty) -> (DutyKey, u64) {
     match duty {
         Duty::Deliver { accept, .. } => (DutyKey::Deliver((accept.to, accept.from)), accept.sent),
         Duty::ReportWriteOffs { note, .. } => (DutyKey::Report(note.at), note.units),
+        Duty::Drain(bucket) => (DutyKey::Drain(*bucket), 0),
         Duty::TellOrders { bucket, .. } => (DutyKey::Report(*bucket), 0),
         Duty::Configure { shard, configure } => {
             (DutyKey::Copy(configure.item, *shard), configure.revision)
@@ -174,6 +178,7 @@ async fn perform(exchange: &StockExchange, shard: ShardId, duty: Duty) -> bool {
             exchange.execute(home, Command::NoteWriteOffs(at_home)).await == Some(Answer::Noted)
                 && exchange.execute(shard, Command::NoteWriteOffs(note)).await.is_some()
         }
+        Duty::Drain(bucket) => exchange.drain(shard, bucket).await,
         Duty::TellOrders { bucket, home } => {
             tell_orders(exchange, (shard, bucket), home).await.is_some()
         }

@@ -1,17 +1,20 @@
 //! Holds a placement at a dry bucket until stock arrives, then submits it again.
 //!
 //! The placement stays with the leader of its bucket. Nothing is proposed for it until the gate
-//! admits it.
+//! admits it. An order that one command decides waits likewise for bucket 0 of each line.
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use holdfast_ledger::planted::{Fault, planted};
-use holdfast_ledger::{Answer, BucketRef, NameRef, PlaceRef, Refusal, ShardId};
+use holdfast_ledger::{
+    Answer, BucketId, BucketRef, Destination, ItemName, NameRef, PlaceRef, Refusal, ShardId,
+};
 
 use super::exchange::StockExchange;
 use super::waiters::WaiterNotice;
-use crate::routing::{Routed, is_dry};
+use crate::raft::PackedCommand;
+use crate::routing::{Routed, is_dry, is_referred};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
 use crate::trace::{Recorder, SpanStage};
@@ -24,50 +27,62 @@ impl StockExchange {
         }
         let waits = std::mem::take(&mut routed.dry).into_iter().map(|(at, addressed)| {
             let refusal = routed.replies[at].clone();
-            async move { (at, self.wait_if_dry(addressed, refusal, deadline).await) }
+            async move { (at, self.wait_if_dry(&addressed, refusal, deadline).await, addressed) }
         });
         let replies = join_all(waits).await;
-        for (at, reply) in replies {
+        for (at, reply, addressed) in replies {
+            routed.misrouted.extend(is_referred(&reply).then_some((at, addressed)));
             routed.replies[at] = reply;
         }
     }
 
-    /// Returns `first` unless it reports a dry bucket of a spread item. In that case the placement
+    /// Returns `reply` unless it reports a dry bucket of a spread item. In that case the placement
     /// waits a bounded time for stock and is submitted again.
     pub(crate) async fn wait_if_dry(
         self: &Arc<Self>,
-        addressed: Addressed,
-        first: Reply,
+        addressed: &Addressed,
+        mut reply: Reply,
         deadline: Instant,
     ) -> Reply {
-        if !is_dry(&first) || !self.is_spread(&addressed) {
-            return first;
+        let mut awaited = Vec::new();
+        while let Some(name) = self.dry_item(addressed, &reply).filter(|it| !awaited.contains(it)) {
+            reply =
+                Box::pin(self.wait_for_stock(addressed, name.borrowed(), reply, deadline)).await;
+            awaited.push(name);
         }
-        Box::pin(self.wait_for_stock(addressed, first, deadline)).await
+        reply
     }
 
     async fn wait_for_stock(
         self: &Arc<Self>,
-        addressed: Addressed,
+        addressed: &Addressed,
+        name: NameRef<'_>,
         mut last: Reply,
         deadline: Instant,
     ) -> Reply {
         let Statement::Command(command) = &addressed.statement else { return last };
-        let Some(place) = command.placing() else { return last };
-        let (arrived, shard) = (runtime::now(), addressed.shard);
-        let (name, scope) = (place.name, place.key_scope());
-        // This shard owns the buyer, so a layout that disagrees is stale.
+        let (arrived, shard, place) = (runtime::now(), addressed.shard, command.placing());
         let locate = || {
             let layout = self.router.directory.named(name)?;
-            let owner = layout.owner(scope).filter(|owner| owner.shard == shard)?;
-            Some((layout.bucket(owner.bucket), layout))
+            let bucket = match place.filter(|it| it.name == name) {
+                Some(own) => {
+                    self.router.shard(shard)?.replica.read().ledger.bucket_for(own)?.bucket
+                }
+                None => BucketId(0),
+            };
+            // A layout that disagrees with this shard is stale.
+            layout.place_of(bucket).filter(|it| it.shard == shard)?;
+            Some((layout.bucket(bucket), layout))
         };
         let mut found = locate();
         if found.is_none() {
             self.router.learn(name, deadline).await;
             found = locate();
         }
-        let Some((mut bucket, mut layout)) = found else { return last };
+        let Some((mut bucket, mut layout)) = found else {
+            // The bucket may have become dormant.
+            return self.router.submit(addressed.clone(), deadline).await;
+        };
         // A close deadline shortens the wait.
         let (limits, left) = (self.waiters.limits, time_between(arrived, deadline));
         let margin = limits.reply_margin(left);
@@ -76,7 +91,7 @@ impl StockExchange {
         loop {
             if let Some(notice) = self.cached_verdict(shard, bucket) {
                 self.meter.waited(true);
-                return self.final_reply(&addressed, last, notice, deadline).await;
+                return self.final_reply(addressed, last, notice, deadline).await;
             }
             // The layout may be that of a deleted item of this name. A pull for its bucket would
             // end at once, and this loop would spin.
@@ -89,7 +104,7 @@ impl StockExchange {
                     Some(_) | None => return last,
                 }
             }
-            let quantity = self.units_needed(shard, place);
+            let quantity = self.units_needed(shard, place, &last);
             let Some(mut wait) = self.waiters.wait(bucket, quantity, since, arrived) else {
                 return last;
             };
@@ -104,14 +119,14 @@ impl StockExchange {
             match notice {
                 Ok(Some(WaiterNotice::Retry)) => {
                     last = self.router.submit(addressed.clone(), deadline).await;
-                    if !is_dry(&last) {
+                    if self.dry_item(addressed, &last).is_none_or(|it| it.borrowed() != name) {
                         self.meter.waited(false);
                         return last;
                     }
                 }
                 Ok(Some(notice)) => {
                     self.meter.waited(true);
-                    return self.final_reply(&addressed, last, notice, deadline).await;
+                    return self.final_reply(addressed, last, notice, deadline).await;
                 }
                 // The pull task has ended. The next iteration starts another.
                 Ok(None) => {}
@@ -128,13 +143,22 @@ impl StockExchange {
         let check_deadline = self.step_deadline().min(deadline - margin);
         self.check_sold_out(shard, bucket, region, check_deadline).await;
         match self.cached_verdict(shard, bucket) {
-            Some(notice) => self.final_reply(&addressed, last, notice, deadline).await,
+            Some(notice) => self.final_reply(addressed, last, notice, deadline).await,
+            None if self.is_collapsed(shard, name) => {
+                self.router.submit(addressed.clone(), deadline).await
+            }
             None => last,
         }
     }
 
     /// Returns the units that the bucket must supply. A replacement brings some of its own.
-    fn units_needed(&self, shard: ShardId, place: PlaceRef<'_>) -> u64 {
+    fn units_needed(&self, shard: ShardId, place: Option<PlaceRef<'_>>, reply: &Reply) -> u64 {
+        if let Some((Refusal::InsufficientStock { available }, Some(item))) = cause_of(reply) {
+            let plain = place.filter(|it| it.options.predecessor().is_none());
+            let lines = plain.iter().flat_map(|it| it.whole_lines()).filter(|it| it.item == item);
+            return lines.map(|it| it.quantity).fold(0, u64::saturating_add).max(available + 1);
+        }
+        let Some(place) = place else { return 1 };
         let handle = place.options.predecessor().and(self.router.shard(shard));
         let own = handle.map_or(0, |handle| handle.replica.read().ledger.given_back(place).units);
         place.quantity.saturating_sub(own).max(1)
@@ -145,13 +169,27 @@ impl StockExchange {
         handle.is_some_and(|handle| handle.replica.read().ledger.is_bucket_of(name, bucket))
     }
 
-    /// Returns whether a placement's item is known to have several buckets.
-    fn is_spread(&self, addressed: &Addressed) -> bool {
-        let Statement::Command(command) = &addressed.statement else { return false };
-        command.placing().is_some_and(|place| {
-            self.router.homes.of(place.name) != addressed.shard
-                || self.router.directory.named(place.name).is_some()
-        })
+    fn is_collapsed(&self, shard: ShardId, name: NameRef<'_>) -> bool {
+        self.router.shard(shard).is_some_and(|it| it.replica.read().ledger.is_collapsed(name))
+    }
+
+    /// Returns the item whose bucket a reply reports as dry, if it is known to have several.
+    fn dry_item(&self, addressed: &Addressed, reply: &Reply) -> Option<ItemName> {
+        let Statement::Command(command) = &addressed.statement else { return None };
+        let (_, line) = cause_of(reply).filter(|_| is_dry(reply))?;
+        let name = match command {
+            PackedCommand::Place(place) => {
+                let own = place.borrowed().name;
+                NameRef { item: line.unwrap_or(own.item), ..own }
+            }
+            PackedCommand::Other(other) => {
+                let Destination::Bucket(_, tenant) = other.destination() else { return None };
+                NameRef { tenant: tenant?, item: line? }
+            }
+        };
+        let is_spread = self.router.homes.of(name) != addressed.shard
+            || self.router.directory.named(name).is_some();
+        is_spread.then(|| name.owned())
     }
 
     /// Returns the cached sold-out verdict if the bucket is still empty.
@@ -170,18 +208,37 @@ impl StockExchange {
         notice: WaiterNotice,
         deadline: Instant,
     ) -> Reply {
-        let now = match self.router.answer_from_memory(addressed) {
+        let mut now = match self.router.answer_from_memory(addressed) {
             Some(reply) => reply,
             None => self.router.submit(addressed.clone(), deadline).await,
         };
-        if !is_dry(&now) {
+        let dry = self.dry_item(addressed, &now);
+        let Some(name) = dry.filter(|it| self.dry_item(addressed, &last).as_ref() == Some(it))
+        else {
             return now;
-        }
+        };
         let refusal = match notice {
-            WaiterNotice::SoldOut { may_return } => Refusal::SoldOut { may_return },
+            WaiterNotice::SoldOut { may_return } => {
+                let handle = self.router.shard(addressed.shard);
+                match handle.and_then(|it| it.replica.read().ledger.waiting_for(name.borrowed())) {
+                    Some(list) => Refusal::SoldOutWithList { may_return, waiting: list.units },
+                    None => Refusal::SoldOut { may_return },
+                }
+            }
             WaiterNotice::TooLittle { free } => Refusal::InsufficientStock { available: free },
             WaiterNotice::Retry => return last,
         };
-        Reply { outcome: Outcome::Answered(Answer::Refused(refusal)), ..now }
+        if let Outcome::Answered(Answer::Refused(why)) = &mut now.outcome {
+            why.set_cause(refusal);
+        }
+        now
+    }
+}
+
+fn cause_of(reply: &Reply) -> Option<(&Refusal, Option<&str>)> {
+    if let Outcome::Answered(Answer::Refused(why)) = &reply.outcome {
+        Some(why.cause())
+    } else {
+        None
     }
 }

@@ -1,4 +1,5 @@
-//! Transfers that no buyer waits for: initial distribution, refills, and gathering for a lowering.
+//! Transfers that no buyer waits for: initial distribution, refills, gathering for a lowering, and
+//! the way home after a collapse.
 //!
 //! They use the same commands and limits as a pull for a dry bucket.
 
@@ -55,7 +56,8 @@ impl StockExchange {
             let Some(levels) = self.local_levels(shard, layout.item()) else {
                 return Spreading::Unfinished;
             };
-            let Some(own) = level_in(&levels, bucket.bucket) else { return Spreading::Done };
+            let own = level_in(&levels, bucket.bucket).filter(|_| !layout.view().is_collapsed());
+            let Some(own) = own else { return Spreading::Done };
             let total = levels.total.unwrap_or(layout.view().total);
             let Some((to, missing)) = next_share(&layout, own) else { return Spreading::Done };
             let spare = spare_of(&layout, own);
@@ -110,6 +112,19 @@ impl StockExchange {
         self.layout_of(bucket)
     }
 
+    /// Sends free units of a dormant bucket to bucket 0. Returns whether any arrived.
+    pub(crate) async fn drain(&self, shard: ShardId, bucket: BucketRef) -> bool {
+        let Some((layout, own)) = self.layout_of(bucket).zip(self.local_level(shard, bucket))
+        else {
+            return false;
+        };
+        let total = layout.view().total;
+        // A recorded sale may be waiting for these units.
+        let spare = own.free.saturating_sub(self.waiters.queue(bucket, own.free).units);
+        let quantity = self.bound(total, 0).saturating_sub(own.in_transit).min(spare);
+        quantity > 0 && self.push(shard, &layout, &own, BucketId(0), quantity, total).await
+    }
+
     /// Transfers stock from a local bucket to another. Returns whether it was accepted.
     async fn push(
         &self,
@@ -160,7 +175,11 @@ impl StockExchange {
         let per_second = self.meter.per_second(bucket);
         let supply = Supply { free: own.free, waiting: 0, per_second };
         let wanted = self.policy.wants(&supply);
-        let Some(layout) = self.layout_of(bucket).filter(|_| wanted > 0) else { return is_selling };
+        let Some(layout) =
+            self.layout_of(bucket).filter(|it| wanted > 0 && !it.view().is_collapsed())
+        else {
+            return is_selling;
+        };
         let request = TransferRequest { wanted, waiting: 0, free: own.free, rank: None };
         let deadline = self.step_deadline();
         let survey = self.survey(&layout, deadline).await;

@@ -125,8 +125,14 @@ fn running_and_restarted_replica_forget_alike_after_a_new_retention() {
 fn shorter_retention_keeps_the_unshipped_sales_of_a_tracked_item() {
     let (mut shard, sales) = with_sales();
     let report = ShelfReport { counted: None, allowance: Some(1) };
-    let count =
-        Count { name: name(), key: "c".into(), if_revision: 1, report, reason: String::new() };
+    let count = Count {
+        name: name(),
+        key: "c".into(),
+        if_revision: 1,
+        report,
+        reason: String::new(),
+        shipped_elsewhere: None,
+    };
     let ship = Ship {
         hold: sales[0],
         tenant: "t".into(),

@@ -48,6 +48,7 @@ fn allowance() -> Command {
         if_revision: 1,
         report,
         reason: String::new(),
+        shipped_elsewhere: None,
     })
 }
 

@@ -78,7 +78,14 @@ fn version_6_stores_neither_a_successor_nor_an_equal_count() {
             let if_revision = stock.facts.expect("a local read has facts").revision;
             let counted = Some(CountedUnits { on_hand: 5, shipped: 0 });
             let report = ShelfReport { counted, allowance: None };
-            match shop.send(Command::Count(Count { name, key, if_revision, report, reason })) {
+            match shop.send(Command::Count(Count {
+                name,
+                key,
+                if_revision,
+                report,
+                reason,
+                shipped_elsewhere: None,
+            })) {
                 Answer::Item { item, .. } => item.revision,
                 other => panic!("{other:?}"),
             }

@@ -200,6 +200,7 @@ impl<'a> PlaceFields<'a> {
             pay_within_ms: None,
             reacquire: false,
             renews: None,
+            referrals: Vec::new(),
         };
         replacements::read(fields, &mut options);
         Some(PlaceFields { quantity: quantity?, buyer, region, ttl_ms, reference, options })

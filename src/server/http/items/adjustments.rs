@@ -186,7 +186,14 @@ impl ParsedAdjustment {
         if of_report.into_iter().any(|field| fields.has(field)) {
             let (report, reason) = read_report(fields)?;
             let if_revision = required(advice.missing_for_count)?;
-            return Ok(ParsedAdjustment::Count(Count { name, key, if_revision, report, reason }));
+            return Ok(ParsedAdjustment::Count(Count {
+                name,
+                key,
+                if_revision,
+                report,
+                reason,
+                shipped_elsewhere: None,
+            }));
         }
         // Each is absent or `null` here. An unread `null` would count as an unknown member.
         for field in of_report {

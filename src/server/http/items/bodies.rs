@@ -132,6 +132,10 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     ships: Option<bool>,
+    /// True after a collapse: bucket 0 takes all new holds, and the other buckets are dormant.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    collapsed: bool,
     /// After a change of a tracked item: the units that have shipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -170,6 +174,7 @@ impl From<ItemView> for ItemBody {
             sold_retention_ms,
             hold_for_payment_ms: _,
             ships,
+            collapsed,
         } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
@@ -200,6 +205,7 @@ impl From<ItemView> for ItemBody {
             includes: includes.map(|parts| parts.into_iter().map(IncludedItem::from).collect()),
             sold_retention_ms,
             ships,
+            collapsed,
             metadata: definition.metadata,
             layout: Layout { home_shard, buckets: buckets.collect() },
             created_at: time(view.created_at),

@@ -23,8 +23,8 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use holdfast_client::api::{ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
-    Answer, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
-    Mode, Query, RegionPlan, SchemaVersion, SetMode,
+    Answer, Collapse, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName,
+    ItemView, Mode, Query, RegionPlan, SchemaVersion, SetMode,
 };
 use utoipa::openapi::Required;
 
@@ -277,6 +277,24 @@ pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> 
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let (item, status) = spread::await_propagation(state, call, item).await?;
     Ok(item_response(status, *item, &origin))
+}
+
+/// `POST /v1/items/{item}/collapse`
+pub(crate) async fn collapse(state: &HttpState, call: &HttpCall) -> HandlerResult {
+    call.query(&[])?;
+    call.optional_fields()?.finish()?;
+    let command = Command::Collapse(Collapse { name: call.item()? });
+    let (answer, origin) = state.change(call, command).await?;
+    let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
+    let (item, status) = spread::await_propagation(state, call, item).await?;
+    Ok(item_response(status, *item, &origin))
+}
+
+pub(crate) fn collapse_doc() -> RouteDoc {
+    RouteDoc::change("layout", "Collapses a spread item to one bucket, for good")
+        .returns::<ItemBody>(200, "Collapsed, or the item has only one bucket.")
+        .returns::<ItemBody>(202, PROPAGATING)
+        .or(&[ProblemKind::ClusterRefused])
 }
 
 pub(crate) fn pause_doc() -> RouteDoc {

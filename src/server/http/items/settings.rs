@@ -16,6 +16,7 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         sold_retention_ms: fields.integer("sold_retention_ms", 0, SOLD_RETENTION_MS_MAX),
         hold_for_payment_ms: None,
         ships: fields.boolean("ships"),
+        collapsed: false,
     }
 }
 

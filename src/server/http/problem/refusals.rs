@@ -121,6 +121,9 @@ fn failure_of(refused: Refusal) -> HttpError {
         | Refusal::NotCompared { .. }
         | Refusal::LinesUnread { .. }
         | Refusal::OrderDecides(_)
+        | Refusal::Referred(_)
+        | Refusal::Unreferred { .. }
+        | Refusal::ShipmentsUnread { .. }
         | Refusal::UnderWay { .. }
         | Refusal::NotAnswered { .. } => paused("moving"),
         Refusal::NotUnderWay | Refusal::LowerInSteps => {

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::{
-    Answer, Batch, Command, CopyAnswered, Delete, Duty, Found, Homes, ItemCursor, ItemName,
-    ItemRef, ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal, SetMode,
-    SetOrderBook, ShardId,
+    Answer, Batch, Command, CopyAnswered, Delete, Destination, Duty, Found, Homes, ItemCursor,
+    ItemName, ItemRef, ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal,
+    SetMode, SetOrderBook, ShardId,
 };
 
 use super::ItemWarning;
@@ -139,6 +139,7 @@ fn settle_copies(ledgers: &mut [Ledger]) -> bool {
                 Duty::Erase { shard, erase } => (shard, erase.item, Command::EraseCopy(erase)),
                 // Transfers and pending operations resume once the cluster runs.
                 Duty::Deliver { .. }
+                | Duty::Drain(_)
                 | Duty::ReportWriteOffs { .. }
                 | Duty::TellOrders { .. }
                 | Duty::Lower { .. }
@@ -262,8 +263,18 @@ pub(super) fn apply_command(
     shard: ShardId,
     command: Command,
 ) -> Option<Answer> {
+    let (shard, command) = referred(ledgers, &command).unwrap_or((shard, command));
     let ledger = ledgers.get_mut(usize::from(shard.0))?;
     let next = LogIndex(ledger.applied().0 + 1);
     let batch = Batch { stamp: ledger.now(), commands: vec![command] };
     ledger.apply_entry(next, &batch).into_iter().next()
+}
+
+/// Returns the home shard and the command for it, if a dormant bucket refers a command's key.
+pub(super) fn referred(ledgers: &[Ledger], command: &Command) -> Option<(ShardId, Command)> {
+    let Destination::Owner(scope) = command.destination() else { return None };
+    let home = Homes::among(ledgers).of(scope.name);
+    ledgers.get(usize::from(home.0)).filter(|it| it.is_collapsed(scope.name))?;
+    let referral = ledgers.iter().find_map(|it| it.referral_of(scope))?;
+    Some((home, command.clone().referred(&[referral])?))
 }

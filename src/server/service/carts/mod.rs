@@ -139,6 +139,16 @@ impl Gateway {
         if !has_no_steps && self.read_local(home, is_local) != Some(true) {
             return Ok(None);
         }
+        // The home shard cannot see a separate sale in a dormant bucket.
+        let may_be_split = |it: &Ledger| {
+            it.is_recovered()
+                && order.lines.iter().any(|line| it.is_collapsed(line.name.borrowed()))
+        };
+        if self.read_local(home, may_be_split) == Some(true)
+            && let Some(sale) = self.sale_of_split(order, deadline).await?
+        {
+            return Ok(Some((CartOutcome::Known(sale), StepOrigins::Steps(Vec::new()))));
+        }
         let whole = PackedPlace::with(order.cart.borrowed(), order.whole_options());
         let statement = Statement::Command(PackedCommand::Place(whole));
         let reply = self.forward(statement, Consistency::Leader, deadline).await;
@@ -186,7 +196,7 @@ impl Gateway {
             for (step, reply) in steps.iter().zip(replies) {
                 origins.push((*step, Origin::of(&reply)));
                 if let Outcome::Answered(answer) = reply.outcome {
-                    if *step == CartStep::Decision
+                    if matches!(step, CartStep::Decision | CartStep::Move(None))
                         && answer == Answer::Refused(Refusal::HoldNotFound)
                     {
                         // Another attempt has renewed the order. A refusal would make the caller

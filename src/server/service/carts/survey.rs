@@ -83,6 +83,7 @@ impl Gateway {
         else {
             return Ok(Err(Refusal::RegionNotFound));
         };
+        let owner = if item.is_collapsed() { item.buckets[0] } else { owner };
         if item.behind().any(|shard| shard == owner.shard) {
             // The bucket may not be open yet.
             return Ok(Err(Refusal::NotOwner));

@@ -71,6 +71,7 @@ impl World {
             is_final: line.flag("final"),
             may_record: false,
             carried: None,
+            referrals: Vec::new(),
         })
     }
 

@@ -47,6 +47,13 @@ impl World {
         let (name, reason) = (line.item()?, line.text("reason").unwrap_or_default());
         let found = self.shards[self.on].ledger.run_query(&Query::Item(name.clone()));
         let current = if let Found::Item(item) = found { item.revision } else { 0 };
-        Ok(Count { name, key, if_revision: line.number_or("revision", current)?, report, reason })
+        Ok(Count {
+            name,
+            key,
+            if_revision: line.number_or("revision", current)?,
+            report,
+            reason,
+            shipped_elsewhere: None,
+        })
     }
 }

@@ -352,7 +352,14 @@ fn joint_adjustment_changes_all_items_once_or_none() {
     let report =
         ShelfReport { counted: Some(CountedUnits { on_hand: 2, shipped: 0 }), allowance: None };
     let (key, reason) = ("count".into(), String::new());
-    shop.send(Command::Count(Count { name: named("a"), key, if_revision: 1, report, reason }));
+    shop.send(Command::Count(Count {
+        name: named("a"),
+        key,
+        if_revision: 1,
+        report,
+        reason,
+        shipped_elsewhere: None,
+    }));
     for second in [("a", -5), ("b", 1), ("hall", 1), ("typo", 1)] {
         assert_eq!(
             shop.refused_line(Command::AdjustMany(shop.adjustment(&[("b", 5), second]))).0,

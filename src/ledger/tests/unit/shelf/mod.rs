@@ -163,7 +163,7 @@ impl Warehouse {
 
     fn count_of(&mut self, read: StockFacts, report: ShelfReport) -> Count {
         let (name, key, reason) = (name(), self.key(), String::new());
-        Count { name, key, if_revision: read.revision, report, reason }
+        Count { name, key, if_revision: read.revision, report, reason, shipped_elsewhere: None }
     }
 
     fn count_shelf(&mut self, read: StockFacts) -> Count {

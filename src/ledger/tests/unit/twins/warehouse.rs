@@ -52,7 +52,14 @@ impl Market {
         let counted = Some(CountedUnits { on_hand, shipped: facts.shipped });
         let report = ShelfReport { counted, allowance: self.chance(3).then_some(1) };
         let (name, key) = (goods.name(), format!("c{}", self.below(40)));
-        let count = Count { name, key, if_revision: item.revision, report, reason: String::new() };
+        let count = Count {
+            name,
+            key,
+            if_revision: item.revision,
+            report,
+            reason: String::new(),
+            shipped_elsewhere: None,
+        };
         self.at_home(goods, Command::Count(count));
     }
 }

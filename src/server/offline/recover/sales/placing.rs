@@ -15,7 +15,7 @@ use holdfast_ledger::{
 
 use super::history::recall_for;
 use super::{decide, describe_refusal};
-use crate::offline::recover::pause::apply_command;
+use crate::offline::recover::pause::{apply_command, referred};
 use crate::offline::recover::transfers;
 
 pub(super) struct SalePlacer<'a> {
@@ -62,7 +62,12 @@ impl<'a> SalePlacer<'a> {
         place: &Place,
         command: &Command,
     ) -> Result<ShardId, String> {
-        let (item, bucket) = self.owner(&place.borrowed().key_scope().owned())?;
+        let (item, mut bucket) = self.owner(&place.borrowed().key_scope().owned())?;
+        let at_home = referred(self.ledgers, command);
+        let (shard, command) = at_home.as_ref().map_or((bucket.shard, command), |it| (it.0, &it.1));
+        let taken =
+            command.placing().and_then(|it| self.ledgers[usize::from(shard.0)].bucket_for(it));
+        (bucket.shard, bucket.bucket) = (shard, taken.map_or(bucket.bucket, |it| it.bucket));
         let (name, shard, mut has_gathered) = (&place.name, usize::from(bucket.shard.0), false);
         loop {
             let ledger = &self.ledgers[shard];

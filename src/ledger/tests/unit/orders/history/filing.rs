@@ -250,7 +250,14 @@ impl FilingShop {
         let counted = Some(CountedUnits { on_hand, shipped: facts.shipped });
         let (name, key, reason) = (NameRef { tenant, item }.owned(), self.key(), "count".into());
         let report = ShelfReport { counted, allowance: None };
-        Command::Count(Count { name, key, if_revision: facts.revision, report, reason })
+        Command::Count(Count {
+            name,
+            key,
+            if_revision: facts.revision,
+            report,
+            reason,
+            shipped_elsewhere: None,
+        })
     }
 
     /// Returns the pages of the search for a tenant's reference.

@@ -1,0 +1,43 @@
+//! Collapses a spread item (`collapse/mod.rs`). `Configure` brings the setting to its copies.
+
+use super::prelude::*;
+
+/// Makes every bucket but 0 dormant, and ends the floors. An item of one bucket stays as it is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Collapse {
+    pub name: ItemName,
+}
+
+impl Handler for Collapse {
+    type Plan = ItemKey;
+
+    fn destination(collapse: &Self) -> Destination<'_> {
+        Destination::Home(collapse.name.borrowed())
+    }
+
+    fn scope(collapse: &Self) -> Scope<'_> {
+        Scope::Item(collapse.name.borrowed())
+    }
+
+    fn check(collapse: &Self, ledger: &Ledger) -> Checked<ItemKey> {
+        let (key, item) = ledger.item_at_home(&collapse.name)?;
+        if item.is_whole() {
+            return ledger.item_unchanged(key);
+        }
+        item.record.home.iter().try_for_each(|home| ledger.check_idle(home)).map(|()| key)
+    }
+
+    fn apply(_: &Self, key: ItemKey, ledger: &mut Ledger) -> Answer {
+        if let Some(item) = ledger.touch_item(key) {
+            item.revise_copies();
+            if let Some(HomeRecord { plans, .. }) = &mut item.record.home {
+                let without_floor = |(name, plan)| (name, RegionPlan { floor: 0, ..plan });
+                *plans = plans.to_tree().into_iter().map(without_floor).collect();
+            }
+            let mut definition = item.record.definition.to_definition();
+            definition.settings.collapsed = true;
+            ledger.redefine(key, &definition);
+        }
+        ledger.answer_item(key, false, false)
+    }
+}
