@@ -109,17 +109,21 @@ impl PaymentTimes {
 
 /// Reads a timestamp, or a Unix time in milliseconds or a finer unit.
 fn exact_ms_of(text: &str) -> Option<i64> {
-    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
-    if is_digits(whole) && is_digits(fraction) && matches!(whole.len(), 13 | 16 | 19) {
-        return whole[..13].parse().ok();
-    }
-    text.parse().map(Timestamp::as_millisecond).ok()
+    let number = whole_part(text).filter(|it| matches!(it.len(), 13 | 16 | 19));
+    number.map_or_else(
+        || text.parse().map(Timestamp::as_millisecond).ok(),
+        |it| it[..13].parse().ok(),
+    )
+}
+
+fn whole_part(number: &str) -> Option<&str> {
+    let (whole, fraction) = number.split_once(['.', ',']).unwrap_or((number, "0"));
+    (is_digits(whole) && is_digits(fraction)).then_some(whole)
 }
 
 /// Returns the earliest Unix time that a cell in lower case can mean.
 fn seconds_of(text: &str, is_day_first: bool) -> Option<i64> {
-    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, "0"));
-    if is_digits(whole) && is_digits(fraction) {
+    if let Some(whole) = whole_part(text) {
         return match whole.len() {
             5 => Some((whole.parse::<i64>().ok()? - EPOCH_SERIAL) * DAY_S - OFFSET_S_MAX),
             8 | 14 => Some(midnight(&whole[..4], &whole[4..6], &whole[6..8])? - OFFSET_S_MAX),

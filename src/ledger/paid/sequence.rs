@@ -3,7 +3,7 @@
 //! A seat that came back can be in several rows. If a later buyer got it first, the earlier order
 //! could never be recorded. A row therefore waits for the previous row of each of its seats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{PaidSale, RowKind, purchases};
 use crate::UnixMs;
@@ -22,9 +22,11 @@ pub struct SeatQueue {
 }
 
 impl SeatQueue {
-    pub fn of<'a>(sales: impl IntoIterator<Item = &'a PaidSale>) -> SeatQueue {
-        let mut claims = Vec::new();
-        for rows in purchases(sales) {
+    pub fn of<'a>(sales: impl IntoIterator<Item = &'a PaidSale> + Clone) -> SeatQueue {
+        let seated = sales.clone().into_iter().filter(|it| !it.seats.is_empty());
+        let (seated, mut claims) =
+            (BTreeSet::from_iter(seated.map(PaidSale::purchase)), Vec::new());
+        for rows in purchases(sales.into_iter().filter(|it| seated.contains(&it.purchase()))) {
             let (changes, paid): (Vec<_>, Vec<_>) = rows.into_iter().partition(|it| it.is_change());
             claims.extend(paid.iter().map(|sale| (rank(&paid), *sale)));
             let dated = changes.into_iter().filter(|it| it.paid_at.is_some());
