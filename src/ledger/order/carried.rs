@@ -8,7 +8,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::typed::OrderRef;
-use crate::cart::ReturnTotals;
+use crate::cart::{ReturnTotals, UNPLACED_LINE_KEY};
 use crate::hold::replace::Successor;
 use crate::record::parts::OwnedParts;
 use crate::record::{HoldRecord, RecordStatus, RuleSet};
@@ -69,7 +69,7 @@ fn record_of(line: &HoldView) -> Vec<u8> {
         placed_at: line.placed_at.0,
         expires_at: line.placed_at.0,
         revision: line.revision,
-        ..HoldRecord::of("", None, None, rules, status)
+        ..HoldRecord::of(UNPLACED_LINE_KEY, None, None, rules, status)
     };
     record.encode(&mut bytes);
     bytes
