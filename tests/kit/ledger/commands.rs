@@ -4,8 +4,8 @@ use holdfast_ledger::events::EventCursor;
 use holdfast_ledger::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::webhooks::WebhookSpec;
 use holdfast_ledger::{
-    Answer, BucketRef, Command, CopyAnswered, Duty, ItemName, LimitChange, Place, SetLimits,
-    SetWebhook, SettleStock, ShardId,
+    Answer, BucketId, BucketRef, Command, CopyAnswered, Duty, ItemName, LimitChange, NoteWriteOffs,
+    Place, SetLimits, SetWebhook, SettleStock, ShardId,
 };
 
 /// Returns a placement without options.
@@ -46,7 +46,7 @@ pub(crate) fn new_webhook(generation: u64) -> SetWebhook {
 }
 
 /// Sends a duty's command to the other shard, and returns the command that tells `own` the answer.
-/// Returns `None` after a refusal, and for a duty that needs no other shard.
+/// Returns `None` after a refusal, and for a duty that is not one message to another shard.
 pub(crate) fn carry_duty(
     own: ShardId,
     duty: Duty,
@@ -63,7 +63,14 @@ pub(crate) fn carry_duty(
             (configure.item, shard, Command::Configure(configure))
         }
         Duty::Erase { shard, erase } => (erase.item, shard, Command::EraseCopy(erase)),
-        Duty::Lower { .. } | Duty::Delete { .. } => return None,
+        Duty::ReportWriteOffs { note, home } => {
+            let at = BucketRef { bucket: BucketId(0), ..note.at };
+            let answer = send(home, Command::NoteWriteOffs(NoteWriteOffs { at, ..note }));
+            return (answer == Answer::Noted).then_some(Command::NoteWriteOffs(note));
+        }
+        Duty::Lower { .. } | Duty::Delete { .. } | Duty::Drain(_) | Duty::TellOrders { .. } => {
+            return None;
+        }
     };
     let Answer::Copy(state) = send(shard, command) else { return None };
     Some(Command::CopyAnswered(CopyAnswered { item, shard, state }))

@@ -215,6 +215,7 @@ pub(crate) fn found(found: &Found, name: Naming) -> Vec<String> {
         Found::Duties(duties) => duties.iter().map(duty).collect(),
         Found::Roster { roster, now: _ } => vec![format!("roster revision={}", roster.revision)],
         Found::Links(links) => vec![format!("{links:?}")],
+        Found::Referred(referral) => vec![format!("{referral:?}")],
         Found::NotFound => vec!["not-found".to_string()],
     }
 }
@@ -272,6 +273,9 @@ fn duty(duty: &Duty) -> String {
             accept.from, accept.to.bucket, accept.sent, accept.floor_sent
         ),
         Duty::Configure { shard: _, configure } => copy_image(configure),
+        Duty::Drain(bucket) => format!("drain bucket={}", bucket.bucket.0),
+        Duty::ReportWriteOffs { note, .. } => format!("report written_off={}", note.units),
+        Duty::TellOrders { .. } => "tell-orders".to_string(),
         Duty::Erase { .. } => "erase".to_string(),
         Duty::Lower { begun, earmarked, needed, .. } => {
             format!("lower key={} earmarked={earmarked} needed={needed}", begun.key)

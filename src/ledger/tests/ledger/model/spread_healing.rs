@@ -60,6 +60,9 @@ impl World {
                 false
             }
             Duty::Lower { .. } | Duty::Delete { .. } => true,
+            Duty::Drain(_) | Duty::ReportWriteOffs { .. } | Duty::TellOrders { .. } => {
+                panic!("no step of this model leads to {duty:?}")
+            }
         }
     }
 

@@ -5,6 +5,7 @@
 
 use super::*;
 use crate::bucket::Bucket;
+use crate::collapse::ReferredHold;
 use crate::hold::replace::Predecessor;
 
 impl Twins {
@@ -118,6 +119,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         key: _,
         stock: _,
         pairs: _,
+        reported: _,
         // Derived. The slots' indexes of keys, buyers and deadlines are compared by their readers.
         accepted,
         sent,
@@ -187,6 +189,12 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("a floor on a copy", bucket(&|it| it.key.home != shard && it.stock.floor > 0)),
         ("stock in transit from a copy", context.unsettled.iter().any(|it| it.home != shard)),
         ("a copy that is behind", duty(|it| matches!(it, Duty::Configure { .. }))),
+        ("a dormant bucket with stock", duty(|it| matches!(it, Duty::Drain(_)))),
+        (
+            "a referred hold",
+            bucket(&|it| it.records().any(|(_, it)| it.parts.has::<ReferredHold>())),
+        ),
+        ("a reported write-off", bucket(&|it| it.all_reported() > 0)),
         ("a lowering", duty(|it| matches!(it, Duty::Lower { .. }))),
         ("a deletion", duty(|it| matches!(it, Duty::Delete { .. }))),
         ("a copy to erase", duty(|it| matches!(it, Duty::Erase { .. }))),

@@ -132,6 +132,10 @@ impl Market {
             self.recover();
         } else if step == STEPS * 3 / 4 {
             self.break_invariant();
+        } else if step == STEPS * 4 / 5 {
+            for goods in [Goods::Spread, Goods::Regions] {
+                self.at_home(goods, Command::Collapse(Collapse { name: goods.name() }));
+            }
         }
         let Some(item) = self.view(goods) else { return self.define(goods) };
         self.is_sixth = step >= STEPS / 3;
@@ -267,7 +271,12 @@ impl Market {
             }
             _ => vec![Command::Place(place)],
         };
-        let answers = self.send_all(shard, commands);
+        let answers = self.send_all(shard, commands.clone());
+        for (command, answer) in commands.into_iter().zip(&answers) {
+            if let Answer::Refused(Refusal::Referred(referral)) = answer {
+                self.at_home(goods, command.referred(&[*referral]).expect("a first referral"));
+            }
+        }
         if let Some(Answer::Hold { hold, .. }) = answers.first().filter(|_| self.chance(4)) {
             self.operate_on(shard, hold, 7);
         }

@@ -32,12 +32,31 @@ impl Market {
 
     fn do_duty(&mut self, own: ShardId, duty: Duty) {
         match duty {
-            Duty::Deliver { .. } | Duty::Configure { .. } | Duty::Erase { .. } => {
+            Duty::Deliver { .. }
+            | Duty::Configure { .. }
+            | Duty::Erase { .. }
+            | Duty::ReportWriteOffs { .. } => {
                 if let Some(answer) = carry_duty(own, duty, |shard, it| self.send(shard, it))
                     && !(matches!(answer, Command::SettleStock(_)) && self.chance(5))
                 {
                     self.send(own, answer);
                 }
+            }
+            Duty::Drain(from) => {
+                let ledger = self.ledger(own);
+                let Some(bucket) = ledger.buckets.get(&from) else { return };
+                let (to, quantity) = (BucketId(0), bucket.stock.available);
+                let (if_sent, same_region) = (bucket.pair(to).sent, bucket.stock.region.0 == 0);
+                let send =
+                    SendStock { from, to, quantity, acked: 0, if_sent, same_region, bound: 90 };
+                self.send(own, Command::SendStock(send));
+            }
+            Duty::TellOrders { bucket, home } => {
+                let notes = (0..).map_while(|slot| self.ledger(own).notes_of_erasure(bucket, slot));
+                for note in Vec::from_iter(notes.flatten()) {
+                    self.send(home, note);
+                }
+                self.send(own, Command::OrdersTold(OrdersTold(bucket)));
             }
             Duty::Lower { item, begun, earmarked, needed } => {
                 let end = LowerEnd { name: begun.name, item: item.item, key: begun.key };

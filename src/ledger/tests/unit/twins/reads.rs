@@ -190,7 +190,7 @@ impl Twins {
             .for_each(|it| self.compare_query(it));
         let place = Place { name: name.owned(), ..Place::default() };
         let order = cart::CartOrder { lines: vec![place.clone()], cart: place };
-        self.agree(name, |it| it.is_local(&order));
+        self.agree(name, |it| (it.is_local(&order), it.is_collapsed(name)));
         self.agree(name, |it| (it.has_forgotten_sales(name), it.item_awaits_reopening(name)));
         self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
         self.agree(name, |it| (it.waiting_for(name), it.adjustments(owned, u64::MAX, 100)));
@@ -213,6 +213,9 @@ impl Twins {
             it.precheck_all(&all, &prefetched, &mut prechecks);
             (prechecks, it.precheck_place(places[0], prefetched[0]))
         });
+        for place in &places {
+            self.agree(name, |it| (it.referral_of(place.key_scope()), it.bucket_for(*place)));
+        }
         let line = places[0].owned();
         self.agree(name, |it| (it.site_of(&line), format!("{:?}", it.attainable(places[0], None))));
     }
@@ -228,6 +231,9 @@ impl Twins {
         let name = stored.record.name.borrowed();
         let bucket = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
         self.agree(item, |it| (it.name_at(bucket), it.is_erasing(bucket)));
+        for bucket in self.running.buckets_of((item.home, item.item)) {
+            self.agree(item, |it| it.notes_of_erasure(bucket.key, 0));
+        }
         self.agree(item, |it| (it.is_bucket_of(name, bucket), it.has_named_units(name, item.item)));
     }
 
