@@ -40,12 +40,12 @@ pub(crate) struct ErasedLine {
 }
 
 impl ErasedLine {
-    /// Returns `None` unless the record is a line whose units are still on the shelf.
+    /// Returns `None` unless the record is a line with units to ship.
     pub(crate) fn of(record: &HoldRecord<'_>) -> Option<ErasedLine> {
         Some(ErasedLine {
             order: record.parts.get::<LinePart>()?.cart,
             number: line_number(record.key)?,
-            unshipped: Some(record.on_shelf()).filter(|units| *units > 0)?,
+            unshipped: Some(record.on_shelf()).filter(|units| *units > 0 && record.ships())?,
             role: record.parts.get(),
         })
     }
