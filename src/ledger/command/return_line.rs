@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use super::ship::ShipPlan;
-use crate::cart::{BundleLine, LineRef, RecordAddress, ReturnTotals, is_line_key};
+use crate::cart::{BundleLine, LineRef, RecordAddress, ReturnDebt, ReturnTotals, is_line_key};
 use crate::hold::transitions::{HoldEffect, HoldRef};
 use crate::order::distant::LineTotals;
 use crate::page::tagged::is_default;
@@ -68,6 +68,7 @@ impl Handler for ReturnLine {
         let seen = hold.record.seen_totals();
         let is_done = hold.record.status != RecordStatus::Held
             && returned.of_order.is_none_or(|totals| totals.max(seen) == seen)
+            && returned.reopened(&hold, ledger).is_none()
             && returned.shipment_of(&hold, ledger).is_none()
             && returned.change_of(&hold, ledger).is_none()
             && PARCELS.iter().all(|options| returned.parcel_of(&hold, *options, ledger).is_none());
@@ -108,6 +109,10 @@ impl Handler for ReturnLine {
                 ledger.return_at(at, units, options, parts.as_ref());
             }
         }
+        if let Some(parts) = ledger.line_hold(line).and_then(|it| returned.reopened(&it, ledger)) {
+            ledger.set_parts(at, Some(&parts));
+            ledger.schedule_forgetting(at.0);
+        }
         ledger.answer_line(&returned.line)
     }
 }
@@ -139,6 +144,15 @@ impl ReturnLine {
     fn share_of(&self, line: &HoldRef<'_>, totals: ReturnTotals) -> ReturnTotals {
         let follows = line.record.ships() || self.bundle_never_ships;
         if follows { totals } else { ReturnTotals::of(totals.units(), false) }
+    }
+
+    /// Returns the parts with which a distant bundle asks its lines again. Its order's parcel has
+    /// brought back the units that they had kept.
+    fn reopened(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<OwnedParts> {
+        let is_distant = hold.item.record.home.is_none() && ledger.has_v9_rules();
+        let debt: ReturnDebt = hold.record.parts.get().filter(|_| is_distant)?;
+        (self.parcels.came_back.units() > 0 && debt.is_delivered && !debt.stayed_sold.is_empty())
+            .then(|| hold.record.parts.with(&ReturnDebt { is_delivered: false, ..debt }))
     }
 
     /// Plans the shipment that a part has not heard of.
