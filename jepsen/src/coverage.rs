@@ -92,7 +92,14 @@ impl Coverage {
         let minimum = |(property, name, _)| {
             Minimum::at_least(name, wanted.spread_checks, report.properties[&property].checked)
         };
-        due.map(minimum).collect()
+        let collapses = self.workloads.contains(&Workload::Collapse).then(|| {
+            Minimum::at_least(
+                "items collapsed during their sale",
+                wanted.collapses,
+                report.collapses,
+            )
+        });
+        due.map(minimum).chain(collapses).collect()
     }
 
     /// Returns a minimum for each feature of orders that the cluster has.

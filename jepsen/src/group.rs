@@ -21,6 +21,7 @@ pub(crate) struct SharedHold {
     pub(crate) id: String,
     pub(crate) key: String,
     pub(crate) buyer: Option<String>,
+    pub(crate) region: String,
     pub(crate) quantity: u64,
     /// The reported deadline, in Unix ms.
     pub(crate) expires_at: u64,

@@ -28,6 +28,8 @@ pub(crate) struct Minimums {
     pub(crate) stock_checks: u64,
     /// Checks of each property of spread items whose workload runs.
     pub(crate) spread_checks: u64,
+    /// Items that are collapsed between two grants, if the workload `collapse` runs.
+    pub(crate) collapses: u64,
     /// Successful uses of each feature of orders that the cluster has.
     pub(crate) order_uses: u64,
     /// Rows that are filed, and rows that are recalled, during faults, if `old-orders` runs.
@@ -76,6 +78,7 @@ const MINIMUMS: Minimums = Minimums {
     offers: 20,
     stock_checks: 20,
     spread_checks: 10,
+    collapses: 1,
     order_uses: 1,
     moved_rows: 5,
     unresolved_per_million: 1_000,
@@ -118,6 +121,7 @@ pub(crate) fn all() -> Vec<Profile> {
             offers: 1,
             stock_checks: 1,
             spread_checks: 1,
+            collapses: 0,
             order_uses: 0,
             moved_rows: 0,
             ..MINIMUMS
@@ -139,6 +143,7 @@ pub(crate) fn all() -> Vec<Profile> {
             leader_changes: 30,
             member_changes: 20,
             spread_checks: 50,
+            collapses: 10,
             order_uses: 10,
             moved_rows: 50,
             ..MINIMUMS

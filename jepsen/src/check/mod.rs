@@ -98,6 +98,8 @@ pub(crate) struct Report {
     pub(crate) carts_sold: u64,
     /// The holds that got their units after waiting for them.
     pub(crate) offers: u64,
+    /// The spread items that were collapsed between two of their grants.
+    pub(crate) collapses: u64,
 }
 
 impl Report {

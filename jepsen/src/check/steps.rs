@@ -152,6 +152,7 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::Pause
         | Action::Resume
         | Action::Close
+        | Action::Collapse
         | Action::Move
         | Action::Machine
         | Action::Note => return None,
@@ -259,6 +260,7 @@ impl<'a> FinalState<'a> {
             | Action::Pause
             | Action::Resume
             | Action::Close
+            | Action::Collapse
             | Action::Move
             | Action::Machine
             | Action::Note => false,

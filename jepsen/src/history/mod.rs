@@ -74,6 +74,8 @@ pub(crate) enum Action {
     Resume,
     /// Ends an item's sale permanently.
     Close,
+    /// Collapses a spread item to one bucket.
+    Collapse,
     /// Moves stock between two buckets.
     Move,
     /// Reads an item's layout.
@@ -148,6 +150,7 @@ impl Action {
             | Action::Pause
             | Action::Resume
             | Action::Close
+            | Action::Collapse
             | Action::SetRetention
             | Action::Move => true,
             Action::Layout
@@ -471,8 +474,8 @@ impl<'a> Op<'a> {
     }
 
     /// Returns whether this attempt certainly appended a change. Voids, deletions and mode changes
-    /// may instead repeat or join an earlier attempt, and ships, counts and records may change
-    /// nothing. A creation has no key, so only its 201 rules out a repeat.
+    /// may instead repeat or join an earlier attempt, and ships, counts, collapses and records may
+    /// change nothing. A creation has no key, so only its 201 rules out a repeat.
     pub(crate) fn is_fresh_change(&self) -> bool {
         let replayed = self.output().is_some_and(|output| {
             output.replayed == Some(true)
@@ -484,7 +487,11 @@ impl<'a> Op<'a> {
         );
         let may_be_idle = matches!(
             self.f(),
-            Action::Ship | Action::Count | Action::RecordSale | Action::RecordRefund
+            Action::Ship
+                | Action::Count
+                | Action::Collapse
+                | Action::RecordSale
+                | Action::RecordRefund
         );
         self.is_ok() && self.f().changes() && !may_repeat && !may_be_idle && !replayed
     }

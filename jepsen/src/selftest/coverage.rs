@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{OPERATIONS, changes, orders, pauses, regions, stock_keeping, waiting, world};
+use super::{
+    OPERATIONS, changes, collapse, orders, pauses, regions, stock_keeping, waiting, world,
+};
 use crate::coverage::{self, Coverage};
 use crate::history::{Action, History};
 use crate::nemesis::{Fault, FaultTally};
@@ -39,6 +41,22 @@ fn each_law_of_spread_items_has_a_minimum() {
     assert!(missed(&history, &workloads[..1]).is_empty());
     history.events.retain(|event| event.f != Action::Layout && event.error.is_none());
     assert_eq!(missed(&history, &workloads)[..5], check::Property::OF_SPREAD.map(|it| it.1));
+}
+
+#[test]
+fn collapse_counts_as_tested_only_between_two_grants() {
+    let coverage = Coverage { workloads: vec![Workload::Collapse], ..Coverage::default() };
+    let wanted = profile::named("fast").expect("a profile").minimums;
+    let is_met_without = |steps: &[&str]| {
+        let mut history = collapse::history();
+        history.events.retain(|it| !steps.contains(&it.value.proof.as_deref().unwrap_or_default()));
+        let minimums = coverage.minimums(&history, &check::judge(&history), &wanted);
+        minimums.iter().find(|it| it.name == "items collapsed during their sale").map(|it| it.met)
+    };
+    assert_eq!(is_met_without(&[]), Some(true));
+    for steps in [&["collapse"][..], &["early"], &["abroad", "again", "last"]] {
+        assert_eq!(is_met_without(steps), Some(false), "{steps:?}");
+    }
 }
 
 #[test]

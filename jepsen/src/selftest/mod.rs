@@ -2,6 +2,7 @@
 //! property must reject the mutations that break it.
 
 mod changes;
+mod collapse;
 mod coverage;
 mod detection;
 mod mutations;
@@ -48,6 +49,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             changes::history(),
             pauses::history(),
             regions::history(),
+            collapse::history(),
             old_orders::history(),
         ]
         .map(|history| (seed, history))

@@ -27,7 +27,7 @@ const ORDERS: [(&str, HoldState, u64); 13] = [
     ("edit", Sold, 1),
     ("exchange", Returned, 0),
     ("late/old", Expired, 0),
-    ("late", Sold, 1),
+    ("late", Sold, 0),
     ("refunded", Released, 0),
     ("lapsed", Expired, 0),
     ("slow", Expired, 0),
@@ -73,6 +73,8 @@ pub(super) const UNIT_MUTATIONS: &[Mutation] = lies! {
     "an exchange returns nothing": edit_hold(CAP, "edit", |row| row.sold = 2);
     "an exchange returns twice": edit_hold(CAP, "edit", |row| row.sold = 0);
     "a refused exchange acts": edit("exchange", |e| e.kind = Fail);
+    "a change cancels nothing": edit_hold(CAP, "late", |row| row.sold = 2);
+    "a cancelled unit ships": edit_hold(CAP, "late", |row| row.facts.shipped = Some(2));
     "a return is lost": edit("lost return", |e| e.kind = Ok);
     "an order's return misses a line": edit_hold(EAST, "exchange", |row| row.sold = 1);
     "half of a move acts": edit("west's audit", |e| e.value.total = Some(15));
@@ -165,6 +167,7 @@ fn sales() -> Vec<ScriptStep> {
     let warehouses = Workload::Orders.companions(&first_item());
     let void = Value { key: key_of("unused"), receipt: Some("voided".to_owned()), ..shop() };
     let one_of = |item| Value { quantity: Some(1), ..upon(item, "late") };
+    let change = Value { taken_back: Some(vec![one_of(CAP)]), ..upon(BOOK, "late") };
     vec![
         ("caps", Action::Create, Ok, first_item()),
         ("east", Action::Create, Ok, warehouses[0].clone()),
@@ -180,6 +183,7 @@ fn sales() -> Vec<ScriptStep> {
         ("renewal", Action::Place, Ok, keyed("late", Held)),
         ("old id", Action::Confirm, Fail, upon(BOOK, "late/old")),
         ("new id", Action::Confirm, Ok, upon(BOOK, "late")),
+        ("change", Action::Change, Ok, change),
         ("unanswered return", Action::Return, Info, one_of(CAP)),
         ("lost return", Action::Return, Info, one_of(EAST)),
         ("refunded", Action::Place, Ok, keyed("refunded", Held)),
@@ -238,7 +242,7 @@ fn final_reads() -> Vec<ScriptStep> {
         (CAP, Action::Holds, Ok, lines(CAP)),
         (EAST, Action::Holds, Ok, lines(EAST)),
         (WEST, Action::Holds, Ok, Value { rows: Some(Vec::new()), ..on(WEST) }),
-        ("cap's audit", Action::Audit, Ok, audit(CAP, 12, 2, 0)),
+        ("cap's audit", Action::Audit, Ok, audit(CAP, 12, 1, 0)),
         ("east's audit", Action::Audit, Ok, audit(EAST, 3, 3, 1)),
         ("west's audit", Action::Audit, Ok, audit(WEST, 14, 0, 0)),
     ]

@@ -46,23 +46,23 @@ pub(super) const REST_MUTATIONS: &[Mutation] = lies! {
     "a region cannot buy its floor": edit("rest of us", |e| bucket(e, 2).held = 2);
 };
 
-fn shown(event: &mut Event) -> &mut LayoutRow {
+pub(super) fn shown(event: &mut Event) -> &mut LayoutRow {
     event.value.layout.as_mut().expect("a reading")
 }
 
-fn bucket(event: &mut Event, at: usize) -> &mut BucketRow {
+pub(super) fn bucket(event: &mut Event, at: usize) -> &mut BucketRow {
     &mut shown(event).buckets[at]
 }
 
-fn sold_out(event: &mut Event) {
+pub(super) fn sold_out(event: &mut Event) {
     event.error = Some("sold-out".to_owned());
 }
 
-fn hold(key: &str, region: &str, quantity: u64) -> HoldRow {
+pub(super) fn hold(key: &str, region: &str, quantity: u64) -> HoldRow {
     HoldRow { region: region.to_owned(), quantity, ..invented("fair", key) }
 }
 
-fn place(key: &str, region: &str, quantity: u64, kind: Kind) -> (Action, Kind, Value) {
+pub(super) fn place(key: &str, region: &str, quantity: u64, kind: Kind) -> (Action, Kind, Value) {
     let value = Value {
         key: Some(key.to_owned()),
         region: Some(region.to_owned()),
@@ -76,7 +76,12 @@ fn place(key: &str, region: &str, quantity: u64, kind: Kind) -> (Action, Kind, V
 
 /// Returns a reading. The figures are available, held and in transit. The second bucket of `eu`
 /// stays empty, and a floor of 0 means that `us` is closed.
-fn read(revision: u64, eu: [u64; 3], us: [u64; 3], us_floor: u64) -> (Action, Kind, Value) {
+pub(super) fn read(
+    revision: u64,
+    eu: [u64; 3],
+    us: [u64; 3],
+    us_floor: u64,
+) -> (Action, Kind, Value) {
     let mut layout = LayoutRow::default();
     let buckets = [("eu", eu, 5), ("eu", [0; 3], 0), ("us", us, us_floor)];
     for (region, [available, held, in_transit], floor) in buckets {
@@ -88,7 +93,7 @@ fn read(revision: u64, eu: [u64; 3], us: [u64; 3], us_floor: u64) -> (Action, Ki
     (Action::Layout, Ok, Value { revision: Some(revision), layout, ..Value::default() })
 }
 
-fn plan(revision: u64, us: u64, us_floor: u64) -> Value {
+pub(super) fn plan(revision: u64, us: u64, us_floor: u64) -> Value {
     let eu = json!({"quota": 30 - us, "floor": 5, "buckets": 2});
     let regions = Some(json!({"eu": eu, "us": {"quota": us, "floor": us_floor}}));
     Value { total: Some(30), revision: Some(revision), regions, ..Value::default() }

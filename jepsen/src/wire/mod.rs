@@ -82,7 +82,7 @@ fn route(action: Action, input: &Value) -> Request {
             if_match: input.revision,
             ..Request::default()
         },
-        Action::Pause | Action::Resume | Action::Close => {
+        Action::Pause | Action::Resume | Action::Close | Action::Collapse => {
             post(format!("/v1/items/{}/{}", item(), action.name()), None, json!({}))
         }
         Action::Move => {
@@ -365,7 +365,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         }
         Action::Delete => value.number = Some(number("number")?),
         Action::Move => value.sent = Some(number("sent")?),
-        Action::Pause | Action::Resume | Action::Close => {
+        Action::Pause | Action::Resume | Action::Close | Action::Collapse => {
             value.revision = Some(number("revision")?)
         }
         Action::Relayout | Action::Layout => {

@@ -6,6 +6,7 @@ mod batches;
 mod bundles;
 mod carts;
 mod chains;
+mod collapse;
 mod expiry;
 mod freshness;
 mod last_unit;
@@ -56,10 +57,11 @@ pub(crate) enum Workload {
     Bundles,
     Orders,
     OldOrders,
+    Collapse,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Workload; 20] = [
+    pub(crate) const ALL: [Workload; 21] = [
         Workload::LastUnit,
         Workload::LifeCycle,
         Workload::Expiry,
@@ -80,11 +82,12 @@ impl Workload {
         Workload::Bundles,
         Workload::Orders,
         Workload::OldOrders,
+        Workload::Collapse,
     ];
 
     /// The workloads whose items all have several buckets. The sequential model covers none.
-    pub(crate) const SPREAD: [Workload; 3] =
-        [Workload::Buckets, Workload::Regions, Workload::ReLayout];
+    pub(crate) const SPREAD: [Workload; 4] =
+        [Workload::Buckets, Workload::Regions, Workload::ReLayout, Workload::Collapse];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -108,6 +111,7 @@ impl Workload {
             Workload::Bundles => "bundles",
             Workload::Orders => "orders",
             Workload::OldOrders => "old-orders",
+            Workload::Collapse => "collapse",
         }
     }
 
@@ -139,6 +143,7 @@ impl Workload {
                 "orders are edited, paid late, recorded, changed, shipped and returned"
             }
             Workload::OldOrders => "with --shop: old orders are filed, read and recalled",
+            Workload::Collapse => "a spread item with a limit is collapsed while it sells out",
         }
     }
 
@@ -158,6 +163,7 @@ impl Workload {
             | Workload::Buckets
             | Workload::Regions
             | Workload::ReLayout
+            | Workload::Collapse
             | Workload::Operator
             | Workload::Seats
             | Workload::Carts
@@ -183,6 +189,8 @@ impl Workload {
             orders::SCHEMA_VERSION
         } else if self == Workload::OldOrders {
             old_orders::SCHEMA_VERSION
+        } else if self == Workload::Collapse {
+            collapse::SCHEMA_VERSION
         } else if matches!(self, Workload::Warehouse | Workload::Chains | Workload::Bundles) {
             STOCK_KEEPING_VERSION
         } else if matches!(self, Workload::Seats | Workload::Carts | Workload::Waiting) {
@@ -224,6 +232,7 @@ impl Workload {
             }
             Workload::Freshness | Workload::Operator | Workload::ReCreate => generation / 20,
             Workload::Orders | Workload::OldOrders => generation / 8,
+            Workload::Collapse => generation / 12,
             Workload::Buckets | Workload::Regions | Workload::ReLayout => generation / 6,
             Workload::LastUnit
             | Workload::Batches
@@ -271,6 +280,7 @@ impl Workload {
             Workload::Buckets => Value { total: Some(60), buckets: Some(3), ..plain },
             Workload::Regions => spread::with_regions(plain, 1 + generation % 2),
             Workload::ReLayout => spread::with_regions(plain, 1),
+            Workload::Collapse => collapse::definition(plain, generation),
         }
     }
 
@@ -307,6 +317,7 @@ impl Workload {
             Workload::Buckets => Box::pin(spread::watched_turn(group, worker, item, &[])).await,
             Workload::Regions => Box::pin(spread::regions_turn(group, worker, item)).await,
             Workload::ReLayout => Box::pin(spread::relayout_turn(group, worker, item)).await,
+            Workload::Collapse => Box::pin(collapse::turn(group, worker, item)).await,
         }
     }
 }
@@ -410,6 +421,7 @@ fn shared_hold(row: &HoldRow) -> SharedHold {
         id: row.id.clone(),
         key: row.reference.clone().unwrap_or_default(),
         buyer: row.buyer.clone(),
+        region: row.region.clone(),
         quantity: row.quantity,
         expires_at: row.expires_at,
     }

@@ -115,7 +115,8 @@ pub(super) async fn relayout_turn(group: &ClientGroup, worker: &mut Worker, item
 }
 
 /// Releases a few holds of a healed cluster, and lets each open region buy all that it can. One
-/// buyer does so, so that every unit must reach one bucket. Returns `None` after a timeout.
+/// buyer does so, unless the item has a limit, so that every unit must reach one bucket.
+/// Returns `None` after a timeout.
 pub(crate) async fn buy_the_rest(worker: &mut Worker, item: &Value) -> Option<()> {
     let reading = read_request(item, "linearizable");
     let holds = worker.finish(Action::Holds, reading.clone()).await.value.rows.unwrap_or_default();
@@ -130,8 +131,10 @@ pub(crate) async fn buy_the_rest(worker: &mut Worker, item: &Value) -> Option<()
         let (buyer, mut since) = (Some(worker.fresh_key()), Instant::now());
         let mut is_sold_out = false;
         while !is_sold_out && since.elapsed() < REST_TIMEOUT {
-            let (buyer, region) = (buyer.clone(), region.clone());
-            let input = Value { buyer, region, ..new_placement(worker, item, 1) };
+            let mut input = Value { region: region.clone(), ..new_placement(worker, item, 1) };
+            if item.limit.is_none() {
+                input.buyer.clone_from(&buyer);
+            }
             match Box::pin(worker.place(input)).await {
                 Placed::Hold(_) => since = Instant::now(),
                 Placed::Nothing(refusal) if refusal.is("sold-out") => is_sold_out = true,

@@ -51,7 +51,7 @@ pub(super) fn check(
     let pages: Vec<_> = pages.iter().filter(is_near).collect();
     for (id, order) in &shop.orders {
         let lines = shop.lines_of(id);
-        // An order with a line on another shard is listed until its own ship.
+        // A line on another shard follows its order later, so a page may show it as still held.
         if lines.iter().any(|(item, _)| shop.items[item].spread) {
             continue;
         }

@@ -16,7 +16,9 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, shop: &ShopHistory<'_>, report: 
     let outcome = report.of(Property::OrdersConserveUnits);
     let mut calls = Calls::new();
     for op in &shop.ops {
-        if matches!(op.f(), Action::Return | Action::Adjust) || op.input().returns.is_some() {
+        if matches!(op.f(), Action::Return | Action::Change | Action::Adjust)
+            || op.input().returns.is_some()
+        {
             calls.entry(key_of_call(*op)).or_default().push(*op);
         }
     }
@@ -28,15 +30,20 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, shop: &ShopHistory<'_>, report: 
     totals(indexed, shop, &supplies, outcome);
 }
 
-/// Checks that a sold line has given back the units of its exchanges and returns.
+/// Checks that a sold line has given back the units of its exchanges, changes and returns.
 fn given_back(shop: &ShopHistory<'_>, calls: &Calls<'_>, line: &HoldRow, outcome: &mut Outcome) {
     let may_have_shipped =
         shop.ops.iter().any(|op| op.f() == Action::Ship && op.input().hold == line.facts.cart);
     let (mut certain, mut possible, mut is_emptied) = (0, 0, false);
+    let mut cancelled = 0;
     for (key, attempts) in calls {
         let (input, is_done) = (attempts[0].input(), attempts.iter().any(Op::is_ok));
         if input.returns.as_ref() == Some(&line.id) && shop.has_order(key) {
             certain += input.returned.unwrap_or(0);
+        } else if let Some(parts) = &input.taken_back {
+            let own = parts.iter().filter(|part| part.hold.as_ref() == Some(&line.id));
+            let sum = if is_done { &mut cancelled } else { &mut possible };
+            *sum += own.filter_map(|part| part.quantity).sum::<u64>();
         } else if input.hold.as_ref() == Some(&line.id) {
             let sum = if is_done { &mut certain } else { &mut possible };
             *sum += input.quantity.unwrap_or(0);
@@ -45,6 +52,11 @@ fn given_back(shop: &ShopHistory<'_>, calls: &Calls<'_>, line: &HoldRow, outcome
             is_emptied |= is_done && (input.after_shipment.is_some() || !may_have_shipped);
         }
     }
+    if cancelled > 0 {
+        let is_kept = line.facts.shipped.unwrap_or(0) + cancelled <= line.quantity;
+        outcome.expect(is_kept, || format!("{line:?} has shipped a cancelled unit"));
+    }
+    certain += cancelled;
     let least = if is_emptied { certain.max(line.quantity) } else { certain };
     let allowed = least..=certain + possible;
     let fits = line.quantity.checked_sub(line.sold).is_some_and(|back| allowed.contains(&back));

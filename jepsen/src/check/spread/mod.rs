@@ -4,6 +4,7 @@
 //! spread workloads, whose totals never change, whose holds never expire, and whose transfers are
 //! all automatic.
 
+mod buyers;
 mod regions;
 mod sell_out;
 
@@ -38,6 +39,9 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
         regions::shown_terms(&item, report);
         regions::floors(&item, report.of(Property::FloorIsKept));
         regions::closings(&item, report.of(Property::ClosedRegionRefuses));
+        buyers::limits(&item, report.of(Property::BuyerLimit));
+        buyers::repeats(&item, report.of(Property::OneKeyOneHold));
+        report.collapses += u64::from(item.is_collapsed_in_its_sale());
         transit(&item, report.of(Property::TransitIsBounded));
         sell_out::verdicts(&item, report.of(Property::SoldOutIsTrue));
         sell_out::rest(&item, &indexed.starvation, report.of(Property::RestCanBeBought));
@@ -63,6 +67,23 @@ impl<'a> SpreadItem<'a> {
         self.ops.iter().filter(move |op| op.f() == action)
     }
 
+    fn may_be_collapsed(&self, time: u64) -> bool {
+        self.calls(Action::Collapse).any(|op| op.kind() != Kind::Fail && op.invoke.time < time)
+    }
+
+    /// Returns whether the item had several buckets, and granted new keys both before and after an
+    /// acknowledged collapse.
+    fn is_collapsed_in_its_sale(&self) -> bool {
+        let collapses = self.calls(Action::Collapse).filter(|op| op.is_ok());
+        let Some(done) = collapses.map(Op::ended).min() else { return false };
+        // The purchases after the healing begin with a list of the holds.
+        let sale = || self.ops.iter().take_while(|op| op.f() != Action::Holds);
+        let grants = || sale().filter(|op| op.f() == Action::Place && op.is_ok());
+        (self.definition.buckets.is_some() || self.definition.regions.is_some())
+            && grants().any(|op| !self.may_be_collapsed(op.ended()))
+            && grants().any(|op| done < self.first_sent[&op.input().key.as_deref()])
+    }
+
     /// Returns all terms that a bucket of the region may have had between two times: the newest
     /// that every shard knew at `from`, and those of each change that could still follow them.
     fn terms(&self, region: &str, from: u64, to: u64) -> Vec<RegionRow> {
@@ -78,8 +99,13 @@ impl<'a> SpreadItem<'a> {
             op.kind() != Kind::Fail && op.input().revision >= revision && op.invoke.time < to
         };
         let changes = self.calls(Action::Relayout).filter(may_follow);
-        changes.map(|op| requested(op.input(), region)).chain([known]).collect()
+        let collapsed = self.may_be_collapsed(to).then_some(RegionRow { floor: 0, ..known });
+        changes.map(|op| requested(op.input(), region)).chain([known]).chain(collapsed).collect()
     }
+}
+
+fn region_of<'a>(op: &Op<'a>) -> &'a str {
+    op.input().region.as_deref().unwrap_or("default")
 }
 
 /// Returns the terms that a creation or a change asks for. A quota of 0 closes only a region that

@@ -6,6 +6,7 @@ use crate::history::{Action, Kind, LayoutRow, Op};
 
 /// The other checks trust a reading's terms, so they must be those of the request that made its
 /// revision. This covers the regions that began with a quota, and counts towards no minimum.
+/// A collapse asks for floors of 0.
 pub(super) fn shown_terms(item: &SpreadItem<'_>, report: &mut Report) {
     let first = item.definition.regions.as_ref().and_then(|it| it.as_object());
     for (op, layout) in &item.layouts {
@@ -15,10 +16,15 @@ pub(super) fn shown_terms(item: &SpreadItem<'_>, report: &mut Report) {
         let newest = makers.iter().map(|it| it.revision).max();
         makers.retain(|it| Some(it.revision) == newest);
         makers.extend(newest.is_none().then_some(item.definition));
+        let revision = |op: &Op<'_>| op.output().and_then(|it| it.revision);
+        let is_collapsed =
+            item.calls(Action::Collapse).any(|it| it.is_ok() && revision(it) <= revision(op));
         for region in first.iter().flat_map(|it| it.keys()) {
             let shown = layout.regions.get(region).copied().unwrap_or_default();
             let why = || format!("nobody asked for these terms of {region}: {}", op.show());
-            if makers.iter().all(|it| requested(it, region).floor != shown.floor) {
+            let has_ended = shown.floor == 0 && item.may_be_collapsed(op.ended());
+            let is_requested = makers.iter().any(|it| requested(it, region).floor == shown.floor);
+            if !has_ended && (is_collapsed || !is_requested) {
                 report.of(Property::FloorIsKept).expect(false, why);
             }
             if makers.iter().all(|it| requested(it, region).closed != shown.closed) {

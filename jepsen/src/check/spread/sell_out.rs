@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::SpreadItem;
+use super::{SpreadItem, region_of};
 use crate::check::Outcome;
 use crate::history::{Action, HoldRow, Kind, MS, Op, millis};
 use crate::starvation::Starvation;
@@ -88,8 +88,4 @@ pub(super) fn rest(item: &SpreadItem<'_>, starvation: &Starvation, outcome: &mut
 fn out_of_reach(item: &SpreadItem<'_>, region: &str, taken: u64, floor: u64) -> u64 {
     let buckets = item.definition.regions.as_ref().and_then(|it| it[region]["buckets"].as_u64());
     if buckets > Some(1) { taken + floor } else { taken.max(floor) }
-}
-
-fn region_of<'a>(op: &Op<'a>) -> &'a str {
-    op.input().region.as_deref().unwrap_or("default")
 }

@@ -15,7 +15,7 @@ use nodes::{
 use order::{answered, from_the_past, leaders_back, time_back, time_leaps, two_leaders};
 use units::oversold_for_a_moment;
 
-use super::{changes, orders, regions, stock_keeping};
+use super::{changes, collapse, orders, regions, stock_keeping};
 use crate::check::Property;
 use crate::check::index::FINAL;
 use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
@@ -30,6 +30,8 @@ pub(super) type Mutation = (&'static str, fn(&mut History, &mut Rng) -> Option<(
 
 const KEY_MUTATIONS: &[Mutation] =
     &[("a replay shows another hold", other_hold), ("two keys share a hold", shared)];
+
+const LIMIT_MUTATIONS: &[Mutation] = &[("the limit was lower", lower_limit)];
 
 const REFUSAL_MUTATIONS: &[Mutation] =
     &[("a refused key has a hold", refused_has), ("a hold comes from nowhere", phantom)];
@@ -55,7 +57,7 @@ const ANSWER_MUTATIONS: &[Mutation] = &[
 /// Returns the mutations that break a property.
 pub(super) fn about(property: Property) -> Vec<Mutation> {
     match property {
-        Property::OneKeyOneHold => KEY_MUTATIONS.to_vec(),
+        Property::OneKeyOneHold => [KEY_MUTATIONS, collapse::KEY_MUTATIONS].concat(),
         Property::RefusedLeftNothing => REFUSAL_MUTATIONS.to_vec(),
         Property::OneHolderPerSeat => super::seats::HOLDER_MUTATIONS.to_vec(),
         Property::SeatsAsAsked => super::seats::CHOICE_MUTATIONS.to_vec(),
@@ -93,11 +95,13 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::OldUnitReturnsOnce => super::old_orders::RETURN_MUTATIONS.to_vec(),
         Property::OldStockAddsUp => super::old_orders::STOCK_MUTATIONS.to_vec(),
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
-        Property::FloorIsKept => regions::FLOOR_MUTATIONS.to_vec(),
+        Property::FloorIsKept => [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS].concat(),
         Property::ClosedRegionRefuses => regions::CLOSING_MUTATIONS.to_vec(),
         Property::TransitIsBounded => regions::TRANSIT_MUTATIONS.to_vec(),
-        Property::SoldOutIsTrue => regions::VERDICT_MUTATIONS.to_vec(),
-        Property::RestCanBeBought => regions::REST_MUTATIONS.to_vec(),
+        Property::SoldOutIsTrue => {
+            [regions::VERDICT_MUTATIONS, collapse::VERDICT_MUTATIONS].concat()
+        }
+        Property::RestCanBeBought => [regions::REST_MUTATIONS, collapse::REST_MUTATIONS].concat(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {
             vec![("a hold is gone", gone), ("a sold hold is held again", undone)]
@@ -113,7 +117,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::Conservation => {
             vec![("a unit too many", one_more), ("the audit complains", complaint)]
         }
-        Property::BuyerLimit => vec![("the limit was lower", lower_limit)],
+        Property::BuyerLimit => [LIMIT_MUTATIONS, collapse::LIMIT_MUTATIONS].concat(),
         Property::OneLeaderPerIndex => vec![("another node led there", two_leaders)],
         Property::LeadersInOrder => vec![("a later leader came first", leaders_back)],
         Property::RealTimeOrder => vec![("an answer rests on the past", from_the_past)],

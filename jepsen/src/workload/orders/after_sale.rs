@@ -4,9 +4,17 @@ use super::features::OrderFeature;
 use super::{ShopClient, TTL_MS};
 use crate::history::{Action, HoldRow, LineRow, Value};
 
+/// The first schema version that changes an order with a spread line.
+const SPREAD_CHANGES_VERSION: u64 = 9;
+
 impl ShopClient<'_> {
-    pub(super) async fn deliver(&mut self, id: &str) -> Option<()> {
+    pub(super) async fn deliver(&mut self, id: &str, terms: &Value) -> Option<()> {
         let after_shipment = self.worker.rng.percent(50).then_some(true);
+        let spread = terms.lines.iter().flatten().find(|line| line.buckets.is_some());
+        if let Some(spread) = spread.filter(|_| self.group.orders.schema >= SPREAD_CHANGES_VERSION)
+        {
+            Box::pin(self.cancel_unit(id, spread, after_shipment.is_some())).await;
+        }
         if after_shipment.is_some() {
             let ship = self.on_hold(id);
             self.finish(Action::Ship, &ship).await;
@@ -28,6 +36,19 @@ impl ShopClient<'_> {
                 }
             }
         }
+        Some(())
+    }
+
+    /// Cancels one unit of a line by a change, which races the order's ship or its own copy.
+    async fn cancel_unit(&mut self, id: &str, wanted: &Value, ships: bool) -> Option<()> {
+        let mut lines = self.read(id).await?.facts.lines.into_iter();
+        let line = lines.find(|line| wanted.item.as_ref() == Some(&line.item))?;
+        let unit = Value { hold: Some(line.id?), quantity: Some(1), ..Value::default() };
+        let change = Value { taken_back: Some(vec![unit]), ..self.on_hold(id) };
+        let rival =
+            if ships { (Action::Ship, self.on_hold(id)) } else { (Action::Change, change.clone()) };
+        self.race(Box::new([(Action::Change, change.clone()), rival])).await;
+        self.finish(Action::Change, &change).await;
         Some(())
     }
 

@@ -44,7 +44,7 @@ impl ShopClient<'_> {
     /// Pays for a key, and delivers its sale.
     pub(super) async fn pay(&mut self, terms: &Value) -> Option<()> {
         let sale = Box::pin(self.decide(terms)).await?;
-        Box::pin(self.deliver(&sale)).await
+        Box::pin(self.deliver(&sale, terms)).await
     }
 
     /// Acts like the callback of a payment: repeats the placement, and confirms the order that it
