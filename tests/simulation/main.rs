@@ -364,6 +364,22 @@ fn orders_of_a_shop_are_whole_and_sell_once_beside_a_spread_line_under_all_fault
 }
 
 #[test]
+fn orders_are_whole_and_sell_once_across_a_collapse_under_all_faults() {
+    let runs = play_seeds("orders-collapse", number("SIM_ORDER_SEEDS").unwrap_or(6));
+    assert_reached(&runs, &["gathering order", "sold order", "whole return"]);
+}
+
+#[test]
+fn collapse_in_a_rush_keeps_keys_and_limits_and_strands_no_unit_under_all_faults() {
+    let runs = play_stock("collapse", 9);
+    let again = stage::scene("collapse", 1, Trace::new(false)).expect("there is such a scene");
+    assert_eq!(runs[0].hash, again.hash, "the same seed again");
+    assert_reached(&runs, &["collapse", "grant after a collapse", "repeat of a dormant key"]);
+    assert_reached(&runs, &["grant to a buyer with dormant units"]);
+    assert_disturbed(&runs);
+}
+
+#[test]
 fn filed_orders_are_found_and_come_back_once_under_faults() {
     let runs = play_seeds("history", number("SIM_ORDER_SEEDS").unwrap_or(9));
     let again = stage::scene("history", 1, Trace::new(false)).expect("there is such a scene");

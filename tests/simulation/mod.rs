@@ -12,6 +12,7 @@ pub(crate) mod buyers;
 pub(crate) mod call;
 pub(crate) mod carts;
 pub(crate) mod chain_model;
+pub(crate) mod collapse;
 pub(crate) mod cut;
 #[path = "../kit/draw_number.rs"]
 mod draw_number;

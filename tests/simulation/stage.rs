@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 41] = [
+pub(crate) const SCENES: [(&str, Scene); 43] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -68,6 +68,8 @@ pub(crate) const SCENES: [(&str, Scene); 41] = [
     ("orders", super::orders::on_one_shard),
     ("orders-across-shards", super::orders::on_several_shards),
     ("orders-in-a-shop", super::orders::on_one_home),
+    ("orders-collapse", super::orders::with_collapse),
+    ("collapse", super::collapse::scene),
     ("history", super::history::scene),
 ];
 

@@ -5,7 +5,7 @@
 //! | `purchase.rs` | the terms of a key |
 //! | `checkout.rs` | the calls that give a key its verdict |
 //! | `shoppers.rs` | baskets, the races among those calls, and the time after the sale |
-//! | `staff.rs` | moves, deliveries, pauses, closes and recorded sales |
+//! | `staff.rs` | moves, deliveries, pauses, closes, a collapse and recorded sales |
 //! | `order_model.rs`, `item_model.rs` | the laws, which are checked after every entry |
 
 mod checkout;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join_all, join4};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -63,21 +63,26 @@ pub(super) fn on_one_shard(seed: u64, trace: Trace) -> Verdict {
     for item in &mut plan.items {
         (item.buckets, item.regions) = (1, Vec::new());
     }
-    play(plan, trace)
+    play(plan, false, trace)
 }
 
 /// Plays the shop on two or four shards, where an order gathers its lines step by step.
 pub(super) fn on_several_shards(seed: u64, trace: Trace) -> Verdict {
     let plan = side_sale::plan(seed);
-    play(Plan { shards: if plan.shards == 2 { 2 } else { 4 }, ..plan }, trace)
+    play(Plan { shards: if plan.shards == 2 { 2 } else { 4 }, ..plan }, false, trace)
 }
 
 /// Plays the shop as `--shop` founds it, where only a line of [`CAP`] can lie on another shard.
 pub(super) fn on_one_home(seed: u64, trace: Trace) -> Verdict {
-    play(Plan { shards: 4, is_shop: true, ..side_sale::plan(seed) }, trace)
+    play(Plan { shards: 4, is_shop: true, ..side_sale::plan(seed) }, false, trace)
 }
 
-fn play(plan: Plan, trace: Trace) -> Verdict {
+/// Collapses [`CAP`] on the way. Two seeds in three are founded with `--shop`.
+pub(super) fn with_collapse(seed: u64, trace: Trace) -> Verdict {
+    play(Plan { shards: 4, is_shop: !seed.is_multiple_of(3), ..side_sale::plan(seed) }, true, trace)
+}
+
+fn play(plan: Plan, collapses: bool, trace: Trace) -> Verdict {
     // The shop makes most calls of the plan, which leaves the usual clients few decisions.
     let plan = Plan { operators: 30, ..plan };
     super::run_with(plan, &Cut::default(), trace, |world, stop| async move {
@@ -86,7 +91,12 @@ fn play(plan: Plan, trace: Trace) -> Verdict {
         shop.open().await?;
         let work = async {
             let shoppers = join_all((0..SHOPPERS).map(|number| shop.shop(number)));
-            join3(shoppers, shop.adjust_stock(), shop.switch_modes()).await;
+            let collapse = async {
+                if collapses {
+                    Box::pin(shop.collapse_cap()).await;
+                }
+            };
+            join4(shoppers, shop.adjust_stock(), shop.switch_modes(), collapse).await;
             Ok(())
         };
         side_sale::under_faults(&world, &stop, Box::pin(work)).await?;

@@ -1,12 +1,13 @@
-//! The staff moves and delivers stock, pauses and closes items, and records paid sales.
+//! The staff moves and delivers stock, pauses, closes and collapses items, and records paid sales.
 
 use futures_util::future::{join, join_all};
 use serde_json::{Value, json};
 
 use super::super::call::Ask;
+use super::super::collapse::collapse;
 use super::super::side_sale::{attempt, insist, pause};
 use super::purchase::{Purchase, WantedLine};
-use super::{ITEMS, JARS, OrderShop, PRINT};
+use super::{CAP, ITEMS, JARS, OrderShop, PRINT};
 
 impl OrderShop<'_> {
     /// Sends one adjustment at a time, so that the model knows the only change that a total may
@@ -76,6 +77,18 @@ impl OrderShop<'_> {
             }
             self.take_back_sales(&buyers).await;
         }
+    }
+
+    /// Collapses [`CAP`] while orders of it gather their lines. Those orders then expire.
+    pub(super) async fn collapse_cap(&self) {
+        pause(self.world, 1_500..4_000).await;
+        let order = |number: u32| async move {
+            let key = format!("rush-{number}");
+            let lines = vec![WantedLine { items: vec![CAP], quantity: 1 }];
+            pause(self.world, 0..12).await;
+            self.place(&Purchase::new(&key, &key, lines), json!({})).await;
+        };
+        join(collapse(self.world, self.stop, CAP), join_all((0..6).map(order))).await;
     }
 
     /// Records an order as paid, and runs `rival` among the entries of that call.
