@@ -185,8 +185,8 @@ impl Ledger {
         plan.parts = self.parts_after_change(order, &changes, &plan.lines);
         distant.store(&mut plan.parts)?;
         let after = HoldRecord { parts: plan.parts.borrowed(), ..head.record };
-        let fits =
-            lines.is_empty() || (after.has_room_for_change() && check_size(&plan.parts).is_ok());
+        let fits = (lines.is_empty() && !distant.is_owed)
+            || (after.has_room_for_change() && check_size(&plan.parts).is_ok());
         require(
             fits,
             "lines",
