@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod changes;
 #[cfg(test)]
+mod distant;
+#[cfg(test)]
 mod doors;
 #[cfg(test)]
 mod history;

@@ -75,9 +75,13 @@ impl OrderShop {
         shop
     }
 
+    pub(super) fn around(ledger: Ledger, version: SchemaVersion) -> OrderShop {
+        OrderShop { ledger, now: START, version, sweeps: 99, keys: 0.into() }
+    }
+
     pub(super) fn of_version(version: SchemaVersion, total: u64, rules: &Definition) -> OrderShop {
         let ledger = Ledger::new(ShardId(0), Settings { sweep_max: 99, ..settings() });
-        let mut shop = OrderShop { ledger, now: START, version, sweeps: 99, keys: 0.into() };
+        let mut shop = OrderShop::around(ledger, version);
         for item in ["a", "b", "c"] {
             shop.define(item, Some(total), rules.clone());
         }
