@@ -129,8 +129,9 @@ fn parse(state: &HttpState, call: &HttpCall) -> Result<ParsedBatch, HttpError> {
             && let Err(failure) = call.require(Route::RecordSale.permission())
         {
             *operation = ParsedOperation::Invalid(Box::new(failure));
-        } else if let ParsedOperation::Other(_, command, _) = operation
-            && let Err(failure) = orders::change::admit(state, call, command)
+        } else if let ParsedOperation::Other(_, command, subject) = operation
+            && let Err(failure) =
+                orders::change::admit(state, call, command, subject.as_deref_mut())
         {
             *operation = ParsedOperation::Invalid(Box::new(failure));
         }

@@ -332,9 +332,9 @@ pub(crate) async fn transition(
     let mut fields = call.optional_fields()?;
     let hold = call.hold()?;
     let mut command = transition_command(action, &mut fields, hold, tenant, key);
-    let subject = Subject::read(&command, &mut fields);
+    let mut subject = Subject::read(&command, &mut fields);
     fields.finish()?;
-    orders::change::admit(state, call, &mut command)?;
+    orders::change::admit(state, call, &mut command, subject.as_deref_mut())?;
     let mut reply = state.submit(call, command).await?;
     let deadline = call.deadline()?;
     if let Some(subject) = subject.as_deref().filter(|it| it.continues_after(&reply)) {

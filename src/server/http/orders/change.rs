@@ -9,6 +9,7 @@ use utoipa::openapi::Required;
 use crate::http::holds::bodies::HoldBody;
 use crate::http::holds::replacements::{hold_id, units_of_return};
 use crate::http::holds::requests::OrderChangeRequest;
+use crate::http::holds::transitions::Subject;
 use crate::http::holds::{HoldAction, transition};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
@@ -93,9 +94,13 @@ pub(crate) fn admit(
     state: &HttpState,
     call: &HttpCall,
     command: &mut Command,
+    subject: Option<&mut Subject>,
 ) -> Result<(), HttpError> {
     let Command::ChangeOrder(change) = command else { return Ok(()) };
     change.may_record = call.require(Route::RecordOrder.permission()).is_ok();
+    if let Some(Subject::Change(repeat)) = subject {
+        repeat.may_record = change.may_record;
+    }
     let instead = "Here, place a further order with the same `reference`, and return units by the \
                    ids of their lines.";
     state.require_one_home("The change of an order", instead)
