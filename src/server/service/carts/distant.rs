@@ -7,9 +7,9 @@ use holdfast_ledger::{Answer, Command, HoldView, Refusal, Ship};
 
 use super::lines::{REPLY_MARGIN, settle_deadline};
 use super::pause;
-use crate::runtime::Instant;
+use crate::runtime::{self, Instant};
 use crate::service::gateway::Gateway;
-use crate::shard::{Consistency, Outcome, Reply};
+use crate::shard::{Consistency, Outcome, Reply, time_between};
 
 impl Gateway {
     /// Repeats a command for as long as its reply asks for the order's lines. A shipment or a change
@@ -26,7 +26,9 @@ impl Gateway {
         while let Outcome::Answered(Answer::Refused(Refusal::LinesUnread { hold })) =
             &mut reply.outcome
         {
-            let until = if is_return { settle_deadline(deadline) } else { deadline };
+            // A return keeps half of its time, because it goes on without a silent line.
+            let half = deadline - time_between(runtime::now(), deadline) / 2;
+            let until = if is_return { settle_deadline(half) } else { deadline };
             let has_time = !std::mem::replace(&mut is_repeat, true) || pause(deadline).await;
             match self.settled_lines(hold, until).await.filter(|_| has_time) {
                 Some(lines) => command.carry(Carried::of(hold, &lines)),
