@@ -88,10 +88,11 @@ impl Service {
     /// Answers one request by its deadline.
     #[doc(hidden)]
     pub async fn serve(self: Arc<Self>, request: Request) -> Reply {
-        let Request { mut statement, deadline, consistency, hop } = request;
+        let Request { mut statement, deadline, consistency, mut hop } = request;
         let router = &self.router;
-        if router.directory.has_collapsed() {
-            self.refer_locally(&mut statement);
+        if router.directory.has_collapsed() && self.refer_locally(&mut statement) {
+            // A redirect would lose the referral, and the next node might send the caller back.
+            hop = Hop::Forward;
         }
         // Most requests for a sold-out item end here, without leaving this thread.
         if let Some(shard) = router.shard_for(&statement)
@@ -134,7 +135,7 @@ impl Service {
     pub async fn serve_all(self: Arc<Self>, mut requests: Vec<Request>) -> Vec<Reply> {
         let Some(&Request { deadline, hop, .. }) = requests.first() else { return Vec::new() };
         if self.router.directory.has_collapsed() {
-            requests.iter_mut().for_each(|it| self.refer_locally(&mut it.statement));
+            requests.iter_mut().for_each(|it| _ = self.refer_locally(&mut it.statement));
         }
         let (mut groups, mut replies) = self.router.group(requests, deadline).await;
         // If one shard gets all requests, its replies are already in order.
@@ -185,6 +186,7 @@ impl Service {
             }
             return vec![self.exchange.wait_if_dry(&statements[0], reply, deadline).await];
         }
+        self.exchange.supply_final_changes(&statements, deadline).await;
         let mut routed = self.router.answer_locally(statements, deadline).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         routed.replies
@@ -213,6 +215,7 @@ impl Service {
         deadline: Instant,
         hop: Hop,
     ) -> Routed {
+        self.exchange.supply_final_changes(&statements, deadline).await;
         let mut routed = self.router.route(shard, statements, deadline, hop).await;
         self.exchange.wait_for_dry(&mut routed, deadline).await;
         self.router.forward_moved(&mut routed, deadline, hop).await;

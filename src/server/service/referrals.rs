@@ -20,20 +20,23 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 impl Service {
     /// Adds the referrals that this node's replicas can give, which saves a placement one hop.
-    pub(super) fn refer_locally(&self, statement: &mut Statement) {
-        let Statement::Command(PackedCommand::Place(packed)) = statement else { return };
+    /// Returns whether there was one.
+    pub(super) fn refer_locally(&self, statement: &mut Statement) -> bool {
+        let Statement::Command(PackedCommand::Place(packed)) = statement else { return false };
         let place = packed.borrowed();
         if place.options.paid || place.options.is_bound_elsewhere() {
-            return;
+            return false;
         }
         let lines =
             place.whole_lines().iter().flat_map(|it| it.scopes(place.name.tenant, place.buyer));
         let own = place.order().is_none().then(|| self.local_referral(place.key_scope(), true));
         let of_lines = lines.map(|scope| self.local_referral(scope, false));
         let referrals = Vec::from_iter(own.into_iter().chain(of_lines).flatten());
-        if !referrals.is_empty() {
+        let has_any = !referrals.is_empty();
+        if has_any {
             *packed = PackedPlace::with(place, PlaceOptions { referrals, ..place.options.clone() });
         }
+        has_any
     }
 
     fn local_referral(&self, scope: ScopeRef<'_>, is_key: bool) -> Option<Referral> {

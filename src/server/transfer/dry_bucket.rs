@@ -8,7 +8,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
-    Answer, BucketId, BucketRef, Destination, ItemName, NameRef, PlaceRef, Refusal, ShardId,
+    Answer, BucketId, BucketRef, ChangeOrder, Command, Destination, ItemName, NameRef, PlaceRef,
+    Precheck, Refusal, ShardId,
 };
 
 use super::exchange::StockExchange;
@@ -34,6 +35,45 @@ impl StockExchange {
             routed.misrouted.extend(is_referred(&reply).then_some((at, addressed)));
             routed.replies[at] = reply;
         }
+    }
+
+    /// Pulls the stock of final changes before they are submitted, since their first refusal lasts.
+    pub(crate) async fn supply_final_changes(
+        self: &Arc<Self>,
+        statements: &[Addressed],
+        deadline: Instant,
+    ) {
+        let mut arrived = None;
+        for Addressed { shard, statement, .. } in statements {
+            if let Statement::Command(PackedCommand::Other(command)) = statement
+                && let Command::ChangeOrder(change) = &**command
+                && change.is_final
+                && !self.router.directory.is_empty()
+                && self.router.leads(*shard)
+            {
+                let arrived = *arrived.get_or_insert_with(runtime::now);
+                let most = self.waiters.limits.wait_max.min(time_between(arrived, deadline) / 2);
+                let supply = async { while self.supply(*shard, change).await == Some(true) {} };
+                runtime::timeout_at(arrived + most, Box::pin(supply)).await.ok();
+            }
+        }
+    }
+
+    /// Waits for the first line of a change whose bucket is dry. Returns whether units arrived.
+    async fn supply(self: &Arc<Self>, shard: ShardId, change: &ChangeOrder) -> Option<bool> {
+        let plain = ChangeOrder { is_final: false, ..change.clone() };
+        let plain = Command::ChangeOrder(Box::new(plain));
+        let precheck = self.router.shard(shard)?.replica.read().ledger.precheck(&plain);
+        let Precheck::Answer(Answer::Refused(why)) = precheck else { return None };
+        let (Refusal::InsufficientStock { .. }, Some(item)) = why.cause() else { return None };
+        let layout = self.router.directory.named(NameRef { tenant: &change.tenant, item })?;
+        let bucket = layout.bucket(BucketId(0));
+        let more = self.local_level(shard, bucket)?.free + 1;
+        let mut wait = self.waiters.wait(bucket, more, self.ledger_time(shard), runtime::now())?;
+        if wait.begins_pull {
+            runtime::spawn(Arc::clone(self).pull_for(shard, layout, bucket));
+        }
+        Some(wait.notice().await? == WaiterNotice::Retry)
     }
 
     /// Returns `reply` unless it reports a dry bucket of a spread item. In that case the placement
