@@ -429,6 +429,8 @@ class Item:
     allowance: int | None = field(default=None, compare=False)
     shipped: int | None = field(default=None, compare=False)
     short: int | None = field(default=None, compare=False)
+    # True once bucket 0 takes all new holds of a spread item.
+    collapsed: bool = False
 
 
 class Row(TypedDict, total=False):

@@ -255,6 +255,8 @@ export interface Item extends Omit<ItemDefinition, "buckets"> {
   sale?: { opens_at?: string; closes_at?: string };
   metadata: Record<string, string>;
   layout?: { home_shard: number; buckets: { id: number; shard: number; region_ordinal: number }[] };
+  /** True once bucket 0 takes all new holds of a spread item. */
+  collapsed?: boolean;
   /** Only the answer to a change has the figures of a shelf. */
   on_hand?: number;
   allowance?: number;

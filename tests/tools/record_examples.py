@@ -271,6 +271,7 @@ def spread_stock(call: Recorder, other: Recorder) -> None:
     regions = {"eu": {"quota": 60, "floor": 10}, "us": {"quota": 40}}
     other("put_layout", {"regions": regions}, item="ticket", if_match=f'"{revision}"')
     other("read_item_operation", item="ticket", operation=f"{number}-1")
+    other("collapse_item", item="ticket")
     prepare("put_item", {"total": 0}, item="mug")
     own, peer = (each("list_links", item="mug")["stock_id"] for each in (call, prepare))
     call("put_link", {"stock_id": own, "sent": 30}, item="mug", peer=peer)

@@ -172,6 +172,9 @@ pub struct ItemInfo {
     /// False if the units never ship, as for a ticket.
     #[serde(default = "yes", skip_serializing_if = "is_true")]
     pub ships: bool,
+    /// True after a collapse: bucket 0 takes all new holds, and the other buckets are dormant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub collapsed: bool,
     /// After a tracked item's adjustment: the units on the shelf.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_hand: Option<i64>,

@@ -7,13 +7,13 @@ import { admittedShare, shortfall } from "./stock.js";
  * @typedef {{item: string, state: string, paused_reason?: string, created_at: string,
  *   limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
  *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
- *   regions: Record<string, {floor?: number}>, layout: {buckets: unknown[]},
+ *   regions: Record<string, {floor?: number}>, layout: {buckets: unknown[]}, collapsed?: boolean,
  *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string}, ships?: boolean,
  *   sold_retention_ms?: number, includes?: {item: string, quantity: number}[]}} Definition
  * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
  * @typedef {{sold: number, held: number, available: number}} Units
  * @typedef {{regions: Record<string, Units>, buckets: (Units & {id: number, shard: number,
- *   region: string, in_transit_out: number})[]}} Spread
+ *   region: string, in_transit_out: number})[], in_transit: number}} Spread
  * @typedef {{at: string, reason: string, region?: string, delta?: number, set_total?: number,
  *   on_hand?: number, allowance?: number}} Adjustment
  */
@@ -84,10 +84,23 @@ function rulesCard({ on_request, on_hand, shipped }, definition) {
   ]));
 }
 
+/** @param {Units} units */
+const cells = ({ sold, held, available }) => [sold, held, available].map(count);
+
+/** Has no sums by region, because bucket 0 sells for all regions. @param {Spread} spread */
+export function collapsedCard({ buckets, in_transit }) {
+  const away = buckets.reduce((sum, { id, available }) => sum + (id ? available : 0), in_transit);
+  const rows = buckets.map((bucket) => [`${bucket.id}, on shard ${bucket.shard}`,
+    bucket.id ? "dormant" : el("b", "home"), ...cells(bucket),
+    optional(bucket.in_transit_out || undefined)]);
+  const heads = ["Bucket", "State", "#Sold", "#Held", "#Available", "#Leaving"];
+  const note = away ? `On the way home: ${plural(away, "free unit")}.` : "All free stock is home.";
+  return card("Collapsed to one bucket", el("p", `Bucket 0 takes all new holds. ${note}`),
+    table(heads, /** @type {Cell[][]} */ (rows)));
+}
+
 /** @param {Spread} spread @param {Definition} definition */
 export function spreadCard({ regions, buckets }, definition) {
-  /** @param {Units} units */
-  const cells = ({ sold, held, available }) => [sold, held, available].map(count);
   const rows = Object.entries(regions).flatMap(([name, units]) => {
     const own = buckets.filter(({ region }) => region === name);
     const floor = optional(definition.regions[name]?.floor || undefined);

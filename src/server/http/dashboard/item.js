@@ -1,7 +1,7 @@
 // The page of one item.
 import { ReadError, itemPath, read } from "./api.js";
 import { byId, el, show, verbatim } from "./dom.js";
-import { adjustmentsCard, factCards, spreadCard } from "./facts.js";
+import { adjustmentsCard, collapsedCard, factCards, spreadCard } from "./facts.js";
 import { MovementList } from "./movements.js";
 import { Pace } from "./pace.js";
 import { SeatMap } from "./seats.js";
@@ -95,7 +95,8 @@ export class ItemView {
     show("scope", "This item");
     this.#units = { sold, held, available: unitsLeft(stock) };
     showTotals(this.#units, this.#lastMinute);
-    show("spread", ...(spread ? [spreadCard(spread, definition)] : []));
+    const bucketsCard = definition.collapsed ? collapsedCard : spreadCard;
+    show("spread", ...(spread ? [bucketsCard(spread, definition)] : []));
     show("details", ...factCards(stock, definition, draw), adjustmentsCard(adjustments));
     this.button.offer(definition);
     this.movements.follow(stock, Boolean(spread));

@@ -127,8 +127,8 @@ pub(crate) struct HoldBody {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     returning: bool,
     #[doc = "The indexes of the cart's lines that have kept units in such a return: shipped or \
-             exchanged units, forgotten sales, or units of a spread item that were not to be \
-             restocked."]
+             exchanged units, or forgotten sales. Before schema version 9, also units of a spread \
+             item that were not to be restocked."]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false, max_items = 100)]
     stayed_sold: Vec<usize>,

@@ -104,7 +104,8 @@ pub(crate) fn not_replaceable(hold: HoldId, obstacle: ReplaceObstacle) -> HttpEr
         }
         ReplaceObstacle::OtherBucket => {
             "is for an item of several buckets, so its successor needs the same `buyer` and \
-             `region`"
+             `region`. If the item was collapsed since, release or return the hold, and place a \
+             new one"
         }
     };
     problem(hold, obstacle, format!("The hold {hold} {why}. Nothing was changed."))

@@ -282,6 +282,10 @@ fn plan(
         );
         violations.add("regions", BrokenRule::Sentence(message));
     }
+    if item.is_collapsed() && (!shards.is_empty() || regions.values().any(|it| it.floor > 0)) {
+        let rule = "cannot be added, or get a floor, after a collapse: create a new item for that";
+        violations.add("regions", BrokenRule::Predicate(rule.to_owned()));
+    }
     let mut changes = Vec::new();
     for (name, was) in &item.regions {
         let closed = item.region_list.iter().any(|info| info.name == *name && info.closed);
