@@ -127,7 +127,8 @@ impl AdjustMany {
         let is_first = self.changes[..at].iter().all(|earlier| earlier.item != *item);
         require(is_first, "item", "must not repeat an item: send the sum of its deltas")?;
         let (name, units) = (self.name_of(own).owned(), delta.unsigned_abs());
-        let rule = "must have one bucket: adjust a spread item by a call of its own";
+        let rule =
+            "must have one bucket: adjust a spread item by a call of its own, or collapse it";
         let is_sole = ledger.item_at_home(&name)?.1.is_whole();
         require(is_sole || (*delta > 0 && ledger.has_v9_rules()), "item", rule)?;
         let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };

@@ -70,7 +70,7 @@ impl Handler for Count {
         require(
             is_sole || item.is_collapsed(),
             field,
-            "needs an item of one bucket: use `delta` or `set_total`",
+            "needs an item of one bucket: use `delta` or `set_total`, or collapse the item",
         )?;
         require(bucket.hall.is_none(), field, "needs an item without sections: block units")?;
         ledger.check_not_linked(key, field)?;
