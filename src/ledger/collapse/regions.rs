@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::bucket::Bucket;
+use crate::cart::is_line_key;
 use crate::history::Recalled;
 use crate::hold::grant::KeyLocation;
 use crate::item::StoredItem;
@@ -58,7 +59,8 @@ impl Bucket {
 }
 
 impl Ledger {
-    /// As [`Ledger::known_placement`], among the records of one region.
+    /// As [`Ledger::known_placement`], among the records of one region. A line's key belongs to
+    /// all regions, because the `EndLine` that voids it names none.
     pub(crate) fn known_in_region(
         &self,
         bucket: &Bucket,
@@ -68,7 +70,7 @@ impl Ledger {
     ) -> Option<(u16, u64)> {
         let is_of_region = |record: HoldRecord<'_>| bucket.region_of(&record) == region;
         let any @ (slot, sequence) = self.known_placement(bucket, hashes, buyer, key)?;
-        if bucket.record(slot, sequence).is_some_and(is_of_region) {
+        if bucket.record(slot, sequence).is_some_and(is_of_region) || is_line_key(key) {
             return Some(any);
         }
         [key.to_owned()].into_iter().chain(respelled(key)).find_map(|key| {
