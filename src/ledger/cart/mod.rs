@@ -47,7 +47,7 @@ pub use self::lost_returns::{LostReturn, reconcile_returns, reconcile_totals};
 pub use self::new_lines::WholeLine;
 pub use self::plain::{PlainCart, PlainCartView, PlainHoldView};
 pub(crate) use self::recovery::RECOVERY_NOTE;
-pub use self::recovery::reconcile_carts;
+pub use self::recovery::{reconcile_carts, repeat_lost_moves};
 #[cfg(test)]
 pub(crate) use self::returns::LineReceipt;
 pub use self::returns::ReturnDelivery;

@@ -5,15 +5,37 @@ use std::collections::BTreeSet;
 
 use super::broken::{BrokenCart, broken_carts};
 use super::index::CartShare;
-use super::{LinePart, LineRef, LineSite, RecordAddress};
+use super::{LinePart, LineRef, LineSite, RecordAddress, line_key};
 use crate::collect::CollectTree;
+use crate::paid::cart_id;
 use crate::{
-    Answer, Batch, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger, LogIndex,
-    Precheck, Release,
+    Answer, Batch, BucketId, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger,
+    LogIndex, MoveLine, Precheck, Release,
 };
 
 /// The key and the note of the operations that a recovery performs.
 pub(crate) const RECOVERY_NOTE: &str = "holdfast recover";
+
+/// Repeats each lost `MoveLine` that a line in bucket 0 proves. That line would otherwise look
+/// lost, and be sold again. Run this first, while its cart is still gathering.
+pub fn repeat_lost_moves(ledgers: &mut [Ledger]) {
+    for shard in 0..ledgers.len() {
+        for at in ledgers[shard].unfinished_records() {
+            let Some(hold) = ledgers[shard].view_at(at) else { continue };
+            let parts = hold.bundle_parts().into_iter().map(|it| (it.line.into(), it.site));
+            let sites = hold.sites().enumerate().chain(parts);
+            for (line, mut site) in sites.filter(|(_, site)| site.bucket.bucket != BucketId(0)) {
+                site.bucket.bucket = BucketId(0);
+                let buyer = hold.buyer.clone().unwrap_or_default();
+                let moved = LineRef { site, buyer, key: line_key(&cart_id(&hold), line) };
+                if ledgers.iter().any(|ledger| ledger.line_view(&moved).is_some()) {
+                    let (hold, tenant) = (hold.id, hold.name.tenant.clone());
+                    ledgers[shard].decide_now(Command::MoveLine(MoveLine { hold, tenant, line }));
+                }
+            }
+        }
+    }
+}
 
 /// Ends every cart whose lines are no longer all held, and every line whose cart is lost or ended.
 /// `ledgers` are all shards, in order. Returns the carts that remain sold only in part.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | suspend the waiting lists | any entry can make offers, even the one that pauses an item |
 //! | repeat a lost upgrade | |
+//! | repeat the lost moves of lines | the next steps look for a line where its cart expects it |
 //! | confirm the paid holds | each shard's time is still that of its log, so none has expired |
 //! | reconcile carts | a cart whose confirm was lost must be sold before time expires it |
 //! | reconcile returns | a part has its bundle's return only if both are sold |
@@ -20,6 +21,7 @@ use std::collections::BTreeSet;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::cart::{
     BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns, reconcile_totals,
+    repeat_lost_moves,
 };
 use holdfast_ledger::paid::cart_id;
 use holdfast_ledger::{Batch, HoldView, ItemName, Ledger, LogIndex, UnixMs};
@@ -72,6 +74,7 @@ pub(super) fn reconcile_shards(
 ) -> Result<Reconciliation, String> {
     ledgers.iter_mut().for_each(Ledger::suspend_waiting_lists);
     roster::restore_schema(ledgers)?;
+    repeat_lost_moves(ledgers);
     let paid = options.sales.as_ref().map_or(&[][..], |(sales, _)| sales);
     let filed = sales::fetch_filed(ledgers, volumes, paid, &options.progress);
     let mut sales = sales::confirm_held(ledgers, paid, &filed);
