@@ -42,11 +42,12 @@ pub(crate) struct BucketCredit {
 }
 
 impl Ledger {
-    /// Checks a line, after other lines of its command have taken `earlier` units of its bucket.
+    /// Checks a line, after other lines of its command have taken `earlier` units of its bucket,
+    /// `of_region` of them for its region. The two differ only after a collapse.
     pub(crate) fn check_line(
         &self,
         line: LineClaim<'_>,
-        earlier: u64,
+        (earlier, of_region): (u64, u64),
         credit: Option<&BucketCredit>,
         exemptions: Exemptions,
     ) -> Checked<PlacePlan> {
@@ -86,13 +87,9 @@ impl Ledger {
             }
         }
         let limit = item.rules.limit.filter(|_| !is_exempt);
-        self.check_allowance(
-            location,
-            bucket,
-            buyer,
-            limit,
-            wanted.saturating_sub(given.allowance.get(&location.region).copied().unwrap_or(0)),
-        )?;
+        let freed = given.allowance.get(&location.region).copied().unwrap_or(0);
+        let counted = of_region.saturating_add(quantity).saturating_sub(freed);
+        self.check_allowance(location, bucket, buyer, limit, counted)?;
         plan.demand.free = match extra {
             0 => 0,
             _ if is_exempt => self.paid_demand(found, extra)?.free,

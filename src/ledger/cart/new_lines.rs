@@ -242,16 +242,20 @@ impl Ledger {
         credit: Option<&BucketCredit>,
         exemptions: Exemptions,
     ) -> Checked<PlacePlan> {
-        let earlier = cart.units_of(at);
+        let region = || Some(self.named(line.name)?.1.region(line.region)?.ordinal);
+        let beside = cart.with_lines().filter(|it| it.location.bucket == at);
+        let of_region = beside.filter(|it| Some(it.location.region) == region());
+        let of_region = of_region.map(|it| it.demand.quantity).fold(0, u64::saturating_add);
+        let earlier = (cart.units_of(at), of_region);
         let check = |earlier| {
             cart.check_apart(self.check_line(LineClaim::New(line), earlier, credit, exemptions)?)
         };
-        if earlier == 0 || credit.is_some() || exemptions != Exemptions::None {
+        if earlier.0 == 0 || credit.is_some() || exemptions != Exemptions::None {
             return check(earlier);
         }
         // The line's own shortage comes before the limit of both, so that `from` passes over it.
         let (_, item, bucket) = self.locate_placement(self.hashes(line.buyer, line.key), line)?;
-        check(0).and_then(|_| check(earlier)).map_err(|mut answer| {
+        check((0, 0)).and_then(|_| check(earlier)).map_err(|mut answer| {
             if let Answer::Refused(why) = &mut *answer {
                 self.count_as_held(why, earlier, (item, bucket));
             }
@@ -263,11 +267,11 @@ impl Ledger {
     fn count_as_held(
         &self,
         why: &mut Refusal,
-        earlier: u64,
+        (earlier, of_region): (u64, u64),
         (item, bucket): (&StoredItem, &Bucket),
     ) {
         if let Refusal::BuyerLimit { held, .. } = why {
-            *held = held.saturating_add(earlier);
+            *held = held.saturating_add(of_region);
         } else if let Refusal::InsufficientStock { available } = why {
             *available = available.saturating_sub(earlier);
             if *available == 0 && item.record.layout.len() == 1 {

@@ -160,9 +160,13 @@ impl Ledger {
             let referred = is_dormant.then(|| Refusal::Referred(self.referral_at(found, scope)));
             return refuse(referred.unwrap_or(Refusal::NotOwner));
         }
+        // A lapsed hold must find its substitute, and a lost exchange its sale.
+        let has_origin_here = || {
+            (is_paid_key(scope.key) && item.record.home.is_none())
+                || options.returns.as_ref().is_some_and(|it| it.hold.address().0 == bucket.key)
+        };
         let stays = match is_dormant {
-            // A lapsed hold must find its substitute.
-            true => options.paid && is_paid_key(scope.key) && item.record.home.is_none(),
+            true => options.paid && has_origin_here(),
             false => (options.paid || item.rules.limit.is_none()) && is_line_key(scope.key),
         };
         if stays { Ok(found) } else { self.admit_key(found, scope, &options.referrals) }
@@ -186,6 +190,8 @@ impl Ledger {
     /// Returns the bucket whose stock a placement takes, if this shard decides it.
     #[doc(hidden)]
     pub fn bucket_for(&self, place: PlaceRef<'_>) -> Option<BucketRef> {
+        let paid = place.options.paid.then(|| self.resolve_paid(place).ok()).flatten();
+        let place = paid.as_ref().map_or(place, |(stored, ..)| stored.borrowed());
         Some(self.locate_placement(self.hashes(place.buyer, place.key), place).ok()?.0.bucket)
     }
 

@@ -19,6 +19,7 @@
 
 use super::grant::KeyLocation;
 use super::replace::{Predecessor, ReturnedUnits, Successor};
+use super::substitutes::is_paid_key;
 use super::transitions::{HoldEffect, HoldRef};
 use crate::bucket::Bucket;
 use crate::cart::line_check::{Exemptions, LineClaim};
@@ -108,7 +109,21 @@ impl Ledger {
     pub(crate) fn plan_paid(&self, request: PlaceRef<'_>) -> Checked<PaidPlan> {
         validate::quantity("quantity", request.quantity)?;
         validate::reference("reference", request.reference)?;
-        let own = self.hold_of_key(request.key_scope())?;
+        let (place, known, lapsed) = self.resolve_paid(request)?;
+        let plan = match known {
+            Some(hold) => self.plan_known_sale(request, &hold)?,
+            None => self.plan_lost_sale(place.borrowed())?,
+        };
+        Ok(PaidPlan { plan, place, lapsed })
+    }
+
+    /// Returns the placement as it is stored, the hold that it sells, and the one that has lapsed.
+    pub(crate) fn resolve_paid(
+        &self,
+        request: PlaceRef<'_>,
+    ) -> Checked<(Place, Option<HoldRef<'_>>, Option<RecordAddress>)> {
+        let found = self.locate(self.hashes(request.buyer, request.key), request.key_scope())?;
+        let own = HoldRef::at(found);
         let (mut place, mut lapsed) = (request.owned(), None);
         // The lapsed hold may be forgotten before its substitute.
         let mut known = self.substitute_for(request.key_scope(), request.quantity).or(own);
@@ -146,12 +161,11 @@ impl Ledger {
         }
         if let Some(sale) = known.filter(|it| it.record.is_recorded_sale()) {
             self.check_return_recorded(place.borrowed(), &[own.unwrap_or(sale), sale])?;
+        } else if known.is_none() && is_paid_key(request.key) {
+            // A dormant bucket would take this key for that of a substitute.
+            self.admit_key(found, request.key_scope(), &request.options.referrals)?;
         }
-        let plan = match known {
-            Some(hold) => self.plan_known_sale(request, &hold)?,
-            None => self.plan_lost_sale(place.borrowed())?,
-        };
-        Ok(PaidPlan { plan, place, lapsed })
+        Ok((place, known, lapsed))
     }
 
     fn plan_known_sale(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
@@ -214,7 +228,7 @@ impl Ledger {
         )?;
         match place.options.predecessor() {
             Some(predecessor) => self.plan_replacement(place, predecessor, found),
-            None => self.check_line(LineClaim::New(place), 0, None, Exemptions::RecordedSale),
+            None => self.check_line(LineClaim::New(place), (0, 0), None, Exemptions::RecordedSale),
         }
     }
 

@@ -115,11 +115,12 @@ impl Ledger {
         self.roll().into_iter().filter(|entry| entry.name.stock_item().is_some())
     }
 
-    /// Returns whether a counted item of one bucket has `units` only if some of its holds end.
+    /// Returns whether an item that allows a deficit has `units` only if some of its holds end.
     #[doc(hidden)]
     pub fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
         let key = (item.home, item.item);
-        self.live_item(key).is_some_and(|item| item.record.layout.len() == 1)
+        let is_tracked = self.tracked(key).is_some();
+        self.live_item(key).is_some_and(|item| item.record.layout.len() == 1 || is_tracked)
             && self.buckets.get(&first_bucket(key)).is_some_and(|bucket| {
                 bucket.hall.is_none()
                     && bucket.sellable(self.now().0) < units

@@ -39,16 +39,18 @@ impl Ledger {
     /// Checks that an expired order can sell all its lines.
     pub(crate) fn plan_late_lines(&self, order: OrderRef<'_>) -> Checked<LateLines> {
         let Some(lines) = self.unchanged_lines(order) else { return self.ended(order.head) };
-        let mut late = LateLines::default();
+        let (mut late, mut regions) = (LateLines::default(), BTreeMap::<_, u64>::new());
         for (number, line) in lines.iter().enumerate() {
             let mut seats = None;
             if line.record.status == RecordStatus::Expired {
                 let units = late.units.entry(line.bucket.key).or_default();
-                let checked =
-                    self.check_line(LineClaim::Expired(line), *units, None, Exemptions::None);
+                let of_region = regions.entry((line.bucket.key, line.location.region)).or_default();
+                let (claim, earlier) = (LineClaim::Expired(line), (*units, *of_region));
+                let checked = self.check_line(claim, earlier, None, Exemptions::None);
                 let plan = checked.map_err(|it| it.of_line(number, &line.item.record.name.item))?;
                 seats = Some(plan.parts).filter(|parts| !parts.borrowed().is_empty());
                 *units = units.saturating_add(line.record.quantity);
+                *of_region = of_region.saturating_add(line.record.quantity);
             }
             late.lines.push((line.address(), seats));
         }

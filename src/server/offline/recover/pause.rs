@@ -275,6 +275,9 @@ pub(super) fn referred(ledgers: &[Ledger], command: &Command) -> Option<(ShardId
     let Destination::Owner(scope) = command.destination() else { return None };
     let home = Homes::among(ledgers).of(scope.name);
     ledgers.get(usize::from(home.0)).filter(|it| it.is_collapsed(scope.name))?;
-    let referral = ledgers.iter().find_map(|it| it.referral_of(scope))?;
+    let referral = ledgers.iter().find_map(|ledger| {
+        let Precheck::Answer(Answer::Refused(why)) = ledger.precheck(command) else { return None };
+        if let Refusal::Referred(referral) = why { Some(referral) } else { None }
+    })?;
     Some((home, command.clone().referred(&[referral])?))
 }

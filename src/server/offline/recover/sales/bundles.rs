@@ -14,7 +14,12 @@ impl SalePlacer<'_> {
         let includes = includes_of(Shards::Offline(self.ledgers), &place.name);
         let mut order = CartOrder { cart: place, lines: Vec::new() };
         order.expand(|_, _| includes.clone());
-        let own = self.make_room(&order.cart, &order.cart.probe())?;
+        // After a collapse, the cart's own key decides its bucket.
+        let mut probe = order.cart.probe();
+        if let Command::Place(place) = &mut probe {
+            place.key.clone_from(&order.cart.key);
+        }
+        let own = self.make_room(&order.cart, &probe)?;
         for part in &order.lines {
             let of_part = |why| format!("its part {:?} does not fit: {why}", part.name.item);
             self.make_room(part, &part.probe()).map_err(of_part)?;
