@@ -1,6 +1,6 @@
 //! `holdfast order change`: returns units of a paid order and appends lines.
 //!
-//! The body depends only on the flags, so a repeat sends the same one.
+//! The body depends only on the flags and the order's regions, so a repeat sends the same one.
 
 use clap::Args;
 use holdfast_client::{Client, LineReturn, OrderChange, OrderLine, PurchaseLine, Reservation};
@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::KeyedOrderArgs;
 use super::lookup::OrderStage;
-use super::place::choice;
+use super::place::{choice, keep_regions};
 use super::view::print_hold;
 use crate::CliError;
 use crate::hold::ALREADY_DONE;
@@ -80,6 +80,7 @@ impl ChangeOrderArgs {
                 line.item
             )));
         }
+        keep_regions(client, &lines, &mut change.lines).await?;
         let key = self.order.key.or_fresh(client);
         let changing = client.change_order(&id, &change, &key, client.deadline());
         let order = with_key(&key, changing).await??;

@@ -4,6 +4,7 @@ use clap::Args;
 use holdfast_client::{
     Client, OrderLine, PlaceCall, Problem, Purchase, PurchaseLine, Reservation, ReservationState,
 };
+use holdfast_ledger::DEFAULT_REGION;
 use serde_json::Value;
 use unicode_normalization::UnicodeNormalization;
 
@@ -115,6 +116,7 @@ impl EditOrderArgs {
         let old = earlier.await?.map_or_else(|| self.old.choose(&found, OrderStage::Any), Ok)?;
         let mut order = self.new.order_of(buyer.or(old.buyer.as_deref()).unwrap_or_default());
         order.replaces = Some(old.id.clone());
+        keep_regions(client, &old.lines, &mut order.lines).await?;
         match self.new.send(client, console, &order).await {
             Err(CliError::Refused(problem)) if problem.slug == "not-replaceable" => {
                 Err(CliError::Refused(with_edit_advice(problem, &old.id)))
@@ -122,6 +124,25 @@ impl EditOrderArgs {
             result => result,
         }
     }
+}
+
+/// Gives each new line the region of its item's old line, or else another region of the old lines
+/// that its item has. In the default region, the buyer's limit would start again.
+pub(super) async fn keep_regions(
+    client: &Client,
+    old: &[Reservation],
+    new: &mut [PurchaseLine],
+) -> Result<(), CliError> {
+    let chosen = || old.iter().filter(|line| !line.included);
+    let named = || chosen().filter(|line| line.region != DEFAULT_REGION);
+    for line in new.iter_mut().filter(|_| named().next().is_some()) {
+        let Some(name) = &line.item else { continue };
+        let Some(item) = find_item(client, name).await? else { continue };
+        let mut sources = chosen().filter(|it| it.item == item.item).chain(named());
+        let source = sources.find(|it| item.regions.contains_key(&it.region));
+        line.region = source.map(|it| it.region.clone()).filter(|it| *it != item.default_region);
+    }
+    Ok(())
 }
 
 /// Names a command where the node's advice names a route.
@@ -153,6 +174,7 @@ impl ExchangeArgs {
         (sold.after_shipment, sold.restock) = (self.after_shipment, !self.no_restock);
         let mut order = self.new.order_of(buyer);
         (order.returns, order.confirm) = (Some(sold), !self.no_confirm);
+        keep_regions(client, std::slice::from_ref(old), &mut order.lines).await?;
         // The line lacks a number that its order got with the confirm.
         let whole = found.iter().find(|hold| old.cart.as_ref() == Some(&hold.id));
         order.reference = order.reference.or_else(|| whole?.reference.clone());
