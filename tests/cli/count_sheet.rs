@@ -20,7 +20,7 @@ fn export(url: &str) -> String {
 }
 
 /// Exports a sheet, and enters the counts into its first rows.
-fn sheet_with(url: &str, counts: &[&str]) -> String {
+pub(crate) fn sheet_with(url: &str, counts: &[&str]) -> String {
     let sheet = export(url);
     let mut rows: Vec<Vec<_>> = sheet.lines().map(|line| line.split(',').collect()).collect();
     for (row, count) in rows[1..].iter_mut().zip(counts) {

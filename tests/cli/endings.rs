@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::scripted::{Scripted, json as answer, problem};
 use crate::with_ledger::{holdfast, json as run, sell, shop};
 
-fn stderr(url: &str, line: &str, code: i32) -> String {
+pub(crate) fn stderr(url: &str, line: &str, code: i32) -> String {
     let output = holdfast(url, line);
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "{line}: {text}");

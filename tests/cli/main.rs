@@ -1,6 +1,7 @@
 //! The command line and the client library, against scripted servers and a real ledger.
 
 mod client;
+mod collapse;
 mod count_sheet;
 mod deliveries;
 mod dev;

@@ -196,7 +196,7 @@ fn is_about_the_amount(problem: &Problem) -> bool {
 }
 
 async fn has_several_regions(client: &Client, item: &str) -> bool {
-    matches!(find_item(client, item).await, Ok(Some(item)) if item.regions.len() > 1)
+    matches!(find_item(client, item).await, Ok(Some(it)) if it.regions.len() > 1 && !it.collapsed)
 }
 
 /// Adds advice to a refusal of a total that would no longer cover the regions' quotas.

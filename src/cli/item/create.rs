@@ -12,8 +12,9 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::barcodes::note_barcode;
+use super::collapse::spread_note;
 use super::includes::spelled;
-use super::outline::{ForcedPause, decode_item};
+use super::outline::{ForcedPause, decode_item, is_spread};
 use super::rules::RuleArgs;
 use super::{find, layout, mode};
 use crate::CliError;
@@ -47,7 +48,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "UNITS", value_parser = total_units,
             allow_negative_numbers = true)]
     total: u64,
-    /// Number of shards to spread the item over, each selling a share. Cannot be changed later.
+    /// Number of shards to spread the item over, each selling a share. `item collapse` ends that.
     #[arg(long, value_name = "N", conflicts_with = "region",
             value_parser = clap::value_parser!(u16).range(1..))]
     buckets: Option<u16>,
@@ -119,6 +120,9 @@ async fn create(
         console.message(&format!(
             "note: another client created {item} at the same time; your rules now apply"
         ));
+    }
+    if decode_item(&made.body).is_ok_and(|made| is_spread(&made)) {
+        console.message(&format!("note: {}", spread_note(item)));
     }
     Box::pin(mode::on_every_shard(client, made, put)).await
 }
@@ -257,19 +261,28 @@ fn compare_buckets(item: &str, requested: &ItemDefinition, found: &ItemInfo, all
     let regions = &found.regions;
     if let Some(wanted) = requested.buckets {
         let has = found.layout.buckets.len();
-        if regions.len() != 1 || usize::from(wanted) != has {
+        let differs = regions.len() != 1 || usize::from(wanted) != has;
+        if differs && !(found.collapsed && wanted == 1) {
             let all_in = if regions.len() > 1 { " in several regions" } else { "" };
             let is = format!("{has}{all_in}, and cannot be changed");
             all.add("--buckets", &wanted.to_string(), Some(&json!(is)));
-            all.remedies.push(format!(
-                "holdfast item regions {item} --set …   # a new region brings buckets of its own"
-            ));
+            all.remedies.push(match wanted {
+                1 => format!("holdfast item collapse {item}"),
+                _ if found.collapsed => "holdfast item create …   # under a new name".to_owned(),
+                _ => format!(
+                    "holdfast item regions {item} --set …   # a new region brings buckets of its \
+                     own"
+                ),
+            });
         }
     }
     let names = |regions: &BTreeMap<String, RegionSpec>| {
         regions.iter().map(|(name, one)| format!("{name}={}", spread(one))).collect::<Vec<_>>()
     };
-    let (wanted, has) = (names(&requested.regions), names(regions));
+    // The command that has created an item stays valid after a collapse has ended its floors.
+    let mut wanted = requested.regions.clone();
+    wanted.values_mut().filter(|_| found.collapsed).for_each(|region| region.floor = 0);
+    let (wanted, has) = (names(&wanted), names(regions));
     if !wanted.is_empty() && wanted != has {
         all.add("--region", &wanted.join(" "), Some(&json!(has.join(" "))));
         all.remedies.push(format!("holdfast item regions {item} --set …"));

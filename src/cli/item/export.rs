@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures_util::{StreamExt, stream};
 use holdfast_client::api::{ItemState, LIST_LIMIT_MAX};
-use holdfast_client::{CallError, Client, ItemInfo, StockRow};
+use holdfast_client::{CallError, Client, StockRow};
 use holdfast_server::whole_file::write_whole;
 use serde_json::{Map, Value};
 
-use super::outline::{buckets_of, decode_item, decode_stock};
+use super::outline::{decode_item, decode_stock, is_spread};
 use super::sheet::cells::Delimiter;
 use super::sheet::columns::{COLUMNS, DETAIL_COLUMNS, STOCK_COLUMNS, with_buckets};
 use super::sheet::guard::UserCell;
@@ -91,7 +91,7 @@ async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>,
     for_each_listed(client, &path, async |item: &Value| {
         let info = decode_item(item)?;
         let item = with_buckets(item.clone(), &info);
-        has_regions |= buckets_of(&info).is_none() || info.default_region != "default";
+        has_regions |= info.regions.len() != 1 || info.default_region != "default";
         has_settings |= info.waiting.is_some() || info.draw.is_some();
         bundles += usize::from(!info.includes.is_empty());
         stopped += usize::from(info.state != ItemState::Open);
@@ -167,11 +167,11 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     let (mut items, mut left_out, mut bundles) = (Vec::new(), 0, 0);
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
-        let ItemInfo { item, revision, includes, layout, .. } = decode_item(item)?;
-        bundles += usize::from(!includes.is_empty());
-        match layout.buckets.len() {
-            1 => items.push((item, revision)),
-            _ => left_out += 1,
+        let info = decode_item(item)?;
+        bundles += usize::from(!info.includes.is_empty());
+        match is_spread(&info) {
+            false => items.push((info.item, info.revision)),
+            true => left_out += 1,
         }
         Ok(())
     })
@@ -202,7 +202,8 @@ async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Va
     }
     if left_out > 0 {
         console.message(&format!(
-            "note: left out {} with sections or several buckets, which cannot be counted",
+            "note: left out {} with sections or several buckets, which cannot be counted. A spread \
+             item can be after `holdfast item collapse`",
             counted(left_out, "item")
         ));
     }

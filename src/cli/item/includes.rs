@@ -60,7 +60,7 @@ pub(super) fn unchanged_parts(item: &str, parts: &[String]) -> Option<String> {
 pub(super) async fn warn_of_regions(client: &Client, bundle: &Value, console: Console) {
     for part in decode_item(bundle).map(parts_of).unwrap_or_default() {
         let Ok(Some(found)) = find_item(client, &part).await else { return };
-        if found.regions.len() > 1 {
+        if found.regions.len() > 1 && !found.collapsed {
             console.message(&format!(
                 "warning: the bundle takes {part:?} from its default region {:?} for every buyer, \
                  and cannot sell the floors of its other regions. To sell those, order the part \

@@ -11,13 +11,15 @@ use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Map, Value, json};
 
+use super::collapse::spread_note;
+use super::outline::is_collapsed;
 use super::{ItemArg, mode};
 use crate::CliError;
 use crate::output::advice::shell_quote;
 use crate::output::progress::spinner;
-use crate::output::{Console, list_in, members, rows, table};
+use crate::output::{Console, list_in, rows, table};
 use crate::parse::quantity;
-use crate::request::{fetch_as, item_path, repeatable, revision_of, with_key};
+use crate::request::{fetch_as, item_path, repeatable, with_key};
 use crate::response::decode;
 
 /// The interval between polls of a change in progress.
@@ -114,9 +116,7 @@ impl LayoutVerb {
     pub(crate) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         match self {
             LayoutVerb::Layout(ItemArg { item }) => {
-                let layout = read(client, &item).await?;
-                let ItemLayout { buckets, .. } = decode(&layout)?;
-                console.data(&layout, || buckets_table(&buckets));
+                LayoutChart::read(client, &item).await?.print(console);
             }
             LayoutVerb::Transfer { item, from, to, quantity, key } => {
                 let Some(((from, to), quantity)) = from.zip(to).zip(quantity) else {
@@ -153,41 +153,77 @@ impl LayoutVerb {
                     console.data(&regions, || regions_table(stock));
                     return Ok(());
                 }
-                let response = repeatable(change(client, &item, set, dry_run, if_match)).await??;
-                let table = match dry_run {
-                    true => members(&response),
-                    false => buckets_table(&decode::<ItemLayout>(&response)?.buckets),
-                };
-                console.data(&response, || table);
+                let changing = change(client, console, &item, set, dry_run, if_match);
+                repeatable(Box::pin(changing)).await??;
             }
         }
         Ok(())
     }
 }
 
-async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
+/// An item's layout. The released type lacks the collapse, which is read from the item.
+pub(super) struct LayoutChart {
+    pub(super) body: Value,
+    pub(super) layout: ItemLayout,
+    pub(super) is_collapsed: bool,
+}
+
+impl LayoutChart {
+    pub(super) async fn read(client: &Client, item: &str) -> Result<LayoutChart, CliError> {
+        let body = read(client, item).await?;
+        let layout: ItemLayout = decode(&body)?;
+        let is_collapsed = layout.buckets.len() > 1 && is_collapsed(client, item).await?;
+        Ok(LayoutChart { body, layout, is_collapsed })
+    }
+
+    pub(super) fn table(&self) -> Table {
+        buckets_table(&self.layout.buckets, self.is_collapsed)
+    }
+
+    pub(super) fn print(mut self, console: Console) {
+        if self.is_collapsed {
+            self.body["collapsed"] = true.into();
+            mark_dormant(&mut self.body);
+        }
+        console.data(&self.body, || self.table());
+    }
+}
+
+/// Marks every bucket but 0 in the layout of a collapsed item.
+pub(super) fn mark_dormant(layout: &mut Value) {
+    let buckets = layout["buckets"].as_array_mut().into_iter().flatten();
+    buckets.filter(|bucket| bucket["id"] != 0).for_each(|bucket| bucket["dormant"] = true.into());
+}
+
+pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
     Ok(client.get(&item_path(item, "/layout")).await?.body)
 }
 
-/// Changes an item's regions, conditional on its revision.
+/// Changes an item's regions, conditional on its revision, and prints the result.
 async fn change(
     client: &Client,
+    console: Console,
     item: &str,
     set: Vec<(String, Value)>,
     dry_run: bool,
     if_match: Option<u64>,
-) -> Result<Value, CliError> {
-    let layout = read(client, item).await?;
-    let revision = if_match.map_or_else(|| revision_of(&layout), Ok)?;
+) -> Result<(), CliError> {
+    let LayoutChart { layout, is_collapsed, .. } = LayoutChart::read(client, item).await?;
+    let revision = if_match.unwrap_or(layout.revision);
     let regions = by_name(set)?;
     let body = json!({ "regions": regions });
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };
     let path = item_path(item, tail);
     let sent = client.put_if_match(&path, &body, revision, client.deadline()).await?;
-    if sent.status != 202 {
-        return Ok(sent.body);
+    if regions.keys().any(|name| !layout.regions.contains_key(name)) {
+        console.message(&format!("note: {}", spread_note(item)));
     }
-    follow(client, item, &sent.body).await
+    let body = if sent.status == 202 { follow(client, item, &sent.body).await? } else { sent.body };
+    match dry_run {
+        true => console.object(&body),
+        false => LayoutChart { layout: decode(&body)?, body, is_collapsed }.print(console),
+    }
+    Ok(())
 }
 
 /// Shows a change's progress until it completes, and returns the layout. Fails at the timeout.
@@ -227,14 +263,15 @@ fn bar(one: &BucketLevel, longest: u64) -> String {
 }
 
 /// Tabulates the buckets, with one bar each.
-fn buckets_table(buckets: &[BucketLevel]) -> Table {
+fn buckets_table(buckets: &[BucketLevel], is_collapsed: bool) -> Table {
     let header = "█ sold  ▓ held  ░ free";
     let mut table =
         table(&["bucket", "shard", "region", header, "sold", "held", "free", "in transit"]);
     let all = |one: &BucketLevel| one.sold + one.held + one.available;
     let longest = buckets.iter().map(all).max().unwrap_or(0);
     for one in buckets {
-        let names = [one.id.to_string(), one.shard.to_string(), one.region.clone()];
+        let mark = if is_collapsed && one.id != 0 { " dormant" } else { "" };
+        let names = [format!("{}{mark}", one.id), one.shard.to_string(), one.region.clone()];
         let units = [one.sold, one.held, one.available, one.in_transit].map(|it| it.to_string());
         table.add_row(names.into_iter().chain([bar(one, longest)]).chain(units));
     }
@@ -289,7 +326,7 @@ mod tests {
 
     #[test]
     fn picture_has_one_bar_a_bucket() {
-        let text = buckets_table(&[level(0, 0, 5), level(0, 0, 5)]).to_string();
+        let text = buckets_table(&[level(0, 0, 5), level(0, 0, 5)], false).to_string();
         assert_eq!(text.matches(&"░".repeat(40)).count(), 2, "{text}");
     }
 }

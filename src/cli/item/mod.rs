@@ -2,6 +2,7 @@
 
 mod adjustments;
 mod barcodes;
+mod collapse;
 mod create;
 mod delivery;
 mod draw;
@@ -45,6 +46,7 @@ pub(super) enum ItemVerb {
     ///
     /// The number of buckets cannot be changed, so size --buckets for peak load. A region added
     /// later (`item regions --set`) brings its own buckets, for the buyers who name that region.
+    /// After the sale, `item collapse` makes the item sell from one bucket.
     #[command(after_help = "Examples:
   holdfast item create ticket-1 --total 100
   holdfast item create ticket-1 --total 100 --limit-per-buyer 2 --buyer-required --ttl-ms 600000
@@ -241,6 +243,16 @@ hall.json:
     Stock(stock::StockArgs),
     #[command(flatten)]
     Layout(layout::LayoutVerb),
+    /// Collapse a spread item to one bucket, for good, while it sells.
+    ///
+    /// Afterwards it is edited, counted and waited for like any other item. Old holds, keys and
+    /// limits stay valid, and floors end. Shows the plan first, and asks on a terminal.
+    ///
+    /// Exits 0 once all shards have the collapse and the free stock is in bucket 0. Safe to repeat.
+    #[command(after_help = "Examples:
+  holdfast item collapse ticket-1 --dry-run
+  holdfast item collapse ticket-1 --yes")]
+    Collapse(collapse::CollapseArgs),
     /// Show an item's conservation sums. Exits 1 if they do not balance.
     #[command(after_help = "Example:
   holdfast item audit ticket-1 && echo 'every unit is accounted for'")]
@@ -291,7 +303,10 @@ impl ItemVerb {
     pub(super) fn shows_progress(&self) -> bool {
         self.is_bulk()
             || matches!(self, ItemVerb::Close { .. } | ItemVerb::Delete { .. })
-            || matches!(self, ItemVerb::Movements(_) | ItemVerb::Sections(_))
+            || matches!(
+                self,
+                ItemVerb::Movements(_) | ItemVerb::Sections(_) | ItemVerb::Collapse(_)
+            )
     }
 
     /// Returns whether the verb makes concurrent calls for the rows of a file.
@@ -347,6 +362,7 @@ impl ItemVerb {
             }
             ItemVerb::Stock(stock) => return stock.run(&client, console).await,
             ItemVerb::Layout(verb) => return verb.run(&client, console).await,
+            ItemVerb::Collapse(args) => return Box::pin(args.run(&client, console)).await,
             ItemVerb::Audit(ItemArg { item }) => {
                 return super::audit::show_item(&client, console, &item).await;
             }

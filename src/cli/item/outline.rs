@@ -47,8 +47,20 @@ pub(super) fn parts_of(item: ItemInfo) -> Vec<String> {
     item.includes.into_iter().map(|part| part.item).collect()
 }
 
-/// Returns the number of buckets, unless the item has several regions.
+pub(super) async fn is_collapsed(client: &Client, item: &str) -> Result<bool, CallError> {
+    Ok(find_item(client, item).await?.is_some_and(|item| item.collapsed))
+}
+
+/// Returns whether several buckets take new holds.
+pub(super) fn is_spread(item: &ItemInfo) -> bool {
+    item.layout.buckets.len() > 1 && !item.collapsed
+}
+
+/// Returns the number of buckets that take new holds, unless they are in several regions.
 pub(super) fn buckets_of(item: &ItemInfo) -> Option<usize> {
+    if item.collapsed {
+        return Some(1);
+    }
     (item.regions.len() == 1).then_some(item.layout.buckets.len())
 }
 

@@ -8,7 +8,7 @@ use holdfast_server::http::NAMED_ITEMS_MAX;
 use serde_json::Value;
 
 use super::concurrency;
-use super::outline::decode_stock;
+use super::outline::{decode_stock, is_collapsed};
 use crate::CliError;
 use crate::output::progress;
 use crate::request::availability_path;
@@ -31,7 +31,7 @@ pub(super) struct ShelfReading {
     pub(super) held: u64,
     /// Units that are sold and not shipped.
     pub(super) unshipped: u64,
-    /// False for an item with sections. Only [`read_current`] also sees several buckets.
+    /// False for an item with sections. Only [`read_current`] also sees a spread item.
     pub(super) is_countable: bool,
 }
 
@@ -52,7 +52,7 @@ impl ShelfReading {
             total: stock.total,
             held: stock.held,
             unshipped: stock.sold.saturating_sub(stock.shipped),
-            is_countable: !stock.named_units && stock.buckets.is_none_or(|all| all.len() <= 1),
+            is_countable: !stock.named_units,
         };
         Ok((stock.item, reading))
     }
@@ -64,7 +64,12 @@ pub(super) async fn read_current(
     item: &str,
 ) -> Result<Option<ShelfReading>, CliError> {
     let stock = client.find(&(availability_path(item) + "&detail=buckets")).await?;
-    stock.map(|stock| Ok(ShelfReading::of(&stock)?.1)).transpose()
+    let Some(stock) = stock else { return Ok(None) };
+    let (_, mut reading) = ShelfReading::of(&stock)?;
+    if decode_stock(&stock)?.buckets.is_some_and(|all| all.len() > 1) {
+        reading.is_countable = is_collapsed(client, item).await?;
+    }
+    Ok(Some(reading))
 }
 
 /// Reads the figures of each name from a node's replicas, which may lag or still lack the item.

@@ -4,6 +4,7 @@ use holdfast_client::{CallError, Client, ItemInfo};
 use serde_json::{Value, json};
 
 use super::includes::spelled;
+use super::layout::mark_dormant;
 use super::outline::{ListedName, decode_item};
 use crate::CliError;
 use crate::output::format::exact_span;
@@ -15,7 +16,10 @@ use crate::response::decode;
 pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
     let mut items = [client.get(&item_path(item, "")).await?.body];
     add_shelves(client, &mut items).await?;
-    let [item] = items;
+    let [mut item] = items;
+    if decode_item(&item).is_ok_and(|item| item.collapsed) {
+        mark_dormant(&mut item["layout"]);
+    }
     Ok(item)
 }
 
@@ -38,7 +42,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     console.data(&list, || {
         let mut columns = vec!["item", "state", "total", "limit_per_buyer", "revision"];
         columns.extend(present(&items, &["on_hand", "allowance", "short", "shipped", "includes"]));
-        columns.extend(present(&items, &["sold_retention", "ships"]));
+        columns.extend(present(&items, &["sold_retention", "ships", "collapsed"]));
         rows(&items, &columns)
     });
     if next_cursor(&list).is_some() {

@@ -88,6 +88,9 @@ fn cli_detail(problem: &Problem) -> Option<String> {
              from `holdfast order list --unshipped`.",
             problem.detail
         ),
+        "validation" if invalid_field(problem) == Some("waiting") => {
+            format!("{} If the item is spread, use `holdfast item collapse` first.", problem.detail)
+        }
         "validation" => {
             let rules = problem.broken_rules();
             if rules.len() < 2 {
@@ -150,7 +153,7 @@ fn why_not_replaceable(reason: &str) -> Option<&'static str> {
         "other-item" => "the old hold is on another item. `holdfast hold get` shows which.",
         "other-bucket" => {
             "the item is spread over several shards, so the new hold needs the old one's --buyer \
-             and --region."
+             and --region. If the item was collapsed since, end the old hold and place a new one."
         }
         _ => return None,
     })

@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
+use super::collapse::spread_note;
 use super::concurrency;
 use super::lookalikes::Lookalikes;
 use super::outline::decode_item;
@@ -58,6 +59,8 @@ struct ImportRun<'a> {
     lookalikes: OnceCell<Lookalikes<'a>>,
     /// Each note with its row. A note precedes its row's write, so an interruption loses none.
     notes: RefCell<Vec<(usize, String)>>,
+    /// The rows that create a spread item. They share one note.
+    spread_rows: RefCell<Vec<usize>>,
 }
 
 /// The result of an import, and its output with `--json`.
@@ -127,10 +130,13 @@ impl ImportArgs {
             rows: &sheet.rows,
             lookalikes: OnceCell::new(),
             notes: RefCell::default(),
+            spread_rows: RefCell::default(),
         };
         let sent = repeatable(run.import_rows(&mut report)).await;
         let mut notes = run.notes.take();
         notes.extend(sheet.rows.iter().find_map(lifetime_note));
+        let first_spread = run.spread_rows.take().into_iter().min();
+        notes.extend(first_spread.map(|row| (row, format!("row {row}: {}", spread_note("ITEM")))));
         notes.sort_by_key(|(row, _)| *row);
         let print = |note: &String| print_note(note, console);
         report.notes.extend(notes.into_iter().map(|(_, note)| note).inspect(print));
@@ -171,6 +177,13 @@ impl<'a> ImportRun<'a> {
         let notes = match item {
             Some(item) => figures::of_item(self.client, row, &decode_item(item)?).await?,
             None => {
+                if row
+                    .cells
+                    .iter()
+                    .any(|(it, cell)| it.name == "buckets" && cell.as_u64() > Some(1))
+                {
+                    self.spread_rows.borrow_mut().push(row.number);
+                }
                 let read = || Box::pin(Lookalikes::read(self.client, self.rows));
                 let lookalike = self.lookalikes.get_or_try_init(read).await?.note(row);
                 lookalike.into_iter().chain(figures::of_new_item(row)).collect()

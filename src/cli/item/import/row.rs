@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::ImportRun;
 use crate::CliError;
-use crate::item::outline::{ForcedPause, buckets_of, decode_item, read_stock};
+use crate::item::outline::{ForcedPause, buckets_of, decode_item, is_spread, read_stock};
 use crate::item::sheet::columns;
 use crate::item::sheet::list::SheetRow;
 use crate::item::{definition_of, find};
@@ -140,7 +140,11 @@ async fn plan(
         from: column.read(&current),
         to: column.read(&wanted),
     });
-    let changes: Vec<_> = fields.filter(|field| field.from != field.to).collect();
+    // The file that has created an item stays valid after its collapse.
+    let is_as_created = |it: &FieldChange| {
+        info.collapsed && it.field == "buckets" && it.to == info.layout.buckets.len()
+    };
+    let changes: Vec<_> = fields.filter(|it| it.from != it.to && !is_as_created(it)).collect();
     if changes.is_empty() {
         return Ok((RowOutcome::Unchanged, wanted));
     }
@@ -180,11 +184,14 @@ async fn obstacle(
     changes: &[FieldChange],
 ) -> Result<Option<String>, CallError> {
     if changes.iter().any(|change| change.field == "buckets") {
-        return Ok(Some("buckets cannot change after creation: leave the cell empty".into()));
+        let or = if is_spread(current) { ", or use `holdfast item collapse`" } else { "" };
+        return Ok(Some(format!("buckets cannot change after creation: leave the cell empty{or}")));
     }
     let (from, to) = (current.total, row.total().unwrap_or(current.total));
     if from != to && buckets_of(current).is_none() {
-        return Ok(Some("it has several regions: use `holdfast item adjust --region`".into()));
+        return Ok(Some(
+            "it has several regions: use `holdfast item adjust --region`, or collapse it".into(),
+        ));
     }
     // A spread item is never tracked, and reading its stock would need all its shards.
     if to == from || (to > from && buckets_of(current) != Some(1)) {

@@ -195,7 +195,10 @@ impl CountRun<'_> {
     ) -> Result<(CountBasis, CountOutcome), CountOutcome> {
         let refuse = |reason: &str| Err(CountOutcome::Refused { reason: reason.to_owned() });
         if !item.is_countable {
-            return refuse("an item with sections or several buckets cannot be counted");
+            return refuse(
+                "an item with sections or several buckets cannot be counted. A spread item can be \
+                 after `holdfast item collapse`",
+            );
         }
         let present = CountBasis { shipped: item.shipped, revision: item.revision };
         let Some(basis) = row.basis.or(self.options.counting.nothing_moved.then_some(present))

@@ -1,0 +1,123 @@
+//! `holdfast item collapse`: shows the plan, collapses a spread item, and follows its stock home.
+
+use clap::Args;
+use holdfast_client::Client;
+use holdfast_client::api::ItemLayout;
+use holdfast_server::runtime::{now, sleep};
+use serde_json::Value;
+
+use super::layout::{self, LayoutChart};
+use super::mode;
+use crate::output::advice::shell_quote;
+use crate::output::{Console, escape_controls, progress, prompt, width};
+use crate::request::repeatable;
+use crate::response::decode;
+use crate::{CliError, with_wait_notice};
+
+#[derive(Debug, Args)]
+pub(crate) struct CollapseArgs {
+    /// The item's id.
+    item: String,
+    /// Show the plan, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Skip the confirmation prompt. There is none without a terminal or with --json.
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl CollapseArgs {
+    pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
+        let item = &self.item;
+        let before = with_wait_notice(console, Box::pin(LayoutChart::read(client, item))).await?;
+        let is_sole = before.layout.buckets.len() == 1;
+        if is_sole {
+            console.message(&format!("{item:?} has only one bucket: nothing was changed"));
+        } else if before.is_collapsed {
+            console.message(&format!("{item:?} is collapsed already"));
+        } else {
+            console.message(&escape_controls(&plan(&before.layout)));
+        }
+        if is_sole || self.dry_run {
+            before.print(console);
+            return Ok(());
+        }
+        if !before.is_collapsed {
+            console.message(&width::fit(before.table(), width::of_terminal()));
+            if !self.yes {
+                prompt::confirm(console, &format!("Collapse {item:?}?"))?;
+            }
+        }
+        let body = repeatable(Box::pin(collapse(client, item, &before.layout))).await??;
+        let after = LayoutChart { layout: decode(&body)?, body, is_collapsed: true };
+        console.message("All shards have the collapse, and the free stock is in bucket 0.");
+        after.print(console);
+        Ok(())
+    }
+}
+
+/// Returns the note of a command that spreads an item.
+pub(super) fn spread_note(item: &str) -> String {
+    format!(
+        "a spread item cannot be counted or have a waiting list. An order with it has at most 32 \
+         lines, and cannot be edited or confirmed late, and no change or exchange can add it. \
+         After the sale, `holdfast item collapse {}` ends these limits",
+        shell_quote(item)
+    )
+}
+
+fn plan(layout: &ItemLayout) -> String {
+    let held: u64 = layout.buckets.iter().filter(|it| it.id != 0).map(|it| it.held).sum();
+    let floors = layout.regions.iter().filter(|(_, region)| region.floor > 0);
+    let floors = Vec::from_iter(floors.map(|(name, region)| format!("{name}={}", region.floor)));
+    let floors = match floors.is_empty() {
+        true => String::new(),
+        false => format!("- These floors end: {}.\n", floors.join(", ")),
+    };
+    format!(
+        "Collapsing {:?}:\n\
+         - Bucket 0 takes all new holds. The others become dormant, and send it their free units \
+         ({} now).\n{floors}\
+         - Their held units ({held} now) can be paid in time, but not replaced or confirmed late.\n\
+         - A count must wait until their sales have shipped.\n\
+         - This is final: the item cannot be spread again.",
+        layout.item,
+        units_away(layout)
+    )
+}
+
+/// Returns the free units that have not reached bucket 0.
+fn units_away(layout: &ItemLayout) -> u64 {
+    let dormant = layout.buckets.iter().filter(|bucket| bucket.id != 0);
+    dormant.map(|bucket| bucket.available).fold(layout.in_transit, u64::saturating_add)
+}
+
+/// Returns the layout once the free stock is home. The timeout restarts whenever stock arrives.
+async fn collapse(client: &Client, item: &str, before: &ItemLayout) -> Result<Value, CliError> {
+    let spinner = progress::spinner("telling the item's shards");
+    mode::set(client, item, "/collapse").await?;
+    spinner.finish_and_clear();
+    let unfinished = |cause: String| {
+        CliError::Unavailable(format!(
+            "the item is collapsed, but {cause}. The stock goes home by itself: check `holdfast \
+             status`, and run the same command again"
+        ))
+    };
+    let all = units_away(before);
+    let bar = progress::bar(all, "free units have come home");
+    let (mut least, mut until) = (all, client.deadline());
+    loop {
+        let read = layout::read(client, item).await;
+        let body = read.map_err(|error| unfinished(format!("cannot be read: {error}")))?;
+        let away = units_away(&decode(&body)?);
+        if away == 0 {
+            return Ok(body);
+        } else if away < least {
+            (least, until) = (away, client.deadline());
+        } else if now() >= until {
+            return Err(unfinished(format!("bucket 0 still lacks {away} of its free units")));
+        }
+        bar.set_position(all.saturating_sub(away));
+        sleep(mode::REPEAT_PAUSE).await;
+    }
+}

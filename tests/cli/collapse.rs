@@ -1,0 +1,130 @@
+//! `item collapse`, the notes of the commands that spread an item, and a collapsed item's files.
+
+use serde_json::{Value, json};
+
+use crate::count_sheet::{sheet_with, ship};
+use crate::dev::{DevNode, dev};
+use crate::endings::stderr;
+use crate::import::{export, import};
+use crate::scripted::{Scripted, Step, json as answer, problem};
+use crate::with_ledger::{holdfast, json as run, shop};
+
+const CREATE: &str = "item create x --total 40 --region eu=20:5 --region us=20:7";
+
+fn with_node(test: impl FnOnce(&str)) {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let mut node = DevNode::start(dev(tmp.path()).arg("--shop"));
+    test(&node.line());
+}
+
+#[test]
+fn collapse_shows_its_plan_brings_the_stock_home_and_can_be_repeated() {
+    with_node(|url| {
+        run(url, CREATE, 0);
+        let has_quota = |_| run(url, "item layout x", 0)["buckets"][1]["available"] == 20;
+        assert!((0..1_000).any(has_quota), "the stock reaches its region");
+        let place = "hold place x --buyer ann --region us --quantity 2 --key k";
+        let hold = run(url, place, 0);
+        let plan = stderr(url, "item collapse x --dry-run", 0);
+        for part in ["eu=5, us=7", "held units (2 now)", "confirmed late", "final"] {
+            assert!(plan.contains(part), "{part}: {plan}");
+        }
+        assert_eq!(run(url, "item get x", 0)["collapsed"], Value::Null);
+        for line in ["item collapse x", "item collapse x", "item layout x"] {
+            let buckets = &run(url, line, 0)["buckets"];
+            let shown = [0, 1].map(|at| json!([buckets[at]["available"], buckets[at]["dormant"]]));
+            assert_eq!(shown, [json!([38, null]), json!([0, true])], "{line}");
+        }
+        let chart = String::from_utf8(holdfast(url, "item layout x").stdout).expect("UTF-8");
+        assert!(chart.contains("1 dormant") && !chart.contains("0 dormant"), "{chart}");
+        assert_eq!(run(url, "item get x", 0)["layout"]["buckets"][1]["dormant"], true);
+        assert_eq!(run(url, place, 0)["id"], hold["id"]);
+        assert!(stderr(url, CREATE, 0).contains("exists already"));
+        assert_eq!(stderr(url, "item create set --total 1 --includes x", 0), "");
+        for flags in ["eu=20:1", "eu=20:1 --dry-run", "eu=20 --set uk=0 --dry-run"] {
+            let refusal = stderr(url, &format!("item regions x --set us=20 --set {flags}"), 1);
+            assert!(refusal.contains("after a collapse"), "{refusal}");
+        }
+        assert_eq!(import(url, &["--update"], "item,total\nx,30", 0)["updated"], 1);
+    });
+}
+
+#[test]
+fn collapsed_item_is_imported_exported_and_counted_like_any_other() {
+    with_node(|url| {
+        let file = "item,total,buckets\nx,40,4";
+        assert!(import(url, &[], file, 0)["notes"].to_string().contains("item collapse"));
+        (0..6).for_each(|_| ship(url, "x", 1));
+        assert!(stderr(url, "item export --count", 0).contains("item collapse"));
+        run(url, "item collapse x", 0);
+        for file in [file, "item,total,buckets\nx,40,1", &export(url, "comma")] {
+            assert_eq!(import(url, &[], file, 0)["unchanged"], 1, "{file}");
+        }
+        assert_eq!(import(url, &["--count"], sheet_with(url, &["31"]), 0)["counted"], 1);
+        let item = run(url, "item get x", 0);
+        assert_eq!([&item["on_hand"], &item["shipped"], &item["total"]], [31, 6, 37]);
+    });
+}
+
+/// Their lines went to the default region, where the buyer had the whole limit again.
+#[test]
+fn edit_change_and_exchange_keep_the_buyers_region() {
+    with_node(|url| {
+        run(url, &format!("{CREATE} --limit-per-buyer 2"), 0);
+        run(url, "item create sock --total 9", 0);
+        run(url, "item collapse x", 0);
+        run(url, "order place --buyer ann --reference o --region us --line x=1", 0);
+        let edited = run(url, "order edit o --line x=2 --line sock=1", 0);
+        assert_eq!([0, 1].map(|at| &edited["lines"][at]["region"]), ["us", "default"]);
+        run(url, "order confirm o", 0);
+        for line in ["order change o --line x=1", "order exchange o --return x=1 --line x=2"] {
+            assert!(stderr(url, line, 1).contains("buyer-limit"), "{line}");
+        }
+    });
+}
+
+#[test]
+fn spreading_and_its_refusals_name_the_collapse() {
+    let url = shop();
+    assert!(stderr(&url, CREATE, 0).contains("`holdfast item collapse x`"));
+    assert_eq!(stderr(&url, "item create y --total 9", 0), "");
+    assert!(stderr(&url, "item collapse y", 0).contains("nothing was changed"));
+    let regions = "item regions y --set default=5 --set eu=4";
+    for line in [&format!("{regions} --dry-run"), regions] {
+        assert!(stderr(&url, line, 0).contains("`holdfast item collapse y`"), "{line}");
+    }
+    assert_eq!(stderr(&url, regions, 0), "");
+    for line in [
+        "item set x --limit-per-buyer 1 --waiting",
+        "item adjust x --allowance 3 --if-match 1",
+        "item move x y --quantity 1",
+    ] {
+        assert!(stderr(&url, line, 1).contains("collapse"), "{line}");
+    }
+}
+
+#[test]
+fn collapse_succeeds_only_once_all_shards_know_and_the_stock_is_home() {
+    let url = shop();
+    let item = run(&url, CREATE, 0).to_string();
+    let home = run(&url, "item layout x", 0);
+    let layout = |in_transit: u64, dormant: u64| {
+        let mut layout = home.clone();
+        layout["in_transit"] = in_transit.into();
+        layout["buckets"][1]["available"] = dormant.into();
+        answer(200, &layout.to_string())
+    };
+    let collapse = |steps: Vec<Step>, flags: &str, code| {
+        let plan = [layout(0, 9), answer(200, &item)];
+        let node = Scripted::start(plan.into_iter().chain(steps).collect());
+        (stderr(&node.url(), &format!("item collapse x {flags}"), code), node.got().len())
+    };
+    let election = || problem(503, "not-serving");
+    let mut steps = vec![Step::Break, answer(202, &item), election(), answer(200, &item)];
+    steps.extend([layout(0, 9), election(), layout(9, 0), layout(0, 0)]);
+    assert_eq!(collapse(steps, "--yes", 0).1, 10);
+    let lagging = (0..99).map(|_| answer(202, &item)).collect();
+    assert!(collapse(lagging, "--timeout-ms 1500", 3).0.contains("has not reached all"));
+    let stuck = [answer(200, &item)].into_iter().chain((0..99).map(|_| layout(4, 0))).collect();
+    assert!(collapse(stuck, "--timeout-ms 1500", 3).0.contains("still lacks 4"));
+}
