@@ -12,6 +12,7 @@ mod cart_recovery;
 mod cart_shop;
 mod carts;
 mod chains;
+mod collapse;
 mod cut;
 mod deadline;
 mod draw;
