@@ -1,5 +1,6 @@
 //! Recovery from shards that end at different moments, and from damaged directories.
 
+mod collapse;
 #[cfg(not(feature = "sim"))]
 mod directories;
 mod filed;
