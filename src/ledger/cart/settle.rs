@@ -165,6 +165,11 @@ impl Ledger {
             .messages()
             .map(|(shard, it)| (shard == own).then(|| it.execute(self)))
             .collect();
+        // Only the gate can recall a filed part, so the leader's duty must send its message.
+        if answers.contains(&Some(Answer::Noted)) && self.is_filed_alone(&self.hold_at(at)?.record)
+        {
+            return None;
+        }
         // While the cart owes, its caller also waits for the parts of its lines on other shards.
         if hold.cart().is_none_or(|cart| self.has_all_lines(cart)) {
             delivery.conclusion_from(&answers)?.execute(self);

@@ -71,6 +71,12 @@ impl Ledger {
         !is_abandoned && !is_orphan && row.iter().any(is_kept)
     }
 
+    /// Returns whether a bundle has a row of its own, so that its absent parts may be filed.
+    pub(crate) fn is_filed_alone(&self, bundle: &HoldRecord<'_>) -> bool {
+        let is_distant = |LinePart { cart, .. }| !self.buckets.contains_key(&cart.address().0);
+        self.has_v9_rules() && self.has_history() && bundle.parts.get().is_some_and(is_distant)
+    }
+
     /// Returns whether a row is small enough to be filed.
     pub(crate) fn fits_row(row: &[HoldRef<'_>]) -> bool {
         let sizes = row.iter().flat_map(|HoldRef { location, sequence, item, bucket, .. }| {

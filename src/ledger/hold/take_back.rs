@@ -43,11 +43,12 @@ impl Ledger {
         }
         let bundle = self.full_view(hold);
         let sites = bundle.bundle_parts();
-        if sites.iter().any(|it| it.site.shard != self.context.shard) {
+        let part = |it: &PartSite| Some((self.line_hold(&bundle.line_of(*it))?.record, it.each));
+        let may_be_filed = |it: &PartSite| part(it).is_none() && self.is_filed_alone(&hold.record);
+        if sites.iter().any(|it| it.site.shard != self.context.shard || may_be_filed(it)) {
             // Such a part may have shipped, and otherwise catches up with its bundle.
             return hold.record.sold;
         }
-        let part = |it: &PartSite| Some((self.line_hold(&bundle.line_of(*it))?.record, it.each));
         self.in_parcels_with(&hold.record, sites.iter().filter_map(part))
     }
 

@@ -243,3 +243,16 @@ fn change_is_refused_if_its_totals_leave_no_room_for_its_receipt() {
     assert!(is_invalid(&refused(shop.call(shop.change(&order, &all, ""))), "lines"));
     assert_eq!(shop.sums("a")[2], 62);
 }
+
+#[test]
+fn filed_bundle_reaches_the_parts_that_are_filed_on_its_own_shard() {
+    for bundle in ["set", "pass"] {
+        let mut shop = SpreadShop::new(&CATALOG.map(|it| (it.0, 1)));
+        let [(whole, _), (changed, _), (_, lines)] = [(); 3].map(|()| shop.sell(bundle));
+        shop.wait_days(100);
+        shop.grant(shop.give_back(whole.id, None, PARCEL));
+        shop.grant(shop.change(&changed, &format!("<{bundle}"), ""));
+        shop.grant(shop.give_back(lines[0], None, PARCEL));
+        assert_eq!(CATALOG.map(|it| shop.sums(it.0)), [[200, 200, 0, 0]; 6], "{bundle}");
+    }
+}

@@ -30,6 +30,8 @@ fn outline(answer: &Answer) -> String {
         Answer::Refused(Refusal::HoldShipped { hold }) => {
             format!("shipped {} {}/{}", hold.name.item, hold.sold, hold.shipped())
         }
+        // The router says this for an erased copy.
+        Answer::Refused(Refusal::NotOwner) => outline(&Answer::Refused(Refusal::HoldNotFound)),
         other => format!("{other:?}").chars().take_while(|it| *it != '{').collect(),
     }
 }
@@ -68,6 +70,9 @@ impl TwinShop {
             roll => {
                 let name = if roll < 13 { line?.name.item.clone() } else { line?.id.to_string() };
                 let other = if random.chance(25) { &random.pick(&lines).name.item } else { "" };
+                // A distant part that lacks units prefers write-offs, so a change has one kind.
+                let other =
+                    if how.write_off && !other.is_empty() { &format!("!{other}") } else { other };
                 let added = any_lines(random, roll % 2);
                 let change = shop.change(&order, &format!("{sign}{name}*{units} {other}"), &added);
                 (change, format!("change {sign}#{at}*{units} {other} for {added}"))
@@ -98,6 +103,10 @@ impl TwinShop {
 
     fn state(&mut self) -> String {
         let (listed, order) = (self.shop.list_to_ship().len(), self.shop.read(&self.order));
+        // A filed order with erased lines is listed while it is recalled, which a call by the id of
+        // a distant line does not do.
+        let listed =
+            if order.erased_lines().is_some() && self.shop.now > 90 * DAY { 0 } else { listed };
         let line = |it: &HoldView| format!("{} {:?}", figures(it), order.billable(it));
         let lines = Vec::from_iter(self.shop.lines(&order).iter().map(line));
         let sums = CATALOG.map(|it| self.shop.sums(it.0));
