@@ -27,6 +27,8 @@ PARTS = {"set": {"mug": 2, "day": 1}, "vip": {"cap": 1, "day": 1}}
 NEVER_SHIP = {"day", "show", "opera", "vip"}
 # A bundle follows its parts.
 TOTALS = dict.fromkeys(["day", "cap", *PRICES], 200) | {"teapot": 0, "opera": 0, "tea/berlin": 3}
+# Every second history spreads some of these.
+MAY_SPREAD = ["coat", "scarf", "mug", "cap", "day", "show", "set", "vip"]
 PRE_ORDERS, CARD_CENTS = 6, 9500
 
 
@@ -34,6 +36,12 @@ def contents(item, units):
     """Returns the entries of a parcel with these units."""
     each = {item: 1} | PARTS.get(item, {})
     return +Counter({name: n * units for name, n in each.items() if name not in NEVER_SHIP})
+
+
+def is_at_rest(client, items):
+    """Returns whether no unit is held, or on its way between buckets."""
+    audits = (client.request("GET", f"/v1/items/{it}/audit") for it in client.stock(list(items)))
+    return all(it["total"] == it["available"] + it["sold"] for it in audits)
 
 
 @dataclass
@@ -70,10 +78,11 @@ class History:
         self.shop["PRICES"] |= PRICES
         self.shop["parcels"].clear()
         self.orders, self.shelf, self.deleted = {}, Counter(TOTALS), set()
+        self.spread = self.dice.sample(MAY_SPREAD, seed % 2 * 4)
         for item, total in TOTALS.items():
             parts = [{"item": it, "quantity": n} for it, n in PARTS.get(item, {}).items()]
             rules = {"total": total, "ships": item not in NEVER_SHIP, "includes": parts}
-            self.client.put_item(item, rules)
+            self.client.put_item(item, rules | {"buckets": 3 if item in self.spread else 1})
         self.client.put_section("opera", {"section": "stalls", "rows": [{"numbers": [1, 60]}]})
         self.client.set_allowance(self.stock("teapot"), PRE_ORDERS, key="pre-orders")
 
@@ -233,6 +242,11 @@ class History:
     def close(self):
         self.client.close_item(self.pick(bool)[1].item)
 
+    def collapse(self):
+        item = next(it for it in self.spread if it not in self.deleted)
+        assert self.client.request("POST", f"/v1/items/{item}/collapse")["collapsed"]
+        self.spread.remove(item)
+
     def delete(self, among=PRICES):
         waits = self.dice.random() < 0.7
         sold = self.pick(lambda it: it.item in among and (it.unsent or not waits))[1].item
@@ -273,7 +287,7 @@ class History:
 
     def run(self):
         rare = [self.close, self.delete, self.delete, self.pack_after_a_crash, self.send_all_back]
-        rare += [self.delete_card]
+        rare += [self.delete_card, self.collapse, self.collapse]
         usual = [self.buy] * 3 + [self.buy_more, self.cancel_units, self.cancel_the_rest]
         usual += [self.send_units_back, self.pass_on, self.ship_a_line_by_hand, self.pack]
         usual += [self.count_teapots, self.repeat_callback, self.return_the_rest_by_hand]
@@ -288,6 +302,7 @@ class History:
         self.pack()
 
     def check(self):
+        wait_until("write-offs are at home", lambda: is_at_rest(self.client, MAY_SPREAD))
         assert list(self.client.orders_to_ship()) == []
         sold = Counter()
         for number, order in self.orders.items():
@@ -319,4 +334,4 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary):
             history = History(url, seed, done)
             history.run()
             history.check()
-    assert len(+done) == 19, done
+    assert len(+done) == 20, done

@@ -20,12 +20,13 @@ from itertools import count
 
 import pytest
 from holdfast import Client, Done, Pending, Refused
-from servers import free_addresses, retry, run, serve
-from test_manual_shop import PROGRAM
+from servers import free_addresses, retry, run, serve, wait_until
+from test_manual_shop import PROGRAM, is_at_rest
 
 SEEDS, TENANTS, STEPS = int(os.environ.get("TWIN_SEEDS", "10")), 10, 50
 WAREHOUSES = ["tea/berlin", "tea/lyon"]
 TOTALS = {"mug": 14, "cap": 8, "kit": 9, "tea/berlin": 2, "tea/lyon": 9}
+SPREAD = {"shoe": {}, "boot": {"limit_per_buyer": 6}}
 COLUMNS = "tenant item buyer key quantity seats as_order order_reference checkout_paid_at"
 COLUMNS += " checkout_refunded line_included line_change"
 RESTORE_FLAGS = "--sales=paid.csv", "--to=new", "--accept-loss", "--yes"
@@ -75,12 +76,16 @@ class Twin:
         exec(PROGRAM.replace('Client("http://127.0.0.1:7101")', "staff"), self.shop)
         self.shop["client"] = Client(site.url, tenant=self.tenant, token=token)
         self.goods = ["mug", "mug", "cap", "kit", "hall", "hall", "from"]
-        self.shop["PRICES"] |= dict.fromkeys([*TOTALS, "hall", "print"], 100)
+        self.shop["PRICES"] |= dict.fromkeys([*TOTALS, "hall", "print", *SPREAD], 100)
         # The rows of the export, and the calls that an operator would repeat.
         self.rows, self.journal, self.numbers, self.changed = [], [], [], {}
         for item, total in (TOTALS | {"hall": 0}).items():
             self.staff.put_item(item, {"total": total})
         self.staff.put_section("hall", {"section": "s", "rows": [{"numbers": [1, 4]}]})
+        self.spread = list(SPREAD) if seed % 2 else []
+        self.goods += 2 * self.spread
+        for item in self.spread:
+            self.staff.put_item(item, {"total": 30, "buckets": 3} | SPREAD[item])
         self.change_kit()
 
     def lines(self, most):
@@ -186,8 +191,16 @@ class Twin:
                 partial(self.staff.adjust, "print", 5, key="stock", reason="lost"),
             ]
 
+    def collapse(self):
+        item = next(iter(self.dice.sample(self.spread, len(self.spread))))
+        self.spread.remove(item)
+        collapse = partial(self.staff.request, "POST", f"/v1/items/{item}/collapse")
+        collapse()
+        # The operator repeats a lost collapse before any lost change.
+        self.journal.insert(0, collapse)
+
     def live(self, steps):
-        rare = [self.change_kit, self.create_print, self.decline, self.pay]
+        rare = [self.change_kit, self.create_print, self.decline, self.pay, self.collapse]
         usual = [self.begin, self.ship, self.take_back, *[self.buy, self.change] * 2]
         for step in self.dice.choices(rare + 2 * usual, k=steps):
             with suppress(StopIteration):
@@ -221,6 +234,7 @@ class Twin:
             self.shop["changes"][key]["order_id"] = self.find(number).id
         found = self.call_back()
         assert Pending not in found.values()
+        wait_until("the stock has arrived", lambda: is_at_rest(self.staff, SPREAD))
         for item, it in self.staff.stock(list(self.shop["PRICES"])).items():
             found[item] = it.total, it.available, it.held, it.sold, it.shipped
         for order in map(self.find, self.numbers):
@@ -269,6 +283,7 @@ def test_restored_shop_equals_the_one_that_never_burned(binary, tmp_path, first)
             twin.live(point)
             twin.journal.clear()
         site.call("backup", "--to=backup")
+        done["saved collapse"] = done.pop("collapse", 0)
         for twin, point in zip(twins, points, strict=True):
             twin.live(STEPS - point)
             payments = deepcopy(twin.shop["payments"])
@@ -277,7 +292,7 @@ def test_restored_shop_equals_the_one_that_never_burned(binary, tmp_path, first)
     for twin, restored, expected in zip(twins, restore(site, twins), unburnt, strict=True):
         assert restored == expected, twin.tenant
     # The seeds of CI take every step, and have an order that waits for a lost call.
-    assert first > 0 or len(+done) == 10, done
+    assert first > 0 or len(+done) == 12, done
 
 
 def test_operator_learns_of_a_misstep_and_can_mend_it(binary, tmp_path, capfd):
