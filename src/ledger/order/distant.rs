@@ -2,7 +2,7 @@
 //!
 //! | step | entry | shard |
 //! |---|---|---|
-//! | 1 | a command with the lines (`carried.rs`) raises their totals, and begins a round | the order's |
+//! | 1 | a command with the lines (`carried.rs`) raises their totals in a new round | the order's |
 //! | 2 | `ReturnLine` brings each line its totals | the line's |
 //! | 3 | `NoteLines` ends the round, unless another has begun | the order's |
 //!
