@@ -96,8 +96,8 @@ impl Command {
 }
 
 impl Ledger {
-    /// Finds a key's record in its own bucket or in bucket 0. An unknown key gets the first of those
-    /// that this shard has, and must pass [`Ledger::admit_key`] before it is used.
+    /// Finds a key's record in its own bucket or in bucket 0. An unknown key gets the first of the
+    /// two that this shard has, and must pass [`Ledger::admit_key`] before it is used.
     #[inline(never)]
     pub(crate) fn locate_collapsed<'a>(
         &'a self,

@@ -76,7 +76,8 @@ impl Handler for Count {
         ledger.check_not_linked(key, field)?;
         ledger.check_idle(home)?;
         check_revision(if_revision, item.record.revision)?;
-        if item.is_collapsed() {
+        // The old sales of a ticket would keep its allowance waiting for ever.
+        if item.is_collapsed() && (report.counted.is_some() || item.ships()) {
             count.check_dormant(field, (key, home), ledger)?;
         }
         let change = report.change_of(key, bucket)?;

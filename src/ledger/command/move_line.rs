@@ -1,4 +1,4 @@
-//! Lets a gathering cart expect a line in bucket 0, after the line's dormant bucket has referred it.
+//! Lets a gathering cart expect a line in bucket 0, after a dormant bucket has referred it.
 //!
 //! That bucket never takes the line's key, so no line is left behind. Without the move, the line
 //! would miss its `EndLine`; and a refusal would send a paid buyer away while stock is free.

@@ -12,11 +12,14 @@
 use serde::{Deserialize, Serialize};
 
 use super::typed::OrderRef;
-use crate::cart::{LineSet, RecordAddress, ReturnTotals, check_size};
+use crate::cart::{LineSet, RecordAddress, ReturnTotals};
 use crate::record::HoldRecord;
 use crate::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::validate::{Checked, require};
 use crate::{Ledger, ReturnOptions};
+
+/// The most bytes of a head's parts with its totals. The rest of the 1,100 is for a whole return.
+const PARTS_BYTES_MAX: usize = 1_020;
 
 /// The running totals that an order has decided for one line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +91,7 @@ impl DistantLines {
         }
         parts.set(self);
         let rule = "names an order whose record is full. Return units by the ids of their lines";
-        require(check_size(parts).is_ok(), "id", rule)
+        require(parts.borrowed().bytes().len() <= PARTS_BYTES_MAX, "id", rule)
     }
 }
 

@@ -79,7 +79,7 @@ impl OrderShop<'_> {
         }
     }
 
-    /// Collapses [`CAP`] while orders of it gather their lines. Those orders then expire.
+    /// Collapses [`CAP`] while orders of it gather their lines. The orders then expire.
     pub(super) async fn collapse_cap(&self) {
         pause(self.world, 1_500..4_000).await;
         let order = |number: u32| async move {

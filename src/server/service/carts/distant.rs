@@ -12,7 +12,7 @@ use crate::service::gateway::Gateway;
 use crate::shard::{Consistency, Outcome, Reply, time_between};
 
 impl Gateway {
-    /// Repeats a command for as long as its reply asks for the order's lines. A shipment or a change
+    /// Repeats a command while its reply asks for the order's lines. A shipment or a change
     /// is then delivered, and its outcome is unknown unless every line answers in time.
     pub(crate) async fn decide_with_lines(
         &self,
