@@ -159,12 +159,15 @@ async fn returns_reach_parts_and_lines_and_show_what_stayed_sold() {
 
     fleet.put_item("mug", &json!({"total": 400, "buckets": 2})).await;
     for (buyer, restock, sold, stayed) in
-        [("bob", true, 0, json!(null)), ("cy", false, 1, json!([1]))]
+        [("bob", true, 0, json!(null)), ("cy", false, 0, json!(null)), ("di", true, 1, json!([1]))]
     {
         let lines = json!([{"item": "weekend", "quantity": 1}, {"item": "mug", "quantity": 1}]);
         let order = json!({"buyer": buyer, "quantity": 2, "lines": lines});
         let cart = place(&fleet, 1, "shirt", "k", order).await.body;
         act(&fleet, &cart, "confirm", json!({})).await;
+        if sold > 0 {
+            act(&fleet, &cart["lines"][1], "ship", json!({})).await;
+        }
         assert_eq!(
             field(&act(&fleet, &cart, "return", json!({"lines": true, "quantity": 1})).await),
             "lines"

@@ -50,6 +50,7 @@ mod shelf;
 mod shipments;
 #[path = "../kit/skip.rs"]
 mod skip;
+mod spread;
 mod stock;
 mod tls;
 mod total;

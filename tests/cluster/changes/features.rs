@@ -108,7 +108,7 @@ pub(super) async fn choice_takes_the_credit_of_a_short_item_last(shop: Clerk<'_>
     shop.has_sold("berlin=0 lyon=1").await;
 }
 
-pub(super) async fn draws_and_spread_items_stay_out_of_changes(shop: Clerk<'_>) {
+pub(super) async fn change_adds_no_line_of_a_draw_or_a_spread_item(shop: Clerk<'_>) {
     let till = Till::of(shop.fleet, shop.tenant);
     shop.stock("mug=9").await;
     till.define("pass", json!({"total": 40, "buckets": 2})).await;
@@ -123,10 +123,10 @@ pub(super) async fn draws_and_spread_items_stay_out_of_changes(shop: Clerk<'_>) 
     shop.does(&order, "ship", json!({})).await;
     // The first buyer's bucket is at home, and that luck must change no answer.
     for (sold, buyer) in (1..).zip(till.buyers_by_bucket("pass").await) {
-        let body = json!({"buyer": buyer, "lines": units("mug pass")});
+        let body = json!({"buyer": buyer, "lines": units("mug=2 pass")});
         let order = till.act(&till.achieve("POST /v1/orders", body).await, "confirm").await;
         till.has_taken("pass", [0, sold]).await;
-        shop.fails(&order, "change", swap("mug", ""), "422").await;
+        shop.does(&order, "change", swap("mug", "")).await;
         shop.does(&order["lines"][0], "ship", json!({})).await;
         assert_eq!(shop.lines(&order).await, "mug 1/0, pass 1/1");
         shop.does(&order, "ship", json!({})).await;

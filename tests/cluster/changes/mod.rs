@@ -31,6 +31,7 @@ pub(crate) type OrderCase = for<'a> fn(Clerk<'a>) -> LocalBoxFuture<'a, ()>;
 macro_rules! cases {
     ($($case:path),* $(,)?) => { &[$((stringify!($case), |clerk| Box::pin($case(clerk)))),*] };
 }
+pub(crate) use cases;
 
 pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     wishes::one_call_changes_a_size_drops_a_mug_and_adds_a_cap,
@@ -49,7 +50,7 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     features::seats_move_within_a_full_hall,
     features::waiting_list_gets_only_the_units_that_a_change_leaves,
     features::choice_takes_the_credit_of_a_short_item_last,
-    features::draws_and_spread_items_stay_out_of_changes,
+    features::change_adds_no_line_of_a_draw_or_a_spread_item,
     features::events_and_movements_tell_one_change,
     money::line_has_the_deadline_of_its_order,
     money::every_page_marks_the_units_that_the_shelf_lacks,
@@ -75,18 +76,24 @@ async fn paid_order_keeps_its_id_and_its_rules_through_a_follower() {
     Box::pin(checkout_of_its_own_order_writes_two_entries(&fleet)).await;
 }
 
-/// Runs all cases on a new `--shop` cluster, and then fails with the names of the failed ones.
+/// Runs all cases on a new `--shop` cluster.
 pub(crate) async fn run_cases(rounds: &[CaseRound]) -> Fleet {
     let plan = Plan::new(2, 2).shop().calm().set("stock.transit_percent_max", 100);
     let fleet = Fleet::start(plan.set("raft.prefer_every_ms", 86_400_000)).await;
     for shard in 0..2 {
         hand_over(&fleet, shard, 1).await;
     }
+    run_on(&fleet, rounds).await;
+    fleet
+}
+
+/// Runs each case for a tenant of its own, and then fails with the names of the failed ones.
+pub(crate) async fn run_on(fleet: &Fleet, rounds: &[CaseRound]) {
     let mut failed = Vec::new();
     for (round, &(cases, node, is_batched)) in rounds.iter().enumerate() {
         for (number, (name, case)) in cases.iter().enumerate() {
             let tenant = format!("shop-{round}-{number}");
-            let clerk = Clerk { node, is_batched, ..Clerk::of(&fleet, &tenant) };
+            let clerk = Clerk { node, is_batched, ..Clerk::of(fleet, &tenant) };
             if AssertUnwindSafe(case(clerk)).catch_unwind().await.is_err() {
                 failed.push(format!("{name} at node {node}, batched: {is_batched}"));
             }
@@ -94,7 +101,6 @@ pub(crate) async fn run_cases(rounds: &[CaseRound]) -> Fleet {
     }
     assert!(failed.is_empty(), "{failed:#?}");
     fleet.settle().await;
-    fleet
 }
 
 /// A leader's own entry can fall between the readings, so the checkout is repeated.

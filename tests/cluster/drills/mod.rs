@@ -10,6 +10,7 @@ mod certificates;
 mod changes;
 mod clients;
 mod clock;
+mod collapse;
 mod comparison;
 mod dashboard;
 mod deletion;

@@ -41,7 +41,8 @@ async fn choices(shop: &mut Shop) {
             problem(409, "buyer-limit"),
         ),
         ("drawn", vec![Step::draw(2200), Step::draw(2000)], wrong()),
-        (SPREAD_SPARE, vec![], wrong()),
+        // On one shard, its default region has only bucket 0.
+        (SPREAD_SPARE, vec![], if shop.shards() == 1 { granted() } else { wrong() }),
         ("hall", Step::hall(json!({"rows": [{"numbers": [1, 9]}]})), wrong()),
         ("bundle", vec![Define(json!({"includes": [{"item": SPARE}], "waiting": null}))], wrong()),
         ("attempts", vec![usual(), attempts, eve()], too_many("buyer")),
@@ -57,13 +58,14 @@ async fn choices(shop: &mut Shop) {
     shop.limit(json!({})).await;
 }
 
-/// An edit is one command, in which no draw could be checked and no stock pulled.
+/// An edit is one command, in which no draw could be checked and no other bucket reached.
 async fn edits_that_are_not_local(shop: &mut Shop) {
     let body = json!({"buyer": "eve", "lines": [{"item": SPARE, "quantity": 1}]});
     let old = shop.send(false, &shop.call("POST /v1/orders").key("old").json(body)).await;
-    for item in ["drawn", SPREAD_SPARE] {
+    for (item, region) in [("drawn", "default"), (SPREAD_SPARE, "far")] {
         let refusal = merged(problem(422, "validation"), &json!({"line": 0}));
-        expect(shop, json!({"item": item, "replaces": old.text_of("id")}), &refusal).await;
+        let wish = json!({"item": item, "region": region, "replaces": old.text_of("id")});
+        expect(shop, wish, &refusal).await;
     }
 }
 
