@@ -218,8 +218,11 @@ impl Ledger {
                 item: item.record.name.item.clone(),
                 number: key.1,
                 paused,
+                // A dormant bucket may have holds, or stock on its way home.
                 may_return: !closed
-                    && (self.is_linked(key) || self.buckets_of(key).any(|it| it.may_return(now))),
+                    && (self.is_linked(key)
+                        || item.is_collapsed()
+                        || self.buckets_of(key).any(|it| it.may_return(now))),
             })
         });
         Found::SoldOut(sold_out.take(bounded(limit)).collect())

@@ -102,6 +102,31 @@ fn count_waits_until_all_units_outside_bucket_0_have_shipped() {
     }
 }
 
+#[test]
+fn ticket_gets_an_allowance_although_its_old_sales_never_ship() {
+    let (mut shop, mut ticket) = (limited(9), Definition::default());
+    ticket.settings.ships = Some(false);
+    shop.accept(shop.spread("shoe", ticket));
+    shop.sell(&shop.shoes::<1>(REGIONS[0])[0]);
+    shop.collapse();
+    let Command::Count(count) = shop.count(0) else { panic!("a count") };
+    let report = ShelfReport { counted: None, allowance: Some(2) };
+    shop.accept(Command::Count(Count { report, ..count }));
+    assert_eq!((shop.item("shoe").total, shop.sum("shoe", |it| it.free)), (TOTAL + 2, TOTAL + 1));
+}
+
+#[test]
+fn list_of_sold_out_items_reckons_with_the_holds_of_dormant_buckets() {
+    let mut shop = limited(TOTAL);
+    let [old, rest] = shop.shoes(REGIONS[0]);
+    shop.hold(&old);
+    shop.collapse();
+    shop.sell(&Place { quantity: TOTAL - 1, ..rest });
+    let query = Query::SoldOut { tenant: "t".into(), after: None, limit: 9 };
+    let Found::SoldOut(items) = shop.at(shop.home()).run_query(&query) else { panic!() };
+    assert_eq!(Vec::from_iter(items.iter().map(|it| it.may_return)), [true]);
+}
+
 /// The count has read the unit as shipped, and then finds it on the shelf.
 #[test]
 fn parcel_on_its_way_from_a_dormant_bucket_is_not_counted_twice() {
