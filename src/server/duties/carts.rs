@@ -48,6 +48,10 @@ impl CartSettlement {
 
     fn next_carts(&mut self) -> Vec<HoldView> {
         let (state, mut carts, mut count) = (self.shard.replica().read(), Vec::new(), 0);
+        // A leader that replays its log sees paid debts, whose messages would recall filed lines.
+        if self.shard.fence.may_answer(state.applied).is_err() {
+            return carts;
+        }
         for (at, cart) in state.ledger.owing_carts(self.after.take()) {
             count +=
                 cart.cart().map_or_else(|| cart.bundle_parts().len(), |it| it.terms.sites.len());
