@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::{
     add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, rights, sales,
-    shop, start_sample, verdicts,
+    shop, spread, start_sample, verdicts,
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
@@ -161,6 +161,7 @@ pub(super) fn keep_files(fleet: &Fleet, name: &str) -> PathBuf {
 async fn backup_of_each_version_is_restored_to_its_known_contents() {
     match std::env::var("HOLDFAST_MAKE_BACKUP").as_deref() {
         Ok(REOPENED) => Box::pin(make_reopened()).await,
+        Ok(spread::SAMPLE) => Box::pin(spread::make()).await,
         Ok(name) => Box::pin(make(name)).await,
         Err(_) => {}
     }
@@ -172,6 +173,7 @@ async fn backup_of_each_version_is_restored_to_its_known_contents() {
     for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8", "backup-v9"] {
         Box::pin(is_restored(name)).await;
     }
+    Box::pin(spread::is_restored()).await;
 }
 
 async fn is_restored(name: &str) {

@@ -16,6 +16,7 @@ mod orders;
 pub(crate) mod regroup;
 mod sales;
 pub(crate) mod shop;
+mod spread;
 mod verdicts;
 
 use std::fs;
