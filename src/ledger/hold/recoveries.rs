@@ -119,8 +119,7 @@ impl Ledger {
     #[doc(hidden)]
     pub fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
         let key = (item.home, item.item);
-        let is_tracked = self.tracked(key).is_some();
-        self.live_item(key).is_some_and(|item| item.record.layout.len() == 1 || is_tracked)
+        self.live_item(key).is_some_and(crate::item::StoredItem::is_whole)
             && self.buckets.get(&first_bucket(key)).is_some_and(|bucket| {
                 bucket.hall.is_none()
                     && bucket.sellable(self.now().0) < units

@@ -145,7 +145,8 @@ fn cover(ledgers: &mut [Ledger], item: ItemRef, shortfall: &UnsentStock) {
 }
 
 /// Moves free units from the item's other buckets until bucket `to` has `units`, or none has more.
-pub(super) fn gather(ledgers: &mut [Ledger], item: ItemRef, to: BucketId, units: u64) {
+/// Returns the units that it still lacks.
+pub(super) fn gather(ledgers: &mut [Ledger], item: ItemRef, to: BucketId, units: u64) -> u64 {
     let free_at = |buckets: &[LocatedBucket]| {
         buckets.iter().find(|it| it.level.bucket == to).map_or(units, |it| it.level.free)
     };
@@ -157,6 +158,7 @@ pub(super) fn gather(ledgers: &mut [Ledger], item: ItemRef, to: BucketId, units:
             missing = units.saturating_sub(free_at(&buckets_of(ledgers, item)));
         }
     }
+    missing
 }
 
 /// Returns the free and held units of an item that could reach a region. Others keep their floors.

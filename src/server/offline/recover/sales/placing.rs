@@ -73,7 +73,13 @@ impl<'a> SalePlacer<'a> {
             let ledger = &self.ledgers[shard];
             let units = place.quantity.saturating_sub(ledger.given_back(place.borrowed()).units);
             let Precheck::Answer(Answer::Refused(refusal)) = ledger.precheck(command) else {
-                if ledger.needs_held_units(item, units) && self.free_any(item, name) {
+                // The ledger would take a deficit while dormant buckets have the units.
+                let is_held_elsewhere = ledger.is_collapsed(name.borrowed())
+                    && transfers::gather(self.ledgers, item, bucket.bucket, units) > 0
+                    && transfers::reachable(self.ledgers, item, bucket.region) >= units;
+                if (is_held_elsewhere || self.ledgers[shard].needs_held_units(item, units))
+                    && self.free_any(item, name)
+                {
                     continue;
                 }
                 return Ok(bucket.shard);

@@ -240,6 +240,20 @@ fn unpaid_hold_of_a_counted_item_gives_way_before_a_deficit() {
     assert_eq!((found.sales.released, found.doubts), (vec![unpaid], vec![]));
 }
 
+#[test]
+fn paid_sale_takes_the_units_of_dormant_buckets_and_then_a_deficit() {
+    let mut shop = shop(HomeRule::Tenant);
+    let [unpaid, all, more] = ["ann", "bob", "cy"].map(|it| shop.one("shoe", "us", it, it));
+    let unpaid = shop.hold(&unpaid).id.to_string();
+    shop.collapse();
+    let deficit = |shop: &SpreadShop| shop.at(shop.home()).deficits().map(|it| it.1).sum::<u64>();
+    let found = shop.restore(&[row(&Place { quantity: TOTAL, ..all }, false)]).sales;
+    assert_eq!((found.released, found.unfit, deficit(&shop)), (vec![unpaid], vec![], 0));
+    assert_eq!((shop.restore(&[row(&more, false)]).sales.unfit, deficit(&shop)), (vec![], 1));
+    shop.resume();
+    assert_eq!([shop.sum("shoe", |it| it.sold), shop.sum("shoe", |it| it.free)], [TOTAL + 1, 0]);
+}
+
 /// A refusal would make the shop refund the surcharge.
 #[test]
 fn lost_change_stays_unknown_until_its_lost_collapse_is_repeated() {
