@@ -105,7 +105,13 @@ pub(crate) async fn review(
 
 /// Says why a request is unattainable. `available` is the figure of a refusal for stock.
 pub(crate) fn explain(estimate: StockEstimate, available: Option<u64>) -> String {
-    let StockEstimate { wanted, attainable, withheld, allowed, is_closed, given_back } = estimate;
+    let StockEstimate { wanted, attainable, withheld, allowed, is_closed, given_back, .. } =
+        estimate;
+    if estimate.is_dormant {
+        return "The hold has expired, and is from before its item's collapse. It cannot take its \
+                units again: place a new hold under a new key."
+            .to_owned();
+    }
     if is_closed {
         return "The item or its region is closed, or its sale is over.".to_owned();
     }

@@ -21,7 +21,7 @@ pub(crate) enum StockRequest<'a> {
 }
 
 /// The units that a request wants, and the units that it could get.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct StockEstimate {
     pub(crate) wanted: u64,
     /// Exact when below `wanted`, otherwise a lower bound.
@@ -31,13 +31,15 @@ pub(crate) struct StockEstimate {
     /// The room in the buyer's limit, once the buyer's holds have ended.
     pub(crate) allowed: u64,
     pub(crate) is_closed: bool,
+    /// The request is the late confirm of a hold in a dormant bucket.
+    pub(crate) is_dormant: bool,
     /// The part of `wanted` that a replacement brings itself. Stock must supply only the rest.
     pub(crate) given_back: u64,
 }
 
 impl StockEstimate {
     pub(crate) fn is_unattainable(self) -> bool {
-        self.attainable.min(self.allowed) < self.wanted
+        self.is_dormant || self.attainable.min(self.allowed) < self.wanted
     }
 
     /// Adds the units that a replacement gives back. Held ones are in the estimate already.
@@ -128,6 +130,9 @@ impl Gateway {
             reference: None,
             options: PlaceOptions::none(),
         };
+        if hold.id.bucket.0 != 0 && self.read_local(shard, |it| it.is_collapsed(place.name))? {
+            return Some(StockEstimate { is_dormant: true, ..StockEstimate::default() });
+        }
         self.estimate_placement(shard, place, None).map(StockEstimate::with_withheld)
     }
 
@@ -144,7 +149,14 @@ impl Gateway {
         let attainable =
             if is_whole || units >= wanted { units } else { self.across_buckets(name, region)? };
         let allowed = allowed.unwrap_or(u64::MAX);
-        Some(StockEstimate { wanted, attainable, withheld, allowed, is_closed, given_back: 0 })
+        Some(StockEstimate {
+            wanted,
+            attainable,
+            withheld,
+            allowed,
+            is_closed,
+            ..Default::default()
+        })
     }
 
     /// Returns the total of a spread item less its sales and the floors of other regions.
