@@ -170,7 +170,9 @@ pub(super) fn sum_stock(
     };
     let Some(facts) = home.facts else { return body };
     let shipped = read.iter().filter_map(|(_, stock)| Some(stock.facts?.shipped));
-    body.with_facts(StockFacts { shipped: shipped.fold(0, u64::saturating_add), ..facts })
+    // A count is checked against the shelf's figure, which includes dormant buckets.
+    let shipped = facts.shelf.map_or_else(|| shipped.fold(0, u64::saturating_add), |it| it.shipped);
+    body.with_facts(StockFacts { shipped, ..facts })
 }
 
 /// Returns an item's sale state. `within_reach` counts available units and units in transit.
