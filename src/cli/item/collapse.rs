@@ -77,9 +77,9 @@ fn plan(layout: &ItemLayout) -> String {
     format!(
         "Collapsing {:?}:\n\
          - Bucket 0 takes all new holds. The others become dormant, and send it their free units \
-         ({} now).\n{floors}\
+         ({} now).\n\
          - Their held units ({held} now) can be paid in time, but not replaced or confirmed late.\n\
-         - A count must wait until their sales have shipped.\n\
+         - A count must wait until their sales have shipped.\n{floors}\
          - This is final: the item cannot be spread again.",
         layout.item,
         units_away(layout)
@@ -89,7 +89,9 @@ fn plan(layout: &ItemLayout) -> String {
 /// Returns the free units that have not reached bucket 0.
 fn units_away(layout: &ItemLayout) -> u64 {
     let dormant = layout.buckets.iter().filter(|bucket| bucket.id != 0);
-    dormant.map(|bucket| bucket.available).fold(layout.in_transit, u64::saturating_add)
+    // A donor counts its units until their arrival is acknowledged.
+    let sent = dormant.clone().map(|bucket| bucket.in_transit).fold(0, u64::saturating_add);
+    dormant.map(|bucket| bucket.available).fold(sent.max(layout.in_transit), u64::saturating_add)
 }
 
 /// Returns the layout once the free stock is home. The timeout restarts whenever stock arrives.

@@ -148,6 +148,7 @@ const OTHER_CASES: &[Case] = &[
     case(&[WITH_DRAW], OPEN_NOW, 1, ANY),
     case(&[WITH_DRAW, OPEN_NOW], "item draw ITEM --value 5f0c", 1, ANY),
     // Stock and regions.
+    case(&[LIMITED], "item collapse ITEM", 1, THREE),
     case(
         &["item create ITEM --total 2"],
         "item count ITEM --on-hand 9 --allowance=-4 --shipped 0 --if-match 1",
