@@ -104,6 +104,16 @@ fn spreading_and_its_refusals_name_the_collapse() {
 }
 
 #[test]
+fn region_that_stays_open_at_quota_0_is_named() {
+    with_node(|url| {
+        run(url, "item create x --total 9 --region eu=9 --region us=0", 0);
+        let set = |us| stderr(url, &format!("item regions x --set eu=8 --set us={us}"), 0);
+        assert_eq!([0, 1, 0].map(|us| set(us).contains("keeps selling")), [true, false, false]);
+        assert_eq!(run(url, "item regions x", 0)["us"]["closed"], true);
+    });
+}
+
+#[test]
 fn collapse_succeeds_only_once_all_shards_know_and_the_stock_is_home() {
     let url = shop();
     let item = run(&url, CREATE, 0).to_string();
@@ -111,6 +121,7 @@ fn collapse_succeeds_only_once_all_shards_know_and_the_stock_is_home() {
     let layout = |in_transit: u64, dormant: u64| {
         let mut layout = home.clone();
         layout["in_transit"] = in_transit.into();
+        layout["buckets"][1]["in_transit"] = in_transit.into();
         layout["buckets"][1]["available"] = dormant.into();
         answer(200, &layout.to_string())
     };

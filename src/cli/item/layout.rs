@@ -218,6 +218,14 @@ async fn change(
     if regions.keys().any(|name| !layout.regions.contains_key(name)) {
         console.message(&format!("note: {}", spread_note(item)));
     }
+    for (name, was) in &layout.regions {
+        if was.quota == 0 && !was.closed && regions.get(name).is_some_and(|it| it["quota"] == 0) {
+            console.message(&format!(
+                "warning: the region {name:?} keeps selling, because its quota was 0 already. To \
+                 close it, set its quota to 1 and then to 0"
+            ));
+        }
+    }
     let body = if sent.status == 202 { follow(client, item, &sent.body).await? } else { sent.body };
     match dry_run {
         true => console.object(&body),
