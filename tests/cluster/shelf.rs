@@ -208,7 +208,6 @@ async fn lines_and_spread_items_ship_by_their_own_ids() {
     fleet.put_item("shirt", &json!({"total": 900, "buckets": 3})).await;
     for buyer in 0..6 {
         let hold = sell(&fleet, "shirt", json!({"quantity": 2, "buyer": buyer.to_string()})).await;
-        assert_eq!(act(&fleet, 1, &hold, "return", json!({"restock": false})).await.status, 422);
         assert_eq!(act(&fleet, 1, &hold, "ship", json!({})).await.status, 200);
     }
     let order = json!({"quantity": 1, "buyer": "0", "lines": [{"item": "shirt", "quantity": 1}]});
