@@ -121,6 +121,7 @@ fn list_of_sold_out_items_reckons_with_the_holds_of_dormant_buckets() {
     let [old, rest] = shop.shoes(REGIONS[0]);
     shop.hold(&old);
     shop.collapse();
+    shop.settle();
     shop.sell(&Place { quantity: TOTAL - 1, ..rest });
     let query = Query::SoldOut { tenant: "t".into(), after: None, limit: 9 };
     let Found::SoldOut(items) = shop.at(shop.home()).run_query(&query) else { panic!() };
