@@ -335,3 +335,40 @@ def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary):
             history.run()
             history.check()
     assert len(+done) == 20, done
+
+
+def test_refunds_survive_discounts_lost_prices_and_deleted_cards(binary):
+    with dev_node(binary, "--shop") as url:
+        history = History(url, 0, Counter())
+        shop, client = history.shop, history.client
+        shop["print"] = print
+        for item, cents in {"promo": -500, "card": -1}.items():
+            client.put_item(item, {"total": 5000, "ships": False})
+            shop["PRICES"][item] = cents
+
+        def buy(key, **units):
+            lines = [{"item": item, "quantity": count} for item, count in units.items()]
+            shop["begin"](key, {"buyer": key, "reference": key, "lines": lines})
+            shop["payments"][key]["state"] = "paid"
+            return shop["check_out"](key).hold
+
+        def balance(order):
+            shop["pay_back"](order.id)
+            return shop["money"][order.id].total()
+
+        order = buy("discount", coat=1, promo=1)
+        shop["cancel"](order.id, "cancel")
+        assert balance(order) == 0
+
+        order = buy("card", coat=1, scarf=1, card=5000)
+        client.ship(order.lines[0].id)
+        client.return_units(order.id, key="rest")
+        assert balance(order) == 4700
+        client.delete_item("card")
+        client.return_units(order.id, key="parcel", after_shipment=True)
+        assert balance(order) == 4700 - 9000
+
+        order = buy("price", coat=1, scarf=1)
+        client.delete_item("coat")
+        del shop["PRICES"]["coat"]
+        wait_until("the coat is refunded", lambda: balance(order) == 700)
