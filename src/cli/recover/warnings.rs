@@ -24,7 +24,8 @@ const ASSUMED_PARTS: &str = "the bundles of ROWS took the parts that they includ
     were sold with others, those would sell again. In that case, restore again with a row for each \
     part, marked in `line_included`";
 const REPEATED: &str = "the item of ROWS stands again in the same order, and each row counts as a \
-    line. Make sure that two exports do not overlap";
+    line. If two exports overlap, correct the file and restore again, or return the surplus lines. \
+    `holdfast sales record` does not take them back";
 const TIED: &str = "ROWS share seats and have equal or no times, so the upper row gets its seat \
     first. If that buyer came later, sort the rows by their payments, and restore again";
 
