@@ -5,7 +5,8 @@
 //!
 //! A volume that no running node has holds back only the last running node that has its index. No
 //! other node can build that index, and without it every new key might be in the volume. A dead
-//! node never waits, because a volume can be given up only after the dead nodes are removed.
+//! node's removal goes on, because a volume can be given up only after it. A node that stops while
+//! it is held back first gets [`RESTART_GRACE`] to return.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +24,9 @@ use crate::runtime::{self, Instant};
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait for a member's list of files.
 const HOLDINGS_TIMEOUT: Duration = Duration::from_secs(3);
+const RESTART_GRACE: Duration = Duration::from_secs(300);
+/// These words in an operation's note tell a new leader that the leaver is held back.
+const LAST_INDEX: &str = "has the last index";
 
 /// The wait of one operation. A new leader begins it again.
 #[derive(Debug, Default)]
@@ -31,6 +35,7 @@ pub(super) struct HistoryWait {
     /// Each shard's next volume at the first check. The goal does not move while filing goes on.
     goals: BTreeMap<ShardId, u32>,
     last_check: Option<(Instant, Option<String>)>,
+    leaver_silent_since: Option<Instant>,
 }
 
 impl HistoryWait {
@@ -46,7 +51,8 @@ impl HistoryWait {
             *self = HistoryWait { operation: id, ..HistoryWait::default() };
         }
         if self.last_check.as_ref().is_none_or(|(at, _)| runtime::now() - *at >= CHECK_EVERY) {
-            let found = Box::pin(self.check(router, &need, view)).await;
+            let is_held_back = operation.note.contains(LAST_INDEX);
+            let found = Box::pin(self.check(router, &need, is_held_back, view)).await;
             self.last_check = Some((runtime::now(), found));
         }
         self.last_check.as_ref()?.1.clone()
@@ -56,16 +62,29 @@ impl HistoryWait {
         &mut self,
         router: &Router,
         need: &VolumeNeed,
+        is_held_back: bool,
         view: &ClusterView,
     ) -> Option<String> {
         let running = view.roster.present().filter(|(node, _)| view.is_alive(*node));
         let running = Vec::from_iter(running.map(|(node, seat)| member_spec(node, seat)));
+        let silent_since = self.leaver_silent_since.take().unwrap_or_else(runtime::now);
         for handle in router.shards() {
             let listed = Vec::from_iter(handle.replica().read().ledger.history().volumes_from(0));
             let (shard, Some(newest)) = (handle.shard(), listed.last()) else { continue };
             let goal = *self.goals.entry(shard).or_insert(newest.number + 1);
             let deadline = runtime::now() + HOLDINGS_TIMEOUT;
             let holdings = router.holdings_of(&running, shard, deadline).await;
+            if is_held_back && holdings.get(&need.leaver).is_none_or(Option::is_none) {
+                self.leaver_silent_since = Some(silent_since);
+                if runtime::now() - silent_since < RESTART_GRACE {
+                    return Some(format!(
+                        "node {} {LAST_INDEX} of a lost volume, and does not answer. Start it: it \
+                         is removed after {} s",
+                        need.leaver,
+                        RESTART_GRACE.as_secs()
+                    ));
+                }
+            }
             if let Some(lack) = need.lack(listed, goal, &holdings) {
                 return Some(format!("history of shard {shard}: {lack}; see `holdfast history`"));
             }
@@ -132,7 +151,7 @@ impl VolumeNeed {
         };
         if let Some(VolumeName { number, .. }) = lost.iter().find(loses_index) {
             return Some(format!(
-                "node {} has the last index of the lost volume {number}, which new orders need. \
+                "node {} {LAST_INDEX} of the lost volume {number}, which new orders need. \
                  Keep the node running, and restore the volume or give it up",
                 self.leaver
             ));

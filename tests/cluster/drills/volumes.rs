@@ -120,6 +120,10 @@ async fn last_node_with_the_index_of_a_lost_volume_stays_until_that_is_given_up(
 
     let operation = begin_replacement(&mut shop, 1).await;
     prints(&shop, "node list", "node 1 has the last index").await;
+    shop.fleet.kill(1);
+    prints(&shop, "node list", "Start it").await;
+    shop.fleet.start_node(1);
+    prints(&shop, "node list", "Keep the node running").await;
     shop.sell(1).await;
     prints(&shop, "history give-up --yes", "gave up 1 volume").await;
     shop.fleet.done(operation).await;
