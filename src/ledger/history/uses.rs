@@ -24,6 +24,8 @@ pub struct HistoryUse {
     pub absent: SmallVec<[Sought; 2]>,
     /// Whether a named record is in memory, and an `Archive` could file it.
     pub names_retained: bool,
+    /// The age of the oldest named record in memory, in ms.
+    age_ms: u64,
 }
 
 impl<'a> HistoryView<'a> {
@@ -31,6 +33,15 @@ impl<'a> HistoryView<'a> {
     #[inline]
     pub fn is_in_use(self) -> bool {
         !self.is_empty() || (self.ledger.retained_records() > 0 && self.ledger.has_history())
+    }
+
+    /// Returns whether entries that are not yet applied may have filed a record that a statement
+    /// names, even one that they have made. `until` is the time of the last one, if it is known.
+    pub fn may_be_outdated(self, uses: &HistoryUse, until: Option<UnixMs>) -> bool {
+        let ledger = self.ledger;
+        let lag_ms = until.map_or(u64::MAX, |it| it.0.saturating_sub(ledger.now().0));
+        ledger.has_history()
+            && uses.age_ms.saturating_add(lag_ms) >= ledger.context.settings.receipt_retention_ms
     }
 
     pub fn use_by_placement(self, place: PlaceRef<'_>) -> HistoryUse {
@@ -94,6 +105,7 @@ impl<'a> HistoryView<'a> {
         let substitute = record.parts.get().filter(|_| has_lapsed);
         let sale =
             substitute.and_then(|Successor(id)| self.seek_id(&id, &item.record.name.tenant, uses));
+        uses.age_ms = uses.age_ms.max(self.ledger.now().0.saturating_sub(record.placed_at));
         uses.names_retained |=
             record.is_retained() || sale.is_some_and(|it| it.record.is_retained());
     }

@@ -289,8 +289,9 @@ impl Gate {
         {
             return GateDecision::Join(key);
         }
-        if state.ledger.history().is_in_use()
-            && let Some(decision) = self.judge_history(command, state)
+        let is_catching_up = state.applied.map(|at| at.leader) != may_propose.ok();
+        if (is_catching_up || state.ledger.history().is_in_use())
+            && let Some(decision) = self.judge_history(command, state, is_catching_up)
         {
             return decision;
         }
@@ -326,7 +327,12 @@ impl Gate {
 
     /// Applies the rules of `history.rs`. Returns `None` if the command may go on.
     #[inline(never)]
-    fn judge_history(&self, command: &PackedCommand, state: &AppliedState) -> Option<GateDecision> {
+    fn judge_history(
+        &self,
+        command: &PackedCommand,
+        state: &AppliedState,
+        is_catching_up: bool,
+    ) -> Option<GateDecision> {
         let (ledger, reply) = (&state.ledger, |it| Some(GateDecision::Reply(Reply::bare(it))));
         if key_of_archive(command).is_some()
             && self.places.iter().any(|it| use_by(it.queued.command(), ledger).names_retained)
@@ -334,9 +340,11 @@ impl Gate {
             return reply(Outcome::Overloaded);
         }
         let uses = use_by(command, ledger);
+        let may_leave = (uses.names_retained && ledger.history().is_in_use())
+            || (is_catching_up && ledger.history().may_be_outdated(&uses, state.time()));
         if self.replica.to_look_up(&uses, ledger).next().is_some() {
             reply(MAY_BE_FILED)
-        } else if !uses.names_retained {
+        } else if !may_leave {
             None
         } else if let Err(reason) = self.fence.may_answer(state.applied) {
             reply(Outcome::Paused(reason))

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | absent, and history may have it | is refused with `MayBeFiled`; `routing/history/` goes on |
 //! | retained, while an `Archive` is in flight | is parked until that is decided |
-//! | retained, while an earlier leader's entries are not applied | is paused |
+//! | old enough to be filed, while an earlier leader's entries are not applied | is paused |
 //!
 //! An `Archive` files only retained records. It follows the other commands of its lane, but could
 //! overtake a queued placement, and is refused while one names such a record. So no record leaves

@@ -4,7 +4,7 @@ use holdfast_ledger::history::{RecordPlace, Volume};
 use holdfast_ledger::{NodeId, Return, ReturnOptions, ReturnedUnits};
 
 use super::*;
-use crate::raft::fixtures::{apply, entry, eventually, network};
+use crate::raft::fixtures::{apply, entry, eventually, network, propose_after, settings};
 use crate::service::Service;
 use crate::shard::history::MAY_BE_FILED;
 use crate::shard::request::{Hop, Request};
@@ -143,6 +143,26 @@ fn new_leader_admits_no_command_for_a_retained_sale_before_it_has_caught_up() {
         apply(harness.handle.replica(), &entry(0, 99));
         let (old, _new) = (harness.take(give_back(sale)).await, harness.take(place("k", 1)).await);
         assert_eq!(harness.batcher.queued(), 1);
+        assert_eq!(one(old).await, Outcome::Paused(PauseReason::Restoring));
+    });
+}
+
+/// The rest of the log may shorten the retention, and file a sale that is not yet retained.
+#[test]
+fn leader_that_replays_its_log_admits_no_command_for_an_old_sale() {
+    run(async {
+        let (mut harness, ..) = Harness::with_due_sale(9, &SimDisk::new()).await;
+        let applied = harness.alone.apply(&[place("k", 1)]).await;
+        let Answer::Placed(placed) = &applied.answers[0] else { panic!("no hold") };
+        let (hold, tenant, key) = (placed.id, "t".to_owned(), "c".to_owned());
+        let confirm = holdfast_ledger::Confirm { hold, tenant, key, ..Default::default() };
+        let ship = holdfast_ledger::Ship { hold, tenant: "t".into(), ..Default::default() };
+        harness.alone.apply(&[Command::Confirm(confirm), Command::Ship(ship)]).await;
+        let age_ms = settings().receipt_retention_ms;
+        propose_after(&harness.alone.group, age_ms, &[Command::Advance]).await;
+        apply(harness.handle.replica(), &entry(0, 99));
+        let old = harness.take(give_back(hold)).await;
+        assert_eq!(harness.batcher.queued(), 0);
         assert_eq!(one(old).await, Outcome::Paused(PauseReason::Restoring));
     });
 }

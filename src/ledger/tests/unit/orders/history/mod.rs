@@ -104,6 +104,15 @@ fn later_step_of_a_search_reuses_its_lookup_only_as_far_as_that_is_complete() {
 }
 
 #[test]
+fn unknown_key_may_be_filed_by_a_log_that_spans_a_day_or_an_unknown_time() {
+    let shop = FilingShop::new();
+    let after = |ms| Some(crate::UnixMs(shop.ledger.now().0 + ms));
+    let ends = [after(1), after(shop.ledger.context.settings.receipt_retention_ms), None];
+    let found = ends.map(|until| shop.ledger.history().may_be_outdated(&Default::default(), until));
+    assert_eq!(found, [false, true, true]);
+}
+
+#[test]
 fn return_acts_once_before_and_after_the_archive_that_was_chosen_without_it() {
     for overtakes in [true, false] {
         let mut shop = FilingShop::new();
