@@ -76,7 +76,8 @@ pub(super) struct Init {
     /// A hot item can still be spread. Like `cluster.homes = "tenant"`.
     #[arg(long)]
     shop: bool,
-    /// Number of shards. Only `holdfast regroup` adds more later. Default: from --config, or 4.
+    /// Number of shards. Only `holdfast regroup` adds more later, and only until the first sale
+    /// is filed in the history. Default: from --config, or 4.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=64))]
     shards: Option<u16>,
     /// Use the `[cluster]` keys of this file instead of the defaults.
@@ -119,7 +120,9 @@ impl ClusterVerb {
         console.message("the cluster is ready");
         let remedy = "To change that, empty the nodes now and add the flag, or stop them later for \
                       `holdfast regroup`";
-        lacking(homes, remedy).inspect(|note| console.message(note));
+        let fixed = "note: only `holdfast regroup` adds shards, and their number is final once the \
+                     first sale is filed in the history";
+        console.message(lacking(homes, remedy).as_deref().unwrap_or(fixed));
         if init.nodes.len() < 3 {
             console.message("it pauses if a node fails: grow it to three with `holdfast node add`");
         }
