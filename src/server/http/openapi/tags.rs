@@ -22,7 +22,7 @@ const TAGS: [(&str, &str); 13] = [
         "orders",
         "An order holds several items for one buyer, all or none. A shop needs five verbs:\n\n\
          1. **Place** the order: `POST /v1/orders`\n\
-         2. **Checkout**, once it is paid: `POST /v1/holds/{id}/confirm`\n\
+         2. **Checkout**: take the payment, and then `POST /v1/holds/{id}/confirm`\n\
          3. **Ship** it: `POST /v1/holds/{id}/ship`\n\
          4. **Change** it: `POST /v1/holds/{id}/change`\n\
          5. **Return** it: `POST /v1/holds/{id}/return`\n\n\
