@@ -5,8 +5,8 @@
 //!
 //! A volume that no running node has holds back only the last running node that has its index. No
 //! other node can build that index, and without it every new key might be in the volume. A dead
-//! node's removal goes on, because a volume can be given up only after it. A node that stops while
-//! it is held back first gets [`RESTART_GRACE`] to return.
+//! node's removal goes on, because a volume can be given up only after it. A node that stops during
+//! the wait first gets [`RESTART_GRACE`] to return.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,8 +25,6 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The longest wait for a member's list of files.
 const HOLDINGS_TIMEOUT: Duration = Duration::from_secs(3);
 const RESTART_GRACE: Duration = Duration::from_secs(300);
-/// These words in an operation's note tell a new leader that the leaver is held back.
-const LAST_INDEX: &str = "has the last index";
 
 /// The wait of one operation. A new leader begins it again.
 #[derive(Debug, Default)]
@@ -35,7 +33,8 @@ pub(super) struct HistoryWait {
     /// Each shard's next volume at the first check. The goal does not move while filing goes on.
     goals: BTreeMap<ShardId, u32>,
     last_check: Option<(Instant, Option<String>)>,
-    leaver_silent_since: Option<Instant>,
+    /// The last time at which the leaver is known, or assumed, to have run.
+    leaver_seen_at: Option<Instant>,
 }
 
 impl HistoryWait {
@@ -48,11 +47,12 @@ impl HistoryWait {
     ) -> Option<String> {
         let need = VolumeNeed::of(operation, view)?;
         if self.operation != id {
-            *self = HistoryWait { operation: id, ..HistoryWait::default() };
+            // An earlier leader that has waited at this step may have seen the leaver.
+            let leaver_seen_at = (!operation.note.is_empty()).then(runtime::now);
+            *self = HistoryWait { operation: id, leaver_seen_at, ..HistoryWait::default() };
         }
         if self.last_check.as_ref().is_none_or(|(at, _)| runtime::now() - *at >= CHECK_EVERY) {
-            let is_held_back = operation.note.contains(LAST_INDEX);
-            let found = Box::pin(self.check(router, &need, is_held_back, view)).await;
+            let found = Box::pin(self.check(router, &need, view)).await;
             self.last_check = Some((runtime::now(), found));
         }
         self.last_check.as_ref()?.1.clone()
@@ -62,30 +62,21 @@ impl HistoryWait {
         &mut self,
         router: &Router,
         need: &VolumeNeed,
-        is_held_back: bool,
         view: &ClusterView,
     ) -> Option<String> {
         let running = view.roster.present().filter(|(node, _)| view.is_alive(*node));
         let running = Vec::from_iter(running.map(|(node, seat)| member_spec(node, seat)));
-        let silent_since = self.leaver_silent_since.take().unwrap_or_else(runtime::now);
+        if view.is_alive(need.leaver) {
+            self.leaver_seen_at = Some(runtime::now());
+        }
+        let may_return = self.leaver_seen_at.is_some_and(|at| runtime::now() - at < RESTART_GRACE);
         for handle in router.shards() {
             let listed = Vec::from_iter(handle.replica().read().ledger.history().volumes_from(0));
             let (shard, Some(newest)) = (handle.shard(), listed.last()) else { continue };
             let goal = *self.goals.entry(shard).or_insert(newest.number + 1);
             let deadline = runtime::now() + HOLDINGS_TIMEOUT;
             let holdings = router.holdings_of(&running, shard, deadline).await;
-            if is_held_back && holdings.get(&need.leaver).is_none_or(Option::is_none) {
-                self.leaver_silent_since = Some(silent_since);
-                if runtime::now() - silent_since < RESTART_GRACE {
-                    return Some(format!(
-                        "node {} {LAST_INDEX} of a lost volume, and does not answer. Start it: it \
-                         is removed after {} s",
-                        need.leaver,
-                        RESTART_GRACE.as_secs()
-                    ));
-                }
-            }
-            if let Some(lack) = need.lack(listed, goal, &holdings) {
+            if let Some(lack) = need.lack(listed, goal, &holdings, may_return) {
                 return Some(format!("history of shard {shard}: {lack}; see `holdfast history`"));
             }
         }
@@ -113,11 +104,13 @@ impl VolumeNeed {
         (learner.is_some() || staying.is_some()).then_some(VolumeNeed { learner, staying, leaver })
     }
 
+    /// With `may_return`, a leaver that does not run counts as having every index.
     fn lack(
         &self,
         listed: Vec<VolumeName>,
         goal: u32,
         running: &BTreeMap<NodeId, Option<VolumeHoldings>>,
+        may_return: bool,
     ) -> Option<String> {
         let exists = |name: &_| running.values().flatten().any(|it| it.stored.contains(name));
         let (volumes, lost): (Vec<_>, Vec<_>) = listed.into_iter().partition(exists);
@@ -147,14 +140,20 @@ impl VolumeNeed {
         let staying = self.staying.as_ref()?;
         let loses_index = |name: &&VolumeName| {
             let has = |node| of(node).is_some_and(|it| covers(it, name));
-            has(&self.leaver) && !staying.iter().any(has)
+            of(&self.leaver).map_or(may_return, |it| covers(it, name)) && !staying.iter().any(has)
         };
         if let Some(VolumeName { number, .. }) = lost.iter().find(loses_index) {
-            return Some(format!(
-                "node {} {LAST_INDEX} of the lost volume {number}, which new orders need. \
-                 Keep the node running, and restore the volume or give it up",
-                self.leaver
-            ));
+            let (node, seconds) = (self.leaver, RESTART_GRACE.as_secs());
+            return Some(match of(&node) {
+                Some(_) => format!(
+                    "node {node} has the last index of the lost volume {number}, which new orders \
+                     need. Keep the node running, and restore the volume or give it up"
+                ),
+                None => format!(
+                    "node {node} may have the last index of the lost volume {number}, and does not \
+                     answer. Start it: it is removed after {seconds} s"
+                ),
+            });
         }
         let copies =
             |name: &VolumeName| staying.iter().filter_map(of).filter(|it| stores(it, name)).count();
@@ -202,7 +201,7 @@ mod tests {
         let staying = Some([2, 3, 4].map(NodeId).into());
         let need = VolumeNeed { learner: Some(NodeId(3)), staying, leaver: NodeId(1) };
         let running = (1..).map(NodeId).zip(nodes).collect();
-        need.lack((0..3).map(name).collect(), 2, &running).unwrap_or_default()
+        need.lack((0..3).map(name).collect(), 2, &running, false).unwrap_or_default()
     }
 
     fn whole() -> VolumeHoldings {
@@ -223,6 +222,17 @@ mod tests {
         let (old, new) = (|| has(&[1, 2], 3, &[]), || has(&[1, 2], 3, &[0]));
         assert!(lack([old(), new(), new()].map(Some)).starts_with("node 1 has the last index"));
         assert_eq!(lack([old(), old(), new()].map(Some)), "");
+    }
+
+    #[test]
+    fn stopped_leaver_is_awaited_only_if_it_may_return_with_a_missing_index() {
+        let need =
+            VolumeNeed { learner: None, staying: Some([NodeId(2)].into()), leaver: NodeId(1) };
+        let waits = |gaps: &[u32], may_return| {
+            let running = [(NodeId(2), Some(has(&[], 1, gaps)))].into();
+            need.lack(vec![name(0)], 1, &running, may_return).is_some()
+        };
+        assert_eq!([waits(&[0], true), waits(&[0], false), waits(&[], true)], [true, false, false]);
     }
 
     #[test]
