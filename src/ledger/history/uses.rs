@@ -37,11 +37,11 @@ impl<'a> HistoryView<'a> {
 
     /// Returns whether entries that are not yet applied may have filed a record that a statement
     /// names, even one that they have made. `until` is the time of the last one, if it is known.
+    /// They may also have switched history on.
     pub fn may_be_outdated(self, uses: &HistoryUse, until: Option<UnixMs>) -> bool {
         let ledger = self.ledger;
         let lag_ms = until.map_or(u64::MAX, |it| it.0.saturating_sub(ledger.now().0));
-        ledger.has_history()
-            && uses.age_ms.saturating_add(lag_ms) >= ledger.context.settings.receipt_retention_ms
+        uses.age_ms.saturating_add(lag_ms) >= ledger.context.settings.receipt_retention_ms
     }
 
     pub fn use_by_placement(self, place: PlaceRef<'_>) -> HistoryUse {
