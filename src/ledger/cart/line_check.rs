@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::hold::grant::KeyLocation;
 use crate::hold::paid::check_paused;
 use crate::hold::transitions::HoldRef;
 use crate::seats::holds::HoldUnits;
@@ -37,8 +38,23 @@ pub(crate) struct BucketCredit {
     pub(crate) units: u64,
     /// The units that stop counting against the limit of the order's buyer, by region.
     pub(crate) allowance: BTreeMap<RegionOrdinal, u64>,
+    /// The same for a collapsed item's dormant buckets, whose count comes with a referral.
+    pub(crate) dormant: BTreeMap<RegionOrdinal, u64>,
     /// The named units that the order may keep, for each hold that has some.
     pub(crate) seats: Vec<HoldUnits>,
+}
+
+impl BucketCredit {
+    /// Returns the units that stop counting against a buyer's limit.
+    ///
+    /// A referral may be newer than the reading of a dormant line, and already lack its units. It
+    /// is only certain that the buyer's other units were within the limit together with them.
+    fn freed(&self, at: KeyLocation, limit: u64) -> u64 {
+        let [own, dormant] =
+            [&self.allowance, &self.dormant].map(|it| it.get(&at.region).copied().unwrap_or(0));
+        let referred = at.referred.0.saturating_add(at.referred.1);
+        own.saturating_add(referred.saturating_sub(limit.saturating_sub(dormant)).min(dormant))
+    }
 }
 
 impl Ledger {
@@ -87,7 +103,7 @@ impl Ledger {
             }
         }
         let limit = item.rules.limit.filter(|_| !is_exempt);
-        let freed = given.allowance.get(&location.region).copied().unwrap_or(0);
+        let freed = limit.map_or(0, |limit| given.freed(location, limit));
         let counted = of_region.saturating_add(quantity).saturating_sub(freed);
         self.check_allowance(location, bucket, buyer, limit, counted)?;
         plan.demand.free = match extra {

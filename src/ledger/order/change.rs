@@ -289,7 +289,7 @@ impl Ledger {
         able.first().copied().or_else(nearest).map_or_else(|| invalid(field, rule), Ok)
     }
 
-    /// A distant line has no seats, and gives the new lines no credit.
+    /// A distant line has no seats, and gives the new lines no units.
     fn plan_line_return(
         &self,
         order: OrderRef<'_>,
@@ -321,6 +321,9 @@ impl Ledger {
             options.check_units(units, most, || self.distant_view(order, line.own))?;
             self.totals_after_return(&record, None, back, options)
         };
+        if self.live_item((id.home, id.item)).is_some_and(|it| it.is_dormant(id.address().0)) {
+            credits.add_dormant(id, units);
+        }
         let parts = parts.unwrap_or_else(|| record.parts.owned());
         Ok(LineReturn { id, number, units, options, parts })
     }

@@ -19,6 +19,7 @@ use crate::cart::{BundleLine, LinePart, ReturnTotals};
 use crate::hold::grant::KeyLocation;
 use crate::hold::replace::{Predecessor, Succession};
 use crate::hold::transitions::HoldRef;
+use crate::item::lookup::first_bucket;
 use crate::record::{HoldRecord, RecordStatus};
 use crate::validate::{Checked, invalid, refuse, require};
 use crate::{
@@ -74,6 +75,13 @@ impl OrderHandover {
             *allowance = allowance.saturating_add(back.units());
         }
         credit
+    }
+
+    /// Credits bucket 0 with a dormant line's share of the buyer's limit.
+    pub(super) fn add_dormant(&mut self, line: HoldId, units: u64) {
+        let credit = self.credits.entry(first_bucket((line.home, line.item))).or_default();
+        let share = credit.dormant.entry(line.region).or_default();
+        *share = share.saturating_add(units);
     }
 }
 

@@ -39,8 +39,8 @@ impl Ledger {
             let bucket = first_bucket(self.item_named(name)?.0);
             let credit = order.credit_in(bucket);
             let needs_missing_units = |credit: &BucketCredit| {
-                let allowance = credit.allowance.clone();
-                let no_units = BucketCredit { allowance, ..BucketCredit::default() };
+                let (allowance, dormant) = (credit.allowance.clone(), credit.dormant.clone());
+                let no_units = BucketCredit { allowance, dormant, ..BucketCredit::default() };
                 self.has_v8_rules()
                     && self
                         .buckets

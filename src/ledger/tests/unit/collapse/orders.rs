@@ -60,6 +60,28 @@ fn order_edit_change_and_renewal_count_the_dormant_units() {
 }
 
 #[test]
+fn buyer_at_the_limit_changes_a_dormant_unit_for_one_new_unit() {
+    for (region, abroad) in [("default", "eu"), ("eu", "us"), ("us", "default")] {
+        let mut shop = limited(1);
+        let ([first, second], [foreign]) = (shop.shoes(region), shop.shoes(abroad));
+        let order = shop.gather(&shop.order(&[&first]));
+        shop.pay_cart(&order);
+        shop.sell(&foreign);
+        shop.collapse();
+        let call = |new| ChangeOrder { is_final: false, ..change(&order, "shoe", new) };
+        let mut two = call(&second);
+        two.lines[0].quantity = 2;
+        for refused in [two, call(&foreign)] {
+            assert!(is_over_limit(&shop.refusal(refused.into())));
+        }
+        shop.grant(call(&second).into());
+        shop.settle();
+        assert_eq!((shop.each("shoe", |it| it.sold)[0], shop.sum("shoe", |it| it.sold)), (1, 2));
+        assert!(is_over_limit(&shop.refusal(placing(&second))));
+    }
+}
+
+#[test]
 fn final_change_gets_no_verdict_while_a_copy_lacks_the_collapse() {
     let mut shop = limited(1);
     let ([shoe], sock) = (shop.shoes("us"), shop.one("sock", "default", "ann", "k"));
