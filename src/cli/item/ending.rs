@@ -191,7 +191,7 @@ impl Dependents {
             }
         }
         if self.unshipped > 0 {
-            let fate = either("They can still be shipped", "Their orders are erased");
+            let fate = either("They can still be shipped", "They can no longer be shipped");
             all.push(format!(
                 "It has {} not yet shipped. {fate}:{}\n    all sales: holdfast hold list {item} \
                  --state sold",
