@@ -52,7 +52,7 @@ impl ShelfReading {
             total: stock.total,
             held: stock.held,
             unshipped: stock.sold.saturating_sub(stock.shipped),
-            is_countable: !stock.named_units,
+            is_countable: !stock.named_units && stock.buckets.is_none_or(|all| all.len() < 2),
         };
         Ok((stock.item, reading))
     }
@@ -66,9 +66,7 @@ pub(super) async fn read_current(
     let stock = client.find(&(availability_path(item) + "&detail=buckets")).await?;
     let Some(stock) = stock else { return Ok(None) };
     let (_, mut reading) = ShelfReading::of(&stock)?;
-    if decode_stock(&stock)?.buckets.is_some_and(|all| all.len() > 1) {
-        reading.is_countable = is_collapsed(client, item).await?;
-    }
+    reading.is_countable = reading.is_countable || is_collapsed(client, item).await?;
     Ok(Some(reading))
 }
 

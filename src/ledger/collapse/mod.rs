@@ -41,6 +41,11 @@ impl StoredItem {
         self.record.layout.len() == 1 || self.is_collapsed()
     }
 
+    /// Returns whether this bucket has always had all of the item's units.
+    pub(crate) fn has_only(&self, bucket: &Bucket) -> bool {
+        self.record.layout.len() <= 1 && bucket.pairs.is_empty()
+    }
+
     #[inline]
     pub(crate) fn is_dormant(&self, bucket: BucketRef) -> bool {
         bucket.bucket != BucketId(0) && self.is_collapsed()

@@ -66,9 +66,8 @@ impl Handler for Count {
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         let bucket = ledger.live_bucket(first_bucket(key))?;
         let field = if report.counted.is_some() { "on_hand" } else { "allowance" };
-        let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();
         require(
-            is_sole || item.is_collapsed(),
+            item.has_only(bucket) || item.is_collapsed(),
             field,
             "needs an item of one bucket: use `delta` or `set_total`, or collapse the item",
         )?;

@@ -45,10 +45,10 @@ impl Handler for SetLayout {
         check_revision(set.if_revision, item.record.revision)?;
         ledger.check_idle(home)?;
         ledger.check_counted(key)?;
-        let is_new =
-            |(name, plan): (_, &RegionPlan)| plan.floor > 0 || !home.plans.contains_key(name);
-        let rule = "cannot be added, or get a floor, after a collapse: create a new item for that";
-        require(!item.is_collapsed() || !set.regions.iter().any(is_new), "regions", rule)?;
+        let breach = SetLayout::breach_of_collapse(&set.regions, |it| home.plans.contains_key(it));
+        if let Some(rule) = breach.filter(|_| item.is_collapsed()) {
+            return invalid("regions", rule);
+        }
         let quotas = sum_of_quotas(&set.regions)?;
         require(quotas <= home.total, "regions", "the quotas must sum to at most the total")?;
         let mut regions: Vec<RegionInfo> =
@@ -98,6 +98,18 @@ impl Handler for SetLayout {
         }
         ledger.apply_layout(plan.item, &plan.regions, plan.layout);
         ledger.answer_item(plan.item, false, false)
+    }
+}
+
+impl SetLayout {
+    /// Returns the rule that these regions would break on a collapsed item.
+    #[doc(hidden)]
+    pub fn breach_of_collapse(
+        regions: &BTreeMap<String, RegionPlan>,
+        exists: impl Fn(&String) -> bool,
+    ) -> Option<&'static str> {
+        let rule = "cannot be added, or get a floor, after a collapse: create a new item for that";
+        regions.iter().any(|(name, plan)| plan.floor > 0 || !exists(name)).then_some(rule)
     }
 }
 

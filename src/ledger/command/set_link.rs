@@ -84,8 +84,7 @@ impl Ledger {
     ) -> Checked<()> {
         self.check_counted(key)?;
         let bucket = self.live_bucket(first_bucket(key))?;
-        let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();
-        require(is_sole, "item", "must have one region and one bucket to be linked")?;
+        require(item.has_only(bucket), "item", "must have one region and one bucket to be linked")?;
         // The next count would replace the units that were sent.
         let is_tracked = bucket.is_tracked();
         require(!is_tracked, "item", "cannot have both links and `on_hand` or `allowance`")?;

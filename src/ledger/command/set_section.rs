@@ -130,8 +130,7 @@ impl SetSection {
 
 /// Refuses to make an item distinct if any of its units or holds could lack a name.
 fn check_first_section(item: &StoredItem, bucket: &Bucket, slots: u16) -> Checked<()> {
-    let is_sole = item.record.layout.len() <= 1 && bucket.pairs.is_empty();
-    require(is_sole, "item", "must have one region and one bucket to have sections")?;
+    require(item.has_only(bucket), "item", "must have one region and one bucket to have sections")?;
     let is_tracked = bucket.is_tracked();
     require(!is_tracked, "item", "cannot have both sections and `on_hand` or `allowance`")?;
     let has_list = item.waiting_rules().is_some();

@@ -252,9 +252,8 @@ impl Ledger {
     }
 
     fn allows_deficit(&self, item: &StoredItem, bucket: &Bucket) -> bool {
-        let is_sole = item.record.layout.len() == 1 && bucket.pairs.is_empty();
         item.record.home.as_ref().is_some_and(|home| home.lowering.is_none())
-            && (is_sole || (item.is_collapsed() && !item.is_dormant(bucket.key)))
+            && (item.has_only(bucket) || (item.is_collapsed() && !item.is_dormant(bucket.key)))
             && bucket.hall.is_none()
             && (self.has_v7_rules() || bucket.is_tracked())
     }

@@ -282,8 +282,8 @@ fn plan(
         );
         violations.add("regions", BrokenRule::Sentence(message));
     }
-    if item.is_collapsed() && (!shards.is_empty() || regions.values().any(|it| it.floor > 0)) {
-        let rule = "cannot be added, or get a floor, after a collapse: create a new item for that";
+    let breach = SetLayout::breach_of_collapse(regions, |it| item.regions.contains_key(it));
+    if let Some(rule) = breach.filter(|_| item.is_collapsed()) {
         violations.add("regions", BrokenRule::Predicate(rule.to_owned()));
     }
     let mut changes = Vec::new();
