@@ -26,7 +26,7 @@ pub(crate) use history::{HistoryConversation, LocalHistory, PossibleCopy, Volume
 pub use leader_preference::LeaderPreference;
 pub use member::{MemberSpec, uuid_bytes, uuid_hex};
 pub(crate) use replies::{
-    Positioned, Routed, ShardGroups, is_dry, is_misrouted, is_referred, no_such_shard,
+    Positioned, Routed, ShardGroups, cause_of, is_dry, is_misrouted, is_referred, no_such_shard,
 };
 pub(crate) use router::Router;
 #[cfg(all(test, not(feature = "sim")))]

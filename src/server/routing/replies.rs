@@ -64,8 +64,13 @@ pub(crate) fn is_moving(reply: &Reply) -> bool {
 
 /// Returns whether a placement or one of its lines found too little stock in its bucket.
 pub(crate) fn is_dry(reply: &Reply) -> bool {
-    let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else { return false };
-    matches!(why.cause().0, Refusal::InsufficientStock { .. })
+    matches!(cause_of(reply), Some((Refusal::InsufficientStock { .. }, _)))
+}
+
+/// Returns the [`Refusal::cause`] of a reply.
+pub(crate) fn cause_of(reply: &Reply) -> Option<(&Refusal, Option<&str>)> {
+    let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else { return None };
+    Some(why.cause())
 }
 
 /// Returns the reply for a hold or bucket that does not exist.

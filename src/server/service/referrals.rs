@@ -102,7 +102,7 @@ impl Service {
             Statement::Query { query, .. } => {
                 let Query::Receipt(scope) = &**query else { return None };
                 let shard = Some(self.router.homes.of(scope.name.borrowed()));
-                return Some(Statement::Query { query: query.clone(), shard });
+                return Some(Statement::query(Query::clone(query), shard));
             }
             Statement::Command(PackedCommand::Place(it)) => Command::Place(it.borrowed().owned()),
             Statement::Command(PackedCommand::Other(it)) => Command::clone(it),

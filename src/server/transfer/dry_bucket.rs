@@ -15,7 +15,7 @@ use holdfast_ledger::{
 use super::exchange::StockExchange;
 use super::waiters::WaiterNotice;
 use crate::raft::PackedCommand;
-use crate::routing::{Routed, is_dry, is_referred};
+use crate::routing::{Routed, cause_of, is_dry, is_referred};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
 use crate::trace::{Recorder, SpanStage};
@@ -272,13 +272,5 @@ impl StockExchange {
             why.set_cause(refusal);
         }
         now
-    }
-}
-
-fn cause_of(reply: &Reply) -> Option<(&Refusal, Option<&str>)> {
-    if let Outcome::Answered(Answer::Refused(why)) = &reply.outcome {
-        Some(why.cause())
-    } else {
-        None
     }
 }

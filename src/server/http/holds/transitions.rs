@@ -12,6 +12,7 @@ use super::{HoldAction, HoldResult};
 use crate::http::problem::{HttpError, Origin, holds, map_answer, orders};
 use crate::http::request::fields::Fields;
 use crate::http::state::HttpState;
+use crate::routing::cause_of;
 use crate::runtime::Instant;
 use crate::service::{ShipReach, StockRequest};
 use crate::shard::{Consistency, Outcome, Reply};
@@ -64,6 +65,17 @@ impl Subject {
             )
     }
 
+    /// Returns the command, if its order's distant lines must be read or told.
+    fn needing_lines(&self, reply: &Reply) -> Option<Command> {
+        let is_unread = matches!(cause_of(reply), Some((Refusal::LinesUnread { .. }, _)));
+        match (self, is_unread) {
+            (Subject::Change(change), _) => Some(Command::ChangeOrder(change.clone())),
+            (Subject::Ship(ship, _), true) => Some(Command::Ship(ship.clone())),
+            (Subject::Return(returned), true) => Some(Command::Return(returned.clone())),
+            (_, _) => None,
+        }
+    }
+
     /// Takes the steps on other shards, and replaces the reply by the final one.
     pub(crate) async fn complete(
         &self,
@@ -72,12 +84,7 @@ impl Subject {
         deadline: Instant,
     ) -> Result<(), HttpError> {
         let gateway = &state.gateway;
-        let is_unread = matches!(
-            reply.outcome,
-            Outcome::Answered(Answer::Refused(Refusal::LinesUnread { .. }))
-        );
-        if let Subject::Change(change) = self {
-            let mut command = Command::ChangeOrder(change.clone());
+        if let Some(mut command) = self.needing_lines(reply) {
             gateway.decide_with_lines(&mut command, reply, deadline).await;
             if let (Command::ChangeOrder(change), Outcome::Answered(Answer::Refused(why))) =
                 (&command, &reply.outcome)
@@ -85,16 +92,10 @@ impl Subject {
             {
                 return Err(orders::undecided_change(obstacle).with_origin(Origin::of(reply)));
             }
-        } else if let (Subject::Ship(ship, _), true) = (self, is_unread) {
-            gateway.decide_with_lines(&mut Command::Ship(ship.clone()), reply, deadline).await;
         } else if let Subject::Ship(ship, reach) = self {
             gateway.ship_by_order(ship, reply, deadline).await;
             gateway.ship_lines(reply, *reach, deadline).await;
             Box::pin(gateway.ship_counted(reply, ship, deadline)).await;
-        } else if let (Subject::Return(returned), true) = (self, is_unread) {
-            gateway
-                .decide_with_lines(&mut Command::Return(returned.clone()), reply, deadline)
-                .await;
         } else if let (Subject::Return(returned), Some(cart)) = (self, refusing_cart(reply))
             && state.gateway.is_orphan(returned, cart, deadline).await?
         {
