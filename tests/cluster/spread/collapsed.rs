@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::basket_of;
 use crate::changes::clerk::{Clerk, has, says, swap};
+use crate::harness::{SOON, wait_for};
 use crate::orders::with;
 
 pub(super) async fn orders_are_edited_and_changed_within_the_limit(shop: Clerk<'_>) {
@@ -62,4 +63,38 @@ pub(super) async fn shelf_is_counted_once_the_old_sales_have_shipped(shop: Clerk
     shop.audit_shows("shoe", "/buckets/0/available", 17).await;
     shop.grant("POST /v1/items/shoe/adjustments", json!({"delta": -3, "reason": "wet"})).await;
     has(&shop.figures("shoe").await, json!({"on_hand": 14, "shipped": 0, "total": 14}));
+}
+
+/// The figures of a shelf add up to its total, although the old tickets never leave their bucket.
+pub(super) async fn shelf_shows_dormant_tickets_as_shipped(shop: Clerk<'_>) {
+    let [_, far] = shop.spread("ticket", json!({"ships": false})).await;
+    shop.sell_to(&far, "old", "ticket=2").await;
+    shop.collapse("ticket").await;
+    shop.audit_shows("ticket", "/buckets/0/available", 18).await;
+    let shelf = json!({"total": 21, "on_hand": 18, "shipped": 2});
+    has(&says(shop.report_shelf("ticket", json!({"allowance": 1})).await, "200"), shelf.clone());
+    has(&shop.figures("ticket").await, shelf);
+    says(shop.count("ticket", 18).await, "422 on_hand");
+}
+
+pub(super) async fn late_confirm_invites_a_retry_only_in_bucket_0(shop: Clerk<'_>) {
+    let mut holds = Vec::new();
+    for buyer in shop.spread("shoe", json!({})).await {
+        let brief = json!({"buyer": buyer, "quantity": 2, "ttl_ms": 1});
+        holds.push(says(shop.take("shoe", "old", brief).await, "201"));
+    }
+    shop.collapse("shoe").await;
+    shop.audit_shows("shoe", "/buckets/0/available", 20).await;
+    says(shop.take("shoe", "most", json!({"buyer": "bob", "quantity": 19})).await, "201");
+    for (hold, is_dormant) in holds.iter().zip([false, true]) {
+        // A node whose replica lags gives no advice.
+        wait_for("the advice fits the hold's bucket", SOON, async || {
+            let late = shop.act(hold, "confirm", "pay", json!({"reacquire": true})).await;
+            let advises_new_key = late.text_of("detail").contains("a new hold under a new key");
+            let problem = says(late, "409 insufficient-stock");
+            let fits = problem["retryable"] == !is_dormant && advises_new_key == is_dormant;
+            if fits { Ok(()) } else { Err(problem.to_string()) }
+        })
+        .await;
+    }
 }

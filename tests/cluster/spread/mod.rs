@@ -39,6 +39,8 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     keys::referred_attempt_counts_once,
     collapsed::last_unit_sells_and_is_waited_for,
     collapsed::shelf_is_counted_once_the_old_sales_have_shipped,
+    collapsed::shelf_shows_dormant_tickets_as_shipped,
+    collapsed::late_confirm_invites_a_retry_only_in_bucket_0,
 ];
 
 #[tokio::test]
@@ -123,11 +125,15 @@ impl Clerk<'_> {
 
     /// Reports the units on the shelf, with the item's present revision and shipped units.
     pub(crate) async fn count(self, item: &str, on_hand: u64) -> Answer {
+        let shipped = self.figures(item).await["shipped"].take();
+        self.report_shelf(item, json!({"on_hand": on_hand, "shipped": shipped})).await
+    }
+
+    async fn report_shelf(self, item: &str, report: Value) -> Answer {
         let figures = self.figures(item).await;
         let (till, revision) = (Till::of(self.fleet, self.tenant), figures["revision"].to_string());
         let count = till.call(&format!("POST /v1/items/{item}/adjustments"));
-        let count = count.key(&revision).header("If-Match", &revision);
-        let count = count.json(json!({"on_hand": on_hand, "shipped": figures["shipped"]}));
+        let count = count.key(&revision).header("If-Match", &revision).json(report);
         Box::pin(count.to(self.fleet, self.node)).await
     }
 }
