@@ -17,7 +17,7 @@ NODES = 5
 RUN_SECONDS_MAX = 300
 # On a busy machine, an empty bucket would otherwise give up before it can prove `sold-out`.
 PATIENCE = {"HOLDFAST_STOCK__WAIT_MS_MAX": "1500", "HOLDFAST_STOCK__SOLD_OUT_AGE_MS_MAX": "1000"}
-OUTPUT = re.compile(r"(?m)^# (.*)$")
+OUTPUT = re.compile(r"(?m)^# (.*(?:\n# .*)*)$")
 
 
 def on_free_ports(script: str) -> str:
@@ -53,4 +53,6 @@ def test_rush_prints_what_its_page_shows(binary: Path, tmp_path: Path) -> None:
     # The shell reports a killed node whenever it notices, even between a command and its check.
     printed = re.sub(r"(?m)^.* \d+ Killed .*\n", "", (tmp_path / "printed").read_text())
     assert shell.returncode == 0, printed[-2000:]
-    check_output(PAGE, printed, OUTPUT.findall(typed))
+    # A donor counts units as in transit until it hears of their arrival.
+    printed = re.sub(r"(?m)^(│ \d.* (?:eu|us) .*)\d[\d ] {9}│$", r"\g<1>0          │", printed)
+    check_output(PAGE, printed, [it.replace("\n# ", "\n") for it in OUTPUT.findall(typed)])

@@ -106,12 +106,11 @@ def script_of(page: str) -> tuple[str, list[str]]:
 def check_output(page: str, printed: str, outputs: list[str]) -> None:
     *parts, rest = printed.split(OUTPUT_ENDS)
     for part, shown in zip(parts, outputs, strict=True):
-        before, _, last = part.rstrip().rpartition("\n")
         if shown.startswith("refused: "):
             assert shown in part, page
         else:
-            assert last.endswith(shown), page
-            rest += before + last.removesuffix(shown)
+            assert part.rstrip().endswith(shown), f"{page}:\n{part[-2000:]}"
+            rest += part.rstrip().removesuffix(shown)
     # curl exits 0 after a refusal.
     assert "/problems/" not in rest, page
 
