@@ -12,7 +12,7 @@ use self::shop::{REGIONS, SpreadShop, TOTAL, change, named, pay, return_one, sco
 use crate::clock::WallClock;
 use crate::kit;
 use crate::offline::recover::reconciliation::{Reconciliation, reconcile_shards};
-use crate::offline::recover::sales::{PredecessorName, SalePredecessor, UnfitSale};
+use crate::offline::recover::sales::{PredecessorName, SalePredecessor};
 use crate::offline::recover::{PaidSale, RecoveryOptions};
 
 /// A time in which every hold expires, in ms.
@@ -71,9 +71,8 @@ impl SpreadShop {
                 check(&mut shop);
             } else {
                 let mut missing = first.broken_carts.iter().flat_map(|cart| &cart.missing);
-                let lacks_bundle = |it: &UnfitSale| it.why.starts_with("its bundle is not sold");
-                let lacks_cart = missing.any(|hold| hold.line.is_none());
-                assert!(lacks_cart || first.sales.unfit.iter().all(lacks_bundle), "{text}");
+                let bundle = Some(named("set").item);
+                assert!(missing.any(|hold| hold.line.is_none() || hold.item == bundle), "{text}");
                 assert!(shop.sold().into_iter().zip(self.sold()).all(|it| it.0 <= it.1), "{text}");
             }
         }
