@@ -1,12 +1,16 @@
 //! The lines that travel with their cart in an answer, so that its caller need not read them.
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::{LineKeys, LinePart, PlainHoldView, RecordAddress};
 use crate::hold::transitions::HoldRef;
 use crate::page::tagged::is_default;
 use crate::record::parts::PartTag;
 use crate::{Answer, HoldFacts, HoldId, HoldState, HoldView, ItemName, Ledger, Refusal, UnixMs};
+
+/// The records of a cart's lines that a command has met, in the order of their numbers.
+pub(super) type LineAddresses = SmallVec<[RecordAddress; 4]>;
 
 /// The view of a line, without the fields that follow from its cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,18 +112,29 @@ impl Ledger {
 
     /// Adds a cart's lines to its view, if all are on this shard and have followed the cart.
     pub(crate) fn attach_lines(&self, cart: &mut HoldView) {
+        self.attach_known_lines(cart, &[]);
+    }
+
+    /// As [`Ledger::attach_lines`]. Looks up no key if `known` has every line.
+    pub(super) fn attach_known_lines(&self, cart: &mut HoldView, known: &[RecordAddress]) {
         if !cart.cart().is_some_and(|part| self.has_all_lines(part))
             || cart.owed_end().is_some()
             || cart.owed_returns().is_some()
         {
             return;
         }
-        let (mut keys, buyer) = (LineKeys::of(&cart.id), cart.buyer.as_deref().unwrap_or_default());
+        let attached = |at: RecordAddress| self.attached(&self.hold_at(at)?);
         let mut lines = Vec::with_capacity(cart.placed_lines());
-        lines.extend(cart.sites().enumerate().filter_map(|(number, site)| {
-            let at = self.locate_line_key(site, buyer, keys.nth(number))?;
-            self.attached(&self.hold_at((at.bucket, at.slot, at.sequence?))?)
-        }));
+        if known.len() == cart.sites().count() && self.context.takes_shortcuts() {
+            lines.extend(known.iter().copied().filter_map(attached));
+        } else {
+            let mut keys = LineKeys::of(&cart.id);
+            let buyer = cart.buyer.as_deref().unwrap_or_default();
+            lines.extend(cart.sites().enumerate().filter_map(|(number, site)| {
+                let at = self.locate_line_key(site, buyer, keys.nth(number))?;
+                attached((at.bucket, at.slot, at.sequence?))
+            }));
+        }
         cart.facts.get_or_insert_default().lines = Some(lines);
     }
 

@@ -289,7 +289,7 @@ impl Ledger {
         new: NewLines<'_>,
         link: LinePart,
         plans: &mut [PlacePlan],
-        inserted: impl Fn(&mut Ledger, RecordAddress),
+        mut inserted: impl FnMut(&mut Ledger, RecordAddress),
     ) -> Option<()> {
         let mut keys = LineKeys::of(&link.cart);
         for ((line, plan), number) in new.lines.iter().zip(plans).zip(usize::from(new.first)..) {

@@ -4,6 +4,7 @@
 //! outlives its entry, so a restarted replica does the same. `duties/carts.rs` gets the lines on
 //! other shards, and the carts beyond the entry's budget.
 
+use super::attached::LineAddresses;
 use super::{CartPart, CartProgress, LineKeys, LineSite, RecordAddress};
 use crate::hold::transitions::Transition;
 use crate::record::parts::OwnedParts;
@@ -24,6 +25,7 @@ struct OpenLines {
     is_sold: bool,
     /// The cart's parts after step 6, if all lines are on this shard.
     finished: Option<OwnedParts>,
+    ended: LineAddresses,
 }
 
 impl Ledger {
@@ -47,7 +49,11 @@ impl Ledger {
         lines.is_sold = true;
         self.end_lines(&mut lines);
         self.schedule_forgetting(at.0);
-        Some(self.answer_with_lines(at))
+        let mut answer = self.answer_at(at, false);
+        if let Answer::Hold { hold, .. } = &mut answer {
+            self.attach_known_lines(hold, &lines.ended);
+        }
+        Some(answer)
     }
 
     /// Settles carts after a command, and shows the result in its answer.
@@ -142,16 +148,17 @@ impl Ledger {
             is_sold: record.confirmed > 0,
             finished: ended.written(record.parts).filter(|_| self.has_all_lines(&cart)),
             sites: cart.terms.sites,
+            ended: LineAddresses::new(),
         })
     }
 
-    fn end_lines(&mut self, OpenLines { buyer, keys, sites, is_sold, .. }: &mut OpenLines) {
+    fn end_lines(&mut self, OpenLines { buyer, keys, sites, is_sold, ended, .. }: &mut OpenLines) {
         let own = self.context.shard;
         for (number, site) in sites.iter().enumerate().filter(|(_, site)| site.shard == own) {
             let key = keys.nth(number);
             let location = self.locate_line_key(*site, buyer, key);
             if let Some(location) = location.filter(|it| !self.has_ended_at(*it)) {
-                self.end_line((buyer, key), location, *is_sold);
+                ended.extend(self.end_line((buyer, key), location, *is_sold));
             }
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! Events and digests cannot be undone, so every line is checked before anything is inserted.
 
+use super::attached::LineAddresses;
 use super::bundle::check_size;
 use super::line_check::Exemptions;
 use super::new_lines::NewLines;
@@ -78,15 +79,17 @@ impl Ledger {
         let inherited = plan.handover.as_mut().and_then(|it| it.reference.take());
         let cart = PlaceRef { reference: cart.reference.or(inherited.as_deref()), ..cart };
         let (succession, location) = (plan.succession.clone(), plan.location);
+        let mut lines = LineAddresses::new();
         let insert = |ledger: &mut Ledger| {
-            ledger.insert_whole(cart, hashes, plan).unwrap_or(Answer::Refused(Refusal::NotOwner))
+            let answer = ledger.insert_whole(cart, hashes, plan, &mut lines);
+            answer.unwrap_or(Answer::Refused(Refusal::NotOwner))
         };
         if let Some(succession) = succession {
             return self.hand_over(cart, &succession, location, insert);
         }
         let mut answer = insert(self);
         if let Answer::Hold { hold, .. } = &mut answer {
-            self.attach_lines(hold);
+            self.attach_known_lines(hold, &lines);
         }
         answer
     }
@@ -107,6 +110,7 @@ impl Ledger {
         cart: PlaceRef<'_>,
         hashes: KeyHashes,
         mut plan: PlacePlan,
+        lines: &mut LineAddresses,
     ) -> Option<Answer> {
         let (parts, life_ms) = CartPart::gathered(plan.parts.borrowed())?;
         let gathered = self.is_gathered_at_once(cart, &plan).then_some((&parts, life_ms));
@@ -114,7 +118,7 @@ impl Ledger {
         let (at, now) = ((plan.location.bucket, plan.location.slot, sequence), self.now().0);
         let id = self.id_of(self.buckets.get(&at.0)?, at.1, at.2, now);
         let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(life_ms)) };
-        self.insert_lines(cart.new_lines(), link, &mut plan.lines, |_, _| {})?;
+        self.insert_lines(cart.new_lines(), link, &mut plan.lines, |_, at| lines.push(at))?;
         Some(match plan.inherited_life() {
             None if gathered.is_some() => self.answer_at(at, false),
             None => self.complete_cart(at, &parts, life_ms),
