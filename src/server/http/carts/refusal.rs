@@ -106,7 +106,9 @@ async fn of_hold(
     let mut failure = HttpError::from(refusal).with_origin(origin);
     let request = StockRequest::Place(hold.borrowed());
     if !shortage::needs_review(state, request, &failure) {
-        return (failure, StockOutlook::Unknown);
+        // If a shard has invited the retry, any unit that comes back serves the request.
+        let has_hope = origin.commit.is_some() && shortage::invites_retry(&failure.problem);
+        return (failure, if has_hope { StockOutlook::Attainable } else { StockOutlook::Unknown });
     }
     let deadline = shortage::review_deadline(deadline);
     let outlook = shortage::review(state, request, &mut failure, deadline).await;

@@ -33,8 +33,12 @@ impl Gateway {
             // The estimates do not know which units the order keeps.
             return None;
         }
-        let is_fixed = |part: &&Place| part.options.alternatives.is_none();
+        let is_fixed =
+            |part: &&Place| part.name.stock_item().is_some() && part.options.alternatives.is_none();
         let fixed: Vec<_> = order.parts().map(|(_, part)| part).filter(is_fixed).collect();
+        if fixed.iter().all(|part| estimated.is_some_and(|it| std::ptr::eq(it, *part))) {
+            return None;
+        }
         let names: BTreeSet<_> = fixed.iter().map(|part| &part.name).collect_tree();
         for name in names {
             let parts: Vec<_> = fixed.iter().copied().filter(|part| part.name == *name).collect();
