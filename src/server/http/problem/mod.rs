@@ -173,7 +173,10 @@ impl HttpError {
     pub(crate) fn of_element(mut self, (list, noun): (&str, &str), at: usize, item: &str) -> Self {
         let problem = &mut *self.problem;
         if problem.errors.is_empty() {
-            problem.detail = format!("{noun} {at} (`{item}`): {}", problem.detail).into();
+            // Every loser of a rush comes here, and `format!` would grow the text three times.
+            let (mut number, cause) = (itoa::Buffer::new(), &*problem.detail);
+            let detail = [noun, " ", number.format(at), " (`", item, "`): ", cause].concat();
+            problem.detail = detail.into();
         } else {
             let mut errors = std::mem::take(&mut problem.errors);
             errors
