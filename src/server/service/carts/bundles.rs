@@ -40,6 +40,7 @@ impl Gateway {
         loop {
             order.expand(|_, place| match of_leaders.get(&place.name) {
                 Some(includes) => includes.clone(),
+                None if place.name.stock_item().is_none() => Vec::new(),
                 None => self.local_includes(place.name.borrowed()),
             });
             let (outcome, origins) = if let Some(done) = self.place_whole(order, deadline).await? {
