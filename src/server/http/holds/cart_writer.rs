@@ -61,7 +61,7 @@ impl<'a> CartWriter<'a> {
                 let units = cart.plain_lines().into_iter().flatten().map(|line| line.sold);
                 number(units.sum(), after(br#","unit_count":"#, out));
             }
-            self.write_lines(after(br#","lines":"#, out));
+            self.write_lines(times, after(br#","lines":"#, out));
         }
         out.push(b'}');
         if holdfast_ledger::IS_DEV_PROFILE {
@@ -72,11 +72,12 @@ impl<'a> CartWriter<'a> {
         }
     }
 
-    fn write_lines(&self, out: &mut Vec<u8>) {
+    fn write_lines(&self, mut times: HoldTimes, out: &mut Vec<u8>) {
         let cart = self.cart;
-        let is_order = !cart.has_own_units();
-        let deadline = if is_order { cart.expires_at } else { cart.deadline_of_lines() };
-        let (id, times) = (cart.id.text(), HoldTimes::of(cart.placed_at, deadline));
+        let (id, is_order) = (cart.id.text(), !cart.has_own_units());
+        if !is_order {
+            times = HoldTimes::of(cart.placed_at, cart.deadline_of_lines());
+        }
         out.push(b'[');
         for line in cart.plain_lines().into_iter().flatten() {
             self.begin_hold(line, false, (&times, 0), out);
