@@ -5,8 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use super::bucket::buyers::BuyerEntry;
 use super::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
 use super::cart::index::CartIndex;
+use super::compact::BlockSet;
 use super::entry::slot_order::SlotOrder;
 use super::events::recorder::EventRecorder;
 use super::item::ItemKey;
@@ -40,6 +42,7 @@ pub(super) struct LedgerContext {
     pub(super) due: BTreeSet<(u64, BucketRef)>,
     /// Buckets by the time at which their oldest records reach the end of their retention.
     pub(super) forget: BTreeSet<(u64, BucketRef)>,
+    pub(super) buyers: BlockSet<BuyerEntry>,
     pub(super) carts: CartIndex,
     pub(super) references: ReferenceIndex,
     pub(super) shipping: ShippingIndex,
@@ -99,6 +102,7 @@ impl LedgerContext {
             spread_changes: SpreadChanges::default(),
             due: BTreeSet::new(),
             forget: BTreeSet::new(),
+            buyers: BlockSet::default(),
             carts: CartIndex::default(),
             references: ReferenceIndex::default(),
             shipping: ShippingIndex::default(),

@@ -130,6 +130,17 @@ async fn search_of_a_large_catalogue_pauses_at_a_cursor_that_other_tenants_do_no
         assert_eq!(made.status, 201, "{}", made.text);
     }
     let ann = hold(&shop, "z", "ann lee", "k").await;
+    assert_eq!(pages(&shop, "buyer=ann%20lee").await, [vec![ann.clone()]]);
+    // Only a buyer with this many records makes the search visit every item.
+    for buyer in ["ann lee", "ann+lee", "bob+lee"] {
+        let void = |number| {
+            let item = format!("m{number:04}");
+            json!({"op": "void", "key": "k", "item": item, "region": "r0", "buyer": buyer})
+        };
+        for some in Vec::from_iter((0..2_048).map(void)).chunks(1_000) {
+            shop.post("/v1/holds:batch", "-", &json!({"operations": some}).to_string()).await;
+        }
+    }
     let first = shop.get("/v1/holds?buyer=ann%20lee").await;
     assert_eq!(pages(&shop, "buyer=ann%20lee").await, [vec![], vec![ann.clone()]]);
     for number in 0..9 {

@@ -6,6 +6,7 @@
 //! `fault`, which `entry/finish.rs` detects. The commands decide what is allowed; a bucket only
 //! records it.
 
+pub(super) mod buyers;
 pub(super) mod deadlines;
 pub(super) mod escrow;
 pub(super) mod expiry;
@@ -111,6 +112,8 @@ pub(super) struct Bucket {
     pub(super) hall: Option<Box<Hall>>,
     /// Whether the item is an order book. Derived.
     pub(super) is_book: bool,
+    /// Keeps the tenants apart in the index of buyers. Derived.
+    pub(super) tenant_hash: u32,
     /// Allocated with the first record.
     pub(super) holds: LazyBox<BucketHolds>,
     /// The hash currently included in the digest.
@@ -260,11 +263,12 @@ impl Bucket {
         newest: &mut u64,
         context: &mut LedgerContext,
     ) -> Option<()> {
+        let first = number.checked_mul(chunk::CHUNK_RECORDS)?;
+        self.merge_buyers(slot, first, context);
         let records = self.holds.slots.get_or_loaded(slot);
         if slot >= context.settings.slots || body.is_empty() || records.chunk(number).is_some() {
             return None;
         }
-        let first = number.checked_mul(chunk::CHUNK_RECORDS)?;
         records.take_chunk(number, body, context.pages.plan());
         let mut entries = chunk::entries(body);
         let mut least = 0;
@@ -333,6 +337,9 @@ impl Bucket {
         }
         if record.operations.len() > 0 && !planted(Fault::OperationKeysLost) {
             OperationKeys::default().replace(&OperationKeys::of(record), sequence, records);
+        }
+        if let Some(buyer) = buyer.filter(|_| records.is_small()) {
+            self.list_buyer(slot, buyer, context);
         }
         self.has_quoted_keys |= record.key.starts_with('"');
         if record.status == RecordStatus::Waiting {
@@ -465,6 +472,7 @@ impl Bucket {
                 number,
             ));
         }
+        self.unlist_buyer(slot, buyer, context);
         self.retire_sequence(slot, sequence, context);
     }
 

@@ -23,6 +23,7 @@ impl Bucket {
 
     #[cold]
     fn mark_page(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
+        self.merge_buyers(slot, sequence, context);
         let pages = &mut context.pages;
         let records = self.holds.slots.get_or_new(slot);
         let marks = records.open_page(sequence, pages.plan());

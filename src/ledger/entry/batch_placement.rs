@@ -391,6 +391,9 @@ impl Bucket {
         let records = self.holds.slots.get_mut(slot)?;
         records.append(sequence, context.last_encoded());
         records.insert_key(fragment, sequence);
+        if let Some(buyer) = buyer.filter(|_| records.is_small()) {
+            self.list_buyer(slot, buyer, context);
+        }
         let contribution = Contribution::of_hold(member.quantity, run.terms.expires_at.0);
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, context);
         if let Some(events) = &mut context.events {

@@ -216,6 +216,7 @@ impl Ledger {
         let mut bucket = Bucket::new(key, stock);
         if let Some(item) = self.items.get(&(key.home, key.item)) {
             bucket.belongs_to(&item.record.name);
+            bucket.tenant_hash = self.context.tenant_hash(&item.record.name.tenant);
         }
         bucket.touched = true;
         self.context.touched_buckets.push(key);

@@ -222,6 +222,8 @@ impl PageLoader {
             return None;
         }
         let context = &mut self.ledger.context;
+        let item = self.ledger.items.get(&(key.home, key.item));
+        bucket.tenant_hash = item.map_or(0, |it| context.tenant_hash(&it.record.name.tenant));
         bucket.digest_share = context.hash(page, |out| bucket.encode(out));
         context.digest.replace(0, bucket.digest_share);
         self.ledger.buckets.insert(bucket);

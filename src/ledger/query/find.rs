@@ -12,6 +12,7 @@ use crate::collect::CollectTree;
 use crate::item::{ItemKey, StoredItem};
 use crate::key::hashes::slot_of;
 use crate::record::HoldRecord;
+use crate::slot::HoldSlot;
 use crate::{
     Availability, BucketStock, Found, HoldId, HoldState, ItemName, Ledger, Mode, NameRef,
     PauseReason, Query, Receipt, ScopeRef, ShardId, SoldOutItem, StockFacts,
@@ -249,11 +250,17 @@ impl HoldFilter<'_> {
         (from..slots)
             .filter(move |slot| only.is_none_or(|only| only == *slot))
             .filter_map(move |number| Some((number, bucket.slot(number)?)))
+            .filter(move |(_, slot)| !self.skips(slot))
             .flat_map(move |(number, slot)| {
                 let first = if number == from { sequence } else { 0 };
                 slot.records_from(first).map(move |(sequence, record)| (number, sequence, record))
             })
             .filter(move |(_, _, record)| self.names(record, ledger.context.now.0))
+    }
+
+    /// Returns whether a slot has no match, however many sales it keeps.
+    pub(super) fn skips(&self, slot: &HoldSlot) -> bool {
+        self.state == Some(HoldState::Held) && slot.units.0 == 0
     }
 
     pub(super) fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {

@@ -1,15 +1,16 @@
 //! Finds a buyer's holds, or the unshipped sales, among a tenant's items on this shard, in steps.
 //!
-//! There is no index. A buyer's records lie in one slot of each bucket, and a slot's sums show
-//! whether it has unshipped units. A step reads such slots of the tenant's buckets in turn. It
-//! never visits another tenant's item.
+//! A buyer's records lie in one slot of each bucket that `bucket/buyers.rs` lists, and a slot's
+//! sums show whether it has unshipped units. A step reads such slots in the order of their items'
+//! names. It never reads another tenant's records.
 
 use std::ops::Bound;
 
 use super::find::HoldFilter;
 use crate::cart::LinePart;
+use crate::item::ItemKey;
 use crate::key::hashes::slot_of;
-use crate::{BucketId, HoldState, HoldView, Ledger};
+use crate::{BucketId, HoldState, HoldView, Ledger, NameRef};
 
 /// The work of one step, in records read. The shard waits for the step.
 const STEP_COST_MAX: usize = 4_096;
@@ -18,6 +19,8 @@ const ITEM_COST: usize = 2;
 const BUCKET_COST: usize = 2;
 /// The view of a hold takes several allocations.
 const HOLD_COST: usize = 32;
+/// Each step sorts a buyer's buckets. From this many on, it visits all items in turn instead.
+const SORTED_MAX: usize = 2_048;
 
 /// The holds to find.
 #[derive(Debug, Clone, Copy, Default)]
@@ -64,8 +67,8 @@ impl Ledger {
         let filter = HoldFilter { buyer, state };
         let own = buyer.map(|buyer| slot_of(buyer, self.context.settings.slots));
         let (mut holds, mut left) = (Vec::new(), STEP_COST_MAX);
-        let first = Bound::Included(only.unwrap_or_default().max(&from.item));
-        let items = self.names.with_book(tenant, first);
+        let first = only.unwrap_or_default().max(&from.item);
+        let items = self.searched_items(tenant, buyer.filter(|_| only.is_none()), first);
         for (name, key) in items.take_while(|(name, _)| only.is_none_or(|only| only == *name)) {
             let at = |(bucket, slot), sequence| SearchPoint {
                 item: name.into(),
@@ -90,7 +93,9 @@ impl Ledger {
                     if Some(here) < start {
                         continue;
                     }
-                    if only_unshipped && records.shipped == records.units.1 {
+                    if (only_unshipped && records.shipped == records.units.1)
+                        || filter.skips(records)
+                    {
                         left = left.saturating_sub(1);
                         continue;
                     }
@@ -113,5 +118,26 @@ impl Ledger {
             }
         }
         FoundHolds { holds, next: None }
+    }
+
+    /// Iterates over a tenant's items from `first` on, by name. May skip those that lack `buyer`.
+    fn searched_items<'a>(
+        &'a self,
+        tenant: &'a str,
+        buyer: Option<&str>,
+        first: &str,
+    ) -> Box<dyn Iterator<Item = (&'a str, ItemKey)> + 'a> {
+        let listed = |it| Vec::from_iter(self.context.items_of_buyer(tenant, it).take(SORTED_MAX));
+        let Some(keys) = buyer.map(listed).filter(|keys| keys.len() < SORTED_MAX) else {
+            return Box::new(self.names.with_book(tenant, Bound::Included(first)));
+        };
+        let named = |key| Some((&*self.items.get(&key)?.record.name.item, key));
+        let mut items = Vec::from_iter(keys.into_iter().filter_map(named));
+        items.retain(|(name, _)| *name >= first);
+        items.sort_unstable();
+        items.dedup();
+        // A deleted item keeps its records for a while, and hashes collide.
+        let owner = move |item| self.named(NameRef { tenant, item }).map(|(key, _)| key);
+        Box::new(items.into_iter().filter(move |(name, key)| owner(*name) == Some(*key)))
     }
 }

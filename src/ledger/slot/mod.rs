@@ -71,6 +71,15 @@ impl HoldSlot {
         }
     }
 
+    pub(super) fn is_small(&self) -> bool {
+        matches!(self.form, Small(_))
+    }
+
+    /// Returns whether [`HoldSlot::open_page`] would change the form.
+    pub(super) fn is_enlarged_by(&self, sequence: u64) -> bool {
+        self.is_small() && !self.is_empty() && self.chunk(chunk_of(sequence)).is_none()
+    }
+
     // Reading records.
 
     pub(super) fn is_empty(&self) -> bool {

@@ -28,6 +28,7 @@ mod orders;
 mod recoveries;
 mod retention;
 mod roster;
+mod search;
 mod seats;
 mod shelf;
 mod stock;

@@ -60,6 +60,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         totals: _,
         waiting: _,
         shipping: _,
+        buyers: _,
         // Derived.
         references,
         due,
@@ -125,6 +126,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         sent,
         earmark,
         is_book,
+        tenant_hash,
         hall,
         holds,
         digest_share,
@@ -150,7 +152,18 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         (Vec::from_iter(holds.due_order.keys()), holds.forget_at, holds.kept_until.to_tree());
     let slots = 0..several_shards().slots;
     let counts = (counts, Vec::from_iter(slots.map(|slot| holds.slots.next_sequence(slot))));
-    (accepted, sent, earmark, is_book, hall, counts, hours, timers, digest_share, counted_available)
+    (
+        accepted,
+        sent,
+        earmark,
+        (is_book, tenant_hash),
+        hall,
+        counts,
+        hours,
+        timers,
+        digest_share,
+        counted_available,
+    )
 }
 
 /// Returns the states that the histories must reach, and whether this ledger is in each.

@@ -153,6 +153,7 @@ impl Twins {
         });
         let search = HoldSearch { tenant, buyer: Some("b1"), ..HoldSearch::default() };
         self.agree(search, |it| it.search_holds(search, &SearchPoint::default()));
+        self.agree(search, |it| crate::tests::search::checked(it, search).0);
         let search = HoldSearch { buyer: None, only_unshipped: true, ..search };
         self.agree(search, |it| it.search_holds(search, &SearchPoint::default()));
         self.agree(tenant, |it| {
