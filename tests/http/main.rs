@@ -7,6 +7,7 @@ mod bad_input;
 mod bodies;
 mod contract;
 mod item_rules;
+mod large_batches;
 mod many_items;
 mod messages;
 mod names_and_keys;

@@ -3,11 +3,13 @@
 //! They and the paid sales run after the batch's other operations, several at a time.
 
 use futures_util::{StreamExt, stream};
-use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::Answer;
+use holdfast_ledger::cart::{CartOrder, LINES_MAX};
 
 use super::PendingResult;
 use crate::http::carts;
 use crate::http::holds::HoldAction;
+use crate::http::holds::transitions::Conclusion;
 use crate::http::problem::HttpError;
 use crate::http::state::HttpState;
 use crate::raft::PackedPlaces;
@@ -43,10 +45,23 @@ pub(super) async fn place_all(
         });
     }
     let mut results = stream::iter(work).buffer_unordered(CARTS_AT_ONCE);
-    while let Some((at, result)) = results.next().await {
+    while let Some((at, mut result)) = results.next().await {
         let was_sent = pending[at].has_reply();
-        pending[at] = PendingResult::Cart { was_sent, result: Some(Box::new(result)) };
+        let is_folded = result.1.as_mut().is_ok_and(fold_lines);
+        pending[at] = PendingResult::Cart { was_sent, is_folded, result: Some(Box::new(result)) };
     }
+}
+
+/// Attaches many lines to their cart, where they take less memory. Returns whether it has.
+fn fold_lines(Conclusion { answer, lines, .. }: &mut Conclusion) -> bool {
+    let many = lines.as_ref().filter(|it| it.len() > LINES_MAX);
+    let (Answer::Hold { hold, .. }, Some(many)) = (answer, many) else { return false };
+    let mut cart = hold.clone();
+    cart.attach(many);
+    if cart.attached_lines() == *lines {
+        (*hold, *lines) = (cart, None);
+    }
+    lines.is_none()
 }
 
 /// Completes the shipments with `lines` and the returns of parts. Returns the failures, each with

@@ -9,9 +9,13 @@ mod grant_writer;
 mod plain_parser;
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::vec;
 
+use axum::body::Body;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use holdfast_client::api::{BATCH_OPERATIONS_MAX, ProblemKind};
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::cart::CartOrder;
@@ -40,9 +44,14 @@ use super::route::Route;
 use super::state::HttpState;
 use crate::access::{InFlightPermit, Priority};
 use crate::raft::{PackedCommand, PackedPlaces, Packer, packed};
-use crate::runtime::Instant;
+use crate::runtime::{self, Instant};
 use crate::service::{StockRequest, needs_parts};
-use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
+use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement, time_between};
+
+/// A longer response is streamed, which ends its connection. 1,000 usual carts of 32 lines fit.
+const WHOLE_BYTES_MAX: usize = 16 << 20;
+/// The size of a stream's further pieces. The thread serves nobody else while it writes one.
+const PIECE_BYTES: usize = 1 << 20;
 
 /// `POST /v1/holds:batch`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -172,7 +181,11 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
             }
             ParsedOperation::Cart(order) => {
                 orders.push((pending.len(), *order));
-                pending.push(PendingResult::Cart { was_sent: false, result: None });
+                pending.push(PendingResult::Cart {
+                    was_sent: false,
+                    is_folded: false,
+                    result: None,
+                });
                 continue;
             }
             ParsedOperation::Invalid(failure) => {
@@ -218,8 +231,23 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
             .await;
     }
     let deadline = shortage::review_deadline(deadline);
-    let body = results(state, pending, &places, replies, call, deadline).await;
-    Ok(response::json_bytes(StatusCode::OK, body, &Origin::default()))
+    let (pending, replies) = (pending.into_iter(), replies.into_iter());
+    let mut rest = UnwrittenResults { pending, replies, places: places.clone(), written: (0, 0) };
+    let body = results(state, &mut rest, call, deadline).await;
+    if rest.pending.len() == 0 {
+        return Ok(response::json_bytes(StatusCode::OK, body, &Origin::default()));
+    }
+    let state = state.this.upgrade().expect("the request holds the state");
+    let start = (state, call.clone(), rest, time_between(runtime::now(), deadline));
+    let pieces = stream::unfold(start, |(state, call, mut rest, left)| async move {
+        runtime::yield_now().await;
+        // A slow reader must not use up the time for lookups.
+        let deadline = (rest.pending.len() > 0).then(|| runtime::now() + left)?;
+        let piece = results(&state, &mut rest, &call, deadline).await;
+        Some((piece, (state, call, rest, time_between(runtime::now(), deadline))))
+    });
+    let pieces = stream::iter([body]).chain(pieces).map(Ok::<_, Infallible>);
+    Ok(response::stream(Body::from_stream(pieces), "application/json"))
 }
 
 /// Failures that replace replies, by the index of their request.
@@ -287,6 +315,8 @@ enum PendingResult {
     /// A cart, with its result once it is placed. One on a bundle was first sent without lines.
     Cart {
         was_sent: bool,
+        /// Whether the lines to show are the attached ones.
+        is_folded: bool,
         result: Option<Box<(HoldAction, Result<Conclusion, HttpError>)>>,
     },
     Invalid(Box<HttpError>),
@@ -300,30 +330,43 @@ impl PendingResult {
     /// Returns whether the operation's data is in the packer.
     fn is_packed(&self) -> bool {
         matches!(self, PendingResult::Place | PendingResult::Failed(HoldAction::Place, _))
+            || matches!(self, PendingResult::Cart { was_sent: true, .. })
     }
 }
 
-/// Writes a [`bodies::BatchBody`].
+/// The operations that have run, and whose results are still to be written.
+struct UnwrittenResults {
+    pending: vec::IntoIter<PendingResult>,
+    replies: vec::IntoIter<Reply>,
+    places: PackedPlaces,
+    /// The numbers of results and of placements in earlier pieces.
+    written: (usize, usize),
+}
+
+/// Writes the next piece of a [`bodies::BatchBody`].
 async fn results(
     state: &HttpState,
-    pending: Vec<PendingResult>,
-    places: &PackedPlaces,
-    replies: Vec<Reply>,
+    UnwrittenResults { pending, replies, places, written }: &mut UnwrittenResults,
     call: &HttpCall,
     deadline: Instant,
 ) -> Vec<u8> {
     /// The approximate size of a serialised grant.
     const GRANT_BYTES: usize = 384;
     const USUAL_LINES: usize = 3;
-    let carts = pending.iter().filter(|it| matches!(it, PendingResult::Cart { .. })).count();
-    let holds = pending.len() + carts * USUAL_LINES;
+    let carts = pending.as_slice().iter().filter(|it| matches!(it, PendingResult::Cart { .. }));
+    let holds = pending.len() + carts.count() * USUAL_LINES;
     let mut out = Vec::with_capacity(holds.saturating_mul(GRANT_BYTES).saturating_add(32));
     let positions = call.positions();
-    let (mut grants, mut replies) = (GrantWriter::new(positions), replies.into_iter());
-    let mut places = places.borrowed();
+    let (mut grants, mut places) = (GrantWriter::new(positions), places.borrowed().skip(written.1));
     let mut sent = explain::BatchExplainer::of(&call.body);
-    out.extend_from_slice(b"{\"results\":[");
-    for (at, pending) in pending.into_iter().enumerate() {
+    let (start, bytes_max) =
+        if written.0 == 0 { ("{\"results\":[", WHOLE_BYTES_MAX) } else { ("", PIECE_BYTES) };
+    out.extend_from_slice(start.as_bytes());
+    while out.len() < bytes_max
+        && let Some(pending) = pending.next()
+    {
+        let at = written.0;
+        *written = (at + 1, written.1 + usize::from(pending.is_packed()));
         if at > 0 {
             out.push(b',');
         }
@@ -361,7 +404,7 @@ async fn results(
                 }
                 Err(advised(action, *failure))
             }
-            PendingResult::Cart { was_sent, result } => {
+            PendingResult::Cart { was_sent, is_folded, result } => {
                 if was_sent {
                     reply();
                     places.next();
@@ -369,6 +412,9 @@ async fn results(
                 let (action, result) = *result.expect("every cart was placed");
                 let decided = result.map(|done| {
                     lines = done.lines;
+                    if is_folded && let Answer::Hold { hold, .. } = &done.answer {
+                        lines = hold.attached_lines();
+                    }
                     (done.answer, done.origin)
                 });
                 result_of(action, decided)
@@ -389,7 +435,7 @@ async fn results(
         };
         serde_json::to_writer(&mut out, &result).expect("our own types serialise");
     }
-    out.extend_from_slice(b"]}");
+    out.extend_from_slice(if pending.len() == 0 { b"]}" } else { b"" });
     out
 }
 

@@ -45,7 +45,9 @@ impl Gateway {
         let Some(lines) = self.settled_lines(hold, deadline).await else {
             return reply.outcome = Outcome::Unknown;
         };
-        hold.attach(&lines);
+        if hold.facts.as_ref().is_none_or(|facts| facts.lines.is_none()) {
+            hold.attach(&lines);
+        }
         // A line may have been cancelled by its own id since the reading. Now none can be.
         if let Command::Ship(ship) = command
             && !ship.matches(hold, &lines)
