@@ -12,5 +12,8 @@ mod properties;
 mod recorded;
 mod replay;
 mod retention;
+#[path = "../../../../tests/kit/spread_shop.rs"]
+mod spread_shop;
 mod version_4;
 mod version_6;
+mod version_9;
