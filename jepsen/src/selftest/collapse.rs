@@ -1,12 +1,11 @@
 //! A valid script of a sale whose item is collapsed, and falsifications of it.
 
 use super::mutations::Mutation;
-use super::regions::{bucket, hold, place, plan, read, shown, sold_out};
+use super::regions::{bucket, hold, place, plan, play_sale, read, shown, sold_out};
 use super::stock_keeping::lies;
-use super::verbs::{edit, push};
-use crate::check::index::FINAL;
-use crate::history::Kind::{Fail, Info, Ok};
-use crate::history::{Action, History, HoldRow, HoldState, Kind, MS, RegionRow, Value};
+use super::verbs::edit;
+use crate::history::Kind::{Fail, Ok};
+use crate::history::{Action, History, HoldRow, HoldState, Kind, RegionRow, Value};
 use crate::workload::Workload;
 
 pub(super) const KEY_MUTATIONS: &[Mutation] = lies! {
@@ -77,21 +76,5 @@ pub(super) fn history() -> History {
         ("last", by("bob", place("last", "eu", 4, Ok))),
         ("rest of eu", collapsed([0, 30, 0], [0; 3])),
     ];
-    let rows = script.iter().filter(|it| !["early", "repeat"].contains(&it.0));
-    let rows = Some(rows.filter_map(|(_, (.., value))| value.row.clone()).collect());
-    let end = [
-        ("end", (Action::Note, Info, Value { note: Some(FINAL.to_owned()), ..Value::default() })),
-        ("list", (Action::Holds, Ok, Value { rows, ..Value::default() })),
-    ];
-    let mut history = History::default();
-    for (label, (action, kind, mut value)) in script.into_iter().chain(end) {
-        value.item = Some("fair".to_owned());
-        value.workload = Some(Workload::Collapse.name().to_owned());
-        value.region = label.strip_prefix("rest of ").map(str::to_owned).or(value.region);
-        push(&mut history, action, kind, Value { proof: Some(label.to_owned()), ..value });
-        if label == "late" {
-            edit(&mut history, label, |e| e.time += 100 * MS);
-        }
-    }
-    history
+    play_sale(Workload::Collapse, &script, ["early", "repeat"])
 }

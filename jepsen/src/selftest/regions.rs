@@ -99,6 +99,31 @@ pub(super) fn plan(revision: u64, us: u64, us_floor: u64) -> Value {
     Value { total: Some(30), revision: Some(revision), regions, ..Value::default() }
 }
 
+/// Plays a script, and ends it with a list of its holds. Other steps show those of `unlisted`.
+pub(super) fn play_sale(
+    workload: Workload,
+    script: &[(&str, (Action, Kind, Value))],
+    unlisted: [&str; 2],
+) -> History {
+    let rows = script.iter().filter(|it| !unlisted.contains(&it.0));
+    let rows = Some(rows.filter_map(|(_, (.., value))| value.row.clone()).collect());
+    let end = [
+        ("end", (Action::Note, Info, Value { note: Some(FINAL.to_owned()), ..Value::default() })),
+        ("list", (Action::Holds, Ok, Value { rows, ..Value::default() })),
+    ];
+    let mut history = History::default();
+    for (label, (action, kind, mut value)) in script.iter().cloned().chain(end) {
+        value.item = Some("fair".to_owned());
+        value.workload = Some(workload.name().to_owned());
+        value.region = label.strip_prefix("rest of ").map(str::to_owned).or(value.region);
+        push(&mut history, action, kind, Value { proof: Some(label.to_owned()), ..value });
+        if label == "late" {
+            edit(&mut history, label, |e| e.time += 100 * MS);
+        }
+    }
+    history
+}
+
 /// `eu` buys all but the floor of `us`, which is then lowered, closed and opened again.
 pub(super) fn history() -> History {
     let released = HoldRow { state: HoldState::Released, revision: 99, ..hold("one", "eu", 1) };
@@ -131,22 +156,7 @@ pub(super) fn history() -> History {
         ("last of us", place("last of us", "us", 1, Ok)),
         ("rest of us", read(4, [0, 27, 0], [0, 3, 0], 3)),
     ];
-    let rows = script.iter().filter(|it| !["one", "retry"].contains(&it.0));
-    let rows = Some(rows.filter_map(|(_, (.., value))| value.row.clone()).collect());
-    let end = [
-        ("end", (Action::Note, Info, Value { note: Some(FINAL.to_owned()), ..Value::default() })),
-        ("list", (Action::Holds, Ok, Value { rows, ..Value::default() })),
-    ];
-    let mut history = History::default();
-    for (label, (action, kind, mut value)) in script.into_iter().chain(end) {
-        value.item = Some("fair".to_owned());
-        value.workload = Some(Workload::ReLayout.name().to_owned());
-        value.region = label.strip_prefix("rest of ").map(str::to_owned).or(value.region);
-        push(&mut history, action, kind, Value { proof: Some(label.to_owned()), ..value });
-        if label == "late" {
-            edit(&mut history, label, |e| e.time += 100 * MS);
-        }
-    }
+    let mut history = play_sale(Workload::ReLayout, &script, ["one", "retry"]);
     edit(&mut history, "at once", sold_out);
     edit(&mut history, "close", |e| shown(e).behind.push(1));
     history
