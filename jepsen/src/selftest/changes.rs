@@ -267,6 +267,18 @@ fn accepted_ship_of_an_emptied_order_is_found() {
 }
 
 #[test]
+fn spread_line_may_lag_only_while_a_call_is_open() {
+    for (stale, violations) in [("read", 0), ("ship", 1)] {
+        let mut history = history();
+        let creations = history.events.iter_mut().filter(|it| it.f == Action::Create);
+        creations.for_each(|it| it.value.buckets = (it.value.item == text(SHIRT)).then_some(2));
+        edit(&mut history, stale, |e| shown(e).facts.lines[0].shipped = None);
+        let report = check::judge(&history);
+        assert_eq!(report.properties[&Property::CallsExplainOrder].violations, violations);
+    }
+}
+
+#[test]
 fn change_without_its_event_is_found() {
     let mut history = consumed(history());
     assert_eq!(check::judge(&history).broken(), []);

@@ -109,8 +109,14 @@ fn tool_that_fails_twice_and_never_works_misses_a_minimum() {
 fn every_feature_of_orders_has_a_minimum_or_is_reported_as_skipped() {
     let history = orders::history();
     let (report, wanted) = (check::judge(&history), profile::named("fast").expect("a profile"));
-    let clusters =
-        [(4, true, 8, 0), (1, false, 8, 1), (4, false, 8, 2), (1, false, 7, 2), (4, false, 7, 3)];
+    let clusters = [
+        (4, true, 9, 0),
+        (4, true, 8, 1),
+        (1, false, 8, 1),
+        (4, false, 8, 2),
+        (1, false, 7, 2),
+        (4, false, 7, 3),
+    ];
     for (shards, is_shop, schema, lines) in clusters {
         let (workloads, orders) =
             (vec![Workload::Orders], OrderSupport { shards, is_shop, schema });

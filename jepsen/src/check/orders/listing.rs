@@ -51,8 +51,8 @@ pub(super) fn check(
     let pages: Vec<_> = pages.iter().filter(is_near).collect();
     for (id, order) in &shop.orders {
         let lines = shop.lines_of(id);
-        // A line on another shard follows its order later, so a page may show it as still held.
-        if lines.iter().any(|(item, _)| shop.items[item].spread) {
+        // A page may show such a line as still held.
+        if shop.has_spread_line(id) {
             continue;
         }
         let views = shop

@@ -134,6 +134,11 @@ impl<'a> ShopHistory<'a> {
         self.lines.get(order).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns whether a line may be on another shard, where it follows its order later.
+    fn has_spread_line(&self, order: &str) -> bool {
+        self.lines_of(order).iter().any(|(item, _)| self.items[item].spread)
+    }
+
     /// Returns whether a key has an order at the end.
     fn has_order(&self, key: &str) -> bool {
         self.orders.values().any(|order| key_of(order) == key)

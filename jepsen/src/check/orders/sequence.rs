@@ -77,13 +77,28 @@ fn steps<'a>(shop: &ShopHistory<'a>, order: &HoldRow) -> Vec<Step<'a>> {
         let until = unrefused.map(Op::ended).fold(op.ended(), u64::min);
         steps.push(Step { op, until, view: None, after: None });
     }
+    let call_count = steps.len();
     for (shown, op) in shop.paid_views().filter(|(shown, _)| shown.id == order.id) {
-        let after =
-            steps.iter().position(|it| it.view.is_none() && key_of_call(it.op) == key_of_call(op));
+        let calls = &steps[..call_count];
+        if shop.has_spread_line(&order.id) && !is_settled(calls, op) {
+            continue;
+        }
+        let after = calls.iter().position(|it| key_of_call(it.op) == key_of_call(op));
         let view = Some(OrderView::of(shown, &shown.facts.lines));
         steps.push(Step { op, until: op.ended(), view, after });
     }
     steps
+}
+
+/// Returns whether an answer must show one state of an order whose lines are read one by one. Only
+/// the success of a change or a ship proves that the payment and the call have reached every line.
+fn is_settled(calls: &[Step<'_>], answer: Op<'_>) -> bool {
+    let mut begun = calls.iter().filter(|it| it.op.invoke.time <= answer.ended()).peekable();
+    begun.peek().is_some()
+        && begun.all(|it| {
+            let is_own = key_of_call(it.op) == key_of_call(answer);
+            it.op.f() != Action::Return && (is_own || it.until < answer.invoke.time)
+        })
 }
 
 /// Returns the last state of every sequence that leads to the final `order` and `lines`.

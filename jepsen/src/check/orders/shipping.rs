@@ -14,7 +14,8 @@ pub(super) fn check(shop: &ShopHistory<'_>, report: &mut Report) {
             });
         }
     }
-    for (order, op) in shop.paid_views().filter(|(order, _)| order.facts.changes.is_some()) {
+    let views = shop.paid_views().filter(|(order, _)| !shop.has_spread_line(&order.id));
+    for (order, op) in views.filter(|(order, _)| order.facts.changes.is_some()) {
         spares_lines(shop, order, op, report.of(Property::LateShipSparesLines));
     }
 }

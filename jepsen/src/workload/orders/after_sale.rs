@@ -4,15 +4,11 @@ use super::features::OrderFeature;
 use super::{ShopClient, TTL_MS};
 use crate::history::{Action, HoldRow, LineRow, Value};
 
-/// The first schema version that changes an order with a spread line.
-const SPREAD_CHANGES_VERSION: u64 = 9;
-
 impl ShopClient<'_> {
     pub(super) async fn deliver(&mut self, id: &str, terms: &Value) -> Option<()> {
         let after_shipment = self.worker.rng.percent(50).then_some(true);
         let spread = terms.lines.iter().flatten().find(|line| line.buckets.is_some());
-        if let Some(spread) = spread.filter(|_| self.group.orders.schema >= SPREAD_CHANGES_VERSION)
-        {
+        if let Some(spread) = spread.filter(|_| self.has(OrderFeature::SpreadChange)) {
             Box::pin(self.cancel_unit(id, spread, after_shipment.is_some())).await;
         }
         if after_shipment.is_some() {

@@ -2,17 +2,18 @@
 //!
 //! These shops sell shirts, vouchers that never ship, and one lamp with a waiting list. The
 //! checkers rely on what they leave out: no exchange, adjustment, pause or ship of a single line.
-//! Every return of a part, and every wait, is for one unit.
+//! Every return of a part, and every wait, is for one unit. An order with a spread ticket gets no
+//! return by a line's own id, which could overtake a call that the order has yet to deliver.
 
-use super::{ShopClient, TTL_MS, on_shop, page_to_ship};
+use super::{ShopClient, TTL_MS, is_ticket, on_shop, page_to_ship};
 use crate::history::{Action, HoldRow, Kind, LineRow, Value};
 use crate::worker::Placed;
 use crate::workload::{new_placement, on_hold_request, read_stock, shared_hold};
 
 /// The races on one order. They stay far below its 40 receipts, and keep its search small.
 const ROUNDS: u64 = 3;
-/// The shirts, and the vouchers, of a shop. Write-offs use them up in some dozen turns.
-const TOTAL: u64 = 30;
+/// The units of each item but the lamp. Write-offs use them up in some dozen turns.
+pub(super) const TOTAL: u64 = 30;
 /// A wait for the lamp, in ms. It usually outlasts the races on one order.
 const WAIT_MS: u64 = 5_000;
 /// Clients stop listing the orders that are this much older than their own, in ms. Abandoned orders
@@ -85,8 +86,9 @@ impl ShopClient<'_> {
 
     /// Places and confirms an order, with the lamp if that is free.
     async fn place_paid_order(&mut self) -> Option<HoldRow> {
-        let lines = [self.new_line(SHIRT), self.new_line(VOUCHER), self.new_line(LAMP)];
-        for count in [3, 2] {
+        let mut lines = Vec::from_iter(self.ticket_line());
+        lines.extend([SHIRT, VOUCHER, LAMP].map(|at| self.new_line(at)));
+        for count in [lines.len(), lines.len() - 1] {
             let (key, lines) = (Some(self.worker.fresh_key()), Some(lines[..count].to_vec()));
             let terms = Value {
                 basket: key.clone(),
@@ -123,7 +125,7 @@ impl ShopClient<'_> {
             0..50 => self.ship(order),
             50..65 => (Action::Change, Value { is_final: Some(true), ..change.clone() }),
             65..75 => (Action::Change, self.change(order)?),
-            75..85 => {
+            75..85 if !order.facts.lines.iter().any(is_ticket) => {
                 let line = self.sold_line(order)?;
                 let Value { quantity, after_shipment, restock, .. } = self.unit_of(line);
                 let call = self.on_hold(line.id.as_ref()?);
@@ -191,6 +193,8 @@ impl ShopClient<'_> {
         old.dedup_by(|one, other| one.item == other.item);
         let mut lines = vec![self.new_line(SHIRT)];
         match self.worker.rng.below(100) {
+            // A change cannot add a spread line.
+            0..25 if is_ticket(old[0]) => {}
             0..25 => (lines[0].item, lines[0].quantity) = (Some(old[0].item.clone()), Some(1)),
             25..35 => lines.clear(),
             35..50 => old.clear(),

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::SIGNED_IN;
+use super::{SIGNED_IN, is_ticket};
 use crate::history::{Action, Event, Kind, LineRow};
 
 /// The first schema version with renewals, `final`, recorded refunds and changes.
 const VERDICTS_VERSION: u64 = 8;
+/// The first schema version that changes an order with a spread line.
+const SPREAD_CHANGES_VERSION: u64 = 9;
 
 /// One use of orders beyond placing, confirming and releasing them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +34,7 @@ pub(crate) enum OrderFeature {
     LateShip,
     VoucherWriteOff,
     ListToShip,
+    SpreadChange,
 }
 
 /// The facts about a cluster that decide which features it has.
@@ -65,6 +68,9 @@ impl OrderSupport {
             | F::LateShip
             | F::VoucherWriteOff
             | F::ListToShip => self.lacks(F::Edit).or(self.lacks(F::Final)),
+            F::SpreadChange => self.lacks(F::SpreadLine).or_else(|| {
+                (self.schema < SPREAD_CHANGES_VERSION).then_some("schema version 9 on every node")
+            }),
             F::RecordedSale | F::Void | F::Shipment | F::Return => None,
         }
     }
@@ -88,7 +94,7 @@ impl OrderSupport {
 
 impl OrderFeature {
     /// Every feature with its name in a verdict.
-    pub(crate) const NAMED: [(OrderFeature, &str); 21] = [
+    pub(crate) const NAMED: [(OrderFeature, &str); 22] = [
         (Self::Edit, "edits"),
         (Self::Exchange, "exchanges"),
         (Self::Locations, "lines with `from`"),
@@ -110,6 +116,7 @@ impl OrderFeature {
         (Self::LateShip, "ships that leave a later line"),
         (Self::VoucherWriteOff, "write-offs beside `ships: false`"),
         (Self::ListToShip, "pages of orders to ship"),
+        (Self::SpreadChange, "lines added beside a spread line"),
     ];
 
     /// Returns whether an event shows the feature at work. Most need a success that is no replay.
@@ -127,6 +134,10 @@ impl OrderFeature {
             }
             Self::Change => *f == Action::Change,
             Self::BatchedChange => *f == Action::Change && value.is_batched.is_some(),
+            Self::SpreadChange => {
+                let adds = value.lines.iter().any(|new| !new.is_empty());
+                *f == Action::Change && adds && lines().any(is_ticket)
+            }
             Self::LateShip => {
                 return value.line_count.is_some() && lines().any(|line| line.due() > 0);
             }

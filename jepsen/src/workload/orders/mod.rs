@@ -18,7 +18,7 @@ use std::time::Duration;
 use self::features::{OrderFeature, OrderSupport};
 use super::{Workload, granted, read_stock};
 use crate::group::ClientGroup;
-use crate::history::{Action, HoldRow, Value};
+use crate::history::{Action, HoldRow, LineRow, Value};
 use crate::wire::Completion;
 use crate::worker::Worker;
 
@@ -60,7 +60,7 @@ pub(crate) fn shop_of(buyer: &str) -> &str {
 /// Returns the definitions of all items of a shop. The first item comes last.
 pub(crate) fn items(group: &ClientGroup, first: Value) -> Vec<Value> {
     if group.number == CHANGE_GROUP {
-        return changes::items(&first);
+        return ticket(group, &first).into_iter().chain(changes::items(&first)).collect();
     }
     let others = Workload::Orders.companions(&first).into_iter().chain(ticket(group, &first));
     others.chain([first]).collect()
@@ -84,8 +84,16 @@ pub(super) fn warehouses(first: &Value) -> Vec<Value> {
 /// Returns the definition of a shop's spread item, if the group's shops have one.
 fn ticket(group: &ClientGroup, first: &Value) -> Option<Value> {
     let item = first.item.as_ref().map(|name| format!("{name}-ticket"));
-    let is_sold = group.orders.has(OrderFeature::SpreadLine);
-    is_sold.then(|| Value { item, buckets: Some(group.shards), ..first.clone() })
+    let (feature, total) = match group.number {
+        CHANGE_GROUP => (OrderFeature::SpreadChange, Some(changes::TOTAL)),
+        _ => (OrderFeature::SpreadLine, first.total),
+    };
+    let is_sold = group.orders.has(feature);
+    is_sold.then(|| Value { item, total, buckets: Some(group.shards), ..first.clone() })
+}
+
+fn is_ticket(line: &LineRow) -> bool {
+    line.item.ends_with("-ticket")
 }
 
 /// Builds a request that names only the shop of an item.
@@ -167,14 +175,20 @@ impl ShopClient<'_> {
 
     /// As [`Self::basket`], but some have a ticket, which no edit, exchange or `from` can go with.
     fn first_basket(&mut self, ttl_ms: u64) -> Value {
-        let ticket = ticket(self.group, self.item).filter(|_| self.worker.rng.percent(30));
-        let Some(Value { item, buckets, .. }) = ticket else { return self.basket(ttl_ms) };
+        let Some(ticket) = self.ticket_line() else { return self.basket(ttl_ms) };
         let mut terms = self.plain_basket(ttl_ms);
-        let (lines, quantity) =
-            (terms.lines.get_or_insert_default(), self.worker.rng.between(1, 3));
-        lines.push(Value { item, buckets, quantity: Some(quantity), ..Value::default() });
+        let lines = terms.lines.get_or_insert_default();
+        lines.push(ticket);
         self.worker.rng.shuffle(lines);
         terms
+    }
+
+    /// Draws a line of the shop's spread item, for some of the orders.
+    fn ticket_line(&mut self) -> Option<Value> {
+        let Value { item, buckets, .. } =
+            ticket(self.group, self.item).filter(|_| self.worker.rng.percent(30))?;
+        let quantity = Some(self.worker.rng.between(1, 3));
+        Some(Value { item, buckets, quantity, ..Value::default() })
     }
 
     /// Builds a call with a fresh key on an order or a line.
