@@ -133,14 +133,7 @@ fn shorter_retention_keeps_the_unshipped_sales_of_a_tracked_item() {
         reason: String::new(),
         shipped_elsewhere: None,
     };
-    let ship = Ship {
-        hold: sales[0],
-        tenant: "t".into(),
-        shipped: None,
-        line_count: None,
-        unit_count: None,
-        carried: None,
-    };
+    let ship = Ship { hold: sales[0], tenant: "t".into(), ..Ship::default() };
     shard.apply(8 * HOUR_MS, vec![Command::Count(count), Command::Ship(ship)]);
     assert_eq!(shard.ledger.sales_older_than(HOUR_MS, shard.ledger.now()), 1);
     shard.one(8 * HOUR_MS, limits(None, Some(1)));

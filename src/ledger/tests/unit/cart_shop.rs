@@ -62,14 +62,7 @@ pub(super) fn take_back(hold: HoldId, quantity: Option<u64>, options: ReturnOpti
 }
 
 pub(super) fn ship(hold: HoldId, shipped: u64) -> Command {
-    Command::Ship(Ship {
-        hold,
-        tenant: "t".into(),
-        shipped: Some(shipped),
-        line_count: None,
-        unit_count: None,
-        carried: None,
-    })
+    Command::Ship(Ship { hold, tenant: "t".into(), shipped: Some(shipped), ..Ship::default() })
 }
 
 /// The items that a bundle includes, each with its units.

@@ -20,8 +20,7 @@ impl World {
                 tenant,
                 shipped: line.number("shipped")?,
                 line_count: line.number("line_count")?.map(|it| it as usize),
-                unit_count: None,
-                carried: None,
+                ..Ship::default()
             }),
             _ => {
                 let (hold, quantity) = (self.hold(line)?, line.number("qty")?);

@@ -36,14 +36,7 @@ fn parcel_with_a_cancelled_unit_is_refused_and_the_right_one_can_be_repeated() {
     let order = shop.sell("ann", "a*3");
     let parcel = |lines, units| {
         let (hold, line_count, unit_count) = (order.id, Some(lines), Some(units));
-        Command::Ship(Ship {
-            hold,
-            tenant: "t".into(),
-            shipped: None,
-            line_count,
-            unit_count,
-            carried: None,
-        })
+        Command::Ship(Ship { hold, tenant: "t".into(), line_count, unit_count, ..Ship::default() })
     };
     shop.changed(&order, "a", "b");
     assert!(matches!(shop.refusal(parcel(1, 3)), Refusal::OrderChanged { .. }));

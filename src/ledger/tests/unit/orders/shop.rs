@@ -304,14 +304,7 @@ pub(super) fn cancel(order: &HoldView) -> Command {
 }
 
 pub(super) fn ship_order(order: &HoldView, line_count: Option<usize>) -> Command {
-    Command::Ship(Ship {
-        hold: order.id,
-        tenant: "t".into(),
-        shipped: None,
-        line_count,
-        unit_count: None,
-        carried: None,
-    })
+    Command::Ship(Ship { hold: order.id, tenant: "t".into(), line_count, ..Ship::default() })
 }
 
 /// Returns the orders to ship, from pages of two.

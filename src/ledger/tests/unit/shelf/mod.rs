@@ -26,14 +26,7 @@ struct Order {
 impl Order {
     fn shipment(&self) -> Command {
         let shipped = Some(self.left + self.came_back);
-        Command::Ship(Ship {
-            hold: self.id,
-            tenant: name().tenant,
-            shipped,
-            line_count: None,
-            unit_count: None,
-            carried: None,
-        })
+        Command::Ship(Ship { hold: self.id, tenant: name().tenant, shipped, ..Ship::default() })
     }
 }
 

@@ -30,14 +30,7 @@ impl Market {
         let (hold, tenant, some) = (view.id, view.name.tenant, Some(1 + self.below(2)));
         let options = ReturnOptions { after_shipment: self.chance(2), ..ReturnOptions::default() };
         let command = if self.chance(2) {
-            Command::Ship(Ship {
-                hold,
-                tenant,
-                shipped: some,
-                line_count: None,
-                unit_count: None,
-                carried: None,
-            })
+            Command::Ship(Ship { hold, tenant, shipped: some, ..Ship::default() })
         } else {
             Command::Return(Return {
                 hold,

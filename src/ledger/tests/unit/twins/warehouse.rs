@@ -26,9 +26,7 @@ impl Market {
                     hold,
                     tenant: tenant.clone(),
                     shipped: some,
-                    line_count: None,
-                    unit_count: None,
-                    carried: None,
+                    ..Ship::default()
                 }),
             );
         }

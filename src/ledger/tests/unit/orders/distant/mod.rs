@@ -13,7 +13,7 @@ mod twins;
 mod write_offs;
 
 use self::node::NodeCall;
-use self::shop::{CATALOG, SpreadShop, TOTAL};
+use self::shop::{CATALOG, DistantShop, TOTAL};
 use super::*;
 use crate::tests::cart_shop::DAMAGED_PARCEL;
 
@@ -39,9 +39,9 @@ fn packed(order: &HoldView, units: u64) -> Command {
 }
 
 /// Returns the results of a scene under the schema versions 8 and 9.
-fn before_and_after<T>(spread: &[(&str, u16)], scene: fn(&mut SpreadShop) -> T) -> [T; 2] {
+fn before_and_after<T>(spread: &[(&str, u16)], scene: fn(&mut DistantShop) -> T) -> [T; 2] {
     [SchemaVersion::EIGHTH, SchemaVersion::NINTH]
-        .map(|version| scene(&mut SpreadShop::of(version, &CATALOG, spread)))
+        .map(|version| scene(&mut DistantShop::of(version, &CATALOG, spread)))
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn new_region_takes_no_ability_from_the_lines_of_bucket_0() {
 
 #[test]
 fn change_cannot_add_a_line_of_another_bucket() {
-    let mut shop = SpreadShop::new(&[("a", 1)]);
+    let mut shop = DistantShop::new(&[("a", 1)]);
     let (order, _) = shop.sell("a");
     let mut change = shop.forms.change(&order, "a", "a");
     change.lines[0].region = Some("eu".into());
@@ -77,7 +77,7 @@ fn change_cannot_add_a_line_of_another_bucket() {
 
 #[test]
 fn final_change_does_not_store_the_request_for_its_lines() {
-    let mut shop = SpreadShop::new(&[("a", 1)]);
+    let mut shop = DistantShop::new(&[("a", 1)]);
     let (order, _) = shop.sell("a*2");
     let [good, bad] =
         ["a", "a*3"].map(|it| ChangeOrder { is_final: true, ..shop.forms.change(&order, it, "") });
@@ -157,7 +157,7 @@ fn delivery_note_raises_a_spread_item_and_never_lowers_it() {
 
 #[test]
 fn order_from_before_the_upgrade_needs_no_migration() {
-    let mut shop = SpreadShop::of(SchemaVersion::EIGHTH, &CATALOG, &[("a", 1), ("card", 2)]);
+    let mut shop = DistantShop::of(SchemaVersion::EIGHTH, &CATALOG, &[("a", 1), ("card", 2)]);
     let ((order, _), _) = (shop.sell("a*2"), shop.sell("card"));
     shop.version = SchemaVersion::NINTH;
     shop.wait_days(1);
@@ -170,7 +170,7 @@ fn order_from_before_the_upgrade_needs_no_migration() {
 /// A call by the bundle's own id carries no lines. With local parts, it would be refused.
 #[test]
 fn bundle_that_never_ships_trusts_the_caller_that_a_distant_part_has_shipped() {
-    let mut shop = SpreadShop::new(&[("a", 1)]);
+    let mut shop = DistantShop::new(&[("a", 1)]);
     let (order, lines) = shop.sell("pass*2");
     shop.grant(shop.give_back(lines[0], Some(1), PARCEL));
     assert_eq!((shop.each(&order, |it| it.sold), shop.sums("a")), (vec![1; 3], [200, 199, 1, 0]));
@@ -178,7 +178,7 @@ fn bundle_that_never_ships_trusts_the_caller_that_a_distant_part_has_shipped() {
 
 #[test]
 fn deleted_spread_item_keeps_its_lines_until_their_orders_have_one_note_each() {
-    let mut shop = SpreadShop::new(&[("a", 1)]);
+    let mut shop = DistantShop::new(&[("a", 1)]);
     let ((order, lines), home, away) = (shop.sell("a*3"), shop.shard(0), shop.shard(1));
     shop.grant(ship(lines[0], 1));
     shop.send(Command::DeleteBegin(Delete { name: named("a"), item: lines[0].item }));
@@ -202,7 +202,7 @@ fn deleted_spread_item_keeps_its_lines_until_their_orders_have_one_note_each() {
 
 #[test]
 fn deletion_of_spread_tickets_puts_no_order_on_the_list_to_ship() {
-    let mut shop = SpreadShop::new(&[("card", 1)]);
+    let mut shop = DistantShop::new(&[("card", 1)]);
     let (order, _) = shop.sell("card");
     shop.delete("card");
     assert_eq!((shop.read(&order).erased_lines(), shop.list_to_ship()), (None, vec![]));
@@ -210,7 +210,7 @@ fn deletion_of_spread_tickets_puts_no_order_on_the_list_to_ship() {
 
 #[test]
 fn distant_bundle_shows_no_kept_part_once_the_orders_parcel_is_back() {
-    let mut shop = SpreadShop::new(&[("set", 1)]);
+    let mut shop = DistantShop::new(&[("set", 1)]);
     let (order, lines) = shop.sell("set");
     shop.grant(ship(lines[2], 1));
     for (how, kept) in [(RESTOCK, vec![2]), (PARCEL, vec![])] {
@@ -221,7 +221,7 @@ fn distant_bundle_shows_no_kept_part_once_the_orders_parcel_is_back() {
 
 #[test]
 fn order_of_32_distant_lines_ships_and_comes_back_after_its_last_change() {
-    let mut shop = SpreadShop::new(&[("a", 1), ("set", 2), ("b", 2)]);
+    let mut shop = DistantShop::new(&[("a", 1), ("set", 2), ("b", 2)]);
     let (order, _) = shop.sell(&format!("{} a b", "set ".repeat(10)));
     for added in ["card ".repeat(8), "card".into()] {
         while let Answer::Hold { .. } = shop.call(shop.change(&order, "", &added)) {}
@@ -234,7 +234,7 @@ fn order_of_32_distant_lines_ships_and_comes_back_after_its_last_change() {
 /// Without its receipt, the repeat of the change would return the units again.
 #[test]
 fn change_is_refused_if_its_totals_leave_no_room_for_its_receipt() {
-    let mut shop = SpreadShop::new(&[("a", 1)]);
+    let mut shop = DistantShop::new(&[("a", 1)]);
     let (order, lines) = shop.sell(&format!("card*99 {}", "a*2 ".repeat(31)));
     while shop.home().hold(&order.id, "t").expect("an order").record.receipts_used() < 35 {
         granted(shop.call(shop.change(&order, "card", "")));
@@ -247,7 +247,7 @@ fn change_is_refused_if_its_totals_leave_no_room_for_its_receipt() {
 #[test]
 fn filed_bundle_reaches_the_parts_that_are_filed_on_its_own_shard() {
     for bundle in ["set", "pass"] {
-        let mut shop = SpreadShop::new(&CATALOG.map(|it| (it.0, 1)));
+        let mut shop = DistantShop::new(&CATALOG.map(|it| (it.0, 1)));
         let [(whole, _), (changed, _), (_, lines)] = [(); 3].map(|()| shop.sell(bundle));
         shop.wait_days(100);
         shop.grant(shop.give_back(whole.id, None, PARCEL));

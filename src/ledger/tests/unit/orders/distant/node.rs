@@ -30,7 +30,7 @@ impl NodeCall {
         self.next.is_none()
     }
 
-    pub(super) fn step(&mut self, shop: &mut SpreadShop) {
+    pub(super) fn step(&mut self, shop: &mut DistantShop) {
         self.next = self.next.take().and_then(|step| match step {
             NodeStep::Send => self.send(shop),
             NodeStep::Settle(hold) => self.settle(shop, hold),
@@ -45,7 +45,7 @@ impl NodeCall {
         });
     }
 
-    fn send(&mut self, shop: &mut SpreadShop) -> Option<NodeStep> {
+    fn send(&mut self, shop: &mut DistantShop) -> Option<NodeStep> {
         match shop.send(self.command.clone()) {
             Answer::Refused(Refusal::LinesUnread { hold }) => Some(NodeStep::Settle(hold)),
             Answer::Refused(Refusal::OrderDecides(note)) => {
@@ -62,7 +62,7 @@ impl NodeCall {
         }
     }
 
-    fn settle(&mut self, shop: &mut SpreadShop, settled: Box<HoldView>) -> Option<NodeStep> {
+    fn settle(&mut self, shop: &mut DistantShop, settled: Box<HoldView>) -> Option<NodeStep> {
         if let Some(last) = shop.deliver(&settled) {
             return Some(NodeStep::Conclude(last));
         } else if self.has_asked && self.answer.is_none() {
@@ -86,7 +86,7 @@ impl NodeCall {
     }
 }
 
-impl SpreadShop {
+impl DistantShop {
     /// Takes the first steps of a call. An order's call has read its lines after two, and is
     /// decided after three.
     pub(super) fn begin(&mut self, command: Command, steps: usize) -> NodeCall {
@@ -108,7 +108,7 @@ impl SpreadShop {
         answer
     }
 
-    /// As [`SpreadShop::call`], and restarts.
+    /// As [`DistantShop::call`], and restarts.
     #[track_caller]
     pub(super) fn grant(&mut self, command: Command) -> HoldView {
         let answer = self.call(command);

@@ -6,8 +6,8 @@ use super::*;
 use crate::cart::{reconcile_returns, reconcile_totals};
 use crate::order::Carried;
 
-fn sale() -> (SpreadShop, HoldView, HoldId) {
-    let mut shop = SpreadShop::of(SchemaVersion::NEWEST, &CATALOG[..2], &[("a", 1)]);
+fn sale() -> (DistantShop, HoldView, HoldId) {
+    let mut shop = DistantShop::of(SchemaVersion::NEWEST, &CATALOG[..2], &[("a", 1)]);
     let (order, lines) = shop.sell("a*2");
     (shop, order, lines[0])
 }
@@ -23,7 +23,7 @@ fn shipment_does_not_use_a_reading_from_before_a_change() {
 
 #[test]
 fn returns_by_the_order_and_by_the_lines_id_add_up_and_each_acts_once() {
-    let mut shop = SpreadShop::new(&[("a", 1)]);
+    let mut shop = DistantShop::new(&[("a", 1)]);
     let (order, lines) = shop.sell("a*5");
     shop.grant(shop.give_back(lines[0], Some(1), RESTOCK));
     let mut late = Vec::new();
@@ -118,7 +118,7 @@ enum Racer {
 }
 
 /// Checks that the answers of finished calls explain the line.
-fn judge(shop: &SpreadShop, order: &HoldView, racers: &[Racer], calls: &[NodeCall]) {
+fn judge(shop: &DistantShop, order: &HoldView, racers: &[Racer], calls: &[NodeCall]) {
     let (lines, [_, free, sold, shipped]) = (shop.each(order, |it| it.sold), shop.sums("a"));
     let (mut taken, mut swaps, mut has_missed, mut is_cancelled) = (0, 0, false, false);
     let mut has_shipped = false;

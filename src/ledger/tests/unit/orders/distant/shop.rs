@@ -30,7 +30,7 @@ struct FiledVolumes {
     index: BTreeSet<Vec<u8>>,
 }
 
-pub(super) struct SpreadShop {
+pub(super) struct DistantShop {
     pub(super) ledgers: Vec<Ledger>,
     pub(super) now: u64,
     pub(super) version: SchemaVersion,
@@ -39,22 +39,22 @@ pub(super) struct SpreadShop {
     pub(super) forms: std::rc::Rc<OrderShop>,
 }
 
-impl SpreadShop {
+impl DistantShop {
     /// Each `spread` item has a region `eu`, whose bucket is this many shards from the home.
-    pub(super) fn new(spread: &[(&str, u16)]) -> SpreadShop {
-        SpreadShop::of(SchemaVersion::NEWEST, &CATALOG, spread)
+    pub(super) fn new(spread: &[(&str, u16)]) -> DistantShop {
+        DistantShop::of(SchemaVersion::NEWEST, &CATALOG, spread)
     }
 
     pub(super) fn of(
         version: SchemaVersion,
         catalog: &[Article],
         spread: &[(&str, u16)],
-    ) -> SpreadShop {
+    ) -> DistantShop {
         let settings = Settings { slots: 1, ..kit::settings(SHARDS) };
         let found = |shard| Ledger::founded(ShardId(shard), settings.clone(), HomeRule::Tenant);
         let (ledgers, files) = (0..SHARDS).map(|it| (found(it), FiledVolumes::default())).unzip();
         let forms = OrderShop::around(found(0), version).into();
-        let mut shop = SpreadShop { ledgers, now: START, version, files, forms };
+        let mut shop = DistantShop { ledgers, now: START, version, files, forms };
         shop.keep_history(1_000);
         for &(item, ships, parts) in catalog {
             let mut definition = if parts.is_empty() { unlimited() } else { bundle_of(parts) };
@@ -105,7 +105,7 @@ impl SpreadShop {
     }
 
     /// Returns the shop that a restart would load, after comparing its derived state.
-    pub(super) fn restarted(&mut self) -> SpreadShop {
+    pub(super) fn restarted(&mut self) -> DistantShop {
         let derived = |it: &Ledger| {
             let LedgerContext { carts, forget, unsettled, .. } = &it.context;
             let owing = Vec::from_iter(carts.owing.keys().copied());
@@ -113,7 +113,7 @@ impl SpreadShop {
         };
         let ledgers = Vec::from_iter(self.ledgers.iter_mut().map(reloaded));
         ledgers.iter().zip(&self.ledgers).for_each(|it| assert_eq!(derived(it.0), derived(it.1)));
-        SpreadShop { ledgers, files: self.files.clone(), forms: self.forms.clone(), ..*self }
+        DistantShop { ledgers, files: self.files.clone(), forms: self.forms.clone(), ..*self }
     }
 
     pub(super) fn item(&self, item: &str) -> Option<ItemView> {

@@ -6,7 +6,7 @@ const CALLS: usize = 10;
 
 /// One of the two shops, with its order and its calls so far.
 struct TwinShop {
-    shop: SpreadShop,
+    shop: DistantShop,
     order: HoldView,
     past: Vec<Command>,
 }
@@ -123,7 +123,7 @@ fn difference(seed: u64) -> Option<Vec<String>> {
     spread.retain(|_| random.chance(70));
     let (lines, has_history) = (any_lines(&mut random, 1 + seed % 3), random.chance(80));
     let mut twins = [&[][..], &spread[..]].map(|spread| {
-        let mut shop = SpreadShop::new(spread);
+        let mut shop = DistantShop::new(spread);
         if !has_history {
             shop.keep_history(0);
         }

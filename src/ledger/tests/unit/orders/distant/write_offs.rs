@@ -2,7 +2,7 @@
 
 use super::*;
 
-impl SpreadShop {
+impl DistantShop {
     /// Returns the quota and the floor of each region of `a`.
     fn plans(&self) -> Vec<(u64, u64)> {
         self.item("a").expect("an item").regions.values().map(|it| (it.quota, it.floor)).collect()
@@ -12,7 +12,7 @@ impl SpreadShop {
 #[test]
 fn write_offs_leave_the_total_once_however_their_reports_arrive() {
     for (distance, arrivals) in [(1, [0, 0, 1, 0]), (1, [1, 0, 1, 1]), (0, [0, 1, 0, 1])] {
-        let mut shop = SpreadShop::new(&[("a", distance)]);
+        let mut shop = DistantShop::new(&[("a", distance)]);
         let (line, own) = (shop.sell("a*9").1[0], shop.shard(distance));
         let reports = [2, 3].map(|units| {
             granted(shop.send(shop.give_back(line, Some(units), WRITE_OFF)));
@@ -32,7 +32,7 @@ fn write_offs_leave_the_total_once_however_their_reports_arrive() {
 
 #[test]
 fn floor_falls_with_its_quota_in_the_regions_own_bucket_too() {
-    let mut shop = SpreadShop::new(&[]);
+    let mut shop = DistantShop::new(&[]);
     let early = shop.sell("a*3").1[0];
     shop.spread("a", 1);
     shop.plan("a", [(100, 99); 2], 1);
@@ -49,7 +49,7 @@ fn floor_falls_with_its_quota_in_the_regions_own_bucket_too() {
 
 #[test]
 fn write_off_of_borrowed_units_lowers_the_other_quotas_and_closes_no_region() {
-    let mut shop = SpreadShop::new(&[("a", 1)]);
+    let mut shop = DistantShop::new(&[("a", 1)]);
     shop.plan("a", [(198, 0), (2, 2)], 1);
     let line = shop.sell("a*5").1[0];
     shop.grant(shop.give_back(line, None, WRITE_OFF));
