@@ -8,13 +8,14 @@ import os
 import random
 import re
 from collections import Counter
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from unittest.mock import patch
 
-from holdfast import Done, Held, Pending, Sold
+from holdfast import Client, Done, Held, Pending, Sold
 from servers import dev_node, wait_until
 
 PAGE = (Path(__file__).parents[2] / "docs/guides/checkout.md").read_text()
@@ -38,7 +39,7 @@ def contents(item, units):
     return +Counter({name: n * units for name, n in each.items() if name not in NEVER_SHIP})
 
 
-def is_at_rest(client, items):
+def is_at_rest(client: Client, items: Iterable[str]) -> bool:
     """Returns whether no unit is held, or on its way between buckets."""
     audits = (client.request("GET", f"/v1/items/{it}/audit") for it in client.stock(list(items)))
     return all(it["total"] == it["available"] + it["sold"] for it in audits)
@@ -242,7 +243,7 @@ class History:
     def close(self):
         self.client.close_item(self.pick(bool)[1].item)
 
-    def collapse(self):
+    def collapse(self) -> None:
         item = next(it for it in self.spread if it not in self.deleted)
         assert self.client.request("POST", f"/v1/items/{item}/collapse")["collapsed"]
         self.spread.remove(item)

@@ -191,7 +191,7 @@ class Twin:
                 partial(self.staff.adjust, "print", 5, key="stock", reason="lost"),
             ]
 
-    def collapse(self):
+    def collapse(self) -> None:
         item = next(iter(self.dice.sample(self.spread, len(self.spread))))
         self.spread.remove(item)
         collapse = partial(self.staff.request, "POST", f"/v1/items/{item}/collapse")
