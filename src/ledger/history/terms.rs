@@ -71,6 +71,10 @@ impl IndexRange {
         *self.from <= *key && *key < *self.until
     }
 
+    pub fn is_of_adjustments(&self) -> bool {
+        self.from.first() == Some(&(TermKind::Adjustment as u8))
+    }
+
     /// Leaves out this key, or all that begin like this, and all smaller ones.
     pub fn resume_after(&mut self, key: &[u8]) {
         self.from = beyond(key);

@@ -305,6 +305,11 @@ impl Fleet {
         child.signal(signal).expect("a child of ours");
     }
 
+    /// Returns a running node's folder in `/proc`.
+    pub(crate) fn proc_dir(&self, id: usize) -> PathBuf {
+        format!("/proc/{}", self.places[id - 1].child.as_ref().expect("it runs").0.id()).into()
+    }
+
     /// Kills a node with SIGKILL.
     pub(crate) fn kill(&mut self, id: usize) {
         self.places[id - 1].child.take().expect("it runs").kill().expect("a child of ours");

@@ -23,7 +23,7 @@ async fn with_old_note(plan: Plan) -> Option<OldShop> {
     Some(shop)
 }
 
-fn receive(shop: &OldShop, rows: &str, flags: &str, code: i32) -> String {
+pub(super) fn receive(shop: &OldShop, rows: &str, flags: &str, code: i32) -> String {
     std::fs::write(shop.fleet.dir().join("note.csv"), format!("SKU,Qty\n{rows}\n"))
         .expect("a file");
     shop.exits(&format!("item receive note.csv --number 7 {flags}"), code).output()
@@ -46,7 +46,7 @@ async fn item_that_has_forgotten_a_note_does_not_get_it_again() {
 }
 
 /// Files the adjustments so far, in a volume of their own.
-async fn file_adjustments(shop: &mut OldShop) {
+pub(super) async fn file_adjustments(shop: &mut OldShop) {
     let volumes = shop.volumes(1).len();
     shop.pass_days(PAST_RETENTION).await;
     wait_for("a new volume", SOON, async || {

@@ -1,6 +1,7 @@
 //! Filed orders on real nodes. Damage, full disks and power cuts are in `drills/history.rs`.
 
 mod backup;
+mod costs;
 mod deliveries;
 mod features;
 mod operator;

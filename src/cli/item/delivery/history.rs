@@ -1,4 +1,7 @@
 //! Compares a delivery note with the adjustments that have its number as their reason.
+//!
+//! All items go back in time together, about a month in each round. They then need the same volumes
+//! of history at the same time, and a node reads each once.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX, Timestamp};
@@ -16,6 +19,12 @@ use crate::request::{fetch_as, find_as, item_path};
 
 /// The adjustments of an item that outlive their keys even without history.
 const KEPT_MIN: usize = 1_000;
+/// The time that a page should cover, in ms.
+const PAGE_MS: u64 = 30 * 86_400_000;
+/// The fewest adjustments of a page.
+const PAGE_MIN: u64 = 32;
+/// The time before a note's date that is searched too, in ms, in case that date is too late.
+const MARGIN_MS: u64 = 2 * PAGE_MS;
 
 /// The trace of a note in one item's adjustments.
 #[derive(Default)]
@@ -33,6 +42,12 @@ struct DeliveryTrace {
     horizon: Option<Timestamp>,
     /// Whether the history has forgotten any, and not only the limit of [`KEPT_MIN`].
     has_gap: bool,
+    /// The number of adjustments that were read, and their times.
+    listed: usize,
+    newest: Option<Timestamp>,
+    oldest: Option<Timestamp>,
+    /// The query of the next page, until the search has ended.
+    next: Option<String>,
 }
 
 impl DeliveryTrace {
@@ -50,16 +65,24 @@ pub(super) struct DeliveryHistory<'a> {
 }
 
 impl<'a> DeliveryHistory<'a> {
+    /// Searches all adjustments if `is_whole`, or if the note has no date.
     pub(super) async fn read(
         client: &Client,
         rows: &'a [DeliveryRow],
         reason: &'a str,
         date: Option<Timestamp>,
+        is_whole: bool,
     ) -> Result<DeliveryHistory<'a>, CallError> {
         let bar = progress::bar(rows.len() as u64, "items");
-        let reads = stream::iter(rows).map(|row| Box::pin(trace_of(client, &row.item, reason)));
-        let reads = reads.buffered(concurrency(client).await).inspect(|_| bar.inc(1));
-        let mut traces: Vec<DeliveryTrace> = reads.try_collect().await?;
+        let (at_once, since) = (concurrency(client).await, date.filter(|_| !is_whole));
+        let reads = stream::iter(rows).map(|row| Box::pin(begin_trace(client, &row.item)));
+        let mut traces: Vec<DeliveryTrace> = reads.buffered(at_once).try_collect().await?;
+        while let open @ 1.. = traces.iter().filter(|trace| trace.next.is_some()).count() {
+            bar.set_position((rows.len() - open) as u64);
+            let reads = stream::iter(rows.iter().zip(&mut traces))
+                .map(|(row, trace)| Box::pin(read_page(client, &row.item, (reason, since), trace)));
+            reads.buffer_unordered(at_once).try_collect::<()>().await?;
+        }
         for trace in &mut traces {
             // No note is received before its date.
             trace.horizon = trace.horizon.filter(|horizon| date <= Some(*horizon));
@@ -188,32 +211,43 @@ impl<'a> DeliveryHistory<'a> {
     }
 }
 
-async fn trace_of(client: &Client, item: &str, reason: &str) -> Result<DeliveryTrace, CallError> {
+async fn begin_trace(client: &Client, item: &str) -> Result<DeliveryTrace, CallError> {
     let Some(found) = find_item(client, item).await? else {
         return Ok(DeliveryTrace::default());
     };
-    let mut trace = DeliveryTrace { exists: true, parts: parts_of(found), ..Default::default() };
-    let (mut cursor, mut listed, mut oldest) = (Some(String::new()), 0, None);
-    while let Some(query) = cursor {
-        let path = item_path(item, &format!("/adjustments?limit={LIST_LIMIT_MAX}{query}"));
-        let page: AdjustmentList = fetch_as(client, &path).await?;
-        listed += page.adjustments.len();
-        for earlier in page.adjustments {
-            oldest = Some(earlier.at);
-            if earlier.reason.eq_ignore_ascii_case(reason) {
-                trace.bookings += 1;
-                trace.units = trace.units.saturating_add(earlier.delta.unwrap_or_default());
-                trace.at = Some(earlier.at);
-            }
-        }
-        trace.horizon = trace.horizon.max(page.forgotten_until);
-        cursor = page.next_cursor.map(|next| format!("&cursor={}", path_segment(&next)));
+    let next = Some(format!("limit={PAGE_MIN}"));
+    Ok(DeliveryTrace { exists: true, parts: parts_of(found), next, ..Default::default() })
+}
+
+async fn read_page(
+    client: &Client,
+    item: &str,
+    (reason, since): (&str, Option<Timestamp>),
+    trace: &mut DeliveryTrace,
+) -> Result<(), CallError> {
+    let Some(query) = trace.next.take() else { return Ok(()) };
+    let AdjustmentList { adjustments: page, next_cursor, forgotten_until, .. } =
+        fetch_as(client, &item_path(item, &format!("/adjustments?{query}"))).await?;
+    for earlier in page.iter().filter(|it| it.reason.eq_ignore_ascii_case(reason)) {
+        trace.bookings += 1;
+        trace.units = trace.units.saturating_add(earlier.delta.unwrap_or_default());
+        trace.at = Some(earlier.at);
     }
+    trace.listed += page.len();
+    trace.horizon = trace.horizon.max(forgotten_until);
     trace.has_gap = trace.horizon.is_some();
-    if !trace.has_gap && listed >= KEPT_MIN && !has_first_adjustment(client, item).await? {
-        trace.horizon = oldest;
+    let (first, last) = (page.first().map(|it| it.at), page.last().map(|it| it.at));
+    (trace.newest, trace.oldest) = (trace.newest.or(first), last.or(trace.oldest));
+    if let (Some(cursor), Some(first), Some(last)) = (next_cursor, first, last) {
+        let span_ms = first.0.saturating_sub(last.0).max(PAGE_MS / 4);
+        let limit = (page.len() as u64 * PAGE_MS / span_ms).clamp(PAGE_MIN, LIST_LIMIT_MAX.into());
+        // A date in the future must not shorten the search.
+        let goes_on = since.min(trace.newest) <= Some(Timestamp(last.0 + MARGIN_MS));
+        trace.next = goes_on.then(|| format!("limit={limit}&cursor={}", path_segment(&cursor)));
+    } else if !trace.has_gap && trace.listed >= KEPT_MIN {
+        trace.horizon = if has_first_adjustment(client, item).await? { None } else { trace.oldest };
     }
-    Ok(trace)
+    Ok(())
 }
 
 /// An item numbers its adjustments from 0, and forgets the oldest first.

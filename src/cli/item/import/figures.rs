@@ -13,6 +13,11 @@ use crate::item::sheet::list::SheetRow;
 use crate::output::format::counted;
 use crate::request::{find_as, item_path};
 
+/// The numbers of adjustments that are read for a row, until they cover [`SPAN_MS`].
+const LIMITS: [u32; 3] = [64, 256, LIST_LIMIT_MAX];
+/// Sixty days, in ms. Much older adjustments are filed, and each takes the read of a volume.
+const SPAN_MS: u64 = 60 * 86_400_000;
+
 /// Returns the notes for a row whose item does not exist.
 pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
     let Some(total) = row.total() else { return Vec::new() };
@@ -131,17 +136,25 @@ async fn staleness(
     total: u64,
     current: u64,
 ) -> Result<Option<String>, CallError> {
-    let path = item_path(&row.item, &format!("/adjustments?limit={LIST_LIMIT_MAX}"));
-    let history: AdjustmentList = find_as(client, &path).await?.unwrap_or_default();
     let exported = sum(row, &StockRow::default());
+    let mut history = AdjustmentList::default();
+    // The figures of a fresh export add up to the current total, so its new total is deliberate.
+    for limit in LIMITS.into_iter().filter(|_| exported != Some(current)) {
+        let path = item_path(&row.item, &format!("/adjustments?limit={limit}"));
+        history = find_as(client, &path).await?.unwrap_or_default();
+        let ends = history.adjustments.first().zip(history.adjustments.last());
+        let is_enough = ends.is_none_or(|(newest, oldest)| oldest.at.0 + SPAN_MS <= newest.at.0);
+        if is_enough || history.next_cursor.is_none() {
+            break;
+        }
+    }
     let change = counted(total.abs_diff(current) as usize, "unit");
     let effect = if total > current { "adds" } else { "removes" };
     let effect = format!(
         "its total of {total} {effect} {change}. To change only rules, delete the column `total`"
     );
     let mut earlier = current;
-    // The figures of a fresh export add up to the current total, so its new total is deliberate.
-    for adjustment in history.adjustments.iter().filter(|_| exported != Some(current)) {
+    for adjustment in &history.adjustments {
         let Some(delta) = adjustment.delta else { break };
         earlier = earlier.saturating_add_signed(delta.saturating_neg());
         if earlier == total || Some(earlier) == exported {

@@ -26,6 +26,8 @@ pub(super) const KEYS_MAX: usize = 1_024;
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pauses of a lookup for which no index is ready, in ms. A start opens one within that time.
 const PAUSES_MS: [u64; 5] = [0, 20, 80, 200, 700];
+/// The cause of a failure after any wait has run out, which shows nothing about a file.
+const TOO_SLOW: &str = "a disk or a node did not answer in time";
 
 /// `None` if a row has moved since the point, so that memory must be read again.
 pub(crate) type LookupResult<T> = Result<Option<T>, Box<Outcome>>;
@@ -98,9 +100,11 @@ impl Router {
             }
             let mut found = vec![None; keys.len()];
             for (name, places) in by_volume {
-                let Some(volume) = self.volume(shard, name, deadline).await else {
-                    let cause = format!("no node gives its volume {}", name.number);
-                    return Err(unavailable(shard, &cause));
+                let (until, caches) = (share_of(deadline), range.is_of_adjustments());
+                let Some(volume) = self.volume(shard, name, caches, deadline).await else {
+                    let lack = format!("no node that answers gives its volume {}", name.number);
+                    let cause = if runtime::now() >= until { TOO_SLOW } else { &lack };
+                    return Err(unavailable(shard, cause));
                 };
                 places.into_iter().for_each(|(at, place)| found[at] = volume.hit(place));
             }
@@ -121,8 +125,10 @@ impl Router {
     ) -> Result<Vec<Vec<u8>>, Box<Outcome>> {
         let shard = point.shard;
         let own = self.history_of(shard).ok_or_else(|| unavailable(shard, "this node has none"))?;
+        let mut is_slow = false;
         for pause in PAUSES_MS.map(Duration::from_millis) {
             if runtime::now() + pause * 2 >= deadline {
+                is_slow |= pause.is_zero();
                 break;
             } else if !pause.is_zero() {
                 runtime::sleep(pause).await;
@@ -142,9 +148,11 @@ impl Router {
                     keys.truncate(limit);
                     return Ok(keys);
                 }
+                is_slow |= runtime::now() >= until;
             }
         }
-        Err(unavailable(shard, "no node that answers has indexed all its volumes"))
+        let lack = "no node that answers has indexed all its volumes";
+        Err(unavailable(shard, if is_slow { TOO_SLOW } else { lack }))
     }
 
     /// Adds the keys of the volumes that a scan does not cover, if those are few and at hand.
@@ -161,22 +169,23 @@ impl Router {
             Vec::from_iter(all.take_while(|name| name.number < point.end).take(UNINDEXED_MAX + 1))
         });
         for name in Some(unindexed).filter(|all| all.len() <= UNINDEXED_MAX)? {
-            let volume = self.volume(point.shard, name, deadline).await?;
+            let volume = self.volume(point.shard, name, false, deadline).await?;
             let scan = self.history_of(point.shard)?.scan_volume(volume, range.clone());
             keys.extend(runtime::timeout_at(share_of(deadline), scan).await.ok()??);
         }
         Some(keys)
     }
 
-    /// Reads a volume on this node, or else on any member.
+    /// Reads a volume on this node, or else on any member. With `caches`, a recent read serves.
     pub(crate) async fn volume(
         &self,
         shard: ShardId,
         name: VolumeName,
+        caches: bool,
         deadline: Instant,
     ) -> Option<Volume> {
-        let own = runtime::timeout_at(share_of(deadline), self.own_volume(shard, name)).await;
-        if let Ok(Some(volume)) = own {
+        let own = self.own_volume(shard, name, caches);
+        if let Ok(Some(volume)) = runtime::timeout_at(share_of(deadline), own).await {
             return Some(volume);
         }
         for member in self.others() {
@@ -188,9 +197,14 @@ impl Router {
     }
 
     /// The ledger drops a volume only after it is saved, so memory must be asked first.
-    pub(super) async fn own_volume(&self, shard: ShardId, name: VolumeName) -> Option<Volume> {
+    pub(super) async fn own_volume(
+        &self,
+        shard: ShardId,
+        name: VolumeName,
+        caches: bool,
+    ) -> Option<Volume> {
         match self.with_list(shard, |list| list.unsaved().find(|it| it.name() == name).cloned()) {
-            None => self.history_of(shard)?.read(name).await,
+            None => self.history_of(shard)?.read(name, caches).await,
             unsaved => unsaved,
         }
     }

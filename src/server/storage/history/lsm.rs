@@ -65,6 +65,17 @@ impl LsmIndex {
     }
 }
 
+/// Closes the tables. The shared descriptors would keep the space of a deleted index.
+impl Drop for LsmIndex {
+    fn drop(&mut self) {
+        let Some(files) = &self.tree.tree_config().descriptor_table else { return };
+        let Ok(version) = guarded(|| Ok(self.tree.current_version())) else { return };
+        for table in version.iter_tables() {
+            files.remove_for_table(&(self.tree.id(), table.id()).into());
+        }
+    }
+}
+
 /// lsm-tree stores the hash of its list of tables, but does not compare it. A damaged list could
 /// hide keys.
 fn verify_manifest(dir: &Path) -> io::Result<()> {

@@ -36,6 +36,16 @@ use super::{Disk, PageWorker};
 
 /// The most results of lookups that wait for the second attempt of their statements.
 const ABSENT_MAX: usize = 16_384;
+/// The size of the cache of volumes, in bytes. It holds those of a month of nightly adjustments.
+const CACHE_BYTES_MAX: usize = 64 * Volume::BYTES_MAX;
+
+/// Verified volumes with adjustments. One volume has a night's adjustments of many items, whose
+/// lists are read together. Upkeep empties the cache each minute.
+#[derive(Debug, Default)]
+struct VolumeCache {
+    volumes: BTreeMap<VolumeName, Volume>,
+    bytes: usize,
+}
 
 /// The resources that the histories of a node's shards share.
 #[derive(Debug, Clone)]
@@ -48,6 +58,7 @@ pub(crate) struct HistoryStore {
     /// Lookups do not wait for a flush or a compaction.
     reader: PageWorker,
     cache: lsm::BlockCache,
+    recent: Arc<Mutex<VolumeCache>>,
 }
 
 impl HistoryStore {
@@ -59,8 +70,8 @@ impl HistoryStore {
     ) -> io::Result<HistoryStore> {
         let (writer, reader) =
             (PageWorker::named("history-write")?, PageWorker::named("history-read")?);
-        let cache = lsm::BlockCache::default();
-        Ok(HistoryStore { disk, data_dir, free_bytes_min, writer, reader, cache })
+        let (cache, recent) = Default::default();
+        Ok(HistoryStore { disk, data_dir, free_bytes_min, writer, reader, cache, recent })
     }
 
     pub(crate) fn shard(&self, shard: ShardId, settings: &Settings) -> Arc<ShardHistory> {
@@ -167,14 +178,30 @@ impl ShardHistory {
     }
 
     /// Returns `None` if this node has no good copy. The next upkeep looks into that.
-    pub(crate) async fn read(self: &Arc<Self>, name: VolumeName) -> Option<Volume> {
+    pub(crate) async fn read(self: &Arc<Self>, name: VolumeName, caches: bool) -> Option<Volume> {
         let own = Arc::clone(self);
-        let volume = self.store.reader.run(move || own.files.read(name)).await.flatten().ok();
+        let read = move || if caches { own.read_cached(name) } else { own.files.read(name) };
+        let volume = self.store.reader.run(read).await.flatten().ok();
         if volume.is_none() && self.health.lock().missing.binary_search(&name).is_err() {
             self.faults.lock().volumes.insert(name);
             self.has_work.notify_one();
         }
         volume
+    }
+
+    /// Runs on the reader's thread, so concurrent lookups share one read.
+    fn read_cached(&self, name: VolumeName) -> io::Result<Volume> {
+        if let Some(volume) = self.store.recent.lock().volumes.get(&name) {
+            return Ok(volume.clone());
+        }
+        let volume = self.files.read(name)?;
+        let mut cache = self.store.recent.lock();
+        if cache.bytes >= CACHE_BYTES_MAX {
+            *cache = VolumeCache::default();
+        }
+        cache.bytes += volume.bytes().len();
+        cache.volumes.insert(name, volume.clone());
+        Ok(volume)
     }
 
     /// Lists the files as they are now, without reading them.

@@ -16,7 +16,7 @@ use holdfast_ledger::history::{HistoryView, IndexTerms, Volume, VolumeName};
 use super::filter::KeyFilter;
 use super::index::{HistoryIndex, IndexCoverage, MemoryIndex};
 use super::lsm::LsmIndex;
-use super::{ReadFaults, ShardHistory};
+use super::{ReadFaults, ShardHistory, VolumeCache};
 use crate::storage::disk::if_exists;
 use crate::storage::is_full;
 
@@ -101,6 +101,8 @@ pub(super) struct UpkeepState {
     filtered: BTreeSet<VolumeName>,
     indexed: BTreeSet<VolumeName>,
     unflushed: usize,
+    /// Whether the index was deleted after the last volume had gone.
+    is_cleared: bool,
 }
 
 /// Returns whether an error shows that the machine lacks something, and nothing about a file.
@@ -124,7 +126,7 @@ impl ShardHistory {
 
     fn step(&self, request: &UpkeepRequest, state: &mut UpkeepState) -> UpkeepProgress {
         let faults = std::mem::take(&mut *self.faults.lock());
-        let checked = self.check(request, faults, state);
+        let checked = self.check(request, faults, state).and(self.free(request, state));
         let mut saved = Vec::new();
         let written = request.unsaved.iter().take(FILES_MAX).try_for_each(|volume| {
             if !state.stored.contains(&volume.name()) {
@@ -200,6 +202,21 @@ impl ShardHistory {
         }
         let mut names = faults.volumes.iter().chain(&request.checks);
         names.try_for_each(|name| self.load(*name, state).map(drop))
+    }
+
+    /// Empties the cache, and deletes an index without volumes. Removed keys keep their space until
+    /// a compaction, which only further volumes would cause.
+    fn free(&self, request: &UpkeepRequest, state: &mut UpkeepState) -> io::Result<()> {
+        if request.rescans {
+            *self.store.recent.lock() = VolumeCache::default();
+        }
+        let is_empty = request.listed.is_empty() && state.stored.is_empty();
+        if is_empty && !state.is_cleared {
+            (*self.filter.write(), state.filtered) = (KeyFilter::default(), BTreeSet::new());
+            self.delete_index(state)?;
+        }
+        state.is_cleared = is_empty;
+        Ok(())
     }
 
     /// Reads a stored volume, and sets it aside if it is damaged.
@@ -318,7 +335,7 @@ impl ShardHistory {
         let Some(index) = guard.as_deref() else { return Ok(false) };
         let mut gone = BTreeSet::from_iter(request.unlisted(&state.stored).take(UNFLUSHED_MAX));
         gone.extend(request.unlisted(&state.indexed).take(UNFLUSHED_MAX));
-        gone.iter().try_for_each(|name| self.discard(*name, index, state))?;
+        gone.iter().try_for_each(|name| self.discard(*name, index, (request, state)))?;
         let room = UNFLUSHED_MAX.saturating_sub(state.unflushed);
         let names = request.beyond(&state.indexed).collect();
         self.for_volumes((names, room), (request, state), |volume, state| {
@@ -345,13 +362,14 @@ impl ShardHistory {
         &self,
         name: VolumeName,
         index: &dyn HistoryIndex,
-        state: &mut UpkeepState,
+        (request, state): (&UpkeepRequest, &mut UpkeepState),
     ) -> io::Result<()> {
         state.filtered.remove(&name);
         if state.indexed.remove(&name) {
             index.mark(name, None);
             // A full disk stops the flushes, and then needs the space more than a clean index.
-            let volume = self.files.read(name).ok().filter(|_| state.unflushed < 2 * UNFLUSHED_MAX);
+            let cleans = state.unflushed < 2 * UNFLUSHED_MAX && !request.listed.is_empty();
+            let volume = cleans.then(|| self.files.read(name).ok()).flatten();
             volume.iter().flat_map(|it| self.terms.keys_of(it)).for_each(|it| index.set(&it, None));
             state.unflushed += 1;
         }
@@ -366,10 +384,12 @@ impl ShardHistory {
             return Ok(());
         }
         crate::error!(dir = %self.files.dir.display(), %error, "the index of history is rebuilt");
-        let mut health = self.health.lock();
-        health.damages += 1;
-        health.coverage = IndexCoverage::default();
-        drop(health);
+        self.health.lock().damages += 1;
+        self.delete_index(state)
+    }
+
+    fn delete_index(&self, state: &mut UpkeepState) -> io::Result<()> {
+        self.health.lock().coverage = IndexCoverage::default();
         *self.index.write() = None;
         self.faults.lock().index = None;
         (state.indexed, state.unflushed) = (BTreeSet::new(), 0);
