@@ -10,15 +10,14 @@ use std::time::Duration;
 use holdfast_client::{Client, NewHold, path_segment};
 use holdfast_server::runtime::{Instant, now, sleep};
 use memchr::memmem;
-use serde_json::json;
 
+use super::readout::Readout;
 use super::report::per_second;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, run};
 use crate::hold::placed;
 use crate::latency::Latencies;
-use crate::output::format::millis;
 use crate::{CliError, GlobalArgs};
 
 /// The pause between two marked placements.
@@ -86,7 +85,7 @@ async fn probe(bench: &Bench, client: &Client, item: &str) -> Result<Vec<Instant
 }
 
 /// Runs the measurement.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     // Ids count from 1, so this is the node after the leader.
     let at = testbed.leader.unwrap_or(0) % testbed.urls.len();
@@ -119,14 +118,12 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     }
     testbed.before += answered.len() as u64;
     testbed.finish(&requests, &sale.tally).await?;
-    global.console().object(&json!({
-        "what": sale.what,
-        "granted_per_s": per_second(sale.tally.placed, sale.ran_for) as u64,
-        "answer_to_event_ms": delays.to_json(),
-        "samples": answered.len(),
-        "events": late.events,
-        "catch_up_events_per_s": per_second(late.events, catch_up) as u64,
-        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
-    }));
-    Ok(())
+    let catch_up = per_second(late.events, catch_up) as u64;
+    Ok(Readout::of(&sale.what)
+        .with("granted_per_s", "granted", per_second(sale.tally.placed, sale.ran_for) as u64, "/s")
+        .latency("answer_to_event_ms", "from an answer to its event", &delays)
+        .with("samples", "timed answers", answered.len(), "")
+        .with("events", "events", late.events, "")
+        .with("catch_up_events_per_s", "catching up", catch_up, " events/s")
+        .sync_time(testbed.sync_p50))
 }

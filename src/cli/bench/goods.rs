@@ -32,14 +32,18 @@ pub(super) enum Goods {
     HoldsAndCarts,
     /// The same units, as the lines of an order.
     Orders,
+    /// One unit, as the only line of an order.
+    OneLine,
 }
 
 impl Goods {
     pub(super) fn hall_seats(self) -> Option<u64> {
-        match self {
-            Goods::NamedSeats(seats) | Goods::BestSeats(seats) => Some(seats),
-            Goods::Counted | Goods::Carts | Goods::HoldsAndCarts | Goods::Orders => None,
-        }
+        let (Goods::NamedSeats(seats) | Goods::BestSeats(seats)) = self else { return None };
+        Some(seats)
+    }
+
+    pub(super) fn uses_orders(self) -> bool {
+        matches!(self, Goods::Orders | Goods::OneLine)
     }
 
     fn is_shop_mix(self) -> bool {

@@ -1,10 +1,12 @@
 //! Measurements of the host: sync time, CPU use and resident memory.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
 use holdfast_server::runtime::{Instant, now};
 
 /// Size of the probe file. Like a log segment, it is filled with zeros first.
@@ -49,45 +51,55 @@ fn time_syncs(path: &Path) -> io::Result<Duration> {
 pub(super) struct CpuReading {
     at: Instant,
     busy_ticks: u64,
-    ours_ticks: u64,
+    own_ticks: u64,
+    node_ticks: Vec<u64>,
+    /// By the thread's folder in `/proc`.
+    shard_thread_ticks: BTreeMap<PathBuf, u64>,
 }
 
-/// CPU use between two readings, in cores.
-#[derive(Debug, Clone, Copy, PartialEq)]
+/// CPU use between two readings.
+#[derive(Debug, Clone, Default)]
 pub(super) struct CpuUse {
-    /// This command and the nodes that it started.
+    /// This command and the nodes that it started, in cores.
     pub(super) ours: f64,
-    /// All other processes, plus time stolen by the hypervisor.
+    /// All other processes, plus time stolen by the hypervisor, in cores.
     pub(super) others: f64,
+    pub(super) node_seconds: Vec<f64>,
+    pub(super) busiest_shard_thread_seconds: f64,
 }
 
 impl CpuReading {
     /// Reads the counters. Returns `None` if `/proc` does not provide them.
     pub(super) fn take(nodes: &[u32]) -> Option<CpuReading> {
-        let busy_ticks = busy_ticks(&fs::read_to_string("/proc/stat").ok()?)?;
-        let local = process_ticks(&fs::read_to_string("/proc/self/stat").ok()?)?;
-        let nodes: u64 = nodes.iter().filter_map(|pid| ticks_of(*pid)).sum();
-        Some(CpuReading { at: now(), busy_ticks, ours_ticks: local + nodes })
+        let stat = |folder: &Path| fs::read_to_string(folder.join("stat")).ok();
+        let ticks = |pid: &u32| process_ticks(&stat(format!("/proc/{pid}").as_ref())?);
+        let tasks = nodes.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")));
+        let shard_threads = tasks.flatten().flatten().filter_map(|task| {
+            let stat = stat(&task.path()).filter(|stat| stat.contains("(shard-"))?;
+            Some((task.path(), process_ticks(&stat)?))
+        });
+        Some(CpuReading {
+            at: now(),
+            busy_ticks: busy_ticks(&stat("/proc".as_ref())?)?,
+            own_ticks: ticks(&std::process::id())?,
+            node_ticks: nodes.iter().map(ticks).collect::<Option<_>>()?,
+            shard_thread_ticks: shard_threads.collect_tree(),
+        })
     }
 
     /// Returns the CPU use between this reading and now.
     pub(super) fn used_since(&self, nodes: &[u32]) -> Option<CpuUse> {
         let later = CpuReading::take(nodes)?;
-        let seconds = (later.at - self.at).as_secs_f64().max(1e-9);
-        let cores = |ticks: u64| ticks as f64 / TICKS_PER_SECOND / seconds;
-        let busy = later.busy_ticks.saturating_sub(self.busy_ticks);
-        let ours = later.ours_ticks.saturating_sub(self.ours_ticks);
-        Some(CpuUse { ours: cores(ours), others: cores(busy.saturating_sub(ours)) })
+        let passed = (later.at - self.at).as_secs_f64().max(1e-9);
+        let seconds = |(from, to): (&u64, &u64)| to.saturating_sub(*from) as f64 / TICKS_PER_SECOND;
+        let nodes = Vec::from_iter(self.node_ticks.iter().zip(&later.node_ticks).map(seconds));
+        let thread = |(id, to)| seconds((self.shard_thread_ticks.get(id).unwrap_or(&0), to));
+        let busiest = later.shard_thread_ticks.iter().map(thread).fold(0.0, f64::max);
+        let ours =
+            (seconds((&self.own_ticks, &later.own_ticks)) + nodes.iter().sum::<f64>()) / passed;
+        let others = (seconds((&self.busy_ticks, &later.busy_ticks)) / passed - ours).max(0.0);
+        Some(CpuUse { ours, others, node_seconds: nodes, busiest_shard_thread_seconds: busiest })
     }
-}
-
-/// Returns the processor time of a process so far, in seconds.
-pub(super) fn cpu_seconds(pid: u32) -> Option<f64> {
-    Some(ticks_of(pid)? as f64 / TICKS_PER_SECOND)
-}
-
-fn ticks_of(pid: u32) -> Option<u64> {
-    process_ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
 /// Sums user, nice, system, irq, softirq and steal time over all CPUs.

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use holdfast_client::{NewHold, Placing};
 use holdfast_server::runtime::{now, sleep};
-use serde_json::json;
 
 use super::machine::resident;
+use super::readout::Readout;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run};
-use crate::output::format::millis;
 use crate::output::progress::spinner;
 use crate::request::availability_path;
 use crate::{CliError, GlobalArgs, audit};
@@ -28,7 +27,7 @@ const REST_STEP: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Places the holds and reports their memory. For `restart`, also restarts all nodes.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let plan = testbed.plan().preload(bench.holds);
     let requests = plan.requests.clone();
@@ -42,24 +41,22 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let restarted =
         if bench.mode == Workload::Restart { Some(restart_all(&mut testbed).await?) } else { None };
     let verdict = testbed.finish(&requests, &result.tally).await?;
-    let mut report = json!({
-        "what": result.what,
-        "holds": placed,
-        "placed_in_s": result.ran_for.as_secs_f64(),
-        "resident_before_bytes": before,
-        "resident_after_bytes": after,
-        "bytes_a_hold": each(&after),
-        "bytes_a_hold_at_once": each(&at_once),
-        "kill_9_of_all_to_serving_ms": restarted.map(millis),
-        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
-        "audit_holds": audit::is_conserved(&verdict.audit),
-        "holds_looked_up": verdict.looked_up,
-    });
+    let mut figures = Readout::of(&result.what)
+        .with("holds", "holds", placed, "")
+        .with("placed_in_s", "placed in", result.ran_for.as_secs_f64(), " s")
+        .with("resident_before_bytes", "memory before, by node", &*before, " bytes")
+        .with("resident_after_bytes", "memory afterwards", &*after, " bytes")
+        .with("bytes_a_hold", "a hold, at rest", each(&after), " bytes")
+        .with("bytes_a_hold_at_once", "a hold, just after the load", each(&at_once), " bytes");
     if bench.items > 1 {
-        report["bytes_an_item"] = json!(growth_each(&testbed.resident_empty, &before, bench.items));
+        let each = growth_each(&testbed.resident_empty, &before, bench.items);
+        figures = figures.with("bytes_an_item", "an item", each, " bytes");
     }
-    global.console().object(&report);
-    Ok(())
+    Ok(figures
+        .time("kill_9_of_all_to_serving_ms", "from kill -9 of all nodes to a grant", restarted)
+        .sync_time(testbed.sync_p50)
+        .field("audit_holds", audit::is_conserved(&verdict.audit))
+        .audited(Some(verdict.looked_up)))
 }
 
 /// Divides each node's growth in bytes by `count`.

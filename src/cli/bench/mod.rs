@@ -11,6 +11,7 @@ mod load;
 mod machine;
 mod memory;
 mod metrics;
+mod readout;
 mod report;
 mod request;
 mod resize;
@@ -77,6 +78,9 @@ pub(super) enum Workload {
     /// An ordinary shop: the highest rate of orders whose p99 stays under 50 ms. With --shop it
     /// sells through /v1/orders, otherwise as single holds and carts.
     Shop,
+    /// Each of `--buyers` orders one of `--total` units, and the winners pay (needs --cluster,
+    /// implies --shop). If it sells out, reports when, and the memory that is left behind.
+    Rush,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -84,6 +88,7 @@ pub(super) enum Workload {
   holdfast bench shop --shop --cluster 3
   holdfast bench shop --shop --cluster 3 --client-batching --duration 3 \\
       --against 'shop --shop --cluster 3 --client-unbatched'
+  holdfast bench rush --cluster 3
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
   holdfast bench --items 100 --cluster 3 --against unary
@@ -100,7 +105,7 @@ pub(super) enum Workload {
   holdfast bench waiting --holds 200000 --cluster 3
   holdfast bench rolling --rate 5000 --cluster 3
   holdfast bench resize --holds 1000000 --connections 32 --cluster 3
-  holdfast bench unary --buckets 4 --cluster 3
+  holdfast bench unary --buckets 4 --set node.shard_threads=4 --cluster 3
   holdfast bench batch --batch 1000 --buckets 4 --skew 50 --cluster 3
   holdfast bench unary --buckets 8 --kill-leader --cluster 3
   holdfast bench unary --buckets 4 --total 2000000 --skew 50 --cluster 3
@@ -120,10 +125,11 @@ pub(super) struct Bench {
         value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
     /// Length of the measurement. Default for `shop`: 35, which includes timed checkpoints.
+    /// `rush` ends with its last buyer, by default within 600.
     #[arg(long, default_value = "10", default_value_if("mode", "shop", "35"),
-        value_name = "SECONDS", value_parser = seconds)]
+        default_value_if("mode", "rush", "600"), value_name = "SECONDS", value_parser = seconds)]
     duration: Duration,
-    /// Length of the warm-up before the measurement.
+    /// Length of the warm-up before the measurement. `rush` waits for that long instead.
     #[arg(long, default_value = "2", value_name = "SECONDS", value_parser = seconds)]
     warm_up: Duration,
     /// The item to sell. Default: a new item.
@@ -142,8 +148,12 @@ pub(super) struct Bench {
     /// As --client-batching, but the client sends each call in a request of its own.
     #[arg(long, conflicts_with = "client_batching")]
     client_unbatched: bool,
-    /// Total units of each new item; for `seats`, at most 4,096,000.
-    #[arg(long, value_parser = quantity, default_value = "1000000000000")]
+    /// In `unary` and `sold-out`, place orders of one line instead of single holds.
+    #[arg(long, requires = "shop", conflicts_with_all = ["client_batching", "client_unbatched"])]
+    orders: bool,
+    /// Total units of each new item; for `seats`, at most 4,096,000. Default for `rush`: 10,000.
+    #[arg(long, value_parser = quantity, default_value = "1000000000000",
+        default_value_if("mode", "rush", "10000"))]
     total: u64,
     /// Number of shards to spread the new item over; --cluster gets at least as many. Single
     /// placements then go directly to the leader of the buyer's bucket, and batches to all nodes.
@@ -244,9 +254,10 @@ impl Bench {
         self.buckets > 1 || self.regions > 1
     }
 
-    /// Returns whether the load reaches several shards.
+    /// Returns whether the load calls several shards. All orders go to the shop's shard.
     fn spans_shards(&self) -> bool {
-        self.is_spread() || self.items > 1
+        (self.is_spread() || self.items > 1)
+            && (self.goods != goods::Goods::OneLine || self.any_node)
     }
 
     /// Returns whether the load calls the Rust client.
@@ -262,11 +273,13 @@ impl Bench {
 
     /// Refuses flags that the workload cannot honour.
     fn check_flags(&self) -> Result<(), CliError> {
-        use Workload::{Carts, Empty, Preload, Resize, Restart, Rolling, Seats, SoldOut, Tail};
-        let mode = self.mode;
+        use Workload::{
+            Carts, Empty, Preload, Resize, Restart, Rolling, Rush, Seats, SoldOut, Tail,
+        };
+        let (mode, is_remote) = (self.mode, self.cluster.is_none());
         let takes_client =
             matches!(mode, Workload::Unary | SoldOut | Tail | Carts | Workload::Shop);
-        let rule = if self.items > 1 && matches!(mode, Tail | Empty | Rolling | Resize) {
+        let rule = if self.items > 1 && matches!(mode, Tail | Empty | Rolling | Resize | Rush) {
             "this measurement uses one item: omit --items"
         } else if self.uses_client() && !takes_client {
             "--client-batching works with `unary`, `sold-out`, `tail`, `carts` and `shop`, as does \
@@ -275,8 +288,12 @@ impl Bench {
             "this measurement takes no --dashboards"
         } else if !self.only.is_empty() && !matches!(mode, Seats | Carts) {
             "--only works with `seats` and `carts`"
-        } else if self.cluster.is_none() && matches!(mode, Preload | Restart | Rolling | Resize) {
+        } else if is_remote && matches!(mode, Preload | Restart | Rolling | Resize | Rush) {
             "this measurement needs --cluster N"
+        } else if self.orders && !matches!(mode, Workload::Unary | SoldOut) {
+            "--orders works with `unary` and `sold-out`"
+        } else if mode == Rush && (self.kill_leader || self.compare_empty) {
+            "`rush` takes neither --kill-leader nor --compare-empty"
         } else if mode == Tail && self.total > TAIL_UNITS_MAX {
             &format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}")
         } else {
@@ -291,14 +308,14 @@ impl Bench {
         let _secrets = security::prepare(&mut self, &mut global)?;
         // Ctrl-C drops the run, which kills a local cluster.
         tokio::select! {
-            done = self.measure(&global) => done,
+            done = self.measure(&global) => done.map(|figures| figures.print(&global)),
             stopped = stop_signal() => {
                 Err(CliError::Unavailable(format!("{}: the run was aborted", stopped?)))
             }
         }
     }
 
-    async fn measure(&self, global: &GlobalArgs) -> Result<(), CliError> {
+    async fn measure(&self, global: &GlobalArgs) -> Result<readout::Readout, CliError> {
         if let Some(arguments) = &self.against {
             return Box::pin(turns::compare(self, arguments, global)).await;
         }
@@ -310,13 +327,14 @@ impl Bench {
             Workload::Resize => resize::run(self, global).await,
             Workload::Seats | Workload::Carts => Box::pin(seats::run(self, global)).await,
             Workload::Shop => Box::pin(shop::run(self, global)).await,
-            Workload::Empty => run::empty_only(self, global).await,
+            Workload::Empty => Ok(run::empty_report(self).await?.figures()),
             Workload::Unary
             | Workload::Batch
             | Workload::SoldOut
             | Workload::NotAdmitted
             | Workload::LifeCycle
-            | Workload::Tail => run::measure(self, global).await,
+            | Workload::Rush
+            | Workload::Tail => Box::pin(run::measure(self, global)).await,
         }
     }
 }

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use comfy_table::Table;
-use serde_json::{Value, json};
-
 use super::goods::Goods;
 use super::machine::CpuUse;
 use super::metrics::{ProposalCounts, TransferCounts};
+use super::readout::Readout;
 use super::tally::LoadTally;
 use super::timeline::KillWindow;
 use super::verdict::BenchVerdict;
 use super::{Bench, Workload};
-use crate::output::format::{duration, failover_text, grouped, millis};
-use crate::output::table;
+use crate::output::format::{failover_text, grouped, millis};
 
 /// A run is marked as disturbed if other processes use more than this many cores.
 pub(super) const OTHERS_MAX: f64 = 0.1;
@@ -49,6 +46,9 @@ pub(super) struct BenchReport {
     pub(super) moved: Option<TransferCounts>,
     /// In `tail`, the time to sell the last 1% of the units; `Some(None)` if units were left.
     pub(super) tail: Option<Option<Duration>>,
+    /// In `rush`, the time until the last unit was paid, and each node's growth once it rests.
+    pub(super) sold_out_after: Option<Duration>,
+    pub(super) left_bytes: Option<Vec<f64>>,
     pub(super) verdict: Option<BenchVerdict>,
 }
 
@@ -57,122 +57,72 @@ impl BenchReport {
         count as f64 / self.seconds.max(1e-9)
     }
 
-    fn ratio(&self) -> Option<f64> {
-        self.empty_per_second.map(|empty| self.per_second(self.tally.requests) / empty.max(1e-9))
-    }
-
     /// Returns whether other processes used too much CPU during the run.
     pub(super) fn disturbed(&self) -> bool {
-        self.cpu.is_some_and(|cpu| cpu.others > OTHERS_MAX)
+        self.cpu.as_ref().is_some_and(|cpu| cpu.others > OTHERS_MAX)
     }
 
-    pub(super) fn to_json(&self) -> Value {
-        let verdict = self.verdict.as_ref();
-        json!({
-            "what": self.what,
-            "item": self.item,
-            "measured_s": self.seconds,
-            "decisions": self.tally.decisions,
-            "decisions_per_s": self.per_second(self.tally.decisions),
-            "requests_per_s": self.per_second(self.tally.requests),
-            "granted": self.tally.granted,
-            "refused": self.tally.refused,
-            "unknown": self.tally.unknown_keys() + self.tally.unknown_changes,
-            "latency_ms": self.tally.latency.to_json(),
-            "fdatasync_p50_ms": self.sync_p50.map(millis),
-            "entries_per_s": self.proposed.map(|p| p.entries / self.ran_for.as_secs_f64()),
-            "commands_per_entry": self.proposed.map(|p| p.commands / p.entries),
-            "cpu_others_cores": self.cpu.map(|cpu| cpu.others),
-            "cpu_ours_cores": self.cpu.map(|cpu| cpu.ours),
-            "disturbed": self.disturbed(),
-            "empty_handler_per_s": self.empty_per_second,
-            "of_empty_handler": self.ratio(),
-            "failover_ms": self.failover.flatten().map(millis),
-            "kept_in_the_second_of_the_kill": self.around.as_ref().map(KillWindow::kept),
-            "grants_per_100_ms_around_the_kill": self.around.as_ref().map(|seen| &seen.slots),
-            "transfers": self.moved.map(|moved| moved.transfers),
-            "transfers_per_unit": self.transfers_per_unit(),
-            "tail_ms": self.tail.flatten().map(millis),
-            "audit": verdict.map(|verdict| &verdict.audit),
-            "unknown_made_a_hold": verdict.map(|verdict| verdict.unknown_made),
-            "holds_looked_up": verdict.map(|verdict| verdict.looked_up),
-        })
+    pub(super) fn figures(&self) -> Readout {
+        let (tally, verdict, around) = (&self.tally, self.verdict.as_ref(), self.around.as_ref());
+        let (requests, empty) = (self.per_second(tally.requests), self.empty_per_second);
+        let made = verdict.map(|verdict| verdict.unknown_made);
+        let kept = around.map(KillWindow::kept);
+        let is_rush = self.mode == Workload::Rush;
+        let has_stock = self.tail == Some(None) || (is_rush && self.sold_out_after.is_none());
+        let figures = Readout::of(&self.what)
+            .field("item", &*self.item)
+            .with("measured_s", "measured", self.seconds, " s")
+            .field("decisions", tally.decisions)
+            .with("decisions_per_s", "decisions", self.per_second(tally.decisions), "/s")
+            .with("requests_per_s", "requests", requests, "/s")
+            .latency("latency_ms", "latency", &tally.latency)
+            .with("granted", "granted", tally.granted, "")
+            .part("refused", "refused", tally.refusals())
+            .with("unknown", "unknown outcomes", tally.unknown_keys() + tally.unknown_changes, "")
+            .with("unknown_made_a_hold", "holds that they created", made, "")
+            .with("empty_handler_per_s", "empty handler", empty, "/s")
+            .with("of_empty_handler", "ratio to it", empty.map(|it| requests / it.max(1e-9)), "")
+            .field("failover_ms", self.failover.flatten().map(millis))
+            .row("leader killed", self.failover.map(failover_text))
+            .field("grants_per_100_ms_around_the_kill", around.map(|seen| &*seen.slots))
+            .row("grants per 100 ms", around.map(slots_text))
+            .row("rate before the kill", around.map(|seen| grouped(seen.before_per_s) + "/s"))
+            .with("kept_in_the_second_of_the_kill", "in the next second", kept, " of that rate")
+            .time("tail_ms", "last 1% of units sold within", self.tail.flatten())
+            .time("sold_out_after_ms", "last unit sold after", self.sold_out_after)
+            .row("last unit", has_stock.then(|| "was not sold".to_owned()))
+            .with("memory_left_bytes", "memory left, by node", self.left_bytes.clone(), " bytes");
+        self.add_costs(figures)
+            .sync_time(self.sync_p50)
+            .disturbed(self.disturbed())
+            .field("audit", verdict.map(|verdict| verdict.audit.clone()))
+            .audited(verdict.map(|verdict| verdict.looked_up))
     }
 
-    pub(super) fn to_table(&self) -> Table {
-        let mut table = table(&[]);
-        let mut row = |name: &str, value: String| _ = table.add_row([name, &value]);
-        row("run", self.what.clone());
-        row("measured", format!("{:.1} s", self.seconds));
-        row("decisions", format!("{}/s", grouped(self.per_second(self.tally.decisions))));
-        row("requests", format!("{}/s", grouped(self.per_second(self.tally.requests))));
-        row("latency", self.tally.latency.summary());
-        for (reason, times) in &self.tally.refused {
-            row(&format!("refused: {reason}"), grouped(*times as f64));
-        }
-        row("unknown outcomes", self.unknown_text());
-        if let Some(empty) = self.empty_per_second {
-            let ratio = self.ratio().unwrap_or_default();
-            row("empty handler", format!("{}/s; ratio {ratio:.2}", grouped(empty)));
-        }
-        if let Some(gap) = self.failover {
-            row("leader killed", failover_text(gap));
-        }
-        if let Some(seen) = &self.around {
-            row("grants per 100 ms", slots_text(seen));
-            let kept = seen.kept();
-            let before = grouped(seen.before_per_s);
-            row("kept", format!("{kept:.2} of {before}/s in the second after the kill"));
-        }
-        if let (Some(moved), Some(each)) = (self.moved, self.transfers_per_unit()) {
-            let (transfers, units) = (grouped(moved.transfers), grouped(moved.units));
-            row("transfers", format!("{transfers} of {units} units: {each:.5} per unit granted"));
-        }
-        match self.tail {
-            Some(Some(took)) => row("last 1% of units", format!("sold within {}", duration(took))),
-            Some(None) => row("last 1% of units", "was not sold".into()),
-            None => {}
-        }
-        row("log", self.log_text());
-        row("fdatasync p50 before", self.sync_p50.map_or_else(|| "not measured".into(), duration));
-        row("processors", self.cpu_text());
-        if let Some(verdict) = &self.verdict {
-            row("audit", verdict_text(verdict.looked_up));
-        }
-        table
-    }
-
-    fn transfers_per_unit(&self) -> Option<f64> {
-        let granted = self.tally.granted;
-        self.moved.filter(|_| granted > 0).map(|moved| moved.transfers / granted as f64)
-    }
-
-    fn unknown_text(&self) -> String {
-        let made = self.verdict.as_ref().map_or(0, |verdict| verdict.unknown_made);
-        let unknown = self.tally.unknown_keys();
-        format!("{unknown} ({made} created a hold), {} changes", self.tally.unknown_changes)
-    }
-
-    fn log_text(&self) -> String {
-        match self.proposed {
-            Some(proposed) => format!(
-                "{} entries/s, {:.1} commands per entry",
-                grouped(proposed.entries / self.ran_for.as_secs_f64()),
-                proposed.commands / proposed.entries
-            ),
-            None if self.mode == Workload::SoldOut => "no entries, or no metrics".into(),
-            None => "no metrics".into(),
-        }
-    }
-
-    fn cpu_text(&self) -> String {
-        match self.cpu {
-            Some(cpu) => {
-                let mark = if self.disturbed() { "  DISTURBED: measure again" } else { "" };
-                format!("{:.2} cores for this run, {:.2} for others{mark}", cpu.ours, cpu.others)
-            }
-            None => "not measured (remote or killed nodes)".into(),
-        }
+    /// Adds transfers, log entries and processor time. The last two include the warm-up.
+    fn add_costs(&self, figures: Readout) -> Readout {
+        let (moved, log, cpu) = (self.moved, self.proposed, self.cpu.as_ref());
+        let each = |sum: Option<f64>, n: u64| sum.filter(|_| n > 0).map(|sum| sum / n as f64);
+        let us = |seconds| each(seconds, self.tally.placed).map(|seconds| seconds * 1e6);
+        let thread = us(cpu.map(|cpu| cpu.busiest_shard_thread_seconds));
+        let node = us(cpu.and_then(|cpu| cpu.node_seconds.iter().copied().reduce(f64::max)));
+        let all = us(cpu.map(|cpu| cpu.node_seconds.iter().sum()));
+        let (transfers, entries) = (moved.map(|it| it.transfers), log.map(|it| it.entries));
+        let entry_rate = entries.map(|entries| entries / self.ran_for.as_secs_f64());
+        let commands = log.map(|log| log.commands / log.entries);
+        figures
+            .with("transfers", "transfers", transfers, "")
+            .with("transfers_per_unit", "", each(transfers, self.tally.granted), " a unit")
+            .row("units transferred", moved.map(|moved| grouped(moved.units)))
+            .with("entries", "log entries", entries, "")
+            .with("entries_per_s", "", entry_rate, "/s")
+            .with("entries_per_unit", "", each(entries, self.tally.placed), " a unit")
+            .with("commands_per_entry", "commands", commands, " an entry")
+            .with("cpu_us_a_unit_busiest_thread", "CPU, busiest shard thread", thread, " µs a unit")
+            .with("cpu_us_a_unit_busiest_node", "CPU, busiest node", node, " µs a unit")
+            .with("cpu_us_a_unit_all_nodes", "CPU, all nodes", all, " µs a unit")
+            .with("cpu_ours_cores", "CPU, nodes and load", cpu.map(|cpu| cpu.ours), " cores")
+            .with("cpu_others_cores", "CPU, other processes", cpu.map(|cpu| cpu.others), " cores")
     }
 }
 
@@ -191,10 +141,6 @@ fn slots_text(seen: &KillWindow) -> String {
     text
 }
 
-pub(super) fn verdict_text(looked_up: u64) -> String {
-    format!("the units add up; {looked_up} acknowledged holds looked up, none missing")
-}
-
 /// Describes a run in one line.
 pub(super) fn describe_run(bench: &Bench) -> String {
     let mut text = match bench.mode {
@@ -208,6 +154,7 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::Seats => "seats".to_owned(),
         Workload::Carts => "carts".to_owned(),
         Workload::Shop => "orders placed and confirmed".to_owned(),
+        Workload::Rush => format!("a rush of {} buyers for {} units", bench.buyers, bench.total),
         Workload::Empty => "an empty handler".to_owned(),
         Workload::Preload => format!("{} holds placed", bench.holds),
         Workload::Restart => format!("a restart with {} holds", bench.holds),
@@ -224,6 +171,7 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Goods::BestSeats(_) => ", best seats",
         Goods::Carts => ", carts",
         Goods::HoldsAndCarts => ", a third of them carts",
+        Goods::OneLine => ", through /v1/orders",
         Goods::Orders => ", through /v1/orders, a third of them with three lines",
     };
     if bench.items > 1 {
@@ -250,44 +198,35 @@ pub(super) fn describe_run(bench: &Bench) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
     fn a_run_in_which_others_took_a_tenth_of_a_core_is_marked() {
         let mut report = BenchReport {
-            what: "x".into(),
-            mode: Workload::Unary,
-            tail: None,
-            item: "x".into(),
             seconds: 2.0,
-            tally: LoadTally::new(0),
-            sync_p50: None,
-            proposed: None,
-            ran_for: Duration::from_secs(2),
-            cpu: Some(CpuUse { ours: 1.9, others: 0.05 }),
+            cpu: Some(CpuUse { others: 0.05, ..CpuUse::default() }),
             empty_per_second: Some(100.0),
-            failover: None,
-            around: None,
-            moved: None,
-            verdict: None,
+            ..BenchReport::default()
         };
         report.tally.measured(Duration::from_millis(1), 50);
         assert!(!report.disturbed());
-        report.cpu = Some(CpuUse { ours: 1.8, others: 0.2 });
-        let fields = report.to_json();
+        report.cpu = Some(CpuUse { others: 0.2, ..CpuUse::default() });
+        let fields = report.figures().json;
         assert_eq!(fields["disturbed"], true);
         assert_eq!(fields["decisions_per_s"], 25.0);
         assert_eq!(fields["of_empty_handler"], 0.005);
-        assert!(report.to_table().to_string().contains("DISTURBED"));
+        assert!(report.figures().rows.concat().concat().contains("DISTURBED"));
         report.tally.granted = 50;
         report.moved = Some(TransferCounts { transfers: 2.0, units: 40.0 });
         let (slots, before_per_s) = (vec![9, 8, 4], 85.0);
         report.around = Some(KillWindow { slots, kill_at: 2, before_per_s, second: 34 });
-        let fields = report.to_json();
+        let fields = report.figures().json;
         assert_eq!(
             (&fields["transfers_per_unit"], &fields["kept_in_the_second_of_the_kill"]),
             (&json!(0.04), &json!(0.4))
         );
-        assert!(report.to_table().to_string().contains("†4"));
+        assert!(report.figures().rows.concat().concat().contains("†4"));
     }
 }

@@ -11,9 +11,6 @@ use super::tally::{KeyRange, LoadTally};
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
 pub(super) const TTL_MS: u64 = 3_600_000;
 
-/// The length of a placement's body without its two numbers.
-const PLACE_BODY_BYTES: usize = r#"{"quantity":1,"buyer":"b","ttl_ms":}"#.len();
-
 /// The parts that all requests of a run share. They may contain a token, so there is no `Debug`.
 #[derive(Clone)]
 pub(super) struct RequestWriter {
@@ -29,7 +26,7 @@ pub(super) struct RequestWriter {
     /// The end of the request line, and the headers of every request.
     head: String,
     key_prefix: String,
-    buyers: u64,
+    pub(super) buyers: u64,
     /// Operations per batch.
     pub(super) batch: u64,
     /// Number of regions, assigned round-robin. With only one, requests name no region.
@@ -133,13 +130,14 @@ impl RequestWriter {
 
     /// Returns the path of the receipt of placement `number`.
     pub(super) fn receipt_path(&self, number: u64) -> String {
-        let scope = if self.goods == Goods::Orders {
+        let scope = if self.goods.uses_orders() {
             "order=true".to_owned()
         } else {
             format!("item={}", path_segment(&self.item(number)))
         };
         let (key, buyer) = (self.key(number), self.buyer(number));
-        let region = self.region(number).map(|region| format!("&region={region}"));
+        let region = self.region(number).filter(|_| !self.goods.uses_orders());
+        let region = region.map(|region| format!("&region={region}"));
         format!("/v1/receipts/{key}?{scope}&buyer={buyer}{}", region.unwrap_or_default())
     }
 
@@ -165,7 +163,7 @@ impl RequestWriter {
     /// Returns the body's `region`, `units` or `lines` with a leading comma, or an empty string.
     fn extra_member(&self, number: u64) -> String {
         match self.goods {
-            Goods::Counted | Goods::BestSeats(_) => {
+            Goods::Counted | Goods::BestSeats(_) | Goods::OneLine => {
                 let region = self.region(number);
                 region.map(|region| format!(",\"region\":\"{region}\"")).unwrap_or_default()
             }
@@ -183,37 +181,36 @@ impl RequestWriter {
         format!("GET {path}{}\r\n", self.head).into_bytes()
     }
 
+    /// Completes a request whose method and path are in `out`.
+    fn write_rest(&self, number: u64, body: &[&str], out: &mut Vec<u8>) {
+        let (head, prefix) = (&self.head, &self.key_prefix);
+        let length: usize = body.iter().map(|part| part.len()).sum();
+        write!(out, "{head}idempotency-key: {prefix}-{number}\r\ncontent-length: {length}\r\n\r\n")
+            .expect("a Vec takes every write");
+        body.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+    }
+
     /// Writes a placement of one unit of each of its items.
     pub(super) fn place(&self, number: u64, out: &mut Vec<u8>) {
+        out.clear();
         if self.goods == Goods::Orders {
-            return self.place_order(number, out);
+            out.extend_from_slice(b"POST /v1/orders");
+            let body = serde_json::to_string(&self.purchase(number)).expect("a purchase is JSON");
+            return self.write_rest(number, &[&body], out);
         }
         let (buyer, extra) = (self.buyer_number(number), self.extra_member(number));
-        let length = PLACE_BODY_BYTES + digits(buyer) + digits(TTL_MS) + extra.len();
-        out.clear();
+        let end = format!(r#","buyer":"b{buyer}","ttl_ms":{TTL_MS}}}"#);
+        if self.goods == Goods::OneLine {
+            out.extend_from_slice(b"POST /v1/orders");
+            let item = item_name(&self.item_json, self.item_index(number));
+            let body = [r#"{"lines":[{"item":"#, &item, r#"","quantity":1"#, &extra, "}]", &end];
+            return self.write_rest(number, &body, out);
+        }
         out.extend_from_slice(b"POST /v1/items/");
         out.extend_from_slice(self.item_segment.as_bytes());
         self.write_item_suffix(number, out);
-        write!(
-            out,
-            "/holds{}idempotency-key: {}-{number}\r\ncontent-length: {length}\r\n\r\n\
-             {{\"quantity\":1,\"buyer\":\"b{buyer}\",\"ttl_ms\":{TTL_MS}{extra}}}",
-            self.head, self.key_prefix
-        )
-        .expect("a Vec takes every write");
-    }
-
-    fn place_order(&self, number: u64, out: &mut Vec<u8>) {
-        let body = serde_json::to_string(&self.purchase(number)).expect("a purchase is JSON");
-        let length = body.len();
-        out.clear();
-        write!(
-            out,
-            "POST /v1/orders{}idempotency-key: {}-{number}\r\n\
-             content-length: {length}\r\n\r\n{body}",
-            self.head, self.key_prefix
-        )
-        .expect("a Vec takes every write");
+        out.extend_from_slice(b"/holds");
+        self.write_rest(number, &[r#"{"quantity":1"#, &extra, &end], out);
     }
 
     /// Writes a batch of single-unit placements, with keys numbered from `first`.
@@ -255,18 +252,9 @@ impl RequestWriter {
     /// Writes a change of a hold.
     pub(super) fn change(&self, id: &str, verb: &str, number: u64, out: &mut Vec<u8>) {
         out.clear();
-        write!(
-            out,
-            "POST /v1/holds/{id}/{verb}{}idempotency-key: {}-{number}\r\n\
-             content-length: 2\r\n\r\n{{}}",
-            self.head, self.key_prefix
-        )
-        .expect("a Vec takes every write");
+        write!(out, "POST /v1/holds/{id}/{verb}").expect("a Vec takes every write");
+        self.write_rest(number, &["{}"], out);
     }
-}
-
-fn digits(number: u64) -> usize {
-    number.checked_ilog10().map_or(1, |log| log as usize + 1)
 }
 
 /// Finds the first string field with this name in compact JSON.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use comfy_table::Table;
 use futures_util::FutureExt;
 use holdfast_client::CallError;
 use holdfast_server::runtime::{now, sleep};
@@ -14,15 +13,14 @@ use serde_json::{Value, json};
 
 use super::Bench;
 use super::load::{self, LoadPlan, LoadState};
-use super::report::{per_second, verdict_text};
+use super::readout::Readout;
+use super::report::per_second;
 use super::run::{drive, watch};
 use super::testbed::{Testbed, units_taken};
 use super::timeline::GrantGaps;
 use super::verdict::require_no_faults;
 use crate::json::JsonFields;
-use crate::output::format::{grouped, millis};
 use crate::output::progress::spinner;
-use crate::output::table;
 use crate::request::{availability_path, leader_of_commit, send};
 use crate::{CliError, GlobalArgs};
 
@@ -48,7 +46,7 @@ struct ResizePhase {
 }
 
 /// Runs the measurement.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let preload = testbed.plan().preload(bench.holds);
     let filled = drive(&mut testbed, preload).await?;
@@ -57,9 +55,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
 
     let plan = LoadPlan { duration: LOAD_TIMEOUT, ..testbed.plan() };
     let requests = plan.requests.clone();
-    let nodes = testbed.addresses()?;
-    let target = *nodes.first().ok_or_else(|| CliError::Usage("needs --cluster N".into()))?;
-    let shared = Arc::new(LoadState::new(plan, nodes, target));
+    let shared = Arc::new(testbed.load_state(plan)?);
     let running = load::start(&shared)?;
     let steps = async {
         let made = steps(&mut testbed, &shared).await;
@@ -69,20 +65,15 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let (tally, phases) = tokio::join!(watch(&shared, running, &filled.what), steps);
     let (tally, phases) = (tally?, phases?);
     let verdict = testbed.finish(&requests, &tally).await?;
-    let report = json!({
-        "what": filled.what,
-        "item": testbed.item,
-        "holds_before": testbed.before,
-        "stretches": report(&phases),
-        "unknown": tally.unknown_keys(),
-        "refused": tally.refused,
-        "latency_ms": tally.latency.to_json(),
-        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
-        "audit": verdict.audit,
-        "holds_looked_up": verdict.looked_up,
-    });
-    global.console().data(&report, || rows(&report));
-    Ok(())
+    Ok(report(&filled.what, &phases)
+        .field("item", testbed.item)
+        .with("holds_before", "held before", testbed.before, "")
+        .part("refused", "refused", tally.refusals())
+        .with("unknown", "unknown outcomes, looked up", tally.unknown_keys(), "")
+        .latency("latency_ms", "latency", &tally.latency)
+        .sync_time(testbed.sync_p50)
+        .field("audit", verdict.audit)
+        .audited(Some(verdict.looked_up)))
 }
 
 /// Runs the phases in order.
@@ -190,37 +181,18 @@ async fn until_done(testbed: &Testbed<'_>, begun: &Value) -> Result<(), CliError
     }
 }
 
-fn report(phases: &[ResizePhase]) -> Vec<Value> {
+fn report(what: &str, phases: &[ResizePhase]) -> Readout {
     let undisturbed = phases.first().map_or(0.0, |first| per_second(first.grants, first.took));
-    let report = |one: &ResizePhase| {
-        json!({
-            "stretch": one.name,
-            "took_s": one.took.as_secs_f64(),
-            "grants_per_s": per_second(one.grants, one.took),
-            "of_undisturbed": per_second(one.grants, one.took) / undisturbed.max(1e-9),
-            "longest_without_a_grant_ms": millis(one.gap),
-        })
-    };
-    phases.iter().map(report).collect()
-}
-
-fn rows(report: &Value) -> Table {
-    let mut table = table(&[]);
-    let mut row = |name: &str, value: String| _ = table.add_row([name, &value]);
-    row("run", report.text("what").to_owned());
-    row("held before", grouped(report.float("holds_before")));
-    for one in report.list("stretches") {
-        let (took, rate) = (one.float("took_s"), grouped(one.float("grants_per_s")));
-        let (share, gap) = (one.float("of_undisturbed"), one.float("longest_without_a_grant_ms"));
-        let pace = format!("{took:.1} s, {rate} grants/s ({share:.2} of undisturbed)");
-        row(one.text("stretch"), format!("{pace}, longest gap {gap:.0} ms"));
-    }
-    for (reason, times) in report["refused"].as_object().into_iter().flatten() {
-        row(&format!("refused: {reason}"), times.to_string());
-    }
-    row("unknown outcomes, looked up", report["unknown"].to_string());
-    row("audit", verdict_text(report.count("holds_looked_up")));
-    table
+    phases.iter().fold(Readout::of(what).field("stretches", json!([])), |all, one| {
+        let rate = per_second(one.grants, one.took);
+        let own = Readout::default()
+            .field("stretch", one.name)
+            .with("took_s", "took", one.took.as_secs_f64(), " s")
+            .with("grants_per_s", "grants", rate, "/s")
+            .with("of_undisturbed", "rate", rate / undisturbed.max(1e-9), " of undisturbed")
+            .time("longest_without_a_grant_ms", "longest gap", one.gap);
+        all.part("stretches", one.name, own)
+    })
 }
 
 #[cfg(test)]
@@ -233,10 +205,10 @@ mod tests {
             let (took, gap) = (Duration::from_secs(s), Duration::from_millis(110));
             ResizePhase { name, took, grants, gap }
         };
-        let report = report(&[of("undisturbed", 20_000, 2), of("a machine joins", 80_000, 10)]);
-        assert_eq!(report[1]["of_undisturbed"], 0.8);
-        assert_eq!(report[1]["longest_without_a_grant_ms"], 110.0);
-        let text = rows(&json!({"stretches": report, "holds_before": 1e6})).to_string();
-        assert!(text.contains("10.0 s, 8,000 grants/s (0.80 of undisturbed)"), "{text}");
+        let all = report("", &[of("undisturbed", 20_000, 2), of("a machine joins", 80_000, 10)]);
+        assert_eq!(all.json["stretches"][1]["of_undisturbed"], 0.8);
+        assert_eq!(all.json["stretches"][1]["longest_without_a_grant_ms"], 110.0);
+        let texts = Vec::from_iter(all.rows[4..].iter().map(|[_, text]| text));
+        assert_eq!(texts, ["10 s", "8,000/s", "0.800 of undisturbed", "110 ms"]);
     }
 }

@@ -8,22 +8,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use comfy_table::Table;
 use holdfast_client::{Client, Placing};
 use holdfast_server::runtime::{Instant, now, sleep, spawn, timeout};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Bench;
+use super::readout::Readout;
 use super::request::RequestWriter;
 use super::tally::{KeyRange, LoadTally};
 use super::testbed::Testbed;
 use super::timeline::GrantGaps;
-use crate::json::JsonFields;
 use crate::local_cluster::LocalCluster;
-use crate::output::format::{grouped, millis};
 use crate::output::progress::spinner;
-use crate::output::table;
 use crate::{CliError, GlobalArgs};
 
 /// How long a buyer tries to place one unit, including retries.
@@ -48,7 +45,7 @@ struct OpenLoad {
 }
 
 /// Runs the measurement.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let config = global.with_timeout_ms(BUYER_TIMEOUT_MS).client_config(&testbed.urls);
     let client = Client::with_credentials(config, testbed.seller.clone())?;
@@ -68,11 +65,14 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let indicator = spinner(format!("warming up at {} placements/s", bench.rate));
     let load = super::on_thread(load(Arc::clone(&buyers), bench.rate))?;
     sleep(bench.warm_up).await;
-    let (cluster, mut restarts) = (testbed.cluster()?, Vec::new());
+    let what = format!("rolling restart under {} unary requests/s", bench.rate);
+    let (cluster, mut figures) =
+        (testbed.cluster()?, Readout::of(&what).field("restarts", json!([])));
     for node in cluster.ids() {
         indicator.set_message(format!("restarting node {node}"));
         *buyers.gaps.lock() = GrantGaps::new(0);
-        restarts.push(restart(cluster, node, global, &buyers).await?);
+        let times = restart(cluster, node, global, &buyers).await?;
+        figures = figures.part("restarts", &format!("node {node}"), times);
     }
     buyers.over.store(true, Ordering::Release);
     load.await.map_err(super::load::died)?;
@@ -81,24 +81,21 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let tally = buyers.tally.lock().clone();
     let verdict = testbed.finish(&buyers.requests, &tally).await?;
     let unresolved = tally.unknown_keys();
-    let report = json!({
-        "what": format!("rolling restart under {} unary requests/s", bench.rate),
-        "item": testbed.item,
-        "measured_s": seconds,
-        "granted": tally.granted,
-        "granted_per_s": tally.granted as f64 / seconds.max(1e-9),
-        "latency_ms": tally.latency.to_json(),
-        "refused": tally.refused,
-        "lost": verdict.faults.len(),
-        "unresolved": unresolved,
-        "restarts": restarts,
-        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
-    });
-    global.console().data(&report, || rows(&report, &tally));
+    let figures = figures
+        .field("item", testbed.item)
+        .with("measured_s", "measured", seconds, " s")
+        .field("granted", tally.granted)
+        .with("granted_per_s", "granted", tally.granted as f64 / seconds.max(1e-9), "/s")
+        .latency("latency_ms", "latency of grants", &tally.latency)
+        .part("refused", "refused", tally.refusals())
+        .with("lost", "lost", verdict.faults.len(), "")
+        .with("unresolved", "unresolved", unresolved, "")
+        .sync_time(testbed.sync_p50);
     if unresolved > 0 {
+        figures.print(global);
         return Err(CliError::Broken(format!("{unresolved} outcomes stayed unknown")));
     }
-    Ok(())
+    Ok(figures)
 }
 
 impl OpenLoad {
@@ -153,7 +150,7 @@ async fn restart(
     node: usize,
     global: &GlobalArgs,
     buyers: &OpenLoad,
-) -> Result<Value, CliError> {
+) -> Result<Readout, CliError> {
     let begun = now();
     local.terminate(node)?;
     let late = |what: &str| CliError::Unavailable(format!("node {node} did not {what} in time"));
@@ -178,31 +175,9 @@ async fn restart(
     let ready_in = now() - again;
     // Wait for the grants that this restart delayed, so that their gap is attributed to it.
     sleep(Duration::from_millis(500)).await;
-    Ok(json!({
-        "node": node,
-        "stopped_in_ms": millis(stopped_in),
-        "ready_again_in_ms": millis(ready_in),
-        "longest_without_a_grant_ms": millis(buyers.gaps.lock().longest),
-    }))
-}
-
-fn rows(report: &Value, tally: &LoadTally) -> Table {
-    let mut table = table(&[]);
-    let mut row = |name: &str, value: String| _ = table.add_row([name, &value]);
-    row("run", report.text("what").to_owned());
-    row("measured", format!("{:.1} s", report.float("measured_s")));
-    row("granted", format!("{}/s", grouped(report.float("granted_per_s"))));
-    row("latency of grants", tally.latency.summary());
-    for (reason, times) in &tally.refused {
-        row(&format!("refused: {reason}"), times.to_string());
-    }
-    row("lost", report["lost"].to_string());
-    row("unresolved", report["unresolved"].to_string());
-    for restart in report.list("restarts") {
-        let times = ["stopped_in_ms", "ready_again_in_ms", "longest_without_a_grant_ms"];
-        let [stopped, ready, gap] = times.map(|name| format!("{:.0} ms", restart.float(name)));
-        let text = format!("stopped in {stopped}, ready again in {ready}, longest gap {gap}");
-        row(&format!("node {}", restart["node"]), text);
-    }
-    table
+    Ok(Readout::default()
+        .field("node", node)
+        .time("stopped_in_ms", "stopped in", stopped_in)
+        .time("ready_again_in_ms", "ready again in", ready_in)
+        .time("longest_without_a_grant_ms", "longest gap", buyers.gaps.lock().longest))
 }

@@ -10,8 +10,10 @@ use holdfast_server::runtime::{now, sleep};
 use tokio::sync::oneshot::Receiver;
 
 use super::load::{self, LoadPlan, LoadState};
-use super::machine::CpuReading;
+use super::machine::{CpuReading, resident};
+use super::memory::{at_rest, growth_each};
 use super::metrics::MetricSums;
+use super::readout::Readout;
 use super::report::{BenchReport, describe_run, per_second};
 use super::request::RequestWriter;
 use super::routes::BuyerRoutes;
@@ -28,22 +30,16 @@ const TICK: Duration = Duration::from_millis(250);
 /// Time for a restarted node to hear from its peers.
 const AFTER_RUN_PAUSE: Duration = Duration::from_millis(100);
 
-/// Measures a workload that runs for a fixed duration.
-pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
-    let report = Box::pin(verified(bench, global)).await?;
-    global.console().data(&report.to_json(), || report.to_table());
-    if report.disturbed() {
-        global.console().message("other processes used the CPU during the run: measure again");
-    }
-    Ok(())
-}
-
-/// Runs such a workload on a new testbed, and verifies it.
-async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, CliError> {
+/// Runs a workload of one load on a new testbed, and verifies it.
+pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let empty = if bench.compare_empty { Some(empty_report(bench).await?) } else { None };
     let mut testbed = Testbed::open(bench, global).await?;
-    let plan = routed_plan(&testbed).await?;
-    let requests = plan.requests.clone();
+    let mut plan = routed_plan(&testbed).await?;
+    if bench.mode == Workload::Rush {
+        // A rush has no early buyers. The wait lets a spread item's stock reach its buckets.
+        sleep(std::mem::take(&mut plan.warm_up)).await;
+    }
+    let (requests, memory) = (plan.requests.clone(), resident(&testbed.pids()));
     let counters = MetricSums::read(global, &testbed.urls).await;
     let mut report = drive(&mut testbed, plan).await?;
     report.proposed = MetricSums::read(global, &testbed.urls).await.since(&counters);
@@ -52,8 +48,14 @@ async fn verified(bench: &Bench, global: &GlobalArgs) -> Result<BenchReport, Cli
         testbed.cluster()?.restart(killed, global).await?;
         sleep(AFTER_RUN_PAUSE).await;
     }
+    if report.sold_out_after.is_some() {
+        report.left_bytes = Some(growth_each(&memory, &at_rest(&testbed.pids()).await, 1));
+    }
     report.verdict = Some(testbed.finish(&requests, &report.tally).await?);
-    Ok(report)
+    if report.disturbed() {
+        global.console().message("other processes used the CPU during the run: measure again");
+    }
+    Ok(report.figures())
 }
 
 /// Returns the testbed's plan, with the routes and clients that the flags ask for.
@@ -73,15 +75,8 @@ pub(super) async fn routed_plan(testbed: &Testbed<'_>) -> Result<LoadPlan, CliEr
     Ok(plan)
 }
 
-/// Measures the empty handler alone.
-pub(super) async fn empty_only(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
-    let report = empty_report(bench).await?;
-    global.console().data(&report.to_json(), || report.to_table());
-    Ok(())
-}
-
 /// Measures the node's HTTP stack without a ledger. The server lives as long as the process.
-async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
+pub(super) async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let (address, runtime) = (listener.local_addr()?, crate::event_loop()?);
     std::thread::Builder::new().name("empty-handler".into()).spawn(move || {
@@ -149,6 +144,7 @@ pub(super) async fn drive(
     };
     let killed = shared.killed.get().copied();
     let failover = killed.and_then(|at| Some(*shared.granted_again.get()? - at));
+    let sold_out = shared.tail.ended.get().filter(|_| bench.mode == Workload::Rush);
     Ok(BenchReport {
         what,
         mode: bench.mode,
@@ -161,6 +157,7 @@ pub(super) async fn drive(
         failover: bench.kill_leader.then_some(failover),
         around: killed.and_then(|at| shared.timeline.around(shared.measure_from, at)),
         moved,
+        sold_out_after: sold_out.map(|at| *at - begun),
         tail: (bench.mode == Workload::Tail).then(|| shared.tail.took()),
         ..BenchReport::default()
     })

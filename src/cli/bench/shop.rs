@@ -10,17 +10,15 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
 use super::goods::{CART_ITEMS, Goods};
 use super::load::LoadPlan;
-use super::machine::cpu_seconds;
+use super::readout::Readout;
 use super::report::{BenchReport, describe_run};
 use super::tally::{IDS_MAX, LoadTally};
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
 use super::{Bench, Workload, run};
-use crate::output::format::{duration, grouped, millis};
+use crate::output::format::{duration, grouped};
 use crate::{CliError, GlobalArgs};
 
 /// The time within which 99 in 100 orders must be confirmed.
@@ -73,8 +71,11 @@ impl RateSearch<'_> {
     }
 }
 
-/// Checks the flags of `shop`, and chooses its goods and nodes. Leaves other workloads unchanged.
+/// Chooses the goods and nodes of the workloads with orders, and checks the flags of `shop`.
 pub(super) fn prepare(bench: &mut Bench) -> Result<(), CliError> {
+    if bench.orders || bench.mode == Workload::Rush {
+        (bench.goods, bench.shop) = (Goods::OneLine, true);
+    }
     if bench.mode != Workload::Shop {
         return Ok(());
     }
@@ -88,16 +89,15 @@ pub(super) fn prepare(bench: &mut Bench) -> Result<(), CliError> {
     Ok(())
 }
 
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let testbed = Box::pin(Testbed::open(bench, global)).await?;
-    let (plan, pids) = (run::routed_plan(&testbed).await?, testbed.pids());
+    let plan = run::routed_plan(&testbed).await?;
     let mut search = RateSearch { testbed, plan, all: LoadTally::new(IDS_MAX) };
     let short = SHORT_TRIAL.min(bench.duration);
     let unpaced = search.trial(None, short).await?;
     let unpaced = unpaced.per_second(unpaced.tally.orders.0.len()).round();
-    let cpu = || Vec::from_iter(pids.iter().filter_map(|pid| cpu_seconds(*pid)));
     let (mut rate, mut has_passed_short) = (unpaced.min(bench.rate as f64).max(RATE_MIN), false);
-    let (report, before) = loop {
+    let report = loop {
         if rate < RATE_MIN {
             search.testbed.finish(&search.plan.requests, &search.all).await?;
             let limit = duration(ORDER_TIME_MAX);
@@ -106,26 +106,22 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
             )));
         }
         has_passed_short = has_passed_short || search.passes(rate, short).await?.is_some();
-        let before = cpu();
         if has_passed_short && let Some(report) = search.passes(rate, bench.duration).await? {
-            break (report, before);
+            break report;
         }
         rate = (rate * if has_passed_short { LONG_STEP } else { SHORT_STEP }).floor();
     };
     let orders = report.tally.confirmed as f64;
-    let each = cpu().into_iter().zip(before).map(|(end, start)| (end - start) * 1e6 / orders);
-    let cpu_us = Vec::from_iter(each.map(|us| us.round() as u64));
+    let nodes = report.cpu.iter().flat_map(|cpu| &cpu.node_seconds);
+    let cpu_us = Vec::from_iter(nodes.map(|seconds| (seconds * 1e6 / orders).round() as u64));
     let verdict = search.testbed.finish(&search.plan.requests, &search.all).await?;
-    global.console().object(&json!({
-        "what": describe_run(bench),
-        "orders_per_s": rate as u64,
-        "measured_s": bench.duration.as_secs_f64(),
-        "order_ms": report.tally.orders.to_json(),
-        "cpu_us_an_order_by_node": cpu_us,
-        "unpaced_orders_per_s": unpaced as u64,
-        "fdatasync_p50_ms": report.sync_p50.map(millis),
-        "holds_looked_up": verdict.looked_up,
-        "disturbed": report.disturbed(),
-    }));
-    Ok(())
+    Ok(Readout::of(&describe_run(bench))
+        .with("orders_per_s", "steady rate", rate as u64, " orders/s")
+        .with("measured_s", "measured", bench.duration.as_secs_f64(), " s")
+        .latency("order_ms", "time of an order", &report.tally.orders)
+        .with("cpu_us_an_order_by_node", "CPU, by node", cpu_us, " µs an order")
+        .with("unpaced_orders_per_s", "rate without pauses", unpaced as u64, " orders/s")
+        .sync_time(report.sync_p50)
+        .disturbed(report.disturbed())
+        .audited(Some(verdict.looked_up)))
 }

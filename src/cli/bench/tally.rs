@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::readout::Readout;
 use crate::latency::Latencies;
 
 /// The most hold ids kept for verification, over all connections.
@@ -78,6 +79,12 @@ impl LoadTally {
         }
     }
 
+    /// Returns the refusals by reason.
+    pub(super) fn refusals(&self) -> Readout {
+        let none = Readout { json: serde_json::json!({}), rows: Vec::new() };
+        self.refused.iter().fold(none, |all, (reason, times)| all.with(reason, reason, *times, ""))
+    }
+
     /// Returns whether another id can be kept.
     pub(super) fn has_room(&self) -> bool {
         self.ids.len() < self.ids_max
@@ -88,6 +95,12 @@ impl LoadTally {
         if self.has_room() {
             self.ids.push(id.to_owned());
         }
+    }
+
+    /// Records an acknowledged confirmation.
+    pub(super) fn sold(&mut self, id: &str) {
+        self.confirmed += 1;
+        self.keep(id);
     }
 
     /// Records an incorrect response.

@@ -9,8 +9,7 @@ use holdfast_server::runtime::{Instant, now};
 /// Times the sale of the last 1% of an item's units.
 #[derive(Debug, Default)]
 pub(super) struct SelloutTimer {
-    /// The grant count at which the last 1% begins.
-    pub(super) from: u64,
+    sold: AtomicU64,
     /// The item's total.
     pub(super) total: u64,
     pub(super) began: OnceLock<Instant>,
@@ -20,12 +19,13 @@ pub(super) struct SelloutTimer {
 impl SelloutTimer {
     /// Creates the timer for an item of `total` units.
     pub(super) fn of(total: u64) -> SelloutTimer {
-        SelloutTimer { from: total - total.div_ceil(100), total, ..SelloutTimer::default() }
+        SelloutTimer { total, ..SelloutTimer::default() }
     }
 
-    /// Records the grant of the `count`-th unit.
-    pub(super) fn granted(&self, count: u64, at: Instant) {
-        if count >= self.from {
+    /// Records the sale of one unit.
+    pub(super) fn sold(&self, at: Instant) {
+        let count = self.sold.fetch_add(1, Ordering::Relaxed) + 1;
+        if count >= self.total - self.total.div_ceil(100) {
             self.began.get_or_init(|| at);
         }
         if count >= self.total {

@@ -13,12 +13,12 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Args, Command, FromArgMatches};
 use holdfast_server::runtime::{now, sleep, timeout};
-use serde_json::json;
 use tokio::sync::oneshot::Receiver;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
 use super::load::{self, LoadPlan, LoadState};
 use super::machine::CpuReading;
+use super::readout::Readout;
 use super::report::{OTHERS_MAX, describe_run, per_second, rounded};
 use super::tally::LoadTally;
 use super::testbed::Testbed;
@@ -161,23 +161,20 @@ pub(super) async fn compare(
     bench: &Bench,
     arguments: &str,
     global: &GlobalArgs,
-) -> Result<(), CliError> {
+) -> Result<Readout, CliError> {
     let (mut other, mut other_global) = (parse(arguments, bench)?, global.clone());
     let _secrets = security::prepare(&mut other, &mut other_global)?;
     let loads = [(bench.with_own_data(), global), (other.with_own_data(), &other_global)];
     let rates = Box::pin(measure(&loads)).await?;
     let (ratio, margin) = rates[0].ratio_to(&rates[1]);
-    global.console().object(&json!({
-        "what": describe_run(bench),
-        "against": describe_run(&other),
-        "decisions_per_s": rates[0].per_second().round() as u64,
-        "against_per_s": rates[1].per_second().round() as u64,
-        "ratio": rounded(ratio),
-        "plus_or_minus": margin.map(rounded),
-        "turns": rates[0].turns.len(),
-        "disturbed": rates[0].disturbed,
-    }));
-    Ok(())
+    Ok(Readout::of(&describe_run(bench))
+        .with("decisions_per_s", "decisions", rates[0].per_second().round() as u64, "/s")
+        .with("against", "against", describe_run(&other), "")
+        .with("against_per_s", "its decisions", rates[1].per_second().round() as u64, "/s")
+        .with("ratio", "ratio", rounded(ratio), "")
+        .with("plus_or_minus", "plus or minus", margin.map(rounded), "")
+        .with("turns", "turns", rates[0].turns.len(), "")
+        .disturbed(rates[0].disturbed))
 }
 
 /// Reads the second workload. It takes `--cluster` and `--data` from the first unless it has them.

@@ -74,14 +74,16 @@ impl BenchVerdict {
         testbed: &Testbed<'_>,
         tally: &LoadTally,
     ) -> Result<(), CliError> {
-        if testbed.homes.len() == 1 && tally.placed + self.before <= LIST_MAX {
+        // An item lists the lines of orders, which have other ids.
+        let is_listed = testbed.homes.len() == 1 && !testbed.bench.goods.uses_orders();
+        if is_listed && tally.placed + self.before <= LIST_MAX {
             return self.look_in_list(testbed, tally).await;
         }
         let stride = tally.ids.len().div_ceil(LOOKUPS_MAX).max(1);
         let sample: Vec<_> = tally.ids.iter().step_by(stride).collect();
         let indicator = bar(sample.len() as u64, "looking up acknowledged holds");
-        // `shop` keeps only the ids of confirmed orders.
-        let may_be_held = testbed.bench.mode != Workload::Shop;
+        // `shop` and `rush` keep only the ids of confirmed orders.
+        let may_be_held = !matches!(testbed.bench.mode, Workload::Shop | Workload::Rush);
         for id in sample {
             self.looked_up += 1;
             indicator.inc(1);

@@ -11,12 +11,12 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::Bench;
+use super::readout::Readout;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
 use crate::hold::placed;
 use crate::json::JsonFields;
-use crate::output::format::millis;
 use crate::output::progress;
 use crate::request::{availability_path, create_trial_item, item_path};
 use crate::{CliError, GlobalArgs, audit};
@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const OFFERS_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Lets `--holds` holds wait, and adds units for half of them.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let (client, item) = (&testbed.client, &format!("{}-waiting", testbed.item));
     let rules = json!({"total": 0, "limit_per_buyer": 1, "waiting": {"max": bench.holds}});
@@ -48,15 +48,13 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     }
     testbed.stop().await?;
     require_no_faults(&faults)?;
-    global.console().object(&json!({
-        "holds_waiting": bench.holds,
-        "units_added": units,
-        "all_offered_in_ms": millis(took),
-        "requests_before": before,
-        "requests_during": during,
-        "fdatasync_p50_ms": testbed.sync_p50.map(millis),
-    }));
-    Ok(())
+    Ok(Readout::default()
+        .with("holds_waiting", "waiting", bench.holds, " holds")
+        .with("units_added", "restock", units, " units")
+        .time("all_offered_in_ms", "all offered in", took)
+        .part("requests_before", "before the restock", before)
+        .part("requests_during", "during the restock", during)
+        .sync_time(testbed.sync_p50))
 }
 
 /// Returns the ids of the waiting holds, in the order of the list.
@@ -115,15 +113,19 @@ async fn probe_during(
     client: &Client,
     item: &str,
     work: impl Future<Output = Result<(), CliError>>,
-) -> Result<Value, CliError> {
+) -> Result<Readout, CliError> {
     let is_done = Cell::new(false);
     let probes = try_join_all((0..PROBES).map(|_| probe(client, item, &is_done)));
     let (times, ()) = tokio::try_join!(probes, async { work.await.map(|()| is_done.set(true)) })?;
     let mut times = times.concat();
     times.sort();
     let at = |percent: usize| times.get(times.len().saturating_sub(1) * percent / 100).copied();
-    let [p50, p99, max] = [50, 99, 100].map(|percent| at(percent).map(millis));
-    Ok(json!({"count": times.len(), "p50_ms": p50, "p99_ms": p99, "max_ms": max}))
+    let figures = Readout::default().with("count", "requests", times.len(), "");
+    Ok(figures.time("p50_ms", "p50", at(50)).time("p99_ms", "p99", at(99)).time(
+        "max_ms",
+        "max",
+        at(100),
+    ))
 }
 
 /// Alternates a placement, which must be refused, and a void, which goes through the log.

@@ -1,4 +1,4 @@
-//! The benchmarks that run several loads: `--against`, in turns, and `shop`, at falling rates.
+//! The benchmarks that compare loads or sell orders: `--against`, `shop` and `rush`.
 
 use serde_json::Value;
 
@@ -21,6 +21,8 @@ fn comparison_reports_a_ratio_and_refuses_workloads_without_a_rate() {
         ("--duration 9", "outside"),
         ("shop --items 2", "at least 3"),
         ("batch --client-unbatched", "works with"),
+        ("batch --orders --shop --cluster 1", "--orders works with"),
+        ("rush --kill-leader --cluster 1", "takes neither"),
     ] {
         let refused = compare(&[], against);
         assert!(
@@ -84,4 +86,48 @@ fn shop_tries_falling_rates_and_audits_its_orders() {
     assert!(last_rate <= unpaced.max(10), "{report}");
     assert!(report["order_ms"]["p50"].as_f64() < Some(50.0), "{report}");
     assert_eq!(report["cpu_us_an_order_by_node"].as_array().map(Vec::len), Some(1), "{report}");
+}
+
+/// Returns the output of a small benchmark that succeeds.
+fn bench(flags: &str) -> String {
+    let line = format!("bench {flags} --cluster 1 --connections 4 --warm-up 0");
+    let done = holdfast_with_cluster(&Vec::from_iter(line.split(' ')));
+    assert_eq!(done.code, Some(0), "{}", done.output());
+    done.stdout
+}
+
+fn figures(flags: &str) -> Value {
+    serde_json::from_str(&bench(&format!("{flags} --json"))).expect("the output is JSON")
+}
+
+#[test]
+fn rush_sells_every_unit_and_its_losers_write_no_entries() {
+    let report = figures("rush --buyers 2000 --total 20");
+    let refused = report["refused"].as_object().expect("reasons").values();
+    assert!(refused.filter_map(Value::as_u64).sum::<u64>() >= 1_980, "{report}");
+    assert!(report["granted"] == 20 && report["holds_looked_up"] == 20, "{report}");
+    assert!(report["entries"].as_f64().is_some_and(|entries| entries < 100.0), "{report}");
+    assert!(report["sold_out_after_ms"].is_number() && report["memory_left_bytes"][0].is_number());
+}
+
+#[test]
+fn rush_on_buckets_reports_the_busiest_thread_within_its_node() {
+    let report = figures("rush --buyers 300 --buckets 2 --regions 2");
+    assert!(report["sold_out_after_ms"].is_null(), "units are left: {report}");
+    let us = |part| report[format!("cpu_us_a_unit_{part}")].as_f64().expect("a time");
+    assert!(0.0 < us("busiest_thread") && us("busiest_thread") <= us("busiest_node"), "{report}");
+    assert_eq!(us("busiest_node"), us("all_nodes"));
+}
+
+#[test]
+fn tables_have_words_and_units_instead_of_keys() {
+    for (flags, words) in [
+        ("unary --shop --orders", " µs a unit"),
+        ("sold-out --shop --orders", "refused: sold-out"),
+        ("events", " events/s"),
+        ("carts --only confirm", "confirm: a cart, p50"),
+    ] {
+        let table = bench(&format!("{flags} --duration 1"));
+        assert!(table.contains(words) && !table.contains('_'), "{table}");
+    }
 }

@@ -113,7 +113,7 @@ pub(super) struct LoadState {
     pub(super) killed: OnceLock<Instant>,
     /// When the first request sent after the kill was granted.
     pub(super) granted_again: OnceLock<Instant>,
-    /// Used by the `tail` workload only.
+    /// Used by `tail` and `rush` only.
     pub(super) tail: SelloutTimer,
     pub(super) timeline: Timeline,
 }

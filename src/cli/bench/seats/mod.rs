@@ -9,12 +9,12 @@ use std::time::Duration;
 use clap::ValueEnum;
 use holdfast_client::{Changed, Client, HoldOrder, NewHold, Selection, Step, path_segment};
 use holdfast_server::runtime::{now, sleep};
-use serde_json::{Value, json};
 
 use super::goods::{CART_ITEMS, Goods, HALL_SEATS_MAX, ROW_SEATS};
 use super::items::item_name;
 use super::load::LoadPlan;
 use super::memory::{at_rest, growth_each};
+use super::readout::Readout;
 use super::report::rounded;
 use super::tally::LoadTally;
 use super::testbed::Testbed;
@@ -60,7 +60,7 @@ impl BenchPart {
     }
 }
 
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     if bench.spans_shards() || bench.item.is_some() || bench.kill_leader || bench.compare_empty {
         let flags = "--item, --items, --buckets, --regions, --kill-leader and --compare-empty";
         return Err(CliError::Usage(format!("`seats` and `carts` take none of {flags}")));
@@ -72,7 +72,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
     let seats = bench.total.min(HALL_SEATS_MAX).next_multiple_of(ROW_SEATS);
     let (named, best) = (("named", Goods::NamedSeats(seats)), ("best", Goods::BestSeats(seats)));
     let single = if bench.mode == Workload::Carts { ("carts", Goods::Carts) } else { named };
-    let mut report = json!({});
+    let mut report = Readout::default();
     for part in parts.iter().filter(|part| part.applies_to(bench)) {
         let (name, figures) = match part {
             BenchPart::Single => ("single", rates(bench, global, Workload::Unary, &[single]).await),
@@ -84,10 +84,9 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<(), CliErr
             BenchPart::Confirm => ("confirm", Box::pin(confirm_latency(bench, global)).await),
             BenchPart::Race => ("race", Box::pin(race::run(bench, global)).await),
         };
-        report[name] = figures?;
+        report = report.part(name, name, figures?);
     }
-    global.console().object(&report);
-    Ok(())
+    Ok(report)
 }
 
 /// Returns the options of one load. `--total` limits only halls.
@@ -102,32 +101,33 @@ async fn rates(
     global: &GlobalArgs,
     mode: Workload,
     others: &[(&str, Goods)],
-) -> Result<Value, CliError> {
+) -> Result<Readout, CliError> {
     let goods = [&[("counted", Goods::Counted)], others].concat();
     let loads = Vec::from_iter(goods.iter().map(|(_, it)| (variant(bench, mode, *it), global)));
-    let (rates, mut all) = (Box::pin(turns::measure(&loads)).await?, json!({}));
+    let (rates, mut all) = (Box::pin(turns::measure(&loads)).await?, Readout::default());
     for ((name, goods), own) in goods.into_iter().zip(&rates) {
         if own.per_second() == 0.0 {
             let advice = "shorten --warm-up, or raise --total or --duration";
             return Err(CliError::Usage(format!("{name}: no hold was measured: {advice}")));
         }
-        all[name] = figures(own.per_second(), &own.tally, own.disturbed);
+        let mut part = figures(own.per_second(), &own.tally, own.disturbed);
         if goods != Goods::Counted {
             let (ratio, margin) = own.ratio_to(&rates[0]);
-            all[name]["of_counted"] = json!(rounded(ratio));
-            all[name]["plus_or_minus"] = json!(margin.map(rounded));
+            part = part.with("of_counted", "ratio to counted", rounded(ratio), "");
+            part = part.with("plus_or_minus", "plus or minus", margin.map(rounded), "");
         }
+        all = all.part(name, name, part);
     }
     Ok(all)
 }
 
-fn figures(rate: f64, tally: &LoadTally, disturbed: bool) -> Value {
-    let p99_ms = millis(tally.latency.at(0.99));
-    json!({"per_s": rate.round() as u64, "p99_ms": p99_ms, "disturbed": disturbed})
+fn figures(rate: f64, tally: &LoadTally, disturbed: bool) -> Readout {
+    let figures = Readout::default().with("per_s", "rate", rate.round() as u64, "/s");
+    figures.time("p99_ms", "p99", tally.latency.at(0.99)).disturbed(disturbed)
 }
 
 /// Reads a partly held hall: its whole map, and the change that one more hold made.
-async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
+async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let bench = &variant(bench, Workload::Unary, Goods::NamedSeats(ARENA_SEATS));
     let mut testbed = Testbed::open(bench, global).await?;
     let plan = testbed.plan();
@@ -138,25 +138,25 @@ async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
     let changes = format!("{whole}?since={}", path_segment(before.text("revision")));
     placed(client.place(&testbed.item, &NewHold::new(1, "last"), "last", client.deadline()).await)?;
     let counted = item_path(&testbed.item, "/availability");
-    let (mut all, mut baseline) = (json!({}), None);
+    let (mut all, mut baseline) = (Readout::default(), None::<f64>);
     for (name, path) in [("availability", counted), ("whole", whole), ("changes", changes)] {
         let reading = LoadPlan { read: Some(plan.requests.get(&path)), ..plan.clone() };
         let report = run::drive(&mut testbed, reading).await?;
         require_no_faults(&report.tally.faults)?;
         let rate = report.per_second(report.tally.requests);
-        all[name] = figures(rate, &report.tally, report.disturbed());
-        all[name]["bytes"] = json!(client.get_text(&path).await?.len());
-        match baseline {
-            Some(baseline) => all[name]["of_availability"] = json!(rounded(rate / baseline)),
-            None => baseline = Some::<f64>(rate),
+        let mut part = figures(rate, &report.tally, report.disturbed());
+        part = part.with("bytes", "size", client.get_text(&path).await?.len(), " bytes");
+        if let Some(base) = baseline {
+            part = part.with("of_availability", "ratio to availability", rounded(rate / base), "");
         }
+        (all, baseline) = (all.part(name, name, part), baseline.or(Some(rate)));
     }
     testbed.stop().await?;
     Ok(all)
 }
 
 /// Measures the resident memory of empty halls, of counted holds, and of holds of one seat.
-async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
+async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let median = |mut nodes: Vec<f64>| {
         nodes.sort_by(f64::total_cmp);
         nodes[nodes.len() / 2]
@@ -177,17 +177,17 @@ async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
         bytes_a_hold.push(median(growth_each(&before, &after, tally.placed.max(1))));
         testbed.finish(&requests, &tally).await?;
     }
-    Ok(json!({
-        "halls": bench.halls,
-        "halls_mb": rounded(halls / 1e6),
-        "bytes_a_seat": rounded(halls / (bench.halls * ARENA_SEATS) as f64),
-        "bytes_a_counted_hold": rounded(bytes_a_hold[0]),
-        "bytes_more_a_held_seat": rounded(bytes_a_hold[1] - bytes_a_hold[0]),
-    }))
+    let (seats, more) = (bench.halls * ARENA_SEATS, bytes_a_hold[1] - bytes_a_hold[0]);
+    Ok(Readout::default()
+        .with("halls", "halls", bench.halls, "")
+        .with("halls_mb", "all halls", rounded(halls / 1e6), " MB")
+        .with("bytes_a_seat", "a seat", rounded(halls / seats as f64), " bytes")
+        .with("bytes_a_counted_hold", "a counted hold", rounded(bytes_a_hold[0]), " bytes")
+        .with("bytes_more_a_held_seat", "a held seat", rounded(more), " bytes more"))
 }
 
 /// Confirms plain holds and carts in turn, one at a time.
-async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
+async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let bench = &variant(bench, Workload::Unary, Goods::Carts);
     let mut testbed = Testbed::open(bench, global).await?;
     let (client, item) = (testbed.selling_client().await?, &testbed.item);
@@ -209,8 +209,10 @@ async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Value, Cl
     }
     testbed.stop().await?;
     let [counted, cart] = timed.map(|(_, latencies)| millis(latencies.at(0.5)));
-    let ratio = rounded(cart / counted);
-    Ok(json!({"counted_p50_ms": counted, "cart_p50_ms": cart, "of_counted": ratio}))
+    Ok(Readout::default()
+        .with("counted_p50_ms", "a single hold, p50", counted, " ms")
+        .with("cart_p50_ms", "a cart, p50", cart, " ms")
+        .with("of_counted", "ratio", rounded(cart / counted), ""))
 }
 
 async fn confirm(client: &Client, hold: &str) -> Result<(), CliError> {

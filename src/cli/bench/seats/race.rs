@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use holdfast_client::{HoldOrder, Selection};
 use holdfast_server::runtime::{now, sleep};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{confirm, variant};
 use crate::bench::goods::{Goods, seat_id};
 use crate::bench::items::{audit_all, for_each, item_name};
+use crate::bench::readout::Readout;
 use crate::bench::testbed::Testbed;
 use crate::bench::verdict::require_no_faults;
 use crate::bench::{Bench, Workload};
@@ -28,7 +29,7 @@ const SEATS: u64 = 100;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs the race. Fails if a buyer gets no definite answer, or the sales differ from the answers.
-pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, CliError> {
+pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let items = if bench.mode == Workload::Carts { 2 } else { 1 };
     let halls = Bench { items, ..variant(bench, Workload::Unary, Goods::NamedSeats(SEATS)) };
     let mut testbed = Testbed::open(&halls, global).await?;
@@ -63,13 +64,12 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Value, Cli
     let faults = verify(&testbed, items, &winners).await?;
     testbed.stop().await?;
     require_no_faults(&faults)?;
-    Ok(json!({
-        "buyers": buyers,
-        "seats": SEATS,
-        "seats_with_one_buyer": winners.len(),
-        "killed_node": victim,
-        "longest_wait_ms": longest.round(),
-    }))
+    Ok(Readout::default()
+        .with("buyers", "buyers", buyers, "")
+        .with("seats", "seats", SEATS, "")
+        .with("seats_with_one_buyer", "seats with one buyer", winners.len(), "")
+        .with("killed_node", "killed node", victim, "")
+        .with("longest_wait_ms", "longest wait", longest.round(), " ms"))
 }
 
 /// Compares each hall's sales with the winners, which are pairs of a seat and a buyer.

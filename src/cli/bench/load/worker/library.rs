@@ -50,8 +50,8 @@ impl Worker {
         }
     }
 
-    /// Places an order and confirms it. Returns its id if both were acknowledged.
-    pub(super) async fn sell_through(&mut self, client: &Client, number: u64) -> Option<String> {
+    /// Places an order and confirms it. Returns whether both were acknowledged.
+    pub(super) async fn sell_through(&mut self, client: &Client, number: u64) -> bool {
         let shared = self.shared.clone();
         let requests = &shared.plan.requests;
         let (purchase, key, begun) = (requests.purchase(number), requests.key(number), now());
@@ -59,18 +59,19 @@ impl Worker {
         if matches!(placed, Err(CallError::Unknown { .. })) {
             self.tally.unknown.push(KeyRange { first: number, count: 1 });
         }
-        let id = placed.map_err(|error| self.record_error(begun, &error)).ok()?.id;
+        let Ok(order) = placed.map_err(|e| self.record_error(begun, &e)) else { return false };
         self.granted(&(begun..now()), 1, 1);
         self.tally.lines += requests.lines(number).len() as u64;
 
         let (options, key, begun) = (ConfirmOptions::default(), requests.key(number + 1), now());
-        if let Err(error) = client.confirm(&id, &options, &key, client.deadline()).await {
+        if let Err(error) = client.confirm(&order.id, &options, &key, client.deadline()).await {
             self.tally.unknown_changes += u64::from(matches!(error, CallError::Unknown { .. }));
             self.record_error(begun, &error);
-            return None;
+            return false;
         }
         self.measure(&(begun..now()), 1);
-        Some(id)
+        self.tally.sold(&order.id);
+        true
     }
 
     /// Records a definite failure of a call. The caller records an unknown outcome.

@@ -70,6 +70,14 @@ impl Worker {
                 self.life_cycle().await;
             } else if mode == Workload::Shop {
                 self.order(client.as_ref()).await;
+            } else if mode == Workload::Rush {
+                let (key, buyers) = (shared.take_keys(1), shared.plan.requests.buyers);
+                if key >= buyers {
+                    break;
+                }
+                if self.sell(key, key.wrapping_add(buyers)).await {
+                    shared.tail.sold(now());
+                }
             } else if let Some(id) = self.place(shared.take_keys(1)).await {
                 self.tally.keep(&id);
             }
@@ -206,9 +214,9 @@ impl Worker {
         let within = self.measure(time, decisions);
         self.tally.placed += units;
         self.shared.timeline.granted(units, time.end);
-        let placed = self.shared.placed.fetch_add(units, Ordering::Relaxed) + units;
+        self.shared.placed.fetch_add(units, Ordering::Relaxed);
         if self.shared.plan.mode == Workload::Tail {
-            self.shared.tail.granted(placed, time.end);
+            self.shared.tail.sold(time.end);
         }
         if within {
             self.tally.granted += units;
@@ -294,8 +302,7 @@ impl Worker {
         self.change(&id, "extend", key + 1).await;
         let sells = !self.tally.placed.is_multiple_of(3);
         if sells && self.change(&id, "confirm", key + 2).await {
-            self.tally.confirmed += 1;
-            self.tally.keep(&id);
+            self.tally.sold(&id);
         } else if !sells && self.change(&id, "release", key + 2).await {
             self.tally.released += 1;
         }
@@ -314,24 +321,23 @@ impl Worker {
         if due >= self.shared.until {
             return;
         }
-        let sold = match client {
+        let is_sold = match client {
             Some(client) => Box::pin(self.sell_through(client, key)).await,
-            None => self.sell(key).await,
+            None => self.sell(key, key + 1).await,
         };
-        if let Some(id) = sold {
-            if due >= self.shared.measure_from {
-                self.tally.orders.record(now() - due);
-            }
-            self.tally.confirmed += 1;
-            self.tally.keep(&id);
+        if is_sold && due >= self.shared.measure_from {
+            self.tally.orders.record(now() - due);
         }
     }
 
-    /// Places an order and confirms it. Returns its id if both were acknowledged.
-    async fn sell(&mut self, key: u64) -> Option<String> {
-        let id = self.place(key).await?;
-        let is_sold = self.change(&id, "confirm", key + 1).await;
-        is_sold.then_some(id)
+    /// Places an order and confirms it. Returns whether both were acknowledged.
+    async fn sell(&mut self, key: u64, confirm_key: u64) -> bool {
+        let Some(id) = self.place(key).await else { return false };
+        let is_sold = self.change(&id, "confirm", confirm_key).await;
+        if is_sold {
+            self.tally.sold(&id);
+        }
+        is_sold
     }
 
     /// Changes a hold. Returns whether the change was acknowledged.
