@@ -27,7 +27,7 @@ help:
 		/^[a-z-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
 ##@ Build and run
-.PHONY: build demo bench dist deb
+.PHONY: build demo bench figures dist deb
 
 build: ## build the release binary
 	$(CARGO) build --release --workspace
@@ -37,6 +37,9 @@ demo: ## start three nodes on this machine and run a small sale; ARGS="…" is p
 
 bench: ## measure this machine with the load generator; ARGS="…" is passed on
 	$(CARGO) run --release -- bench $(ARGS)
+
+figures: $(if $(BINARY),,build) ## measure the manual's tables of performance; needs PostgreSQL and libfaketime; ARGS="rush buckets" chooses groups
+	@examples/strategies/figures.py --holdfast "$(PACKED)" $(ARGS)
 
 dist: ## build the fastest binary, target/dist/holdfast; compiles twice, with LTO
 	CARGO="$(CARGO)" packaging/optimize

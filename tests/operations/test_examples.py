@@ -135,3 +135,11 @@ def test_full_order_book_finds_each_order(binary: Path) -> None:
     assert done.returncode == 0, done.stdout
     assert "of a cart's rate" in done.stdout and "search ms" in done.stdout
     assert "page to ship ms" in done.stdout
+
+
+def test_figures_are_markdown_tables_with_the_hardware(binary: Path) -> None:
+    flags = ["--turns=1", "--seconds=1", "--percent=1", f"--holdfast={binary}"]
+    done = run([sys.executable, "strategies/figures.py", "rates", *flags])
+    assert done.returncode == 0, done.stdout
+    assert re.search(r"(?m)^\| single holds \| [\d,]+/s \| [\d,.]+ ms \| `unary ", done.stdout)
+    assert "cores of" in done.stdout and "fdatasync p50" in done.stdout
