@@ -284,7 +284,7 @@ impl NodeStartup<'_> {
             Ok::<_, StartError>(service)
         });
         let gone = |error| NodeError::io(format!("the thread of shard {shard}"), error);
-        Ok(opened.await.map_err(gone)??)
+        Ok(Box::pin(opened).await.map_err(gone)??)
     }
 
     fn start_options(&self, shard: ShardId, peers: PeerDirectory) -> StartOptions {

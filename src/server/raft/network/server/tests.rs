@@ -40,7 +40,7 @@ impl TestFollower {
 
     /// Starts with entries up to 5 applied, of which only the first is synced. The disk hangs.
     async fn with_hung_disk(lease: Duration) -> TestFollower {
-        let follower = TestFollower::start(lease).await;
+        let follower = Box::pin(TestFollower::start(lease)).await;
         follower.append(vec![entry(1, 0)]).await.expect("a healthy disk");
         follower.disk.set_hung(true);
         let applied = || follower.group.replica().read().applied.map(|at| at.index);
@@ -86,7 +86,7 @@ impl TestFollower {
 #[test]
 fn full_disk_fails_a_checkpoint_transfer_and_not_the_shard() {
     run(async {
-        let follower = TestFollower::start(ENDLESS_LEASE).await;
+        let follower = Box::pin(TestFollower::start(ENDLESS_LEASE)).await;
         let group = &follower.group;
         // The third round resends a checkpoint that is already installed.
         for is_full in [true, false, false] {
