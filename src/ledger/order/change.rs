@@ -321,8 +321,17 @@ impl Ledger {
             options.check_units(units, most, || self.distant_view(order, line.own))?;
             self.totals_after_return(&record, None, back, options)
         };
-        if self.live_item((id.home, id.item)).is_some_and(|it| it.is_dormant(id.address().0)) {
-            credits.add_dormant(id, units);
+        // A part that has shipped ahead of its bundle may stay sold.
+        let follows = |(part, each): &&(LineRecord<'_>, u64)| {
+            part.record.sold >= sold.saturating_mul(*each)
+                && (options.after_shipment || part.record.unshipped() >= most.saturating_mul(*each))
+        };
+        for (LineRecord { id, .. }, each) in
+            line.parts.iter().filter(follows).chain([&(line.own, 1)])
+        {
+            if self.live_item((id.home, id.item)).is_some_and(|it| it.is_dormant(id.address().0)) {
+                credits.add_dormant(*id, units.saturating_mul(*each));
+            }
         }
         let parts = parts.unwrap_or_else(|| record.parts.owned());
         Ok(LineReturn { id, number, units, options, parts })

@@ -61,14 +61,17 @@ fn order_edit_change_and_renewal_count_the_dormant_units() {
 
 #[test]
 fn buyer_at_the_limit_changes_a_dormant_unit_for_one_new_unit() {
-    for (region, abroad) in [("default", "eu"), ("eu", "us"), ("us", "default")] {
+    for (old, region, abroad) in
+        [("set", "default", "eu"), ("shoe", "eu", "us"), ("shoe", "us", "default")]
+    {
         let mut shop = limited(1);
-        let ([first, second], [foreign]) = (shop.shoes(region), shop.shoes(abroad));
+        let ([second], [foreign]) = (shop.shoes(region), shop.shoes(abroad));
+        let first = shop.one(old, region, "ann", "first");
         let order = shop.gather(&shop.order(&[&first]));
         shop.pay_cart(&order);
         shop.sell(&foreign);
         shop.collapse();
-        let call = |new| ChangeOrder { is_final: false, ..change(&order, "shoe", new) };
+        let call = |new| ChangeOrder { is_final: false, ..change(&order, old, new) };
         let mut two = call(&second);
         two.lines[0].quantity = 2;
         for refused in [two, call(&foreign)] {
