@@ -77,9 +77,15 @@ fn edit_change_and_exchange_keep_the_buyers_region() {
         let edited = run(url, "order edit o --line x=2 --line sock=1", 0);
         assert_eq!([0, 1].map(|at| &edited["lines"][at]["region"]), ["us", "default"]);
         run(url, "order confirm o", 0);
-        for line in ["order change o --line x=1", "order exchange o --return x=1 --line x=2"] {
+        for line in [
+            "order change o --line x=1",
+            "order change o --from x=1",
+            "order exchange o --return x=1 --line x=2",
+        ] {
             assert!(stderr(url, line, 1).contains("buyer-limit"), "{line}");
         }
+        let changed = run(url, "order change o --return x=1 --line x=1 --region eu", 0);
+        assert_eq!(changed["lines"][2]["region"], "eu");
     });
 }
 

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::KeyedOrderArgs;
 use super::lookup::OrderStage;
-use super::place::{choice, keep_regions};
+use super::place::{choice, keep_regions, set_region};
 use super::view::print_hold;
 use crate::CliError;
 use crate::hold::ALREADY_DONE;
@@ -31,6 +31,9 @@ pub(crate) struct ChangeOrderArgs {
     /// (repeatable).
     #[arg(long = "from", value_name = "ITEMS=UNITS", value_parser = choice)]
     choices: Vec<PurchaseLine>,
+    /// The region of the new lines, if the buyer's own has closed. Default: that of the old lines.
+    #[arg(long)]
+    region: Option<String>,
     /// Take back shipped units instead of unshipped ones.
     #[arg(long, requires = "returns")]
     after_shipment: bool,
@@ -80,7 +83,10 @@ impl ChangeOrderArgs {
                 line.item
             )));
         }
-        keep_regions(client, &lines, &mut change.lines).await?;
+        match &self.region {
+            Some(region) => set_region(client, region, &mut change.lines).await?,
+            None => keep_regions(client, &lines, &mut change.lines).await?,
+        }
         let key = self.order.key.or_fresh(client);
         let changing = client.change_order(&id, &change, &key, client.deadline());
         let order = with_key(&key, changing).await??;

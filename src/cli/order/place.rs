@@ -2,7 +2,8 @@
 
 use clap::Args;
 use holdfast_client::{
-    Client, OrderLine, PlaceCall, Problem, Purchase, PurchaseLine, Reservation, ReservationState,
+    Client, ItemInfo, OrderLine, PlaceCall, Problem, Purchase, PurchaseLine, Reservation,
+    ReservationState,
 };
 use holdfast_ledger::DEFAULT_REGION;
 use serde_json::Value;
@@ -98,11 +99,8 @@ impl PlaceOrderArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
         let mut order = self.new.order_of(&self.buyer);
         order.ttl_ms = self.ttl_ms;
-        for line in order.lines.iter_mut().filter(|_| self.region.is_some()) {
-            let Some(item) = &line.item else { continue };
-            let item = find_item(client, item).await?;
-            let has_regions = item.is_some_and(|item| item.regions.len() > 1);
-            line.region = self.region.clone().filter(|_| has_regions);
+        if let Some(region) = &self.region {
+            set_region(client, region, &mut order.lines).await?;
         }
         self.new.send(client, console, &order).await
     }
@@ -126,6 +124,28 @@ impl EditOrderArgs {
     }
 }
 
+/// Returns the first of a line's items that has several regions.
+async fn regional_item(client: &Client, line: &PurchaseLine) -> Result<Option<ItemInfo>, CliError> {
+    for name in line.item.iter().chain(line.from.iter().flatten()) {
+        if let Some(item) = find_item(client, name).await?.filter(|it| it.regions.len() > 1) {
+            return Ok(Some(item));
+        }
+    }
+    Ok(None)
+}
+
+/// Names a region in each line that has a choice.
+pub(super) async fn set_region(
+    client: &Client,
+    region: &str,
+    lines: &mut [PurchaseLine],
+) -> Result<(), CliError> {
+    for line in lines {
+        line.region = regional_item(client, line).await?.map(|_| region.to_owned());
+    }
+    Ok(())
+}
+
 /// Gives each new line the region of its item's old line, or else another region of the old lines
 /// that its item has. In the default region, the buyer's limit would start again.
 pub(super) async fn keep_regions(
@@ -136,8 +156,7 @@ pub(super) async fn keep_regions(
     let chosen = || old.iter().filter(|line| !line.included);
     let named = || chosen().filter(|line| line.region != DEFAULT_REGION);
     for line in new.iter_mut().filter(|_| named().next().is_some()) {
-        let Some(name) = &line.item else { continue };
-        let Some(item) = find_item(client, name).await? else { continue };
+        let Some(item) = regional_item(client, line).await? else { continue };
         let mut sources = chosen().filter(|it| it.item == item.item).chain(named());
         let source = sources.find(|it| item.regions.contains_key(&it.region));
         line.region = source.map(|it| it.region.clone()).filter(|it| *it != item.default_region);
