@@ -129,8 +129,10 @@ pub(super) struct Bench {
     #[arg(long, default_value = "10", default_value_if("mode", "shop", "35"),
         default_value_if("mode", "rush", "600"), value_name = "SECONDS", value_parser = seconds)]
     duration: Duration,
-    /// Length of the warm-up before the measurement. `rush` waits for that long instead.
-    #[arg(long, default_value = "2", value_name = "SECONDS", value_parser = seconds)]
+    /// Length of the warm-up before the measurement. `rush` waits instead, by default for 15, so
+    /// that new nodes have released their unused memory.
+    #[arg(long, default_value = "2", default_value_if("mode", "rush", "15"),
+        value_name = "SECONDS", value_parser = seconds)]
     warm_up: Duration,
     /// The item to sell. Default: a new item.
     #[arg(long)]
