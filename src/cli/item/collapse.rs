@@ -78,8 +78,8 @@ fn plan(layout: &ItemLayout) -> String {
         "Collapsing {:?}:\n\
          - Bucket 0 takes all new holds. The others become dormant, and send it their free units \
          ({} now).\n\
-         - Their held units ({held} now) can be paid in time, but not replaced or confirmed late.\n\
-         - A count must wait until their sales have shipped.\n{floors}\
+         - Their held units ({held} now) can be paid in time, but not edited or confirmed late.\n\
+         - A count must wait until their sales have shipped. --delta always works.\n{floors}\
          - This is final: the item cannot be spread again.",
         layout.item,
         units_away(layout)

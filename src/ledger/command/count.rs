@@ -148,7 +148,7 @@ impl Count {
         let left = ledger.live_bucket(first_bucket(key))?.units_elsewhere().saturating_sub(shipped);
         let rule = format!(
             "must wait for {left} of the units from before the collapse, which are held, unshipped \
-             or on their way home. Use `delta` meanwhile, and for an item that never ships"
+             or on their way home. Until then, or if they never ship, adjust by `delta`"
         );
         require(left == 0, field, &rule)
     }

@@ -28,8 +28,8 @@ use crate::{
 
 const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart or a single hold. \
                            An exchange needs `returns`";
-const OF_ONE_BUCKET: &str = "must be on an item of one bucket: change its order, or return it and \
-    place the order without it";
+const OF_ONE_BUCKET: &str = "must be on an item of one bucket, also at the time of its sale: \
+    change its order, or return it and place the order without it";
 
 /// The life that an order continues. Times are ledger times.
 #[derive(Debug, Clone, Copy)]
