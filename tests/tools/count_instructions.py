@@ -10,6 +10,7 @@ import argparse
 import ctypes
 import json
 import os
+import random
 import struct
 import sys
 from collections.abc import Callable
@@ -25,7 +26,8 @@ from servers import DIRECT, Failure, Process, free_ports, retry, run, run_main
 OUT = Path(__file__).resolve().parents[2] / "target/instructions"
 # The interleaving of threads adds up to a fifth on a busy machine, so the lowest turn counts.
 TURNS = 6
-ITEMS = ["mug", "cap", "pen"]
+# Most lines of an entry have an item to themselves, as in a shop.
+ITEMS = ["mug", "cap", *(f"item-{n}" for n in range(300))]
 SOLD_OUT = "hat"
 BATCH = 500
 ORDER_BATCH = 100
@@ -69,7 +71,7 @@ def basket(buyer: str, items: list[str]) -> dict[str, object]:
 
 def shop_basket(buyer: str, n: int) -> dict[str, object]:
     """Every third order has three lines."""
-    return basket(buyer, ITEMS[: 1 if n % 3 else 3])
+    return basket(buyer, random.Random(buyer).sample(ITEMS, 1 if n % 3 else 3))
 
 
 def refused_hold(node: HTTPConnection, n: int) -> None:
