@@ -5,6 +5,8 @@ pub(super) mod change;
 pub(super) mod reopening;
 pub(super) mod search;
 
+use std::borrow::Cow;
+
 use holdfast_client::api::ProblemKind;
 use holdfast_ledger::cart::CartOrder;
 use holdfast_ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX, PAYMENT_MS_MAX};
@@ -93,10 +95,10 @@ fn read_line(
 }
 
 /// Reads a line's `item`, or the first and the other items of its `from`.
-fn read_items(line: &mut Fields<'_>) -> (String, Option<Box<[String]>>) {
+fn read_items<'a>(line: &mut Fields<'a>) -> (Cow<'a, str>, Option<Box<[String]>>) {
     let (has_from, list) = (line.has("from"), line.list("from"));
     if !has_from {
-        return (line.required().id("item").unwrap_or_default(), None);
+        return (line.required().id_text("item").unwrap_or_default(), None);
     }
     if line.id("item").is_some() {
         line.reject("item", "must be left out beside `from`");
@@ -108,7 +110,7 @@ fn read_items(line: &mut Fields<'_>) -> (String, Option<Box<[String]>>) {
         line.reject("from", format!("must list the names of 1 to {LOCATIONS_MAX} items"));
         return Default::default();
     };
-    (items.remove(0), (!items.is_empty()).then(|| items.into()))
+    (items.remove(0).into(), (!items.is_empty()).then(|| items.into()))
 }
 
 /// Refuses an order that this cluster cannot place, and opens the tenant's book. A cart passes.

@@ -6,6 +6,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 use holdfast_client::api::{self, Timestamp, UNITS_MAX};
 use holdfast_ledger::UnixMs;
@@ -18,8 +19,6 @@ use crate::http::problem::{BrokenRule, HttpError, Violations};
 #[derive(Default)]
 pub(crate) struct Fields<'a> {
     unread: Members<'a>,
-    /// The object's path with a trailing dot; empty for the body itself.
-    path: String,
     next_is_required: bool,
     violations: Violations,
 }
@@ -50,7 +49,7 @@ impl<'a> Fields<'a> {
 
     /// Records that a field of this object breaks a rule.
     pub(crate) fn reject(&mut self, name: &str, rule: impl Into<BrokenRule>) {
-        self.violations.add(format!("{}{name}", self.path), rule);
+        self.violations.add(name, rule);
     }
 
     /// Makes the next field mandatory: `fields.required().units("quantity")`.
@@ -81,7 +80,7 @@ impl<'a> Fields<'a> {
     /// Reads an integer from `min` to `max`.
     pub(crate) fn integer<T>(&mut self, name: &str, min: T, max: T) -> Option<T>
     where
-        T: TryFrom<u64> + PartialOrd + std::fmt::Display,
+        T: TryFrom<u64> + PartialOrd + Display,
     {
         self.read(name, |json| {
             let value = json.number().and_then(whole_number).and_then(|n| T::try_from(n).ok());
@@ -181,20 +180,22 @@ impl<'a> Fields<'a> {
     /// As [`Fields::object`], for a value that was taken from a list or a map.
     pub(crate) fn nested<T>(
         &mut self,
-        name: &str,
+        name: impl Display,
         json: Json<'a>,
         read: impl FnOnce(&mut Self) -> T,
     ) -> Option<T> {
-        let Json::Object(unread) = json else {
-            self.reject(name, "must be an object");
+        let Json::Object(members) = json else {
+            self.reject(&name.to_string(), "must be an object");
             return None;
         };
-        let path = [&self.path, name, "."].concat();
-        let violations = std::mem::take(&mut self.violations);
-        let mut inner = Fields { unread, path, violations, next_is_required: false };
-        let value = read(&mut inner);
-        inner.reject_unread();
-        self.violations = inner.violations;
+        let (outer, known) =
+            (std::mem::replace(&mut self.unread, members), self.violations.0.len());
+        let value = read(self);
+        self.reject_unread();
+        self.unread = outer;
+        for (field, _) in &mut self.violations.0[known..] {
+            *field = format!("{name}.{field}");
+        }
         Some(value)
     }
 
@@ -205,7 +206,7 @@ impl<'a> Fields<'a> {
         json: Json<'a>,
         read: impl FnOnce(&mut Self) -> T,
     ) -> Option<T> {
-        self.nested(&[list, ".", itoa::Buffer::new().format(at)].concat(), json, read)
+        self.nested(format_args!("{list}.{at}"), json, read)
     }
 
     /// Reads a map from plain names to objects. An absent map is empty.
