@@ -4,12 +4,12 @@
 //! other body goes to the general parser. A test checks that both give the same placements.
 
 use holdfast_client::api::{self, BATCH_OPERATIONS_MAX, TTL_MS_MAX, UNITS_MAX};
-use holdfast_client::printable::{below, equal};
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{NameRef, PlaceOptions, PlaceRef};
 
 use crate::http::holds::NOTE_BYTES_MAX;
 use crate::http::request::fields::is_text;
+use crate::http::request::json::plain_length;
 use crate::raft::Packer;
 
 /// Parses a batch. Returns `None` if it needs the general parser.
@@ -44,20 +44,6 @@ pub(crate) fn read(body: &[u8], tenant: &str) -> Option<Packer> {
 
 fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t' | b'\n' | b'\r')
-}
-
-/// Finds the first quotation mark, backslash or control character, eight bytes at a time.
-fn plain_length(bytes: &[u8]) -> Option<usize> {
-    let (eights, rest) = bytes.as_chunks::<8>();
-    for (at, eight) in eights.iter().enumerate() {
-        let word = u64::from_le_bytes(*eight);
-        let found = below(word, b' ') | equal(word, b'"') | equal(word, b'\\');
-        if found != 0 {
-            return Some(at * 8 + found.trailing_zeros() as usize / 8);
-        }
-    }
-    let ends = |byte: &u8| matches!(byte, b'"' | b'\\' | ..0x20);
-    rest.iter().position(ends).map(|at| eights.len() * 8 + at)
 }
 
 /// The text around a placement's key and buyer. Consecutive placements usually share it.
@@ -297,20 +283,6 @@ mod tests {
             let body = body(&[one("k1", "b1", ""), wrong]);
             assert!(read(body.as_bytes(), "shop").is_none(), "{body}");
         }
-    }
-
-    #[test]
-    fn a_plain_text_ends_before_the_first_byte_that_is_not() {
-        for at in 0..20 {
-            for (end, is_end) in
-                (0..=u8::MAX).map(|end| (end, matches!(end, b'"' | b'\\' | ..0x20)))
-            {
-                let mut bytes = [b'!'; 21];
-                (bytes[at], bytes[20]) = (end, b'"');
-                assert_eq!(plain_length(&bytes), Some(if is_end { at } else { 20 }), "{end} {at}");
-            }
-        }
-        assert_eq!(plain_length(b"nothing ends it"), None);
     }
 
     const PIECES: [&str; 40] = [

@@ -9,6 +9,8 @@
 
 use std::borrow::Cow;
 
+use holdfast_client::printable::{below, equal};
+
 /// How deep objects and lists may nest. The deepest body of the contract needs 4.
 pub(crate) const DEPTH_MAX: usize = 16;
 
@@ -198,14 +200,15 @@ impl<'a> JsonParser<'a> {
         let (from, mut has_escapes) = (self.at, false);
         self.at += 1;
         loop {
+            let rest = self.bytes.get(self.at..).unwrap_or_default();
+            self.at += plain_length(rest).unwrap_or(rest.len());
             match self.peek() {
                 Some(b'"') => break,
                 Some(b'\\') => {
                     has_escapes = true;
                     self.at += 2;
                 }
-                Some(0..=0x1f) => return self.fail("control characters must be escaped"),
-                Some(_) => self.at += 1,
+                Some(_) => return self.fail("control characters must be escaped"),
                 None => return self.fail("a string must end with a double quote"),
             }
         }
@@ -218,6 +221,21 @@ impl<'a> JsonParser<'a> {
             JsonError { rule: rule.into(), at: from + error.column() }
         })
     }
+}
+
+/// Finds the first quotation mark, backslash or control character, eight bytes at a time.
+#[inline]
+pub(crate) fn plain_length(bytes: &[u8]) -> Option<usize> {
+    let (eights, rest) = bytes.as_chunks::<8>();
+    for (at, eight) in eights.iter().enumerate() {
+        let word = u64::from_le_bytes(*eight);
+        let found = below(word, b' ') | equal(word, b'"') | equal(word, b'\\');
+        if found != 0 {
+            return Some(at * 8 + found.trailing_zeros() as usize / 8);
+        }
+    }
+    let ends = |byte: &u8| matches!(byte, b'"' | b'\\' | ..0x20);
+    rest.iter().position(ends).map(|at| eights.len() * 8 + at)
 }
 
 #[cfg(test)]
@@ -306,6 +324,20 @@ mod tests {
         }
         assert_eq!(rule(b"\"\xff\""), "the body is UTF-8");
         assert_eq!(rule(b"\"\xc0\xaf\""), "the body is UTF-8");
+    }
+
+    #[test]
+    fn a_plain_text_ends_before_the_first_byte_that_is_not() {
+        for at in 0..20 {
+            for (end, is_end) in
+                (0..=u8::MAX).map(|end| (end, matches!(end, b'"' | b'\\' | ..0x20)))
+            {
+                let mut bytes = [b'!'; 21];
+                (bytes[at], bytes[20]) = (end, b'"');
+                assert_eq!(plain_length(&bytes), Some(if is_end { at } else { 20 }), "{end} {at}");
+            }
+        }
+        assert_eq!(plain_length(b"nothing ends it"), None);
     }
 
     #[test]

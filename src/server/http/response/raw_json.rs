@@ -3,12 +3,14 @@
 use holdfast_client::api::Timestamp;
 use holdfast_ledger::UnixMs;
 
+use crate::http::request::json::plain_length;
+
 pub(crate) fn number(value: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
 pub(crate) fn text(value: &str, out: &mut Vec<u8>) {
-    if value.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\') {
+    if plain_length(value.as_bytes()).is_some() {
         serde_json::to_writer(out, value).expect("writing to a Vec cannot fail");
     } else {
         quoted(value.as_bytes(), out);
