@@ -37,11 +37,18 @@ pub(super) async fn place_all(
         }
     }
     orders.sort_by_key(|(at, _)| *at);
-    let mut work = Vec::with_capacity(orders.len());
-    for (at, order) in orders {
+    let (ready, others): (Vec<_>, _) =
+        orders.into_iter().partition(|it| state.gateway.is_ready(&it.1));
+    let mut sent = Vec::with_capacity(ready.len());
+    for some in ready.chunks(CARTS_AT_ONCE) {
+        sent.extend(state.gateway.send_all_whole(some.iter().map(|it| &it.1), deadline).await);
+    }
+    let (mut sent, mut work) = (sent.into_iter(), Vec::with_capacity(ready.len() + others.len()));
+    for (at, order) in ready.into_iter().chain(others) {
+        let sent = sent.next();
         let action = if order.cart.options.paid { HoldAction::Sale } else { HoldAction::Place };
         work.push(async move {
-            (at, (action, Box::pin(carts::conclude(state, order, deadline)).await))
+            (at, (action, Box::pin(carts::conclude(state, order, sent, deadline)).await))
         });
     }
     let mut results = stream::iter(work).buffer_unordered(CARTS_AT_ONCE);

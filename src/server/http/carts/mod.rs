@@ -15,26 +15,33 @@ use super::response::HandlerResult;
 use super::state::HttpState;
 use crate::runtime::Instant;
 use crate::service::{CartDecision, CartError};
+use crate::shard::Reply;
 
 /// `POST /v1/items/{item}/holds` with `lines` or on a bundle, and `POST /v1/orders`
 pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
-    let Conclusion { answer, origin, lines } = conclude(state, order, call.deadline()?).await?;
+    let (deadline, mut sent) = (call.deadline()?, None);
+    if state.gateway.is_ready(&order) {
+        sent = Some(state.gateway.send_whole(&order, deadline).await);
+    }
+    let Conclusion { answer, origin, lines } = conclude(state, order, sent, deadline).await?;
     respond(call, HoldAction::Place, answer, lines, &origin)
 }
 
-/// Places a cart or records a paid sale, for single calls and batches alike.
+/// Places a cart or records a paid sale, for single calls and batches alike. `sent` is the reply
+/// to a cart that was ready.
 pub(super) async fn conclude(
     state: &HttpState,
     mut order: CartOrder,
+    sent: Option<Reply>,
     deadline: Instant,
 ) -> Result<Conclusion, HttpError> {
-    orders::prepare(state, &order, deadline).await?;
+    if sent.is_none() {
+        Box::pin(prepare(state, &mut order, deadline)).await?;
+    }
     let decided = if order.cart.options.paid {
-        Box::pin(sales::prepare(state, &mut order, deadline)).await?;
         Box::pin(state.gateway.record_sale(&mut order, deadline)).await
     } else {
-        state.require_schema("a hold with `lines`", SchemaVersion::FIFTH, deadline).await?;
-        state.gateway.place_cart(&mut order, deadline).await
+        state.gateway.place_cart(&mut order, sent, deadline).await
     };
     let (decision, origin) = match decided {
         Ok(decided) => decided,
@@ -59,4 +66,17 @@ pub(super) async fn conclude(
         }
     };
     Ok(Conclusion { answer: Answer::Hold { hold, replayed }, origin, lines })
+}
+
+/// Refuses a cart that this cluster cannot place, and opens the book of an order.
+async fn prepare(
+    state: &HttpState,
+    order: &mut CartOrder,
+    deadline: Instant,
+) -> Result<(), HttpError> {
+    orders::prepare(state, order, deadline).await?;
+    if order.cart.options.paid {
+        return sales::prepare(state, order, deadline).await;
+    }
+    state.require_schema("a hold with `lines`", SchemaVersion::FIFTH, deadline).await
 }

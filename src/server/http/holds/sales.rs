@@ -71,7 +71,7 @@ pub(crate) fn record_order_doc() -> RouteDoc {
 
 async fn answer(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
     let Conclusion { answer, origin, lines, .. } =
-        Box::pin(carts::conclude(state, order, call.deadline()?)).await?;
+        Box::pin(carts::conclude(state, order, None, call.deadline()?)).await?;
     respond(call, HoldAction::Sale, answer, lines, &origin)
 }
 

@@ -11,14 +11,14 @@ mod sales;
 mod seating;
 pub(super) mod shipping;
 mod survey;
+mod whole;
 
 use std::time::Duration;
 
 use holdfast_ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
-use holdfast_ledger::{Answer, Command, HoldState, HoldView, Ledger, PauseReason, Refusal};
+use holdfast_ledger::{Answer, HoldState, HoldView, PauseReason, Refusal};
 
 use super::gateway::{FailedReply, Gateway, Origin};
-use crate::raft::{PackedCommand, PackedPlace};
 use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
@@ -95,81 +95,42 @@ impl From<FailedReply> for CartError {
 
 impl Gateway {
     /// Places a cart. Returns the decision, and the origin of the answer that made it. Adds the
-    /// parts of its bundles to `order`, so that a refusal can name one.
+    /// parts of its bundles to `order`, so that a refusal can name one. `sent` is the reply to a
+    /// cart that [`Gateway::is_ready`], and has been sent.
     pub(crate) async fn place_cart(
         &self,
         order: &mut CartOrder,
+        sent: Option<Reply>,
         deadline: Instant,
     ) -> Result<(CartDecision, Origin), CartError> {
-        let (outcome, origins) = self.drive_expanded(order, deadline).await?;
+        // The rare futures are boxed, because the usual order would allocate and copy them.
+        let (outcome, origins) = match sent.map_or(Ok(None), |it| whole::read_ready(order, it))? {
+            Some(done) => done,
+            None => Box::pin(self.drive_expanded(order, deadline)).await?,
+        };
         let mut origin = origins.last(|_| true);
         let decision = match outcome {
             CartOutcome::Gathered { cart, lines } => CartDecision::Placed { cart, lines },
-            CartOutcome::Known(cart) => self.replay(cart, deadline).await?,
+            CartOutcome::Known(cart) => Box::pin(self.replay(cart, deadline)).await?,
             CartOutcome::Refused(why) => CartDecision::Refused(why),
             CartOutcome::OtherParts(_) => return Err(CartError::Unknown),
             CartOutcome::LineRefused { refused: (at, mut refusal), cart } => {
                 origin = origins.last(|it| it == CartStep::Probe(at) || it == CartStep::Line(at));
                 if let Some(cart) = &cart {
-                    self.settle_lines(cart, deadline).await;
+                    Box::pin(self.settle_lines(cart, deadline)).await;
                 } else if matches!(origins, StepOrigins::Steps(_)) && self.awaits_reopening(order) {
                     refusal = Refusal::ItemPaused { reason: PauseReason::Operator };
                 } else if !matches!(refusal, Refusal::Throttled(_))
                     && matches!(origins, StepOrigins::Steps(_))
                 {
-                    refusal = self.count_attempt(order, at, deadline).await.unwrap_or(refusal);
+                    refusal =
+                        Box::pin(self.count_attempt(order, at, deadline)).await.unwrap_or(refusal);
                 }
                 let is_cart_released = cart.is_some();
                 CartDecision::LineRefused(RefusedLine { refused: (at, refusal), is_cart_released })
             }
         };
         Ok((decision, origin))
-    }
-
-    /// Places a local cart by one command. Returns `None` if the cart needs the steps.
-    async fn place_whole(
-        &self,
-        order: &mut CartOrder,
-        deadline: Instant,
-    ) -> Result<Option<(CartOutcome, StepOrigins)>, CartError> {
-        let home = self.home_of(order.cart.name.borrowed());
-        let has_no_steps =
-            order.sole_command_for().is_some() && self.node.homes().keeps_tenants_whole();
-        let is_local = |ledger: &Ledger| ledger.is_local(order);
-        if !has_no_steps && self.read_local(home, is_local) != Some(true) {
-            return Ok(None);
-        }
-        // The home shard cannot see a separate sale in a dormant bucket.
-        let may_be_split = |it: &Ledger| {
-            it.is_recovered()
-                && order.lines.iter().any(|line| it.is_collapsed(line.name.borrowed()))
-        };
-        if self.read_local(home, may_be_split) == Some(true)
-            && let Some(sale) = self.sale_of_split(order, deadline).await?
-        {
-            return Ok(Some((CartOutcome::Known(sale), StepOrigins::Steps(Vec::new()))));
-        }
-        let whole = PackedPlace::with(order.cart.borrowed(), order.whole_options());
-        let statement = Statement::Command(PackedCommand::Place(whole));
-        let reply = self.forward(statement, Consistency::Leader, deadline).await;
-        let origins = StepOrigins::Whole(Origin::of(&reply));
-        if let Outcome::Answered(answer) = reply.outcome {
-            if let Answer::Refused(Refusal::Line { line, item, .. }) = &answer {
-                order.prefer(*line, item);
-            }
-            if !order.cart.options.paid
-                && answer.has_plain_lines()
-                && let Answer::Hold { hold: cart, .. } = answer
-            {
-                return Ok(Some((CartOutcome::Gathered { cart, lines: Vec::new() }, origins)));
-            }
-            return Ok(CartOutcome::of_whole(answer).map(|outcome| (outcome, origins)));
-        }
-        // A new leader may not have heard of the upgrade yet.
-        if has_no_steps || !matches!(reply.outcome, Outcome::NotServing(_) | Outcome::Unsupported) {
-            FailedReply::check(reply)?;
-        }
-        Ok(None)
     }
 
     /// Runs an attempt to its outcome. Once the cart exists, a failure is no refusal: the step is
@@ -252,18 +213,14 @@ impl Gateway {
     }
 
     /// Sends commands to their leaders in parallel.
-    async fn send(
+    async fn send<C: Into<Statement>>(
         &self,
-        mut commands: Vec<Command>,
+        mut commands: Vec<C>,
         consistency: Consistency,
         deadline: Instant,
     ) -> Vec<Reply> {
-        let request = |it: Command| Request {
-            statement: it.into(),
-            deadline,
-            consistency,
-            hop: Hop::Forward,
-        };
+        let request =
+            |it: C| Request { statement: it.into(), deadline, consistency, hop: Hop::Forward };
         if commands.len() == 1 {
             // Only a single request can be refused on this thread.
             return vec![self.node.ask(request(commands.remove(0))).await];

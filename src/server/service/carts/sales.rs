@@ -168,7 +168,7 @@ impl Gateway {
                 return Ok((decision, origin));
             }
         }
-        self.place_cart(order, deadline).await
+        self.place_cart(order, None, deadline).await
     }
 
     async fn confirm_paid(
