@@ -19,6 +19,7 @@ pub(super) mod retention;
 mod slots;
 
 use self::holds::BucketHolds;
+use super::cart::LinePart;
 use super::cart::index::{CartShare, RecordAddress};
 use super::compact::{LazyBox, SmallMap};
 use super::context::{LedgerContext, reschedule};
@@ -138,6 +139,7 @@ pub(super) struct Contribution {
     /// Units waited for. They count for the buyer only.
     waiting: u64,
     deadline: Option<u64>,
+    /// One in the place of its kind: live, sold or ended.
     counts: (u8, u8, u8),
     is_retained: bool,
     is_recalled: bool,
@@ -158,7 +160,10 @@ impl Contribution {
             RecordStatus::Released | RecordStatus::Expired | RecordStatus::Returned => (0, 0, 1),
             RecordStatus::Voided => (0, 0, is_retained.into()),
         };
-        let deadline = (record.status == RecordStatus::Held).then_some(record.expires_at);
+        // A line ends with its cart, so no timer needs to list it.
+        let never_expires = record.expires_at == u64::MAX && record.parts.has::<LinePart>();
+        let expires = record.status == RecordStatus::Held && !never_expires;
+        let deadline = expires.then_some(record.expires_at);
         let waiting = record.claimed().saturating_sub(held);
         let (sold, is_recalled) = (record.sold, record.parts.has::<Recalled>());
         Contribution { held, sold, waiting, deadline, counts, is_retained, is_recalled }
@@ -169,7 +174,7 @@ impl Contribution {
     }
 
     fn share(&self) -> BuyerShare {
-        let live = self.deadline.is_some() || self.waiting > 0;
+        let live = self.counts.0 > 0;
         let sold = if self.is_recalled { 0 } else { self.sold };
         BuyerShare { held: self.held.saturating_add(self.waiting), sold, live }
     }

@@ -126,9 +126,9 @@ impl Ledger {
     /// That matters only for the first or the last such record, and only in the oldest hour.
     #[inline]
     pub(crate) fn schedule_after_cart(&mut self, (key, hour): (BucketRef, u64), is_finished: bool) {
-        let unfinished = self.context.carts.unfinished.get(&(key, hour)).copied().unwrap_or(0);
-        let oldest = || self.buckets.get(&key)?.holds.generations.first_key().copied();
-        if unfinished == u64::from(!is_finished) && oldest().is_none_or(|oldest| oldest >= hour) {
+        let unfinished = || self.context.carts.unfinished.get(&(key, hour)).copied().unwrap_or(0);
+        let oldest = self.buckets.get(&key).and_then(|it| it.holds.generations.first_key());
+        if oldest.is_none_or(|oldest| *oldest >= hour) && unfinished() == u64::from(!is_finished) {
             self.schedule_forgetting(key);
         }
     }
