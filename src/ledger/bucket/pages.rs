@@ -2,7 +2,7 @@
 
 use super::{Bucket, TransferCounters};
 use crate::context::LedgerContext;
-use crate::page::varint::put_u64;
+use crate::page::varint::{put_all, put_u64};
 use crate::page::{PAGE_VERSION, PageId, PageKind, tagged};
 use crate::shelf::Shelf;
 use crate::slot::chunk::chunk_of;
@@ -45,7 +45,7 @@ impl Bucket {
     /// Appends the counters' bytes, and then the shelf of a tracked item or a deficit.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let stock = &self.stock;
-        for value in [
+        let counters = [
             u64::from(stock.region.0),
             u64::from(stock.place.0),
             u64::from(stock.place.1),
@@ -57,9 +57,8 @@ impl Bucket {
             stock.sold,
             stock.sold_forgotten,
             stock.credits,
-        ] {
-            put_u64(out, value);
-        }
+        ];
+        put_all(out, counters);
         if let Some(shelf) = &Shelf::of(self) {
             tagged::encode(shelf, out);
         }
@@ -104,9 +103,7 @@ impl Bucket {
 impl TransferCounters {
     /// Appends the encoding to `out`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        for value in [self.sent, self.floor_sent, self.acked, self.accepted, self.floor_accepted] {
-            put_u64(out, value);
-        }
+        put_all(out, [self.sent, self.floor_sent, self.acked, self.accepted, self.floor_accepted]);
     }
 }
 

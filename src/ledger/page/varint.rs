@@ -2,6 +2,9 @@
 //!
 //! Each value has one encoding, and the reader rejects all others. The reader never allocates.
 
+/// The longest encoding of an integer.
+const U64_BYTES_MAX: usize = 10;
+
 /// Appends `value`, seven bits a byte, least significant first.
 #[inline]
 pub(crate) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
@@ -10,6 +13,25 @@ pub(crate) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
         value >>= 7;
     }
     out.push(value as u8);
+}
+
+/// Appends each value as [`put_u64`] does, and grows `out` only once.
+#[inline]
+pub(crate) fn put_all<const N: usize>(out: &mut Vec<u8>, values: [u64; N]) {
+    let mut buffer = [[0; U64_BYTES_MAX]; N];
+    let (bytes, mut length) = (buffer.as_flattened_mut(), 0_usize);
+    let mut push = |byte: u8| {
+        bytes[length] = byte;
+        length = length.wrapping_add(1);
+    };
+    for mut value in values {
+        while value >= 0x80 {
+            push(value as u8 | 0x80);
+            value >>= 7;
+        }
+        push(value as u8);
+    }
+    out.extend_from_slice(&bytes[..length]);
 }
 
 /// Appends the length of `bytes`, then `bytes`.
@@ -105,6 +127,9 @@ mod tests {
         for value in [0, 1, 127, 128, 300, u64::from(u32::MAX), u64::MAX] {
             let mut out = Vec::new();
             put_u64(&mut out, value);
+            let mut twice = Vec::new();
+            put_all(&mut twice, [value; 2]);
+            assert_eq!(twice, out.repeat(2));
             let mut reader = VarintReader::new(&out);
             assert_eq!(reader.u64(), Some(value));
             assert!(reader.is_done());

@@ -13,7 +13,7 @@
 
 use super::parts::RecordParts;
 use super::{HoldOperation, HoldRecord, OPERATIONS_MAX, OperationReceipt, RecordStatus, RuleSet};
-use crate::page::varint::{VarintReader, put_bytes, put_u64};
+use crate::page::varint::{VarintReader, put_all, put_bytes, put_u64};
 use crate::validate::REFERENCE_BYTES_MAX;
 use crate::{HoldRules, ReturnOptions};
 
@@ -133,22 +133,16 @@ impl<'a> HoldRecord<'a> {
 
     /// Appends times, revision and rules.
     fn encode_terms(&self, out: &mut Vec<u8>) {
-        let life = self.life();
-        put_u64(out, self.placed_at);
-        put_u64(out, life);
+        let HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max } = self.rules.hold;
+        let (life, limit) = (self.life(), self.rules.limit.unwrap_or(0));
+        put_all(out, [self.placed_at, life]);
         if self.ttl_requested != life {
             put_u64(out, self.ttl_requested);
         }
-        put_u64(out, self.revision);
-        for value in [
-            self.rules.hold.ttl_ms,
-            self.rules.hold.ttl_ms_max,
-            u64::from(self.rules.hold.extends_max),
-            self.rules.hold.lifetime_ms_max,
-            self.rules.limit.unwrap_or(0),
-        ] {
-            put_u64(out, value);
-        }
+        put_all(
+            out,
+            [self.revision, ttl_ms, ttl_ms_max, extends_max.into(), lifetime_ms_max, limit],
+        );
     }
 
     /// Returns the time from placement to deadline, in ms.
