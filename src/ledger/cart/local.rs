@@ -50,11 +50,13 @@ pub(crate) struct LocalItems<'a> {
     /// Each wish for a hall, and whether it names its seats.
     halls: Vec<(BucketRef, bool)>,
     has_no_steps: bool,
+    has_bundle: bool,
 }
 
 impl LocalItems<'_> {
     pub(crate) fn of(ledger: &Ledger) -> LocalItems<'_> {
-        LocalItems { ledger, life_ms: u64::MAX, halls: Vec::new(), has_no_steps: false }
+        let (life_ms, halls) = (u64::MAX, Vec::new());
+        LocalItems { ledger, life_ms, halls, has_no_steps: false, has_bundle: false }
     }
 
     fn add(
@@ -89,6 +91,7 @@ impl LocalItems<'_> {
             }
             self.halls.push((bucket.key, is_named));
         }
+        self.has_bundle |= item.is_bundle();
         self.life_ms = self.life_ms.min(item.rules.hold.lifetime_ms_max);
         Ok(bucket.key)
     }
@@ -134,7 +137,18 @@ impl Ledger {
     /// Returns whether this replica would take an expanded order by one command.
     #[doc(hidden)]
     pub fn is_local(&self, order: &CartOrder) -> bool {
+        self.add_all(order, &mut LocalItems::of(self))
+    }
+
+    /// As [`Ledger::is_local`], for an order that must also have no bundle to expand.
+    #[doc(hidden)]
+    pub fn is_local_as_requested(&self, order: &CartOrder) -> bool {
         let mut items = LocalItems::of(self);
+        self.add_all(order, &mut items) && !items.has_bundle
+    }
+
+    /// Adds an order's items while they are local. Returns whether the order is.
+    fn add_all(&self, order: &CartOrder, items: &mut LocalItems<'_>) -> bool {
         // A lagging replica may lack the hall. The steps of another node may have chosen the cart's
         // own seats, and one command would then be refused as another request with that key.
         let may_be_seated = !matches!(order.cart.options.choice, Some(UnitChoice::Named(_)))

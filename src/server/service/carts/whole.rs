@@ -4,7 +4,7 @@
 //! first. The ready orders of a batch travel together.
 
 use holdfast_ledger::cart::{CartOrder, CartOutcome};
-use holdfast_ledger::{Answer, Ledger, Place, Refusal, SchemaVersion};
+use holdfast_ledger::{Answer, Ledger, Refusal, SchemaVersion};
 
 use super::{CartError, StepOrigins};
 use crate::raft::{PackedCommand, PackedPlace};
@@ -18,12 +18,7 @@ type WholeResult = Result<Option<(CartOutcome, StepOrigins)>, CartError>;
 impl Gateway {
     /// Returns whether a cart can be sent as it was requested.
     pub(crate) fn is_ready(&self, order: &CartOrder) -> bool {
-        let is_ready = |it: &Ledger| {
-            let is_plain = |part: &Place| it.includes_of(part.name.borrowed()).is_none();
-            it.is_local(order)
-                && order.parts().all(|(_, part)| is_plain(part))
-                && !may_be_split(order, it)
-        };
+        let is_ready = |it: &Ledger| it.is_local_as_requested(order) && !may_be_split(order, it);
         !order.cart.options.paid
             && order.sole_command_for().is_none()
             && self.node.schema() >= SchemaVersion::EIGHTH

@@ -192,6 +192,7 @@ impl Twins {
         let place = Place { name: name.owned(), ..Place::default() };
         let order = cart::CartOrder { lines: vec![place.clone()], cart: place };
         self.agree(name, |it| (it.is_local(&order), it.is_collapsed(name)));
+        self.agree(name, |it| it.is_local_as_requested(&order));
         self.agree(name, |it| (it.has_forgotten_sales(name), it.item_awaits_reopening(name)));
         self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
         self.agree(name, |it| (it.waiting_for(name), it.adjustments(owned, u64::MAX, 100)));
