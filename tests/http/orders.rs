@@ -179,3 +179,32 @@ async fn null_in_from_is_like_no_from() {
     let order = post(&open().await, "orders", "k", json!({"buyer": "ann", "lines": lines})).await;
     has(&order, json!({"state": "held"}));
 }
+
+#[tokio::test]
+async fn usual_orders_of_a_batch_travel_together_and_keep_their_places() {
+    let shop = open().await;
+    shop.put("pen", r#"{"total": 200}"#).await;
+    shop.put("set", r#"{"total": 5, "includes": [{"item": "mug", "quantity": 1}]}"#).await;
+    post(&shop, "orders", "opens-the-book", both()).await;
+    let order = |buyer: usize, item| {
+        let lines = [json!({"item": item, "quantity": 1})];
+        json!({"op": "order", "key": "k", "buyer": format!("b{buyer}"), "lines": lines})
+    };
+    let mut operations = Vec::from_iter((0..300).map(|buyer| order(buyer, "pen")));
+    operations[5] = order(5, "set");
+    operations[150] = order(0, "pen");
+    let singles = shop.backend.arrived();
+    let batch = post(&shop, "holds:batch", "", json!({"operations": operations})).await;
+    let results = batch["results"].as_array().expect("a list");
+    // Only the bundle's order, and the reading of the replayed one's line.
+    assert_eq!((shop.backend.arrived() - singles, results.len()), (2, 300));
+    for (at, result) in results.iter().enumerate() {
+        match at {
+            150 => has(result, json!({"status": 200, "replayed": true})),
+            202.. => has(&result["problem"], json!({"type": "/problems/sold-out", "line": 0})),
+            _ => has(&result["hold"], json!({"state": "held", "buyer": format!("b{at}")})),
+        }
+    }
+    assert_eq!(results[150]["hold"]["id"], results[0]["hold"]["id"]);
+    assert_eq!(results[5]["hold"]["line_count"], 2);
+}
