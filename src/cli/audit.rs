@@ -46,7 +46,6 @@ impl AuditVerb {
     }
 }
 
-/// Audits one item and shows its sums.
 pub(super) async fn show_item(
     client: &Client,
     console: Console,
@@ -174,7 +173,6 @@ async fn other_tenants(client: &Client) -> String {
     }
 }
 
-/// Reads one item's audit.
 pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
     Ok(client.get(&item_path(item, "/audit")).await?.body)
 }

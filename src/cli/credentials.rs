@@ -95,7 +95,6 @@ impl CredentialArgs {
         self.with_scheme(text).replace("curl ", &curl)
     }
 
-    /// Returns the base URL of a member.
     pub(super) fn url_of(&self, address: impl std::fmt::Display) -> String {
         self.with_scheme(&format!("http://{address}"))
     }

@@ -97,7 +97,6 @@ fn verdict(found: &Inspection) -> Result<(), CliError> {
     }
 }
 
-/// Renders the inspection as text.
 fn render(found: &Inspection, homes: Option<HomeRule>) -> String {
     if found.kind != DirectoryKind::Node {
         return String::new();

@@ -21,7 +21,6 @@ use super::{CliError, GlobalArgs, members};
 const WAIT_MS: u64 = 1_000;
 /// The pause after no node has answered.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// The members of an event that its line shows.
 const LINE_MEMBERS: [&str; 25] = [
     "id",
     "state",

@@ -89,7 +89,6 @@ impl HallChart {
         Some(())
     }
 
-    /// Returns the ids of the units in a state.
     pub(super) fn units_in(&self, wanted: SeatState) -> impl Iterator<Item = String> {
         let all = self.rows.iter().flat_map(ChartRow::units);
         all.filter(move |(_, state)| *state == wanted).map(|(id, _)| id)
@@ -134,7 +133,6 @@ impl ChartRow {
         })
     }
 
-    /// Returns each unit's id and state.
     pub(super) fn units(&self) -> impl Iterator<Item = (String, SeatState)> {
         let (ChartRow { section, name, .. }, dot) =
             (self, if self.name.is_empty() { "" } else { "." });

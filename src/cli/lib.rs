@@ -64,7 +64,6 @@ use holdfast_server::runtime;
 use error::{CliError, usage_cause};
 use output::{Console, is_interactive};
 
-/// Exit codes, for `--help`.
 const EXIT_CODES: &str = "\
 Exit codes:
   0  done
@@ -163,7 +162,6 @@ impl GlobalArgs {
         ClientConfig { tenant: self.tenant.clone(), operation_within, ..ClientConfig::new(nodes) }
     }
 
-    /// Returns these options with another `--timeout-ms`.
     fn with_timeout_ms(&self, timeout_ms: u64) -> GlobalArgs {
         GlobalArgs { timeout_ms, ..self.clone() }
     }

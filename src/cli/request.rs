@@ -41,7 +41,6 @@ pub(super) fn revision_of(resource: &Value) -> Result<u64, CallError> {
     decode(resource).map(|RevisedResource { revision }| revision)
 }
 
-/// Returns the cursor of the next page of any list.
 pub(super) fn next_cursor(page: &Value) -> Option<&str> {
     page["next_cursor"].as_str()
 }

@@ -35,7 +35,6 @@ pub struct LimitChange {
     pub history_ms: Option<u64>,
 }
 
-/// The limits that an operator has set.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct StoredLimits {
     set: LimitChange,
@@ -184,7 +183,6 @@ impl Ledger {
         self.limits.update(&mut self.context, |stored| stored.0 = limits);
     }
 
-    /// Stores checked limits.
     pub(super) fn change_limits(&mut self, change: LimitChange) {
         if change.history_ms > Some(self.history_ms()) {
             self.note_forgotten(self.forgotten_until(self.now()));

@@ -215,7 +215,6 @@ pub struct Ledger {
     volumes: history::VolumeList,
 }
 
-/// The content of the meta page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LedgerMeta {
     shard: ShardId,

@@ -32,7 +32,6 @@ pub struct SalesRate {
 }
 
 impl SalesRate {
-    /// Sums the points of a series.
     pub fn of(points: &[SalesPoint], now: UnixMs) -> SalesRate {
         let second = now.0 / 1000;
         let since = |first: u64| {

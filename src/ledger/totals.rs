@@ -36,7 +36,6 @@ pub(super) struct RunningTotals {
     sums: [u128; 7],
     /// Includes every item with a broken invariant, and may include erased items.
     broken: BTreeSet<ItemKey>,
-    /// The items and copies that have a draw.
     pub(super) with_draws: BTreeSet<ItemKey>,
     /// Items at home here that have several buckets and are not deleted.
     pub(super) spread: BTreeSet<ItemKey>,
@@ -76,7 +75,6 @@ impl Bucket {
 }
 
 impl RunningTotals {
-    /// Counts a bucket that an entry has changed.
     pub(super) fn count_change(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
         let [_, counted_sold, ..] = bucket.holds.totals_share.counters;
         let sold = bucket.stock.sold.saturating_sub(counted_sold);

@@ -11,19 +11,16 @@ pub(super) type Checked<T> = Result<T, Box<Answer>>;
 const NAME_BYTES_MAX: usize = 128;
 /// Longest reference and reason of a hold, in bytes.
 pub const REFERENCE_BYTES_MAX: usize = 128;
-/// Longest reason of an adjustment, in bytes.
 const REASON_BYTES_MAX: usize = 256;
 /// The maximum size of an item's metadata, in bytes.
 const METADATA_BYTES_MAX: usize = 4096;
 /// The longest lifetime that any hold may have: 366 days in ms.
 pub(super) const LIFETIME_MS_LIMIT: u64 = 366 * 86_400_000;
 
-/// Ends a check with a refusal.
 pub(super) fn refuse<T>(refusal: Refusal) -> Checked<T> {
     Err(Box::new(Answer::Refused(refusal)))
 }
 
-/// Refuses a field that violates a rule.
 pub(super) fn invalid<T>(field: &str, rule: &str) -> Checked<T> {
     refuse(Refusal::invalid(field, rule))
 }
@@ -93,7 +90,6 @@ pub(super) fn reference(field: &str, text: Option<&str>) -> Checked<()> {
     require(text.map_or(0, str::len) <= REFERENCE_BYTES_MAX, field, "must be at most 128 bytes")
 }
 
-/// Validates an adjustment's reason.
 pub(super) fn reason(text: &str) -> Checked<()> {
     require(text.len() <= REASON_BYTES_MAX, "reason", "must be at most 256 bytes")
 }
@@ -147,7 +143,6 @@ pub(super) fn check_revision(read: u64, revision: u64) -> Checked<()> {
     if read == revision { Ok(()) } else { refuse(Refusal::RevisionMismatch { revision }) }
 }
 
-/// Refuses `field` with `rule` unless `is_valid`.
 #[inline]
 pub(super) fn require(is_valid: bool, field: &str, rule: &str) -> Checked<()> {
     if is_valid { Ok(()) } else { invalid(field, rule) }

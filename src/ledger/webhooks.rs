@@ -10,7 +10,6 @@ use super::{Ledger, UnixMs};
 
 /// The most webhooks of a cluster. Each one scans every event on the sending node.
 pub const WEBHOOKS_MAX: usize = 128;
-/// The most webhooks of one tenant.
 pub const TENANT_WEBHOOKS_MAX: usize = 16;
 /// The longest URL, list of event types and cursor, in bytes.
 pub const WEBHOOK_TEXT_BYTES_MAX: usize = 2_048;

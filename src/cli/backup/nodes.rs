@@ -26,7 +26,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// A node needs a second to find that a shard has no leader.
 const ATTEMPT_MIN: Duration = Duration::from_secs(2);
 
-/// The parameters of a stream.
 #[derive(Debug, Default)]
 pub(super) struct StreamQuery {
     pub(super) cluster_id: Option<[u8; 16]>,
@@ -43,7 +42,6 @@ pub(super) struct BackupNodes {
     avoided: Vec<String>,
 }
 
-/// The frames from one node.
 pub(super) struct FrameStream {
     download: Download,
     decoder: FrameDecoder,

@@ -19,7 +19,6 @@ use crate::output::format::{counted, size, span};
 use crate::output::{Console, progress};
 use crate::{CliError, parse};
 
-/// The most faults that are printed.
 const FAULTS_SHOWN: usize = 20;
 
 #[derive(Debug, Args)]

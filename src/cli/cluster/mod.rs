@@ -35,7 +35,6 @@ use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
 
 const UPGRADE: &str = "/admin/v1/cluster/upgrade";
-/// The interval between polls of a new cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the first elections may take.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(30);

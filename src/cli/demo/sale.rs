@@ -20,7 +20,6 @@ use crate::output::progress::{bar, spinner};
 use crate::request::{availability_path, create_trial_item};
 use crate::{CliError, audit};
 
-/// Number of concurrent buyers.
 const CONCURRENCY: usize = 64;
 /// The lifetime of a hold: short, so that abandoned holds expire during the demo.
 const TTL_MS: u64 = 2_000;
@@ -55,7 +54,6 @@ pub(super) struct SaleTally {
     pub(super) failover: Option<Duration>,
 }
 
-/// The result of a sale.
 pub(super) struct SaleReport {
     pub(super) item: String,
     pub(super) buyers: u32,

@@ -20,7 +20,6 @@ use crate::output::{is_interactive, members};
 use crate::request::create_trial_item;
 use crate::{CliError, audit};
 
-/// Number of concurrent buyers.
 const CONCURRENCY: usize = 16;
 /// The lifetime of a hold: short, so that abandoned seats come back during the demo.
 const TTL_MS: u64 = 3_000;

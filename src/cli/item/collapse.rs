@@ -56,7 +56,6 @@ impl CollapseArgs {
     }
 }
 
-/// Returns the note of a command that spreads an item.
 pub(super) fn spread_note(item: &str) -> String {
     format!(
         "a spread item cannot be counted or have a waiting list. An order with it has at most 32 \

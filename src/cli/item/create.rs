@@ -141,7 +141,6 @@ async fn has_sections(client: &Client, item: &str) -> Result<bool, CallError> {
 struct Difference {
     /// One line per difference.
     lines: Vec<String>,
-    /// Commands that remove the differences.
     remedies: Vec<String>,
 }
 

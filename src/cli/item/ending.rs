@@ -227,7 +227,6 @@ impl Dependents {
     }
 }
 
-/// Returns the bundles that include `part`.
 async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, CliError> {
     let mut names = BTreeSet::new();
     let path = format!("/v1/stock?limit={LIST_LIMIT_MAX}&includes={}", path_segment(part));

@@ -24,7 +24,6 @@ use crate::output::format::counted;
 use crate::output::{Console, progress};
 use crate::request::{availability_path, for_each_listed};
 
-/// The columns of a count sheet.
 const COUNT_HEADER: [&str; 4] = ["item", "on_hand", "shipped", "revision"];
 
 #[derive(Debug, Args)]

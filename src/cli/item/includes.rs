@@ -31,7 +31,6 @@ fn part(text: &str) -> Result<Value, String> {
 }
 
 impl IncludesArgs {
-    /// Writes the given flags into a definition.
     pub(super) fn write_into(&self, definition: &mut Map<String, Value>) {
         if self.no_includes {
             // A node refuses a definition that merely omits a bundle's parts.

@@ -37,7 +37,6 @@ pub(crate) struct SectionsArgs {
     file: Option<PathBuf>,
 }
 
-/// A section of a hall file.
 struct FileSection<'a> {
     /// The name as a node stores it.
     name: String,

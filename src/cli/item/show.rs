@@ -12,7 +12,6 @@ use crate::output::{Console, list_in, present, rows};
 use crate::request::{item_path, next_cursor};
 use crate::response::decode;
 
-/// Reads one item.
 pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError> {
     let mut items = [client.get(&item_path(item, "")).await?.body];
     add_shelves(client, &mut items).await?;

@@ -184,7 +184,6 @@ impl LinkedRegions {
         answers.into_iter().flatten().collect()
     }
 
-    /// Reads an item in one region.
     pub(super) async fn read_in(&self, at: usize, item: &str) -> Result<ItemLinks, CallError> {
         let LinkedRegion { client, contact, .. } = &self.0[at];
         let answer = client.get(&item_path(item, "/links")).await;

@@ -12,7 +12,6 @@ use super::survey::LinkSurvey;
 /// The most rounds of a command that ends, while buyers take the units that it wants to send.
 pub(super) const ROUNDS_MAX: usize = 3;
 
-/// The result of one round.
 pub(super) struct RoundReport {
     pub(super) round: LinkRound,
     /// The failure of each region that has one.

@@ -207,7 +207,6 @@ impl<'a> LinkSurvey<'a> {
     }
 }
 
-/// Draws the JSON of a survey.
 pub(crate) fn draw(survey: &Value) -> String {
     let item = cell(&survey["item"]);
     let mut table = table(&[&[&item, "state"], &FIGURES[..], &["share of free"]].concat());

@@ -17,12 +17,10 @@ use crate::response::decode;
 use crate::status::view::NodeView;
 use crate::{CliError, GlobalArgs, members};
 
-/// The interval between polls of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long unreachable nodes are retried before the fallback is used.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Polls the state of an operation.
 pub(super) struct OperationWatcher {
     /// The nodes being polled: initially those of `--url`.
     polled: Client,

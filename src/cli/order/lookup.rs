@@ -11,7 +11,6 @@ use super::view::{line_table, order_table};
 use crate::CliError;
 use crate::output::width;
 
-/// The most orders with one number that are read.
 const ORDERS_MAX: usize = 1_000;
 
 #[derive(Debug, Args)]

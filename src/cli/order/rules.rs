@@ -13,7 +13,6 @@ use crate::output::format::{counted, listed};
 use crate::parse::whole_ms;
 use crate::request::{for_each_listed, repeatable};
 
-/// The most items that a warning names.
 const NAMED_ITEMS_MAX: usize = 3;
 
 #[derive(Debug, Args)]

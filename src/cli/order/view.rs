@@ -17,7 +17,6 @@ const OWN_FIGURES: [&str; 6] = ["quantity", "sold", "shipped", "came_back", "ret
 /// The most lines that a list names for one order.
 const NAMED_LINES_MAX: usize = 3;
 
-/// Returns a hold if it is an order.
 pub(crate) fn as_order(hold: &Value) -> Option<Reservation> {
     Reservation::deserialize(hold).ok().filter(|hold| hold.order)
 }

@@ -6,7 +6,6 @@ use serde_json::Value;
 use crate::order::view::as_order;
 use crate::request::invalid_field;
 
-/// Describes a refusal and its remedy.
 pub(crate) fn describe(problem: &Problem) -> String {
     let message = order_detail(problem).or_else(|| cli_detail(problem));
     let message = message.unwrap_or_else(|| problem.detail.clone());

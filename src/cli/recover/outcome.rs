@@ -38,7 +38,6 @@ pub(crate) enum NewCluster {
     Regrouped,
 }
 
-/// Describes the end of one shard.
 pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
     let RecoveredShard { shard, last, leader, from, items, held, sold, .. } = recovered;
     let (term, node, time) = (leader.term, leader.node, Timestamp(recovered.ledger_now_ms));

@@ -32,7 +32,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct OldClusterSurvey {
     /// A description of each address's response.
     answers: BTreeMap<String, String>,
-    /// The old cluster's running nodes.
     running: BTreeSet<NodeId>,
     /// Whether one of them reports a shard that grants.
     is_selling: bool,

@@ -130,7 +130,6 @@ impl SalesDirectory {
         RealDisk.sync_dir(&self.path).map_err(|error| failure(&self.path, &error))
     }
 
-    /// Returns the files that this run has published.
     pub(super) fn published(&self) -> &[SalesFile] {
         &self.published
     }

@@ -70,7 +70,6 @@ pub(super) struct SalesExportArgs {
     accept_gap: bool,
 }
 
-/// One run of the export.
 struct SalesExport {
     args: SalesExportArgs,
     console: Console,

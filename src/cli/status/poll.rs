@@ -12,7 +12,6 @@ use crate::{CliError, GlobalArgs};
 /// How long to retry when none of the given nodes accepts a connection.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The state of the cluster at one moment.
 pub(super) struct ClusterPoll {
     /// The view to show: a named node's, unless another member sees more shards serve.
     pub(super) cluster: NodeView,
@@ -107,7 +106,6 @@ pub(super) fn is_stale(cluster: &NodeView, view: &NodeView) -> bool {
     view.takes_part() && view.unavailable_shards().len() > cluster.unavailable_shards().len()
 }
 
-/// Describes a stale node as an alert.
 pub(super) fn stale_alert(view: &NodeView) -> StatusAlert {
     let (node, at) = (&view.node, view.http_addr.as_str());
     let what = format!("node {node} ({at}) is stale: it has lost touch with shards that serve");

@@ -51,7 +51,6 @@ struct CatalogItemView {
     stock: ListedName,
 }
 
-/// One tenant's sale.
 struct TenantSale {
     /// The tenant's entry in a node's view. An older node has none.
     health: TenantView,

@@ -23,7 +23,6 @@ use crate::{CommandLine, GlobalArgs};
 pub(crate) struct NodeReply {
     /// The address that was queried, as `host:port`.
     pub(crate) at: String,
-    /// The node's view of its cluster.
     pub(crate) view: NodeView,
 }
 

@@ -18,7 +18,6 @@ use crate::collect::CollectTree;
 
 /// The most stored tokens. A new token replaces a revoked or expired one when all are in use.
 pub const TOKENS_MAX: usize = 2_048;
-/// The most tenants with limits.
 pub const TENANTS_MAX: usize = 1_024;
 /// The number of actions that the audit log keeps.
 const ACTIONS_KEPT: u64 = 4_096;

@@ -111,7 +111,6 @@ pub enum TokenState {
     Revoked,
 }
 
-/// A tenant's limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantLimits {
     /// Per node.
@@ -123,7 +122,6 @@ pub struct TenantLimits {
     pub hide_positions: bool,
 }
 
-/// A tenant and its limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantRecord {
     pub name: String,

@@ -143,7 +143,6 @@ impl Ledger {
         }
     }
 
-    /// Locates and admits the key of a placement.
     #[inline]
     pub(crate) fn locate_placement(
         &self,

@@ -43,7 +43,6 @@ impl ReferredHold {
 }
 
 impl Bucket {
-    /// Returns the location of one of the bucket's records.
     #[inline]
     pub(crate) fn location_at(&self, at: (u16, u64), record: &HoldRecord<'_>) -> KeyLocation {
         let own = (self.stock.region, (0, 0));

@@ -48,7 +48,6 @@ impl EventKind {
     }
 }
 
-/// A set of event kinds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventKinds(u32);
 

@@ -12,7 +12,6 @@ use crate::page::varint::{VarintReader, put_bytes};
 use crate::shelf::signed;
 use crate::{BucketId, HoldView, ItemName, ItemNumber, ItemView, UnixMs};
 
-/// One change of a bucket's stock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StockMovement {
     pub at: UnixMs,

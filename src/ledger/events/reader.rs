@@ -31,7 +31,6 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LedgerEvent<'a> {
     pub kind: EventKind,
-    /// The index of the entry.
     pub index: u64,
     /// The number of the event within its entry, from 0. Filters do not change it.
     pub step: u32,

@@ -98,7 +98,6 @@ impl Ledger {
     }
 }
 
-/// Returns the first field in which a retry differs from the original operation.
 fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'static str> {
     use HoldOperation as Op;
     (retry != original).then_some(match (retry, original) {
@@ -127,7 +126,6 @@ fn operation_differs(retry: HoldOperation, original: HoldOperation) -> Option<&'
     })
 }
 
-/// Returns the first field in which a retry differs from the original change.
 fn change_differs(retry: Change, original: Change) -> Option<&'static str> {
     (retry != original).then_some(match (retry, original) {
         (Change::Set { total: a, .. }, Change::Set { total: b, .. }) if a == b => "if_revision",

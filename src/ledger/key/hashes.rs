@@ -32,7 +32,6 @@ pub fn home_shard(name: NameRef<'_>, shards: u16) -> ShardId {
     ShardId(remainder(xxh3_64_with_seed(&text, SEED_HOME), shards))
 }
 
-/// Hashes an item's name and a region.
 pub(crate) fn item_region_hash(name: NameRef<'_>, region: &str) -> u64 {
     [name.tenant, name.item, region]
         .into_iter()
@@ -110,7 +109,6 @@ impl SlotHasher {
         KeyHashes { slot, whole, fragment: whole as u32, buyer }
     }
 
-    /// Hashes a buyer within a slot.
     pub(crate) fn buyer(&self, buyer: &str) -> u64 {
         xxh3_64_with_seed(buyer.as_bytes(), self.buyers)
     }
@@ -131,7 +129,6 @@ pub(crate) fn buyer_in_region(
     hasher.finish()
 }
 
-/// Hashes an operation's key.
 pub(crate) fn operation_key(secret: &[u8; 16], key: &str) -> u128 {
     let mut hasher = SipHasher24::new_with_key(secret);
     hasher.write(key.as_bytes());

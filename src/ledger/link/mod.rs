@@ -211,7 +211,6 @@ impl Ledger {
         links.map_or(Answer::Refused(Refusal::ItemNotFound), Answer::Links)
     }
 
-    /// Returns the names of this shard's linked items.
     #[doc(hidden)]
     pub fn linked_items(&self) -> Vec<ItemName> {
         let items = self.keys_with_links().filter_map(|item| self.live_item(item));

@@ -29,7 +29,6 @@ pub struct Levelling {
     pub keep: u64,
 }
 
-/// The purpose of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LinkPurpose {
     Repair,
@@ -42,7 +41,6 @@ pub enum LinkPurpose {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkCall {
     pub purpose: LinkPurpose,
-    /// The region to call.
     pub region: usize,
     pub stock_id: StockId,
     pub peer: usize,

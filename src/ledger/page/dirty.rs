@@ -51,7 +51,6 @@ struct ActiveCut {
     records: u64,
     /// The current bucket, slot and segment.
     at: (BucketRef, u16, u64),
-    /// Whether all record pages are encoded.
     records_done: bool,
 }
 
@@ -76,7 +75,6 @@ pub(crate) struct CutStatus<'a> {
 }
 
 impl CutStatus<'_> {
-    /// Returns whether the cut of that epoch failed.
     pub(crate) fn has_failed(&self, epoch: u32) -> bool {
         self.failed.iter().any(|failed| failed.0 == epoch)
     }
@@ -157,7 +155,6 @@ impl DirtyPages {
         }
     }
 
-    /// Notes that a record page is deleted.
     pub(crate) fn mark_deleted(&mut self, page: PageId) {
         for dirty in &mut self.dirty {
             dirty.insert(page);

@@ -12,7 +12,6 @@ pub(super) mod varint;
 
 use super::{BucketId, BucketRef, ItemNumber, PageKey, ShardId};
 
-/// The maximum size in bytes of a page.
 #[cfg(test)]
 pub(super) const PAGE_BYTES_MAX: usize = 16 << 10;
 /// The format version, in the first byte of every page. Version 2 omits default fields from records
@@ -63,7 +62,6 @@ pub(super) enum PageKind {
     RulesVersion = 18,
     /// The index of the last entry that changed an item.
     LastChange = 19,
-    /// The limits that an operator has set.
     Limits = 20,
     /// An item's links to other clusters. See [`PageId::at_home`].
     Links = 21,
@@ -87,11 +85,9 @@ pub(super) struct PageId {
     pub(super) number: u64,
 }
 
-/// Bytes of a page's name.
 pub(super) const NAME_BYTES: usize = 23;
 
 impl PageId {
-    /// The meta page.
     pub(super) const META: PageId = PageId {
         kind: PageKind::Meta,
         home: ShardId(0),
@@ -130,7 +126,6 @@ impl PageId {
         BucketRef { home: self.home, item: self.item, bucket: self.bucket }
     }
 
-    /// Encodes the name.
     pub(super) fn bytes(&self) -> [u8; NAME_BYTES] {
         let mut bytes = [0; NAME_BYTES];
         bytes[0] = self.kind as u8;

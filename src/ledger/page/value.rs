@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::PAGE_VERSION;
 use super::varint::put_u64;
 
-/// The size of the largest value.
 const VALUE_BYTES_MAX: u64 = 1 << 16;
 
 fn options() -> impl Options {
@@ -70,7 +69,6 @@ pub(crate) fn size_of<T: Serialize>(value: &T) -> Option<usize> {
     usize::try_from(options().serialized_size(value).ok()?).ok()
 }
 
-/// Encodes a page that consists of one value.
 pub(crate) fn encode_value_page<T: Serialize>(value: &T) -> Vec<u8> {
     let mut page = vec![PAGE_VERSION];
     encode(value, &mut page);

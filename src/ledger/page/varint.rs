@@ -48,12 +48,10 @@ pub(crate) struct VarintReader<'a> {
 }
 
 impl<'a> VarintReader<'a> {
-    /// Reads from `bytes`.
     pub(crate) fn new(bytes: &'a [u8]) -> VarintReader<'a> {
         VarintReader { rest: bytes }
     }
 
-    /// Reads one byte.
     pub(crate) fn u8(&mut self) -> Option<u8> {
         let (first, rest) = self.rest.split_first()?;
         self.rest = rest;
@@ -107,7 +105,6 @@ impl<'a> VarintReader<'a> {
         Some(u128::from_le_bytes(self.take(16)?.try_into().ok()?))
     }
 
-    /// Returns the unread bytes.
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.rest
     }

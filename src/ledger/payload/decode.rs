@@ -29,7 +29,6 @@ pub struct Unpacked<'a> {
 /// The fields that consecutive placements share: item, region and the old form of the lifetime.
 type Terms<'a> = (NameRef<'a>, Option<&'a str>, Option<u64>);
 
-/// One command.
 #[derive(Debug)]
 enum DecodedCommand<'a> {
     Place(DecodedPlacement<'a>),
@@ -37,14 +36,12 @@ enum DecodedCommand<'a> {
     Other(Box<Command>),
 }
 
-/// A placement.
 #[derive(Debug)]
 struct DecodedPlacement<'a> {
     key: &'a str,
     buyer: Option<&'a str>,
     reference: Option<&'a str>,
     quantity: u64,
-    /// The index of the placement's terms.
     terms: u32,
     /// The index of its options, plus one.
     options: Option<NonZeroU32>,
@@ -173,7 +170,6 @@ fn read_compact<'a>(
     Some(PlaceRef { name, region, buyer, key: key?, quantity, ttl_ms, reference })
 }
 
-/// Reads a placement in the long form.
 fn read_place<'a>(rest: &mut &'a [u8]) -> Option<PlaceRef<'a>> {
     let name = NameRef { tenant: read_text(rest)?, item: read_text(rest)? };
     Some(PlaceRef {
@@ -229,7 +225,6 @@ fn no_placement() -> CodecError {
     CodecError::Envelope("not a placement")
 }
 
-/// Reads a batch in the long form.
 pub(crate) fn read_batch(bytes: &[u8]) -> Result<Unpacked<'_>, CodecError> {
     read_all(bytes, NUMBER_BYTES, read_command)
 }

@@ -62,7 +62,6 @@ impl Section {
         self.record.on_request = OnRequest { section: old.record.on_request.section, rows };
     }
 
-    /// Counts the free units that are on request.
     pub(super) fn free_on_request(&self) -> u64 {
         let rows = (0..self.rows().len()).filter(|row| self.access(*row) != RowAccess::Open);
         rows.flat_map(|row| self.free_runs(row)).map(|run| run.len() as u64).sum()

@@ -7,11 +7,9 @@ use crate::SchemaVersion;
 use crate::page::value;
 use crate::page::varint::put_bytes;
 
-/// The maximum number of sections of an item.
 pub const SECTIONS_MAX: usize = 1_024;
 /// The maximum number of rows of an item. It bounds the search for the best units.
 pub const ITEM_ROWS_MAX: usize = 65_536;
-/// The maximum number of rows of a section.
 pub const SECTION_ROWS_MAX: usize = 256;
 /// The maximum number of units of a section. Part of the page format.
 pub const SECTION_UNITS_MAX: usize = 4_096;
@@ -19,7 +17,6 @@ pub const SECTION_UNITS_MAX: usize = 4_096;
 pub const ROWS_BYTES_MAX: usize = 12 << 10;
 /// The longest name of a section, row, place or category, in bytes.
 pub const NAME_BYTES_MAX: usize = 32;
-/// The longest label of a row, in bytes.
 pub const LABEL_BYTES_MAX: usize = 128;
 
 /// The stored state of a section. `pages.rs` has its encoding in a page.
@@ -41,7 +38,6 @@ pub struct SectionRecord {
 }
 
 impl SectionRecord {
-    /// Returns the first schema version that has this record.
     pub(crate) fn since(&self) -> SchemaVersion {
         if self.on_request.is_empty() { SchemaVersion::FIFTH } else { SchemaVersion::SIXTH }
     }
@@ -122,7 +118,6 @@ impl RowPlaces<'_> {
         }
     }
 
-    /// Returns the names of all places.
     pub fn names(self) -> Vec<String> {
         if let RowPlaces::Names(names) = self {
             return names.split('\n').map(str::to_owned).collect();

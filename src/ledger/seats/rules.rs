@@ -257,7 +257,6 @@ fn affected(part: &HoldUnits, count: u64, named: Option<u64>) -> Checked<u64> {
 }
 
 impl Ledger {
-    /// Returns the item's hall, if the item is distinct.
     pub(crate) fn hall(&self, item: ItemKey) -> Option<&Hall> {
         self.buckets.get(&first_bucket(item))?.hall.as_deref()
     }

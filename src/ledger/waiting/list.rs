@@ -81,7 +81,6 @@ impl WaitList {
         self.queues.values().take(1).flatten()
     }
 
-    /// Returns the hold whose wait ends first.
     pub(super) fn first_to_end(&self) -> Option<WaitListEntry> {
         let &(_, ticket, quantity) = self.ends.first()?;
         let from = WaitListEntry { ticket, ..WaitListEntry::default() };

@@ -24,10 +24,8 @@ impl Default for WaitingRules {
 }
 
 impl WaitingRules {
-    /// The upper bound of `max`.
     pub const HOLDS_MAX: u32 = 1_000_000;
 
-    /// Checks the rules for an item of `buckets` buckets.
     pub(crate) fn check(self, definition: &Definition, buckets: usize) -> Checked<()> {
         let WaitingRules { max, longest_ms } = self;
         require((1..=Self::HOLDS_MAX).contains(&max), "waiting.max", "must be from 1 to 1000000")?;

@@ -31,7 +31,6 @@ pub(crate) enum AttemptKind {
     Probe,
 }
 
-/// The scope of one count.
 #[derive(Debug, Clone, Copy, Hash)]
 pub(crate) struct AttemptScope<'a> {
     pub item: NameRef<'a>,

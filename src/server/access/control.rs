@@ -37,7 +37,6 @@ pub(crate) struct LocalAccess {
     pub requires_peer_tls: bool,
 }
 
-/// The identity of a caller.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Principal {
     #[default]

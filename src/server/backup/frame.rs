@@ -32,25 +32,21 @@ const WITH_HISTORY: u16 = 3;
 /// The size of the length that follows each envelope.
 pub(crate) const FRAME_TRAILER_BYTES: usize = 4;
 
-/// One frame of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupFrame {
     /// Begins a stream or a file.
     Head(BackupHead),
     /// Announces a shard's pages. A shard without a checkpoint has its whole log instead.
     Checkpoint {
-        /// The shard.
         shard: ShardId,
         /// The last entry that the pages contain, and their digest.
         end: ShardEnd,
-        /// The number of pages.
         pages: u64,
     },
     /// The next keys and pages of the announced checkpoint, in key order.
     Pages(Vec<(Bytes, Bytes)>),
     /// Consecutive applied entries.
     Entries {
-        /// The shard.
         shard: ShardId,
         /// The position and the payload of each entry.
         entries: Vec<(LogPosition, Bytes)>,
@@ -65,9 +61,7 @@ pub enum BackupFrame {
     Failure(String),
     /// A volume of history that a shard's checkpoint lists.
     Volume {
-        /// The shard.
         shard: ShardId,
-        /// The volume's number.
         number: u32,
         /// The hash in the list.
         hash: u128,
@@ -79,7 +73,6 @@ pub enum BackupFrame {
 /// The origin of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupHead {
-    /// The cluster.
     pub cluster_id: [u8; 16],
     /// The cluster's settings. They contain the key that signs hold ids and webhooks.
     pub settings: Settings,
@@ -106,7 +99,6 @@ pub struct BackupMark {
     pub to: UnixMs,
     /// The shards that the node could not confirm with a leader. They keep `from` back.
     pub unconfirmed: Vec<ShardId>,
-    /// The cluster's schema version.
     pub schema: SchemaVersion,
     pub access: AccessMark,
     /// The state of each shard, in order.
@@ -121,7 +113,6 @@ pub struct BackupMark {
 pub struct ShardEnd {
     /// The entry.
     pub position: LogPosition,
-    /// The ledger's digest.
     pub digest: u128,
 }
 
@@ -144,7 +135,6 @@ pub enum FrameFault {
     /// The bytes do not begin like a frame.
     #[error("is not a frame of a backup")]
     Foreign,
-    /// The frame has an unknown version.
     #[error("has format {0}, and this build reads up to {WITH_HISTORY}: install a newer build")]
     Version(u16),
     /// The length, the checksum or the content is wrong.

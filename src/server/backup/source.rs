@@ -24,7 +24,6 @@ pub const EVERY_MS_MAX: u64 = 3_600_000;
 /// A following job that is silent for a week counts as retired.
 const OVERDUE_MAX: Duration = Duration::from_secs(7 * 86_400);
 
-/// The parts of a node that backups need.
 pub(crate) struct BackupParts {
     pub(crate) router: Arc<Router>,
     pub(crate) access: Arc<AccessControl>,
@@ -37,7 +36,6 @@ pub(crate) struct BackupParts {
     pub(crate) free_bytes_min: u64,
 }
 
-/// A reader's request for a stream.
 #[derive(Debug, Default)]
 pub(crate) struct BackupRequest {
     /// The cluster of the files that the reader has.

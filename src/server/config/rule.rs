@@ -97,7 +97,6 @@ impl Rule {
         }
     }
 
-    /// Returns whether the value satisfies this rule.
     pub(super) fn allows(&self, value: &Value) -> bool {
         match (self, value) {
             (Rule::Integer { min, max }, Value::Integer(number)) => (min..=max).contains(&number),

@@ -48,7 +48,6 @@ fn first_part(node: NodeId, shard: ShardId) -> u32 {
     PARTS - (node * STEP_OF_NODES + u32::from(shard.0) * STEP_OF_SHARDS) % PARTS
 }
 
-/// Makes one replica's checkpoints.
 pub(crate) struct CheckpointSchedule {
     group: Group,
     config: MaintenanceConfig,

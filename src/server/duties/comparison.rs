@@ -26,11 +26,9 @@ use crate::shard::{FenceCause, Reply, ShardHandle};
 
 /// The interval between checks for work.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// The timeout for committing a mark.
 const MARK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that the other voters have to reach the mark.
 const COLLECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The delay after a failed rebuild.
 const REBUILD_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The usual reason for ending a pause.
 const AGREED: &str = "a majority of the replicas agrees again";
@@ -44,7 +42,6 @@ enum DigestVerdict {
     TooFew,
     /// Some replicas differ from the majority.
     Differ {
-        /// The majority's digest.
         digest: u128,
         /// The nodes with another digest.
         wrong: BTreeSet<NodeId>,

@@ -24,7 +24,6 @@ const TURN_BYTES: usize = 1 << 20;
 /// The least cost of a block, in bytes. To find a small one, a reader walks many headers.
 const BLOCK_BYTES_MIN: usize = 32 << 10;
 
-/// A request for a page of movements.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MovementQuery<'a> {
     pub(crate) item: &'a ItemView,
@@ -73,7 +72,6 @@ struct ShardWalk {
     is_at_hole: bool,
 }
 
-/// A page in progress.
 #[derive(Debug)]
 struct MovementWalk {
     finder: MovementFinder,

@@ -7,10 +7,8 @@ use holdfast_ledger::events::{EventCursor, EventFilter, EventPosition};
 use holdfast_ledger::{ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 
-/// The most bytes of events in a page.
 pub(crate) const PAGE_BYTES_MAX: usize = 1 << 20;
 
-/// The point from which to read.
 #[derive(Debug, Clone)]
 pub(crate) enum FeedStart {
     /// The oldest point after which the members together have every event.

@@ -119,7 +119,6 @@ pub fn empty_handler_router() -> Router {
 }
 
 impl HttpState {
-    /// Creates the HTTP state of a node.
     #[doc(hidden)]
     pub fn of_node(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<HttpState> {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
@@ -150,7 +149,6 @@ impl HttpState {
         self.counts.connections.clone()
     }
 
-    /// Handles a request for `route`.
     pub(super) fn handle(
         self: Arc<Self>,
         route: Route,
@@ -181,7 +179,6 @@ impl HttpState {
         response
     }
 
-    /// Handles one request.
     async fn run(&self, route: Route, request: Request) -> Response {
         let arrived = runtime::now();
         let timer = self.counts.begin(route, arrived);

@@ -115,7 +115,6 @@ impl ClusterChange {
         }
     }
 
-    /// Returns whether this change repeats a running operation.
     pub(super) fn repeats(&self, running: &NodeOperation) -> bool {
         // Every replacement issues its own token, so none is a repeat.
         running.kind != OperationKind::Replace

@@ -25,7 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout for reading the roster when the change can proceed without it.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timeout for a checkpoint.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Coordinator {

@@ -17,9 +17,7 @@ use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
 
-/// The frame kind of a [`MemberRequest`].
 pub(crate) const MEMBER_RPC_FRAME: u16 = 36;
-/// The timeout for a node's report.
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The timeout for recording new addresses.
@@ -46,7 +44,6 @@ pub(crate) enum MemberRequest {
     Roster,
 }
 
-/// The response to a [`MemberRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MemberResponse {
     Report(NodeReport),

@@ -40,7 +40,6 @@ fn brings_in(running: &NodeOperation) -> bool {
     }
 }
 
-/// Returns the node that loses its vote through an operation.
 fn losing_vote(running: &NodeOperation) -> Option<NodeId> {
     match running.kind {
         OperationKind::Remove | OperationKind::Demote => Some(running.node),

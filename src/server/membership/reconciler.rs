@@ -36,7 +36,6 @@ use crate::shard::{ShardHandle, millis};
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between checks of the running operation.
 const DRIVE_EVERY: Duration = Duration::from_millis(100);
-/// The timeout for one membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a request to another leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);

@@ -108,7 +108,6 @@ impl ClusterView {
         nodes.iter().filter(|node| self.is_alive(**node)).count()
     }
 
-    /// Returns whether the roster lists a node as drained.
     pub(super) fn is_drained(&self, node: NodeId) -> bool {
         self.roster.nodes.get(&node).is_some_and(|seat| seat.drained)
     }

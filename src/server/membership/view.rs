@@ -15,7 +15,6 @@ use crate::shard::{Outcome, Statement, time_between};
 /// The time for which a transient violation is retried. It exceeds an election with default timers.
 const TRANSIENT_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The delay between retries.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Coordinator {

@@ -35,7 +35,6 @@ use crate::storage::{Disk, Identity, IdentityError, NodeLog, ShardLogState, crea
 /// How long a failed node stays up, so that `/readyz` and the metrics can show the reason.
 const REPORT_FAILURE_FOR: Duration = Duration::from_secs(2);
 
-/// The phase of a node's life cycle.
 pub(super) enum NodePhase {
     /// The node belongs to no cluster.
     Empty,
@@ -241,7 +240,6 @@ impl NodeController {
         Ok(())
     }
 
-    /// Returns the running components, if the node is running.
     pub(super) fn running(&self) -> Option<Arc<RunningNode>> {
         match &*self.phase.lock() {
             NodePhase::Running(running) => Some(Arc::clone(running)),

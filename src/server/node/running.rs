@@ -34,7 +34,6 @@ pub(crate) struct RunningNode {
     pub(super) page_worker: PageWorker,
     /// Whether the disk is full and placements are shed.
     pub(super) disk_full: AtomicBool,
-    /// Whether the ballast is currently released.
     pub(super) ballast_released: AtomicBool,
     /// The node's previous peer address, at which no duplicate responded during startup.
     pub(super) vacated_addr: Option<String>,

@@ -37,7 +37,6 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most shards that load at once. Each needs a copy of its checkpoint on the disk.
 const OPENED_AT_ONCE: usize = 4;
 
-/// The inputs for starting a node.
 pub(super) struct NodeStartup<'a> {
     pub(super) controller: &'a NodeController,
     pub(super) identity: Identity,

@@ -61,7 +61,6 @@ pub struct OfflineVolumes {
     end: u64,
 }
 
-/// Iterates over the volumes that the ledgers list.
 pub fn listed_in(ledgers: &[Ledger]) -> impl Iterator<Item = ShardVolume> {
     ledgers
         .iter()

@@ -19,7 +19,6 @@ use crate::runtime::{Instant, suspend};
 
 /// The frame kind of a [`SurveyRequest`]. Builds without access control refuse it.
 pub(super) const ACCESS_FRAME: u16 = 56;
-/// The timeout for a member's report.
 pub(crate) const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Requests an [`AccessReport`]. Part of the peer format.

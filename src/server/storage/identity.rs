@@ -23,13 +23,11 @@ use super::{Disk, read_if_exists, write_durably};
 pub const IDENTITY_FILE: &str = "identity";
 /// Stands in for the identity while `restore` or `recover` writes the directory.
 pub(crate) const UNFINISHED_FILE: &str = "identity.unfinished";
-/// The envelope kind of an identity.
 const IDENTITY_KIND: u16 = 0x0313;
 /// The format of a data directory whose cluster was founded without `--shop`.
 pub const FORMAT: u16 = 1;
 /// The format in which the rule for homes follows the identity. Builds without that rule refuse it.
 const FORMAT_WITH_RULE: u16 = 2;
-/// The largest identity file, in bytes.
 const IDENTITY_BYTES_MAX: u64 = 16 << 10;
 
 /// The owner of a data directory.

@@ -16,11 +16,8 @@ use crate::whole_file::write_whole;
 
 /// The CA's certificate, in the CA's directory and in each node's.
 pub const CA_CERT: &str = "ca.pem";
-/// The CA's private key.
 pub const CA_KEY: &str = "ca.key";
-/// A node's certificate.
 pub const NODE_CERT: &str = "node.pem";
-/// A node's private key.
 pub const NODE_KEY: &str = "node.key";
 
 impl Validity {

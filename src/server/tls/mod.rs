@@ -18,7 +18,6 @@ pub use holdfast_client::tls::stream;
 use holdfast_client::tls::{algorithm, provider};
 pub(crate) use holdfast_client::tls::{pem, rejection};
 
-/// The length of a day in seconds.
 pub(crate) const DAY_S: u64 = 86_400;
 /// The DNS name in every node certificate. Peers do not check addresses, because nodes move.
 const NODE_NAME: &str = "holdfast-node";

@@ -63,7 +63,6 @@ impl NodeTls {
     }
 }
 
-/// The TLS state of one port.
 pub(crate) struct PortTls {
     pub(crate) plain: PlainClients,
     paths: PortFiles<PathBuf>,

@@ -14,7 +14,6 @@ use ring::digest::{Context, SHA256};
 use super::WebhookSecret;
 use crate::feed::EventPage;
 
-/// The most events in a delivery.
 pub(super) const EVENTS_MAX: usize = 100;
 /// The largest body of several events, in bytes. Express accepts 100 kB by default.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 10;

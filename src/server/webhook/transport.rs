@@ -26,7 +26,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 const DRAIN_BYTES_MAX: usize = 64 << 10;
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The result of one attempt.
 #[derive(Debug, Clone)]
 pub(crate) enum PostOutcome {
     Response {

@@ -110,7 +110,6 @@ impl RetryState {
     }
 }
 
-/// The result of one attempt.
 enum Attempt {
     Done(Result<Incoming, CallError>),
     Redirect(String),

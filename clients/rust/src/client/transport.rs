@@ -180,7 +180,6 @@ pub(super) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     causes.map(describe).collect::<Vec<_>>().join(": ")
 }
 
-/// Converts the caller's text to a header value.
 pub(super) fn header(text: &str) -> Result<HeaderValue, CallError> {
     HeaderValue::from_str(text)
         .map_err(|_| CallError::Invalid(format!("{text:?} is not a valid HTTP header value")))

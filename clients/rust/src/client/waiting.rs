@@ -53,7 +53,6 @@ pub struct WaitingHold {
 }
 
 impl RawHold {
-    /// Returns the hold if it is waiting.
     pub(super) fn waiting(&self) -> Option<WaitingHold> {
         self.parse().ok()
     }

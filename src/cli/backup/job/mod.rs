@@ -55,7 +55,6 @@ impl LeaderWatch {
     }
 }
 
-/// The state of a job.
 pub(super) struct BackupRun {
     nodes: BackupNodes,
     console: Console,
@@ -65,7 +64,6 @@ pub(super) struct BackupRun {
     bar: ProgressBar,
 }
 
-/// The end of one stream.
 enum StreamEnd {
     /// The base of a job that does not follow is stored.
     Stored(Box<StoredFile>),

@@ -39,7 +39,6 @@ fn buyer_name(id: u32) -> String {
     format!("buyer-{id}")
 }
 
-/// A call on behalf of a buyer.
 enum BuyerCall {
     /// A placement before the buyer's turn.
     TryEarly(Shopper),

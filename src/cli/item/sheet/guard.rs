@@ -36,7 +36,6 @@ pub(crate) enum UserCell<'a> {
 }
 
 impl UserCell<'_> {
-    /// Returns the cell, escaped and quoted.
     pub(crate) fn guarded(self) -> String {
         match self {
             UserCell::Name(name) if needs_apostrophe(name) => quoted(&format!("'{name}")),

@@ -32,7 +32,6 @@ use crate::json::read_bounded;
 use crate::output::advice::shell_quote;
 use crate::output::{Console, escape_controls, progress};
 
-/// The largest file, in bytes.
 const FILE_BYTES_MAX: usize = 128 << 20;
 /// The longest row, in bytes. A shop's descriptions are HTML, sometimes with embedded images.
 const ROW_BYTES_MAX: usize = 4 << 20;
@@ -74,7 +73,6 @@ enum SheetKind {
 }
 
 impl SheetKind {
-    /// Returns the name of the quantity's column.
     fn quantity(self) -> &'static str {
         match self {
             SheetKind::List => "total",

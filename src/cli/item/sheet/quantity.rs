@@ -8,7 +8,6 @@ use super::{CsvRecord, is_named, letters, shell_word};
 pub(super) const PREFERRED: &str = "prefer";
 /// The field of each column of `--subtract`.
 pub(super) const SUBTRACTED: &str = "subtract";
-/// The most columns that are subtracted.
 pub(super) const SUBTRACTED_MAX: usize = 8;
 /// The number of rows that are examined to see what a column holds.
 pub(super) const SAMPLE_ROWS_MAX: usize = 1_000;
@@ -28,7 +27,6 @@ const NOT_STOCKED: &str = "not stocked";
 /// Square's columns of quantities begin with this text, and end with their location.
 pub(super) const CURRENT_PREFIX: &str = "Current Quantity";
 
-/// The positions of the columns that give a quantity.
 pub(super) struct QuantityColumns {
     pub(super) base: usize,
     /// Replaces `base` in the rows that fill it.

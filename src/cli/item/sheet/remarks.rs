@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::cells::excerpt;
 use crate::output::format::{counted, listed};
 
-/// The most rows that one note names.
 pub(super) const NAMED_ROWS_MAX: usize = 20;
 
 /// The causes, in the order of their notes. The gravest is last, nearest to the summary.

@@ -186,7 +186,6 @@ impl HttpState {
     }
 }
 
-/// Returns the credentials of a header that uses `scheme`.
 fn credentials<'a>(value: &'a HeaderValue, scheme: &str) -> Option<&'a str> {
     let (used, rest) = value.as_bytes().split_at_checked(scheme.len())?;
     let rest = rest.strip_prefix(b" ").filter(|_| used.eq_ignore_ascii_case(scheme.as_bytes()))?;

@@ -5,7 +5,6 @@ use holdfast_ledger::access::Scopes;
 use crate::access::{Principal, Priority};
 use crate::http::route::Route;
 
-/// The permission that a route needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Permission {
     Public,

@@ -100,7 +100,6 @@ fn describe(policy: LimitPolicy) -> (&'static str, &'static str, &'static str) {
     }
 }
 
-/// Says which limit is reached.
 pub(crate) fn limit_reached(Throttled { policy, quota, .. }: Throttled) -> String {
     let (_, unit, _) = describe(policy);
     format!("The limit of {quota} {unit} is reached; nothing was taken.")

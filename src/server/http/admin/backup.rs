@@ -29,7 +29,6 @@ use crate::http::state::HttpState;
 use crate::routing::uuid_bytes;
 use crate::runtime;
 
-/// The media type of a backup.
 pub(crate) const BACKUP_TYPE: &str = "application/octet-stream";
 /// The longest silence, so that proxies keep the connection and the reader notices a dead node.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);

@@ -169,7 +169,6 @@ fn node(member: &MemberSpec, status: &NodeStatus) -> api::Node {
     }
 }
 
-/// Returns the API name of a role.
 pub(crate) fn role_name(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",

@@ -12,7 +12,6 @@ use crate::http::problem::refusals::refusal;
 use crate::http::request::{HttpCall, digits, explain};
 use crate::http::state::HttpState;
 
-/// The condition of an `If-Match` header.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum IfMatch {
     /// The item exists.

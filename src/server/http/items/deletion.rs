@@ -16,7 +16,6 @@ use crate::http::state::HttpState;
 use crate::runtime;
 use crate::shard::Consistency;
 
-/// The most sales that the answer names.
 const NAMED_SALES_MAX: usize = 100;
 
 /// The answer to `DELETE /v1/items/{item}`.

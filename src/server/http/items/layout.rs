@@ -23,7 +23,6 @@ use crate::http::state::HttpState;
 use crate::service::shards_of;
 use crate::shard::Consistency;
 
-/// An item and the levels of all its buckets.
 pub(super) struct ItemLevels {
     pub item: Box<ItemView>,
     levels: Vec<Levels>,

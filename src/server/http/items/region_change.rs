@@ -8,7 +8,6 @@ use holdfast_ledger::RegionPlan;
 use crate::http::problem::Violations;
 use crate::http::request::fields::Fields;
 
-/// Reads one region of the body.
 pub(crate) fn read(region: &mut Fields<'_>) -> RegionChange {
     RegionChange {
         quota: region.integer("quota", 0, UNITS_MAX),

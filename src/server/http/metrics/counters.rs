@@ -21,7 +21,6 @@ pub(crate) const DURATION_BOUNDS_MICROS: [u64; 14] = [
     5_000_000,
 ];
 
-/// The counters of one route.
 #[derive(Default)]
 pub(crate) struct RouteCounters {
     pub responses: [AtomicU64; STATUSES.len()],
@@ -29,7 +28,6 @@ pub(crate) struct RouteCounters {
     pub duration_sum_micros: AtomicU64,
 }
 
-/// The HTTP counters of one node.
 #[derive(Default)]
 pub(crate) struct HttpCounters {
     /// In the order of [`Route::ALL`].

@@ -9,7 +9,6 @@ use crate::http::access::problems::{FORBIDDEN, TOO_MANY_REQUESTS, UNAUTHENTICATE
 use crate::http::problem::catalog::TLS_REQUIRED;
 use crate::http::route::Route;
 
-/// The name of the security scheme.
 pub(super) const SCHEME: &str = "token";
 
 pub(super) fn scheme() -> SecurityScheme {

@@ -33,7 +33,6 @@ use super::response::HandlerResult;
 use super::route::Route;
 use super::state::HttpState;
 
-/// Returns a schema that accepts either of two schemas.
 pub(super) fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
     Schema::AnyOf(AnyOfBuilder::new().item(one).item(other).build()).into()
 }
@@ -122,7 +121,6 @@ fn method(route: Route) -> HttpMethod {
 #[derive(Default)]
 pub(super) struct SchemaRegistry {
     schemas: BTreeMap<String, RefOr<Schema>>,
-    /// The schemas of request bodies.
     bodies: Vec<RefOr<Schema>>,
     /// The schemas whose optional fields already allow `null`.
     nullable: BTreeSet<String>,

@@ -13,7 +13,6 @@ use crate::http::problem::catalog::ProblemType;
 
 pub(crate) const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
 
-/// The description of a route.
 #[derive(Default)]
 pub(crate) struct RouteDoc {
     pub(super) tag: &'static str,

@@ -25,7 +25,6 @@ use crate::storage::Disk;
 
 /// Delay before an unresponsive cluster is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the log uuid of the join in progress, generating and storing it on first use.

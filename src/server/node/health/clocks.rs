@@ -52,7 +52,6 @@ struct ClockReport {
     electable: bool,
 }
 
-/// One measurement of a member's clock.
 #[derive(Debug, Clone, Copy)]
 struct ClockSample {
     /// The member's wall clock minus the local monotonic clock, in ms.

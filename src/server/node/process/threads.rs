@@ -296,7 +296,6 @@ fn serve_http(
     Ok(threads)
 }
 
-/// Returns a factory for TCP networks.
 #[cfg(not(feature = "sim"))]
 pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> NetworkOf {
     Arc::new(move |local| Network::tcp_with(local, limits.clone(), tls.clone()))

@@ -45,7 +45,6 @@ impl CutFile {
     }
 }
 
-/// The file that is being written.
 #[derive(Debug)]
 struct PartialFile {
     file: File,
@@ -143,7 +142,6 @@ pub fn spool_file() -> io::Result<File> {
     tempfile::tempfile_in(spool_directory())
 }
 
-/// Describes a failure of a [`spool_file`].
 pub fn spool_error(error: io::Error) -> BackupFileError {
     let advice = "Each file waits here first: set TMPDIR to a directory with room for a base";
     FileFault::Io(format!("{error}. {advice}")).at(&spool_directory())

@@ -92,7 +92,6 @@ impl BackupDirectory {
         (self.bases.len(), self.logs.len())
     }
 
-    /// Returns the size of all files, in bytes.
     pub fn bytes(&self) -> u64 {
         self.files().map(|file| file.bytes).sum()
     }

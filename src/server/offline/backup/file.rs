@@ -26,11 +26,9 @@ const LABEL_BYTES_MAX: u64 = 64 << 10;
 pub struct BackupFileError {
     /// The file or directory.
     pub path: PathBuf,
-    /// The cause.
     pub fault: FileFault,
 }
 
-/// The fault of a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileFault {
     /// The file system failed, or the bucket refused.
@@ -337,7 +335,6 @@ impl FileSummary {
             || self.end.as_ref().is_ok_and(|end| !base.reaches(&end.indexes()))
     }
 
-    /// Returns the file's name.
     pub(super) fn name(&self) -> String {
         self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }

@@ -38,7 +38,6 @@ pub struct BackupState {
     pub head: BackupHead,
     /// The mark. Its `from` is the latest of all marks that the state reaches.
     pub mark: BackupMark,
-    /// The ledger of each shard.
     pub ledgers: Vec<Ledger>,
     /// The base.
     pub base: PathBuf,

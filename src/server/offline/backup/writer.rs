@@ -32,7 +32,6 @@ const NO_LOGS: WantedLogs = WantedLogs::ExpiredAt(UnixMs(0));
 /// The kinds of job. One of each may write to a directory at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BackupJob {
-    /// Writes one base.
     Base,
     /// Writes a log file after each such time, and a base when the log does not continue.
     Follow(Duration),
@@ -45,14 +44,10 @@ impl BackupJob {
     }
 }
 
-/// A finished file.
 #[derive(Debug, Clone)]
 pub struct StoredFile {
-    /// The file.
     pub path: PathBuf,
-    /// Whether it is a base.
     pub is_base: bool,
-    /// Its size, in bytes.
     pub bytes: u64,
     /// Its last mark.
     pub end: BackupMark,

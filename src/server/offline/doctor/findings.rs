@@ -38,7 +38,6 @@ pub struct Finding {
 
 /// Free space that a node needs in addition to the ballast, in segments.
 const SEGMENTS_FREE_MIN: u64 = 2;
-/// The default ballast size, in bytes.
 const BALLAST_DEFAULT: u64 = crate::storage::data_dir::BALLAST_BYTES_DEFAULT;
 /// The remedy for a file that cannot be read.
 const REPAIR: &str = "repair the disk or the file permissions, and run doctor again";

@@ -295,7 +295,6 @@ struct DirectoryScan<'a> {
     is_retired: bool,
     /// The reason the node was removed from its cluster, if it was.
     removed: Option<String>,
-    /// The recorded schema version.
     schema: Result<SchemaVersion, io::Error>,
 }
 

@@ -315,7 +315,6 @@ impl ClusterRecovery {
         &self.missing
     }
 
-    /// Returns the ledger of each shard.
     #[doc(hidden)]
     pub fn ledgers(&self) -> &[Ledger] {
         &self.ledgers

@@ -15,7 +15,6 @@ use holdfast_ledger::{
 
 use super::ItemWarning;
 
-/// The most duties fetched by one query.
 const DUTIES_PER_QUERY: u32 = 4_096;
 
 /// Pauses every item in `ledgers`, which is indexed by shard. Returns the items that were on sale,

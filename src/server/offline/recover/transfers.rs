@@ -16,7 +16,6 @@ use holdfast_ledger::{
 use super::ItemWarning;
 use super::pause::{apply_command, home_of};
 
-/// A bucket and its shard.
 struct LocatedBucket {
     shard: ShardId,
     level: Level,

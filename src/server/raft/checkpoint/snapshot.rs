@@ -111,7 +111,6 @@ impl IncomingSnapshot {
     }
 }
 
-/// Reads openraft's snapshot metadata from a checkpoint header.
 pub(crate) fn meta_of(header: &CheckpointHeader) -> io::Result<SnapshotMetaOf<TypeConfig>> {
     Ok(SnapshotMetaOf::<TypeConfig> {
         last_log_id: header.state.position.map(log_id_of),
@@ -119,7 +118,6 @@ pub(crate) fn meta_of(header: &CheckpointHeader) -> io::Result<SnapshotMetaOf<Ty
     })
 }
 
-/// Reads the membership of a checkpoint.
 pub(crate) fn membership_of(
     header: &CheckpointHeader,
 ) -> io::Result<StoredMembershipOf<TypeConfig>> {

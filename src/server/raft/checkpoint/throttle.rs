@@ -45,7 +45,6 @@ struct LogPins {
     serial: u64,
 }
 
-/// The start of one throttled step.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ThrottledStep {
     began: Instant,
@@ -82,7 +81,6 @@ impl Group {
         self.context.log.state().purged.is_none_or(|at| at.index <= index).then_some(pin)
     }
 
-    /// Returns the shard's log, for reading.
     pub(crate) fn log(&self) -> ShardLog {
         self.context.log.clone()
     }
@@ -101,7 +99,6 @@ impl Throttle {
         Throttle { replica, log, pins: Arc::default() }
     }
 
-    /// Starts a step.
     pub(crate) fn begin(&self) -> ThrottledStep {
         ThrottledStep { began: runtime::now(), frames: self.log.frames_of_node() }
     }

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use crate::raft::entry::{TypeConfig, leader_of, log_id_of, position_of, raft_leader};
 use crate::storage::LogPosition;
 
-/// A vote for a leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WireVote {
     leader: LeaderId,
@@ -31,7 +30,6 @@ impl From<WireVote> for VoteOf<TypeConfig> {
     }
 }
 
-/// A request for a vote or a pre-vote.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WireVoteRequest {
     vote: WireVote,
@@ -65,7 +63,6 @@ fn vote_of_author(entry: LogIdOf<TypeConfig>) -> VoteOf<TypeConfig> {
     openraft::Vote { leader_id: *entry.committed_leader_id(), committed: true }
 }
 
-/// The response to a [`WireVoteRequest`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WireVoteResponse {
     vote: WireVote,

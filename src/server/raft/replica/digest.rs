@@ -20,19 +20,16 @@ use crate::runtime::{self, Instant};
 /// Delay before a lagging replica is asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The response to a digest request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum DigestResponse {
     /// The digest at the requested index.
     At(u128),
-    /// The entry is not applied yet.
     NotYet,
     /// The entry was applied, but its digest is no longer kept.
     Forgotten,
 }
 
 impl Group {
-    /// Returns this replica's digest at `index`.
     pub(crate) fn digest_response(&self, index: LogIndex) -> DigestResponse {
         let state = self.replica.read();
         match state.digest_at(index) {

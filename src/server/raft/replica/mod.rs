@@ -319,7 +319,6 @@ impl Replica {
         (state.generation == generation).then(|| state.ledger.take_cut(pages))
     }
 
-    /// Ends the cut.
     pub(super) fn end_cut(&self, generation: u64, durable: bool) {
         let mut state = self.state.write();
         if state.generation == generation {

@@ -20,7 +20,6 @@ use crate::shard::{Consistency, Hop, Outcome, Reply, Request, Statement};
 
 /// Polling stops this long before the caller's deadline, to leave time for the response.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(200);
-/// The interval at which the home shard is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Runs the steps of one caller's request for an item.

@@ -9,7 +9,6 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::storage::log::LogPosition;
 
-/// The envelope kind of a checkpoint header.
 const CHECKPOINT_KIND: u16 = 0x0312;
 const CHECKPOINT_VERSION: u16 = 1;
 

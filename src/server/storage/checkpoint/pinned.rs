@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use super::{CheckpointError, CheckpointHeader, Checkpoints, CheckpointsShared};
 use crate::storage::pages::{AtRest, PageError, PageReader, StoredPage};
 
-/// The largest read, in bytes.
 const CHUNK_BYTES_MAX: usize = 8 << 20;
 
 type SharedReader = Arc<Mutex<Option<Box<dyn PageReader>>>>;

@@ -95,7 +95,6 @@ pub(super) fn put_entry(out: &mut Vec<u8>, index: u64, notes: impl FnOnce(&mut V
     length > 0
 }
 
-/// Returns the entries that follow `index`.
 pub(super) fn entries_after(mut entries: &[u8], index: u64) -> &[u8] {
     let mut rest = entries;
     while take_entry(&mut rest).is_some_and(|(at, _)| at <= index) {

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use super::block::{EntrySpan, EventBlock, HEADER_BYTES, parse_header};
 use crate::storage::DiskFile;
 
-/// A file in a shard's list.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EventFile {
     /// The entries that count. The file may have further ones.

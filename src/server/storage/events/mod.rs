@@ -144,7 +144,6 @@ impl ShardRecord {
     }
 }
 
-/// A handle to one shard's events.
 #[derive(Debug, Clone)]
 pub(crate) struct ShardEvents {
     store: Arc<EventStore>,

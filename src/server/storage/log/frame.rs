@@ -8,7 +8,6 @@ use holdfast_ledger::{LeaderId, LogIndex, NodeId, ShardId};
 
 use super::LogPosition;
 
-/// The size of a frame's header, in bytes.
 pub(super) const HEADER_BYTES: usize = 80;
 /// Frames begin at multiples of this many bytes.
 pub(super) const ALIGN: usize = 8;
@@ -21,7 +20,6 @@ pub(super) enum FrameKind {
     /// The first frame of a segment; its payload is a `SegmentStart`.
     #[default]
     Start = 1,
-    /// One log entry.
     Entry = 2,
     /// A vote; its payload is the vote.
     Vote = 3,
@@ -39,7 +37,6 @@ impl FrameKind {
     }
 }
 
-/// A frame's header.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct LogFrameHeader {
     pub(super) kind: FrameKind,

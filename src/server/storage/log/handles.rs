@@ -274,7 +274,6 @@ impl ShardLog {
         self.submit_and_sync(LogRecord::Purge(upto)).await
     }
 
-    /// Submits a record and waits for its sync.
     async fn submit_and_sync(&self, record: LogRecord) -> io::Result<()> {
         let is_vote = matches!(record, LogRecord::Vote(_));
         let (sender, synced) = oneshot::channel();

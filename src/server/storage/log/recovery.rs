@@ -33,7 +33,6 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Records that the segment holds an entry of `shard`.
     pub(super) fn note_entry(&mut self, shard: ShardId, index: u64) {
         self.last_index.entry(shard).and_modify(|last| *last = index.max(*last)).or_insert(index);
     }
@@ -50,7 +49,6 @@ impl Segment {
     }
 }
 
-/// The result of a scan.
 #[derive(Debug)]
 pub(super) struct ScannedLog {
     pub(super) segments: BTreeMap<u64, Segment>,

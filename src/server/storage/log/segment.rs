@@ -19,12 +19,10 @@ use serde::{Deserialize, Serialize};
 use super::LogPosition;
 use crate::storage::disk::{Disk, DiskFile, chunks, create_zeroed};
 
-/// The location of a frame on disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FrameLocation {
     pub(super) segment: u64,
     pub(super) offset: u64,
-    /// The payload's length, in bytes.
     pub(super) payload_bytes: u32,
 }
 
@@ -77,13 +75,11 @@ impl ShardMark {
 pub(super) struct SegmentStart {
     /// The log's full uuid.
     pub(super) uuid: [u8; 16],
-    /// The segment's size, in bytes.
     pub(super) segment_bytes: u64,
     /// Every shard that has written to the log.
     pub(super) shards: Vec<ShardMark>,
 }
 
-/// Returns the path of segment `number`.
 pub(super) fn segment_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.seg"))
 }
@@ -211,13 +207,11 @@ impl Spares {
         outcome
     }
 
-    /// Returns whether the next segment is ready.
     pub(super) fn is_ready(&self) -> bool {
         let state = self.state.lock();
         state.ready.contains_key(&(state.taken + 1))
     }
 
-    /// Returns the number of prepared segments.
     pub(super) fn count(&self) -> usize {
         self.state.lock().ready.len()
     }

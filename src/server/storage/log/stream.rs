@@ -55,7 +55,6 @@ impl LogRecord {
     }
 }
 
-/// The first index that a truncation removes.
 pub(super) fn first_removed(after: Option<LogIndex>) -> u64 {
     after.map_or(0, |index| index.0.saturating_add(1))
 }

@@ -17,7 +17,6 @@ use crate::storage::disk::{Disk, DiskFile};
 pub(super) const FILE_NAME: &str = "synced";
 /// Each slot has its own page, so that no write touches both.
 const SLOT_STRIDE_BYTES: u64 = 4096;
-/// The whole file's size, in bytes.
 const FILE_BYTES: u64 = 2 * SLOT_STRIDE_BYTES;
 const SLOT_BYTES: usize = 44;
 const MAGIC: [u8; 4] = *b"HFSY";

@@ -318,7 +318,6 @@ async fn load(
     fetch(checkpoints, page_worker, network, options, purged).await
 }
 
-/// Returns whether the error is a device failure.
 fn is_failing_device(error: &io::Error) -> bool {
     const EIO: i32 = 5;
     error.raw_os_error() == Some(EIO)

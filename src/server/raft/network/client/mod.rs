@@ -50,7 +50,6 @@ const PACED_BYTES_MAX: usize = 64 << 10;
 /// Timeout of the liveness probe that precedes a checkpoint transfer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The most appends in flight on one connection.
 const APPENDS_IN_FLIGHT: usize = 16;
 /// Bytes in flight on one connection at which sending pauses: further appends would only queue.
 const BYTES_IN_FLIGHT: usize = 4 << 20;
