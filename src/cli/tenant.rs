@@ -144,7 +144,7 @@ impl TenantVerb {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::response::contract::assert_documented;
+    use crate::response::fixtures::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

@@ -186,7 +186,7 @@ fn path_of(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::response::contract::assert_documented;
+    use crate::response::fixtures::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {

@@ -200,7 +200,7 @@ mod tests {
     use holdfast_ledger::NodeId;
 
     use super::*;
-    use crate::response::contract::completed;
+    use crate::response::fixtures::completed;
 
     #[test]
     fn removed_node_confirms_only_its_own_removal() {

@@ -2,10 +2,10 @@
 //!
 //! Where the client has no type for a response, a verb declares the members that it reads. A
 //! member has a default if an older node may omit it. A misspelt one would then read as absent, so
-//! `contract` lets a test compare a type with the OpenAPI document.
+//! `fixtures` lets a test compare a type with the OpenAPI document.
 
 #[cfg(test)]
-pub(super) mod contract;
+pub(super) mod fixtures;
 
 use holdfast_client::CallError;
 use serde::Deserialize;

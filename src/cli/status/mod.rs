@@ -7,6 +7,8 @@
 mod alert;
 mod backup;
 pub(super) mod discovery;
+#[cfg(test)]
+mod fixtures;
 mod history;
 mod memory;
 mod poll;
@@ -305,8 +307,8 @@ fn unknown_node_at<'a>(cluster: &'a NodeView, node: &Node) -> Option<&'a Unknown
 
 #[cfg(test)]
 mod tests {
+    use super::fixtures::parsed;
     use super::tables::{nodes, preferred, shards};
-    use super::view::parsed;
     use super::*;
 
     fn cluster() -> NodeView {

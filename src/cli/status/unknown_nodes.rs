@@ -214,7 +214,7 @@ pub(super) fn are_two_clusters(cluster: &NodeView) -> bool {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::super::view::parsed;
+    use super::super::fixtures::parsed;
     use super::*;
 
     fn cluster() -> Value {

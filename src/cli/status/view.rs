@@ -128,24 +128,9 @@ pub(crate) struct UnknownNode {
 }
 
 #[cfg(test)]
-pub(super) fn parsed(mut body: Value) -> NodeView {
-    use crate::response::contract::completed;
-    let mut complete = |name: &str, whole: fn(&Value) -> Value| match body.get_mut(name) {
-        Some(Value::Array(list)) => list.iter_mut().for_each(|entry| *entry = whole(entry)),
-        Some(member) => *member = whole(member),
-        None => {}
-    };
-    complete("nodes", completed::<Node>);
-    complete("shards", completed::<Shard>);
-    complete("disk", completed::<NodeDisk>);
-    complete("clock", completed::<NodeClock>);
-    NodeView::read(body).expect("a view")
-}
-
-#[cfg(test)]
 mod tests {
     use super::*;
-    use crate::response::contract::assert_documented;
+    use crate::response::fixtures::assert_documented;
 
     #[test]
     fn responses_are_read_by_their_documented_members() {
