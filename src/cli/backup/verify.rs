@@ -50,7 +50,7 @@ pub(crate) fn replay(
     volumes: OfflineVolumes,
 ) -> Result<BackupState, BackupFileError> {
     let bar = progress::bytes(0, "rebuilding the state");
-    BackupState::read_into(files, options, volumes, &|done, total| {
+    BackupState::read(files, options, volumes, &|done, total| {
         bar.set_length(total);
         bar.set_position(done);
     })

@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use futures_util::future::try_join3;
 use holdfast::server::backup::{BackupFrame, BackupMark, FrameDecoder};
-use holdfast::server::offline::backup::{BackupFileError, BackupJob, BackupWriter};
+use holdfast::server::offline::backup::{BackupFileError, BackupJob, BackupStore, BackupWriter};
 use holdfast::server::runtime::{self, now};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -56,7 +56,8 @@ impl<'a> BackupReaders<'a> {
     /// Continues the files on each node in turn, and begins with a base if no log reaches them.
     async fn follow(&self) -> Result<(), String> {
         let job = BackupJob::Follow(Duration::from_secs(3));
-        let (mut writer, mut gaps) = (BackupWriter::open(self.dir, job).map_err(unwritten)?, 0);
+        let (mut writer, mut gaps) =
+            (BackupWriter::open(&BackupStore::local(self.dir), job).map_err(unwritten)?, 0);
         for at in (0..NODES).cycle().take_while(|_| !self.stop.load(Relaxed)) {
             self.followed.store(at, Relaxed);
             let after = writer.resume_point().filter(|_| gaps < NODES).map(|indexes| {
@@ -85,7 +86,8 @@ impl<'a> BackupReaders<'a> {
     async fn take_bases(&self) -> Result<(), String> {
         while !self.stop.load(Relaxed) {
             pause(self.world, 500..6_000).await;
-            let mut writer = BackupWriter::open(self.dir, BackupJob::Base).map_err(unwritten)?;
+            let mut writer = BackupWriter::open(&BackupStore::local(self.dir), BackupJob::Base)
+                .map_err(unwritten)?;
             self.request(self.world.pick(NODES), "follow=false", &mut writer).await?;
         }
         Ok(())

@@ -10,6 +10,7 @@ use holdfast::server::ledger::{
 };
 use holdfast::server::offline::backup::{BackupDirectory, BackupState, ReplayOptions};
 use holdfast::server::offline::recover::{ClusterRecovery, RecoveryOptions};
+use holdfast::server::offline::volumes::OfflineVolumes;
 
 use super::super::side_sale::{holds_in, name_of};
 use super::super::world::World;
@@ -79,7 +80,7 @@ fn restore(
     options: &RecoveryOptions,
 ) -> Result<(BackupMark, ClusterRecovery), String> {
     let until = ReplayOptions { until: Some(mark.to), accepts_damage: false };
-    let state = BackupState::read(directory, until, &|_, _| ());
+    let state = BackupState::read(directory, until, OfflineVolumes::bound_for(None), &|_, _| ());
     let state = state.map_err(|error| format!("a backup does not restore: {error}"))?;
     let mut promise = state.mark.clone();
     if promise.reaches(&mark.indexes()) {

@@ -83,7 +83,7 @@ impl BackupRun {
     }
 
     fn open_writer(&self, store: &BackupStore) -> Result<BackupWriter, CliError> {
-        let writer = BackupWriter::open_in(store, self.job)?;
+        let writer = BackupWriter::open(store, self.job)?;
         if writer.has_new_keys() {
             self.note(
                 "the earlier files are plain or have other keys, and stay so. Give every job the \

@@ -72,15 +72,6 @@ impl BackupState {
     pub fn read(
         directory: &BackupDirectory,
         options: ReplayOptions,
-        progress: &dyn Fn(u64, u64),
-    ) -> Result<BackupState, BackupFileError> {
-        BackupState::read_into(directory, options, OfflineVolumes::bound_for(None), progress)
-    }
-
-    /// As [`BackupState::read`], with a place for the volumes.
-    pub fn read_into(
-        directory: &BackupDirectory,
-        options: ReplayOptions,
         mut volumes: OfflineVolumes,
         progress: &dyn Fn(u64, u64),
     ) -> Result<BackupState, BackupFileError> {

@@ -76,16 +76,12 @@ pub struct BackupWriter {
 
 impl BackupWriter {
     /// Creates the directory if necessary, locks it for this kind of job and lists its files.
+    /// Refuses to add plain files to encrypted ones.
     ///
     /// # Errors
     ///
     /// The directory cannot be written, is locked, or has files of two clusters.
-    pub fn open(dir: &Path, job: BackupJob) -> Result<BackupWriter, BackupFileError> {
-        BackupWriter::open_in(&BackupStore::local(dir), job)
-    }
-
-    /// As [`BackupWriter::open`], for any store. Refuses to add plain files to encrypted ones.
-    pub fn open_in(store: &BackupStore, job: BackupJob) -> Result<Self, BackupFileError> {
+    pub fn open(store: &BackupStore, job: BackupJob) -> Result<Self, BackupFileError> {
         let dir = &store.path;
         let refuse = |cause: &str| Err(FileFault::Io(cause.to_owned()).at(dir));
         let (mut lock, mut device) = (None, 0);

@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::backup::{BackupFrame, BackupHead, BackupMark, ShardEnd};
+use crate::offline::volumes::OfflineVolumes;
 use crate::raft::fixtures::{self, CLUSTER, log_entry};
 use crate::raft::replay;
 
@@ -105,7 +106,7 @@ fn store(
     job: BackupJob,
     frames: impl IntoIterator<Item = BackupFrame>,
 ) -> Vec<PathBuf> {
-    let mut writer = BackupWriter::open(dir, job).expect("a directory");
+    let mut writer = BackupWriter::open(&BackupStore::local(dir), job).expect("a directory");
     let stored = frames.into_iter().filter_map(|frame| writer.push(&frame).expect("written"));
     let mut stored: Vec<_> = stored.collect();
     stored.extend(writer.finish().expect("written"));
@@ -130,7 +131,12 @@ fn read(
     accepts_damage: bool,
 ) -> Result<BackupState, BackupFileError> {
     let options = ReplayOptions { until: until.map(at_second), accepts_damage };
-    BackupState::read(&BackupDirectory::read(dir)?, options, &|_, _| ())
+    BackupState::read(
+        &BackupDirectory::read(dir)?,
+        options,
+        OfflineVolumes::bound_for(None),
+        &|_, _| (),
+    )
 }
 
 /// Returns the second of a state, after comparing both ledgers with the cluster's at that second.
@@ -159,7 +165,9 @@ fn every_mark_restores_and_knows_the_newest_access_mode() {
     assert_eq!(second_of(read(dir.path(), None, false)), 9);
     assert_eq!(faults(dir.path()), []);
     let early = ReplayOptions { until: Some(UnixMs(1)), accepts_damage: false };
-    let error = BackupState::read(&listed(dir.path()), early, &|_, _| ()).expect_err("too early");
+    let error =
+        BackupState::read(&listed(dir.path()), early, OfflineVolumes::bound_for(None), &|_, _| ())
+            .expect_err("too early");
     assert!(error.to_string().contains("the oldest ends at 2027-01-15T08:00:00.000Z"), "{error}");
 }
 
@@ -276,10 +284,12 @@ fn entries_that_do_not_make_the_marks_digest_are_refused() {
 #[test]
 fn directory_takes_one_cluster_and_one_job_of_each_kind() {
     let (dir, files) = followed();
-    let mut writer = BackupWriter::open(dir.path(), BackupJob::Base).expect("a directory");
-    let second = BackupWriter::open(dir.path(), BackupJob::Base).expect_err("locked");
+    let mut writer =
+        BackupWriter::open(&BackupStore::local(dir.path()), BackupJob::Base).expect("a directory");
+    let second =
+        BackupWriter::open(&BackupStore::local(dir.path()), BackupJob::Base).expect_err("locked");
     assert_eq!(second.fault, FileFault::Locked);
-    assert!(BackupWriter::open(dir.path(), FOLLOW).is_ok());
+    assert!(BackupWriter::open(&BackupStore::local(dir.path()), FOLLOW).is_ok());
     let foreign = BackupFrame::Head(BackupHead { cluster_id: [8; 16], ..head(None) });
     let refused = writer.push(&foreign).expect_err("another cluster");
     assert!(matches!(refused.fault, FileFault::OtherCluster { .. }), "{refused}");

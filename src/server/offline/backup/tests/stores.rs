@@ -68,7 +68,7 @@ fn with_keys(store: &BackupStore) -> [BackupStore; 2] {
 }
 
 fn open(store: &BackupStore) -> BackupWriter {
-    BackupWriter::open_in(store, FOLLOW).expect("one cluster's files")
+    BackupWriter::open(store, FOLLOW).expect("one cluster's files")
 }
 
 fn cut(frames: impl IntoIterator<Item = BackupFrame>) -> Vec<CutFile> {
@@ -84,7 +84,7 @@ fn follow(store: &BackupStore, from: u64, to: u64) -> Vec<PathBuf> {
 
 fn newest(store: &BackupStore) -> Result<BackupState, BackupFileError> {
     let files = BackupDirectory::list(store, WantedLogs::Newest)?;
-    BackupState::read(&files, ReplayOptions::default(), &|_, _| ())
+    BackupState::read(&files, ReplayOptions::default(), OfflineVolumes::bound_for(None), &|_, _| ())
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn public_key_continues_and_prunes_what_only_the_private_key_reads() {
         follow(&public, 0, 9);
         assert_eq!(open(&public).resume_point(), Some(&state_at(9).map(LogIndex)[..]));
         assert_eq!(open(&other).resume_point(), None, "a new key begins with a base");
-        BackupWriter::open_in(&plain, FOLLOW).expect_err("the key was forgotten");
+        BackupWriter::open(&plain, FOLLOW).expect_err("the key was forgotten");
         follow(&public, 6, 6);
         let files = BackupDirectory::list(&public, WantedLogs::ExpiredAt(at_second(8)));
         assert_eq!(files.expect("listed").delete_older(at_second(8)), Ok(3));
