@@ -16,7 +16,7 @@ use super::mode;
 use super::outline::{ListedName, decode_item, parts_of, read_stock};
 use crate::link::regions::links_of;
 use crate::output::advice::shell_quote;
-use crate::output::format::{counted, listed};
+use crate::output::format::{abridged, counted};
 use crate::output::{Console, escape_controls, prompt};
 use crate::request::{for_each_listed, item_path, next_cursor, repeatable, send};
 use crate::response::decode;
@@ -281,12 +281,6 @@ fn order_line(order: &UnshippedOrder) -> String {
     format!("\n    {}: {units}{details}", order.id)
 }
 
-/// Lists the first [`NAMED_MAX`] names, and counts the others.
 fn some_of<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    let mut names = names.into_iter();
-    let first = listed(names.by_ref().take(NAMED_MAX).map(|name| format!("{name:?}")));
-    match names.count() {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
+    abridged(names.into_iter().map(|name| format!("{name:?}")), NAMED_MAX)
 }

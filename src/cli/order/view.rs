@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::json::without_nulls;
-use crate::output::format::{counted, listed};
+use crate::output::format::{abridged, counted, listed};
 use crate::output::{Console, members, present, rows};
 
 /// Stands in the place of an order's item.
@@ -171,10 +171,5 @@ pub(super) fn returned_between(before: &Reservation, after: &Reservation, restoc
 fn contents(order: &Reservation) -> String {
     let units = |line: &Reservation| if order.changes > 0 { line.sold } else { line.quantity };
     let ordered = order.lines.iter().filter(|line| !line.included && units(line) > 0);
-    let mut names = ordered.map(|line| format!("{}={}", line.item, units(line)));
-    let first = listed(names.by_ref().take(NAMED_LINES_MAX));
-    match names.count() {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
+    abridged(ordered.map(|line| format!("{}={}", line.item, units(line))), NAMED_LINES_MAX)
 }

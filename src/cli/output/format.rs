@@ -86,6 +86,15 @@ pub(crate) fn listed(values: impl IntoIterator<Item = impl ToString>) -> String 
     values.into_iter().map(|value| value.to_string()).collect::<Vec<_>>().join(", ")
 }
 
+/// Lists the first `most` values, and counts the others.
+pub(crate) fn abridged(mut values: impl Iterator<Item = impl ToString>, most: usize) -> String {
+    let first = listed(values.by_ref().take(most));
+    match values.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
+
 /// Describes the time from a leader's kill to the next grant, if there was one.
 pub(crate) fn failover_text(gap: Option<Duration>) -> String {
     gap.map_or("no grant afterwards".into(), |gap| format!("next grant after {}", duration(gap)))

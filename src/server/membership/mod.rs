@@ -30,7 +30,9 @@ pub use cluster_change::{
 pub(crate) use coordinator::Coordinator;
 pub use member_rpc::member_spec;
 pub(crate) use member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
+pub(crate) use operation::voter_seat;
 pub use preflight::{operation_name, plan};
+pub(crate) use progress::votes;
 pub use progress::{
     StepView, describe_step, enter_step, next_step, progress, step_status, steps_of,
 };

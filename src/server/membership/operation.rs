@@ -14,9 +14,8 @@ use super::token::token_fingerprint;
 use crate::routing::{MemberSpec, uuid_bytes};
 use crate::shard::millis;
 
-/// Makes the roster of a cluster whose membership was never changed.
-pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
-    let seat = |member: &MemberSpec| RosterNode {
+pub(crate) fn voter_seat(member: &MemberSpec, now: UnixMs) -> RosterNode {
+    RosterNode {
         role: RosterRole::Voter,
         drained: false,
         log_uuid: uuid_bytes(&member.log_uuid).unwrap_or_default(),
@@ -24,13 +23,17 @@ pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
         http_addr: member.http_addr.clone(),
         region: member.region.clone(),
         since: now,
-    };
+    }
+}
+
+/// Makes the roster of a cluster whose membership was never changed.
+pub(crate) fn first_roster(members: &[MemberSpec], now: UnixMs) -> Roster {
     let last = members.iter().map(|member| member.node.0).max().unwrap_or_default();
     Roster {
         revision: 0,
         next_node: last.saturating_add(1),
         next_operation: 1,
-        nodes: members.iter().map(|member| (member.node, seat(member))).collect_tree(),
+        nodes: members.iter().map(|member| (member.node, voter_seat(member, now))).collect_tree(),
         operations: Default::default(),
     }
 }

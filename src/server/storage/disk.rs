@@ -130,7 +130,7 @@ pub fn is_full(error: &io::Error) -> bool {
 }
 
 /// Turns a `NotFound` error into `None`.
-pub(super) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

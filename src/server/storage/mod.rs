@@ -22,11 +22,11 @@ pub use checkpoint::{
     CheckpointWriter, Checkpoints, PageWorker, PinnedCheckpoint, ReceivedCheckpoint,
 };
 pub use data_dir::{Ballast, DataDir, DataDirError};
-pub(crate) use disk::ends_sync_step;
 pub use disk::{
     DISK_FULL, Disk, DiskFile, RealDisk, create_dir_durably, is_full, measure_sync, read_if_exists,
     write_durably,
 };
+pub(crate) use disk::{ends_sync_step, if_exists};
 pub use identity::{Identity, IdentityError};
 pub use job_lock::JobLock;
 pub use log::{

@@ -24,7 +24,7 @@ use crate::http::response::{self, HandlerResult};
 use crate::http::state::HttpState;
 use crate::membership::{
     ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, ClusterView,
-    describe_step, progress,
+    describe_step, progress, votes,
 };
 use crate::runtime;
 
@@ -286,10 +286,7 @@ async fn submit(
 
 fn node_of(node: NodeId, seat: &RosterNode, cluster: &ClusterView) -> api::NodeSeat {
     let leader_is = |shard: &ShardId| cluster.leader(*shard).is_some_and(|(lead, _)| lead == node);
-    let votes_in = |shard: &ShardId| {
-        let leader = cluster.leader(*shard).map(|(_, replica)| replica);
-        leader.is_some_and(|one| one.voters.iter().any(|set| set.contains(&node)))
-    };
+    let votes_in = |shard: &ShardId| cluster.leader(*shard).is_some_and(|(_, it)| votes(it, node));
     let is_in = |shard: &ShardId| {
         cluster.leader(*shard).is_some_and(|(_, replica)| replica.members.contains(&node))
     };
@@ -396,7 +393,7 @@ fn shard_of(shard: ShardId, preferred: Option<NodeId>, cluster: &ClusterView) ->
         ..api::ShardMembers::default()
     };
     if let Some((_, one)) = leader {
-        let votes = |node: &u64| one.voters.iter().any(|set| set.contains(&NodeId(*node)));
+        let votes = |node: &u64| votes(one, NodeId(*node));
         (view.voters, view.learners) = one.members.iter().map(|node| node.0).partition(votes);
         view.changing = one.voters.len() > 1 || !one.settled;
         view.committed = one.committed.0;

@@ -6,8 +6,8 @@
 use std::io;
 use std::path::Path;
 
-use crate::storage::Disk;
 use crate::storage::identity::IDENTITY_FILE;
+use crate::storage::{Disk, if_exists};
 
 const MARKER: &str = "adopting";
 
@@ -45,10 +45,7 @@ pub(crate) fn undo(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 
 /// Lists a directory. A missing one is empty.
 fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
-    match disk.list(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        listed => listed,
-    }
+    Ok(if_exists(disk.list(dir))?.unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -391,7 +391,7 @@ impl ClusterRecovery {
             set_lost_ids_aside(&mut self.ledgers, identity.created_at);
             pause::pause_order_books(&mut self.ledgers, &self.found.tenants);
         }
-        roster::reset(&mut self.ledgers, &spec, identity.log_uuid).map_err(refusal)?;
+        roster::reset(&mut self.ledgers, &spec).map_err(refusal)?;
         let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;
         let (mut destination, old) = (NewDirectory::claim(to)?, self.old);
         let written = async {

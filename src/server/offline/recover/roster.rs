@@ -4,11 +4,12 @@
 //! old nodes again.
 
 use holdfast_ledger::{
-    Answer, Command, Ledger, LogIndex, OperationState, ROSTER_SHARD, RosterNode, RosterRole,
-    SchemaVersion, SetRoster, SetSchema,
+    Answer, Command, Ledger, LogIndex, OperationState, ROSTER_SHARD, RosterRole, SchemaVersion,
+    SetRoster, SetSchema,
 };
 
 use super::pause::apply_command;
+use crate::membership::voter_seat;
 use crate::raft::EntryBuilder;
 use crate::routing::MemberSpec;
 
@@ -55,11 +56,7 @@ pub(super) fn raise_schema(ledgers: &mut [Ledger], written: SchemaVersion) -> Re
 /// # Errors
 ///
 /// A message if the ledger refuses the roster.
-pub(super) fn reset(
-    ledgers: &mut [Ledger],
-    own: &MemberSpec,
-    log_uuid: [u8; 16],
-) -> Result<(), String> {
+pub(super) fn reset(ledgers: &mut [Ledger], own: &MemberSpec) -> Result<(), String> {
     let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0)) else { return Ok(()) };
     let (known, now) = (ledger.roster().clone(), ledger.now());
     if known.revision == 0 {
@@ -75,16 +72,7 @@ pub(super) fn reset(
         operation.note = "its cluster lost its quorum; this one was made of what was left".into();
         (operation.ticket, operation.changed_at) = (None, now);
     }
-    let seat = RosterNode {
-        role: RosterRole::Voter,
-        drained: false,
-        log_uuid,
-        peer_addr: own.peer_addr.clone(),
-        http_addr: own.http_addr.clone(),
-        region: own.region.clone(),
-        since: now,
-    };
-    roster.nodes.insert(own.node, seat);
+    roster.nodes.insert(own.node, voter_seat(own, now));
     roster.next_node = own.node.0 + 1;
     let set = SetRoster { if_revision: known.revision, before: None, roster };
     match apply_command(ledgers, ROSTER_SHARD, Command::SetRoster(Box::new(set))) {

@@ -418,8 +418,8 @@ fn upgrade_that_only_another_shard_remembers_is_repeated() {
     kit::switch_rules(&mut shop.0[1], SchemaVersion::SIXTH);
     shop.recover(&[]);
     assert_eq!(shop.0[0].schema(), SchemaVersion::SIXTH);
-    let own = MemberSpec { node: NodeId(4), ..MemberSpec::default() };
-    assert_eq!(roster::reset(&mut shop.0, &own, [1; 16]), Ok(()));
+    let own = MemberSpec { node: NodeId(4), log_uuid: "01".repeat(16), ..MemberSpec::default() };
+    assert_eq!(roster::reset(&mut shop.0, &own), Ok(()));
 }
 
 /// Returns a shop whose item 0 includes two of each part's four units. Ann holds one bundle.
