@@ -24,7 +24,7 @@ use crate::shard::{Consistency, Hop, Outcome, Reply, Request};
 const NAMED_MAX: usize = 20;
 
 /// The limits of the cluster.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct ClusterLimits {
     /// The lowest limit of any shard.
     items_per_shard: u64,
@@ -266,13 +266,9 @@ impl ClusterLimits {
             items_per_shard: least(|shard| shard.items_per_shard),
             sold_retention_ms: least(|shard| shard.sold_retention_ms),
             history_ms: least(|shard| shard.history_ms),
-            sales_to_forget: None,
-            sales_to_file: None,
-            filed_to_forget: None,
-            limited: None,
-            unshipped: None,
             missing: missing.iter().map(|shard| shard.0).collect(),
             shards,
+            ..ClusterLimits::default()
         }
     }
 }

@@ -230,7 +230,7 @@ pub(crate) struct ItemPage {
 }
 
 /// An item's stock (`GET /v1/items/{item}/availability`).
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = Availability)]
 pub(crate) struct StockBody {
     /// The item.

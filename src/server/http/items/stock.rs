@@ -148,7 +148,6 @@ pub(super) fn sum_stock(
         state,
         paused_reason,
         available: sum.available,
-        limited_by: None,
         held: sum.held,
         sold: sum.sold,
         in_transit,
@@ -157,16 +156,7 @@ pub(super) fn sum_stock(
         as_of: response::time(read.iter().map(|(_, s)| s.as_of).min().unwrap_or(home.as_of)),
         regions: detail.then_some(regions),
         buckets: detail.then_some(buckets),
-        waiting: None,
-        waiting_holds: None,
-        mark: None,
-        named_units: false,
-        on_request: None,
-        revision: None,
-        shipped: None,
-        on_hand: None,
-        allowance: None,
-        short: None,
+        ..StockBody::default()
     };
     let Some(facts) = home.facts else { return body };
     let shipped = read.iter().filter_map(|(_, stock)| Some(stock.facts?.shipped));
