@@ -4,8 +4,6 @@
 //! leadership and creates checkpoints. Below it are the write-ahead log and the page databases.
 
 mod checkpoint;
-#[cfg(test)]
-mod conformance;
 mod entry;
 #[cfg(test)]
 pub(crate) mod fixtures;
@@ -15,6 +13,8 @@ mod network;
 mod recovery;
 mod replica;
 mod stored;
+#[cfg(test)]
+mod tests;
 
 pub use holdfast_ledger::payload::{
     EntryBuilder, PackedCommand, PackedPlace, PackedPlaces, Packer, Payload, packed,
