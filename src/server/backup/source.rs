@@ -82,12 +82,6 @@ pub struct BackupSource {
     due: ReportedTime,
 }
 
-impl std::fmt::Debug for BackupSource {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BackupSource").field("stored", &self.stored).finish_non_exhaustive()
-    }
-}
-
 impl BackupSource {
     /// Starts the source. An unreadable time of the last backup counts as none, which alerts.
     pub(crate) fn start(parts: BackupParts) -> io::Result<Arc<BackupSource>> {

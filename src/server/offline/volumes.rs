@@ -27,12 +27,6 @@ pub(crate) type ShardVolume = (ShardId, VolumeName);
 #[derive(Default)]
 pub struct VolumeProgress(Option<Box<dyn Fn(String) + Send + Sync>>);
 
-impl std::fmt::Debug for VolumeProgress {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("VolumeProgress").finish_non_exhaustive()
-    }
-}
-
 impl VolumeProgress {
     pub fn new(show: impl Fn(String) + Send + Sync + 'static) -> VolumeProgress {
         VolumeProgress(Some(Box::new(show)))

@@ -36,7 +36,7 @@ use crate::offline::volumes::{OfflineVolumes, VolumeProgress};
 const AHEAD_MS_MAX: u64 = 10_000;
 
 /// The changes that an operator asks of a recovery or a restore.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct RecoveryOptions {
     /// The sales that the shop knows to be paid, and the clock that dates those which were lost.
     pub sales: Option<(Vec<PaidSale>, WallClock)>,
