@@ -52,7 +52,6 @@ fn options(huge: bool, warm: bool) -> Vec<(&'static str, &'static str)> {
     options
 }
 
-/// Returns whether the kernel provides huge pages on request.
 fn gives_huge_pages(system: &str) -> bool {
     system.contains("[madvise]") || system.contains("[always]")
 }

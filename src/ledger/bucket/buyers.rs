@@ -44,7 +44,6 @@ impl LedgerContext {
 }
 
 impl Bucket {
-    /// Lists the buyer of a small slot's record.
     pub(crate) fn list_buyer(&self, slot: u16, buyer: u64, context: &mut LedgerContext) {
         context.buyers.insert(self.buyer_entry(slot, buyer, context));
     }

@@ -5,7 +5,6 @@ use super::slots::Slots;
 use crate::compact::{Empty, SmallMap};
 use crate::totals::TotalsShare;
 
-/// The number of records by status.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct HoldCounts {
     pub(crate) held: u64,

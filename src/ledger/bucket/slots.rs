@@ -45,7 +45,6 @@ impl Slots {
         &mut self.used[at].1
     }
 
-    /// Returns the sequence that a slot's next record gets.
     pub(crate) fn next_sequence(&self, number: u16) -> u64 {
         self.get(number).map_or_else(|| self.floor(number), |slot| slot.next)
     }

@@ -94,7 +94,6 @@ impl HoldView {
 }
 
 impl Ledger {
-    /// Answers with the cart that a command has changed.
     pub(crate) fn answer_with_lines(&self, cart: RecordAddress) -> Answer {
         let Some(mut hold) = self.view_at(cart) else {
             return Answer::Refused(Refusal::HoldNotFound);
@@ -103,7 +102,6 @@ impl Ledger {
         Answer::Hold { hold, replayed: false }
     }
 
-    /// Returns the view of a cart with its lines.
     pub(crate) fn view_with_lines(&self, cart: &HoldRef<'_>) -> Box<HoldView> {
         let mut view = self.view_of(cart);
         self.attach_lines(&mut view);

@@ -165,7 +165,6 @@ impl HoldView {
         self.bundle()?.expansion.as_ref()
     }
 
-    /// Returns whether a request or a change has named the line with this number.
     pub(crate) fn has_requested(&self, number: usize) -> bool {
         let appended = number.checked_sub(self.placed_lines());
         number < self.requested_lines()
@@ -199,7 +198,6 @@ impl HoldView {
 }
 
 impl HoldRecord<'_> {
-    /// Returns whether the record is a cart that was requested with `lines`.
     pub(super) fn has_requested_lines(&self) -> bool {
         let added = self.parts.get::<Expansion>().map_or(0, |added| added.lines.len());
         self.parts.get::<CartPart>().is_some_and(|cart| cart.terms.sites.len() > added)
@@ -298,7 +296,6 @@ pub(crate) fn check_size(parts: &OwnedParts) -> Checked<()> {
 
 #[doc(hidden)]
 impl Ledger {
-    /// Checks `includes` in a new or changed definition.
     pub(crate) fn check_includes(
         &self,
         define: &Define,

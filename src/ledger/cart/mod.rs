@@ -307,7 +307,6 @@ impl HoldView {
 }
 
 impl LineRef {
-    /// Returns the id of the line's cart.
     pub(super) fn cart(&self) -> Option<HoldId> {
         self.key.split_once(KEY_SEPARATOR)?.0.parse().ok()
     }

@@ -112,7 +112,6 @@ impl PlacePlan {
         std::iter::once(self).chain(&self.lines)
     }
 
-    /// Returns the units that the cart and its lines take from a bucket.
     fn units_of(&self, bucket: BucketRef) -> u64 {
         let own = self.with_lines().filter(|plan| plan.location.bucket == bucket);
         own.fold(0, |sum, plan| sum.saturating_add(plan.demand.quantity))

@@ -113,7 +113,6 @@ impl HoldRecord<'_> {
         self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.is_delivered)
     }
 
-    /// Returns whether a returned hold leads to lines which may be sold.
     pub(crate) fn may_have_sold_lines(&self) -> bool {
         self.has_requested_lines() || self.has_kept_lines()
     }

@@ -60,7 +60,6 @@ impl Ledger {
         cart.order().map_or(Ok(()), |_| check_size(&plan.parts))
     }
 
-    /// Applies the placement of a whole cart.
     #[inline(never)]
     pub(crate) fn place_whole(&mut self, cart: PlaceRef<'_>, hashes: KeyHashes) -> Answer {
         let mut plan = self.check_place(cart, hashes);

@@ -95,7 +95,6 @@ impl AdjustPlan {
     }
 }
 
-/// The effect of a change of an item's stock.
 pub(super) struct StockEffect {
     total_before: Option<u64>,
     is_no_op: bool,
@@ -186,7 +185,6 @@ impl Ledger {
         Ok(AdjustPlan::Total(key, delta, demand))
     }
 
-    /// Checks a change of the total of an item that is not tracked.
     pub(super) fn check_total_change(
         &self,
         (key, item): (ItemKey, &StoredItem),

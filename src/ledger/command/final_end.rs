@@ -10,7 +10,6 @@ use crate::record::RecordStatus;
 
 /// A command that can end a key.
 pub(crate) trait KeyEnd: Handler + Sized {
-    /// Finds the key's record.
     fn record<'a>(&self, ledger: &'a Ledger) -> Option<HoldRef<'a>>;
 
     /// Returns the key's record if that has ended, and would be forgotten with its receipts.

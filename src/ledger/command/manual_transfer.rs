@@ -31,7 +31,6 @@ impl AdjustmentRecord {
     }
 }
 
-/// Returns the transfer, if the change is a manual transfer.
 pub(crate) fn move_of(change: &Change) -> Option<&SendStock> {
     if let Change::Claim(send) | Change::Move(send) = change { Some(send) } else { None }
 }

@@ -87,14 +87,12 @@ impl<'a> PlaceRef<'a> {
     }
 }
 
-/// A checked placement.
 #[derive(Debug)]
 pub(crate) struct PlacePlan {
     pub(crate) location: KeyLocation,
     pub(crate) demand: Demand,
     /// Whether due holds must be swept before the units can be chosen.
     pub(crate) sweeps_first: bool,
-    /// The parts of the new record.
     pub(crate) parts: OwnedParts,
     /// Replaces the deadline that follows from the lifetime.
     pub(crate) expires_at: Option<u64>,
@@ -102,7 +100,6 @@ pub(crate) struct PlacePlan {
     pub(crate) waits: bool,
     /// The change of the hold that the placement replaces.
     pub(crate) succession: Option<Box<Succession>>,
-    /// The plans of a whole cart's lines.
     pub(crate) lines: Vec<PlacePlan>,
     /// The units and terms that an order takes over from its predecessor.
     pub(crate) handover: Option<Box<OrderHandover>>,
@@ -129,7 +126,6 @@ impl PlacePlan {
         }
     }
 
-    /// Gives the hold its named units.
     #[inline]
     pub(crate) fn take(&mut self, units: UnitPlan) {
         match units {

@@ -20,7 +20,6 @@ pub struct SetMode {
 pub(crate) struct ModePlan {
     item: ItemKey,
     mode: Mode,
-    /// The new value of `invariant_broken`.
     broken: bool,
 }
 

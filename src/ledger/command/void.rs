@@ -77,7 +77,6 @@ impl Void {
 }
 
 impl Ledger {
-    /// Stores the record that voids an unused key.
     pub(super) fn void_key(
         &mut self,
         location: KeyLocation,

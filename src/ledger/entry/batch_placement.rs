@@ -20,7 +20,6 @@ use crate::{
     Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
 };
 
-/// The maximum number of placements in a run.
 const RUN_MAX: usize = 1_024;
 
 /// Collects an entry's answers in order, or discards them if no caller waits.
@@ -89,7 +88,6 @@ impl<'a> RunMember<'a> {
     }
 }
 
-/// The state shared by the placements of a run.
 struct PlacementRun<'a> {
     first: PlaceRef<'a>,
     bucket: BucketRef,
@@ -337,7 +335,6 @@ impl PlacementRun<'_> {
             && validate::reference("reference", reference).is_ok()
     }
 
-    /// Returns the answer to a placement that made a hold.
     fn placed(&self, slot: u16, sequence: u64) -> Placed {
         let tag = self.tagger.tag(slot, sequence);
         let id = HoldId { slot, sequence, tag, ..self.id };
@@ -408,7 +405,6 @@ impl Bucket {
         Some(sequence)
     }
 
-    /// Adds the run's holds to the counters.
     fn add_run_totals(&mut self, run: &PlacementRun<'_>, context: &LedgerContext) {
         let (units, holds) = run.sold;
         let Bucket { stock, fault, .. } = self;

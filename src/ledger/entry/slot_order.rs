@@ -25,7 +25,6 @@ impl SlotOrder {
         self.unsorted.len()
     }
 
-    /// Returns the pairs of slot and index, sorted.
     pub(crate) fn by_slot(&mut self, slots: u16) -> &[(u16, u16)] {
         let SlotOrder { unsorted, ordered, next } = self;
         // A comparison sort is faster when there are far fewer placements than slots.

@@ -77,7 +77,6 @@ impl Ledger {
         self.has_v9_rules() && self.has_history() && bundle.parts.get().is_some_and(is_distant)
     }
 
-    /// Returns whether a row is small enough to be filed.
     pub(crate) fn fits_row(row: &[HoldRef<'_>]) -> bool {
         let sizes = row.iter().flat_map(|HoldRef { location, sequence, item, bucket, .. }| {
             let stored = bucket.slot(location.slot).and_then(|slot| slot.bytes(*sequence));

@@ -115,7 +115,6 @@ impl HoldFacts {
 }
 
 impl Ledger {
-    /// Collects the facts of a record that has parts.
     pub(crate) fn facts_of(&self, bucket: &Bucket, record: &HoldRecord<'_>) -> HoldFacts {
         let mut facts = record.own_facts(self.now());
         facts.ahead = self.ahead_of(bucket.key, record);

@@ -40,7 +40,6 @@ impl Bucket {
     }
 }
 
-/// Returns the record of a hold that is placed now.
 pub(crate) fn new_hold<'a>(
     place: PlaceRef<'a>,
     item: &'a StoredItem,
@@ -124,7 +123,6 @@ impl Ledger {
         Ok(())
     }
 
-    /// Refuses outside the sale window.
     pub(crate) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
         let (opens_at, closes_at) =
             (item.record.definition.terms.opens_at, item.record.definition.terms.closes_at);

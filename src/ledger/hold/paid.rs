@@ -40,7 +40,6 @@ pub const PAID_NOTE: &str = "holdfast --sales";
 /// The rule for the `units` of a lost sale in a hall.
 pub(crate) const PAID_SEATS: &str = "is required: name the `seats` that the buyer has paid for";
 
-/// A checked paid placement.
 pub(crate) struct PaidPlan {
     /// Its location has a sequence if an existing hold is sold.
     pub(crate) plan: PlacePlan,
@@ -258,7 +257,6 @@ impl Ledger {
             && (self.has_v7_rules() || bucket.is_tracked())
     }
 
-    /// Applies a paid placement.
     #[inline(never)]
     pub(crate) fn place_paid(&mut self, request: PlaceRef<'_>) -> Answer {
         let PaidPlan { plan, place, lapsed } = match self.plan_paid(request) {

@@ -165,7 +165,6 @@ impl Ledger {
         Some(self.live_item((bucket.home, bucket.item))?.record.name.clone())
     }
 
-    /// Returns the id of a hold in a bucket.
     pub(crate) fn id_of(
         &self,
         bucket: &Bucket,

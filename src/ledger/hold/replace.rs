@@ -137,7 +137,6 @@ impl RecordPart for Successor {
     const TAG: PartTag = PartTag::Successor;
 }
 
-/// The checked change of a predecessor.
 #[derive(Debug, Clone)]
 pub(crate) struct Succession {
     pub(crate) at: RecordAddress,
@@ -149,7 +148,6 @@ pub(crate) struct Succession {
 }
 
 impl Succession {
-    /// Gives the successor's record the budget of a live predecessor.
     pub(crate) fn pass_budget_to(&self, successor: &mut HoldRecord<'_>) {
         if let Some(budget) = self.budget {
             (successor.rules.hold, successor.extends_used) = budget;

@@ -19,7 +19,6 @@ use crate::seats::UnitIds;
 use crate::validate::{Checked, answer_now, check_retry, invalid, refuse};
 use crate::{Answer, BucketRef, Demand, HoldId, HoldView, Ledger, Refusal, validate};
 
-/// A hold with its item and bucket.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HoldRef<'a> {
     pub(crate) location: KeyLocation,
@@ -55,7 +54,6 @@ impl<'a> HoldRef<'a> {
     }
 }
 
-/// A checked operation on a hold.
 #[derive(Debug, Clone)]
 pub(crate) struct Transition {
     pub(crate) at: RecordAddress,
@@ -124,7 +122,6 @@ impl Ledger {
         Some(HoldRef { location, sequence, item, bucket, record })
     }
 
-    /// Returns the view of a hold by its id.
     pub(crate) fn hold_view(&self, id: &HoldId, tenant: &str) -> Option<Box<HoldView>> {
         Some(self.view_of(&self.hold(id, tenant).ok()?))
     }

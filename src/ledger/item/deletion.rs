@@ -28,7 +28,6 @@ impl Ledger {
         reported.fold(self.held_here(key), u64::saturating_add)
     }
 
-    /// Refuses if the item has a live hold on this shard.
     pub(crate) fn check_no_open_holds(&self, key: ItemKey) -> Checked<()> {
         let held = self.held_here(key);
         if held > 0 && !planted(Fault::DeletesHeld) {

@@ -19,20 +19,16 @@ use crate::{
 
 /// The maximum number of regions, closed ones included. Keeps the item's record within a page.
 pub(crate) const REGIONS_MAX: usize = 16;
-/// The maximum number of buckets per item.
 pub(crate) const BUCKETS_MAX: usize = 256;
 
-/// A region to be created.
 #[derive(Debug, Clone)]
 pub(crate) struct NewRegion {
     pub(crate) name: String,
     pub(crate) plan: RegionPlan,
-    /// The shards of its buckets.
     pub(crate) shards: Vec<ShardId>,
 }
 
 impl Ledger {
-    /// Validates a new region.
     pub(crate) fn new_region(
         &self,
         name: &str,

@@ -16,7 +16,6 @@ impl Ledger {
         })
     }
 
-    /// Returns an item unless it is deleted.
     pub(crate) fn live_item(&self, key: ItemKey) -> Option<&StoredItem> {
         self.items.get(&key).filter(|item| !item.record.retired)
     }
@@ -32,7 +31,6 @@ impl Ledger {
         self.named(name).is_some_and(|(key, _)| key == (bucket.home, bucket.item))
     }
 
-    /// Returns the item of this name on this shard.
     pub(crate) fn item_named(&self, name: NameRef<'_>) -> Checked<(ItemKey, &StoredItem)> {
         if let Some(found) = self.named(name) {
             return Ok(found);
@@ -44,7 +42,6 @@ impl Ledger {
         }
     }
 
-    /// Returns the item of this name on its home shard.
     pub(crate) fn item_at_home(&self, name: &ItemName) -> Checked<(ItemKey, &StoredItem)> {
         let name = name.borrowed();
         validate::item_name(name)?;
@@ -52,12 +49,10 @@ impl Ledger {
         self.item_named(name)
     }
 
-    /// Returns the buckets of an item on this shard.
     pub(crate) fn buckets_of(&self, item: ItemKey) -> impl Iterator<Item = &Bucket> {
         self.buckets.of_item(item).iter()
     }
 
-    /// Returns the item of this name and number at home.
     pub(crate) fn item_of_number(
         &self,
         name: &ItemName,
@@ -71,7 +66,6 @@ impl Ledger {
         Ok((key, item, home))
     }
 
-    /// Returns the answer that shows an item.
     pub(crate) fn answer_item(&self, key: ItemKey, created: bool, replayed: bool) -> Answer {
         match self.items.get(&key).and_then(|item| item.view(key)) {
             Some(item) => {
@@ -100,7 +94,6 @@ pub(crate) fn bucket_ref(key: ItemKey, bucket: BucketId) -> BucketRef {
     BucketRef { home: key.0, item: key.1, bucket }
 }
 
-/// Returns an item's bucket 0.
 pub(crate) fn first_bucket(item: ItemKey) -> BucketRef {
     bucket_ref(item, BucketId(0))
 }

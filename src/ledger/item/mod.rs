@@ -36,15 +36,12 @@ use super::{
 /// Identifies an item across the cluster.
 pub(super) type ItemKey = (ShardId, ItemNumber);
 
-/// Adjustments per page.
 pub(super) const ADJUSTMENTS_PER_PAGE: u64 = 16;
 
 /// The stored state of an item.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ItemRecord {
-    /// The name.
     pub(super) name: ItemName,
-    /// The current definition.
     pub(super) definition: StoredDefinition,
     /// Increases with every change of definition, total, mode or layout. A copy has the revision of
     /// its last `Configure`.
@@ -115,7 +112,6 @@ pub(crate) struct HomeRecord {
     pub(super) lowering: Option<Box<Lowering>>,
     /// The previous mode, while a deletion is in progress.
     pub(super) deleting: Option<Mode>,
-    /// The number of the next adjustment's receipt.
     pub(super) next_adjustment: u64,
 }
 
@@ -185,7 +181,6 @@ impl StoredItem {
         found.map_or_else(|| Arc::from(""), |region| Arc::clone(&region.name))
     }
 
-    /// Replaces the definition.
     pub(super) fn define(&mut self, definition: Definition) {
         self.rules = rules_of(&definition);
         self.record.lifetime_ms_ever =
@@ -193,7 +188,6 @@ impl StoredItem {
         self.record.definition = StoredDefinition::new(definition);
     }
 
-    /// Increments the revision.
     pub(super) fn revise(&mut self) {
         self.record.revision = self.record.revision.saturating_add(1);
     }
@@ -207,7 +201,6 @@ impl StoredItem {
         }
     }
 
-    /// Returns the region of that ordinal.
     pub(super) fn region_of(&self, ordinal: RegionOrdinal) -> Option<&RegionRecord> {
         self.record.regions.iter().find(|region| region.ordinal == ordinal)
     }

@@ -18,7 +18,6 @@ pub(crate) struct ItemNames {
     hashed: ProbeTable<HashedName>,
     /// Derived from the cluster's secret, so callers cannot force collisions.
     seed: u64,
-    /// The number of order books among the names.
     order_books: usize,
 }
 

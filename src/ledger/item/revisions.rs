@@ -79,7 +79,6 @@ impl Ledger {
         }
     }
 
-    /// Returns the revision with which a new item of this name starts.
     pub(crate) fn first_revision(&self, name: &ItemName) -> u64 {
         self.revisions.get().last(name).saturating_add(1)
     }

@@ -87,7 +87,6 @@ impl HoldRecord<'_> {
     }
 }
 
-/// One checked return of a change.
 #[derive(Debug)]
 struct LineReturn {
     id: HoldId,
@@ -98,7 +97,6 @@ struct LineReturn {
     parts: OwnedParts,
 }
 
-/// A checked change.
 #[derive(Debug)]
 pub(crate) struct OrderChangePlan {
     /// The returns of the lines on this shard.

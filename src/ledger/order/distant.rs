@@ -35,7 +35,6 @@ impl LineTotals {
         *total = total.with(ReturnTotals::of(units, options.write_off), u64::saturating_add);
     }
 
-    /// Returns the greater of each total.
     pub(crate) fn max(self, other: LineTotals) -> LineTotals {
         LineTotals {
             cancelled: self.cancelled.with(other.cancelled, u64::max),

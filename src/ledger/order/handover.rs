@@ -86,7 +86,6 @@ impl OrderHandover {
 }
 
 impl PlacePlan {
-    /// Returns an order's credit in a bucket.
     pub(crate) fn credit_in(&self, bucket: BucketRef) -> Option<&BucketCredit> {
         self.handover.as_ref()?.credits.get(&bucket)
     }

@@ -15,7 +15,6 @@ use crate::seats::holds::HoldUnits;
 use crate::validate::Checked;
 use crate::{Answer, BucketRef, Confirm, Ledger};
 
-/// The checked lines of a late confirm.
 #[derive(Default)]
 pub(crate) struct LateLines {
     /// Each line, with its parts if it takes named units again.

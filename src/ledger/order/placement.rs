@@ -42,7 +42,6 @@ const OF_ORDERS: CartLimits = CartLimits {
 };
 
 impl NameRef<'_> {
-    /// Returns the limits of a cart on this item.
     pub(crate) fn cart_limits(self) -> &'static CartLimits {
         if OrderBook::is_named(self.item) { &OF_ORDERS } else { &OF_CARTS }
     }
@@ -146,7 +145,6 @@ impl Ledger {
         compared.and_then(|()| self.replay(head))
     }
 
-    /// Plans an order under an unused key.
     pub(super) fn plan_new_order(
         &self,
         request: OrderPlacement<'_>,

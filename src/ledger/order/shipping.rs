@@ -32,7 +32,6 @@ impl RecordPart for ShippedLines {
     const TAG: PartTag = PartTag::ShippedLines;
 }
 
-/// A checked shipment of an order.
 #[derive(Debug, Default)]
 pub(crate) struct OrderShipment {
     /// The lines, and the head if no unit is left to ship.
@@ -43,7 +42,6 @@ pub(crate) struct OrderShipment {
 }
 
 impl OrderRef<'_> {
-    /// Returns the number of lines that have shipped whole.
     pub(super) fn shipped_lines(self) -> usize {
         match self.head.record.parts.get() {
             Some(ShippedLines(lines)) => lines,
@@ -88,7 +86,6 @@ impl Ship {
 }
 
 impl Ledger {
-    /// Checks the shipment of a settled order.
     pub(crate) fn plan_order_shipment(
         &self,
         order @ OrderRef { head }: OrderRef<'_>,

@@ -10,7 +10,6 @@ use crate::record::HoldRecord;
 use crate::record::summary::RecordSummary;
 use crate::{HoldId, Ledger, UnixMs};
 
-/// The kind of a record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HoldKind<'a> {
     Single,
@@ -64,7 +63,6 @@ impl HoldRef<'_> {
         }
     }
 
-    /// Returns the order whose head this is.
     #[inline]
     pub(crate) fn order(&self) -> Option<OrderRef<'_>> {
         self.bucket.is_book.then_some(OrderRef { head: self })

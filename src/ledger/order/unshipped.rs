@@ -51,7 +51,6 @@ impl ShippingIndex {
         self.noted.push((order, ShippingChange::Ceased));
     }
 
-    /// Takes an order off the list.
     pub(crate) fn remove(&mut self, book: BucketRef, order: OrderPosition) {
         if let Some(orders) = self.orders.get_mut(&book) {
             orders.remove(order);

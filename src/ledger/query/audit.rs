@@ -11,12 +11,9 @@ use crate::{BucketId, Found, ItemNumber, Ledger, UnixMs};
 /// After this many holds, a recount stops at the end of the current slot.
 const RECOUNT_HOLDS_MAX: usize = 8_192;
 
-/// The source of an audit's sums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AuditSource {
-    /// From every record.
     Records,
-    /// From each slot's running sums.
     SlotSums,
 }
 
@@ -143,7 +140,6 @@ impl Ledger {
         recount
     }
 
-    /// Returns one bucket's sums.
     fn audit(&self, item: &StoredItem, bucket: &Bucket, counted: AuditSource) -> BucketAudit {
         let UnixMs(now) = self.context.now;
         let (mut held, mut due, mut sold) = (0_u64, 0_u64, 0_u64);

@@ -25,7 +25,6 @@ const RECEIPT_BYTES_MAX: usize = 37;
 pub(super) enum RecordStatus {
     /// Units are set aside; past its deadline it counts as expired, swept or not.
     Held,
-    /// Units are sold.
     Sold,
     /// Released before or after its deadline. Final.
     Released,
@@ -111,13 +110,11 @@ pub(super) struct HoldRecord<'a> {
     pub(super) confirmed: u64,
     /// Ledger time of the placement or void.
     pub(super) placed_at: u64,
-    /// The deadline.
     pub(super) expires_at: u64,
     /// The lifetime that the caller asked for, in ms; zero when none.
     pub(super) ttl_requested: u64,
     /// Log index of the last change by a command.
     pub(super) revision: u64,
-    /// Extensions used.
     pub(super) extends_used: u16,
     pub(super) status: RecordStatus,
     /// Whether its receipts are forgotten, and only the sale and its returns are kept.
@@ -221,7 +218,6 @@ impl<'a> HoldRecord<'a> {
     }
 }
 
-/// Truncates a string to [`TEXT_BYTES_MAX`].
 fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }

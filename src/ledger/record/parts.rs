@@ -154,7 +154,6 @@ impl<'a> RecordParts<'a> {
         Some(copy)
     }
 
-    /// Returns a copy that lacks a part.
     pub(crate) fn without<P: RecordPart>(self) -> OwnedParts {
         let mut out = Vec::with_capacity(self.bytes.len());
         for (tag, bytes) in self.entries().filter(|(tag, _)| *tag != P::TAG as u8) {
@@ -175,7 +174,6 @@ impl<'a> RecordParts<'a> {
     }
 }
 
-/// [`RecordParts`] that own their bytes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct OwnedParts {
     bytes: Vec<u8>,

@@ -16,7 +16,6 @@ pub(crate) struct RecordSummary {
     pub(crate) compacted: bool,
     /// Ledger time of the placement or void.
     pub(crate) placed_at: u64,
-    /// The deadline.
     pub(crate) expires_at: u64,
     /// Units that are sold now.
     pub(crate) sold: u64,
@@ -78,12 +77,10 @@ impl RecordSummary {
     }
 }
 
-/// Returns the status of an encoded record.
 pub(crate) fn status_of(bytes: &[u8]) -> Option<RecordStatus> {
     decode_status(bytes.first()? & STATUS)
 }
 
-/// Returns the key and the buyer of an encoded record.
 pub(crate) fn key_and_buyer_of(bytes: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
     let mut reader = VarintReader::new(bytes);
     let (head, key, buyer) = (reader.u8()?, reader.u8()?, reader.u8()?);

@@ -156,7 +156,6 @@ impl BuyerGroups {
 /// The decoded entry of a buyer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BuyerUsage {
-    /// Nothing held, nothing sold.
     Nothing,
     /// One live hold, by the low bits of its sequence.
     One(u32),
@@ -167,11 +166,8 @@ pub(crate) enum BuyerUsage {
 /// One record's contribution to its buyer's counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct BuyerShare {
-    /// Units held.
     pub(crate) held: u64,
-    /// Units sold.
     pub(crate) sold: u64,
-    /// Whether the record is a live hold.
     pub(crate) live: bool,
 }
 

@@ -22,7 +22,6 @@ pub(crate) fn position_in_chunk(sequence: u64) -> u64 {
     sequence % CHUNK_RECORDS
 }
 
-/// The entries of a chunk.
 pub(crate) struct ChunkEntries<'a> {
     reader: VarintReader<'a>,
     broken: bool,

@@ -66,13 +66,11 @@ impl LargeSlot {
         self.expiry_queue.runs.iter().any(|run| run.front.is_some_and(|front| front.0 <= at))
     }
 
-    /// Returns a cursor at the earliest hold.
     pub(crate) fn cursor(&self) -> ExpiryCursor {
         let ExpiryQueue { runs, overflow } = &self.expiry_queue;
         ExpiryCursor { runs: runs.map(|run| run.front), overflow: overflow.first().copied() }
     }
 
-    /// Returns the hold at the cursor and advances the cursor.
     pub(crate) fn step(&self, cursor: &mut ExpiryCursor) -> Option<Expiry> {
         let next = cursor.runs.iter().flatten().chain(&cursor.overflow).min().copied()?;
         match cursor.runs.iter().position(|run| *run == Some(next)) {

@@ -80,7 +80,6 @@ impl PageMarks {
         Some(segment.saturating_mul(SEGMENT_CHUNKS).saturating_add(u64::from(position)))
     }
 
-    /// Clears the bits of a deleted page.
     pub(crate) fn mark_deleted(&mut self, sequence: u64) {
         let bit = chunk_bit(sequence);
         for marks in [&mut self.dirty, &mut self.pending, &mut self.cut] {

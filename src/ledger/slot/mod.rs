@@ -36,7 +36,6 @@ const BUYERS_HOLDS_MAX: usize = 1_024;
 /// A bucket's records whose buyer (or key) hashes here.
 #[derive(Debug)]
 pub(super) struct HoldSlot {
-    /// The next sequence.
     pub(super) next: u64,
     /// Units held (due ones included) and sold by its records.
     pub(super) units: (u64, u64),
@@ -89,7 +88,6 @@ impl HoldSlot {
         }
     }
 
-    /// Returns a chunk's bytes, if the chunk exists.
     #[inline]
     pub(super) fn chunk(&self, number: u64) -> Option<&[u8]> {
         let sequence = number.saturating_mul(chunk::CHUNK_RECORDS);
@@ -100,7 +98,6 @@ impl HoldSlot {
         (!bytes.is_empty()).then_some(bytes)
     }
 
-    /// Returns the record of a sequence, as bytes.
     #[inline]
     pub(super) fn bytes(&self, sequence: u64) -> Option<&[u8]> {
         chunk::record(self.chunk(chunk_of(sequence))?, position_in_chunk(sequence))
@@ -262,7 +259,6 @@ impl HoldSlot {
 
     // Keys.
 
-    /// Finds the sequence of the record with this buyer and key.
     #[inline]
     pub(super) fn find(&self, fragment: u32, buyer: Option<&str>, key: &str) -> Option<u64> {
         let wanted = Some((key.as_bytes(), buyer.map(str::as_bytes)));
@@ -351,7 +347,6 @@ impl HoldSlot {
         matches!(&self.form, Large(large) if large.is_due_by(at))
     }
 
-    /// Returns a cursor at the earliest hold.
     pub(super) fn cursor(&self) -> ExpiryCursor {
         match &self.form {
             Small(small) => ExpiryCursor { overflow: small.due_after(None), ..Default::default() },
@@ -359,7 +354,6 @@ impl HoldSlot {
         }
     }
 
-    /// Returns the hold at the cursor and advances the cursor.
     pub(super) fn step(&self, cursor: &mut ExpiryCursor) -> Option<Expiry> {
         match &self.form {
             Small(small) => {

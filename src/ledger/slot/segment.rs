@@ -36,7 +36,6 @@ impl SlotSegment {
         &mut self.chunks[chunk_position(sequence)]
     }
 
-    /// Returns whether no record is left.
     pub(crate) fn is_empty(&self) -> bool {
         self.chunks.iter().all(Vec::is_empty)
     }

@@ -13,7 +13,6 @@ pub(crate) trait TableEntry: Copy {
 
     fn is_vacant(&self) -> bool;
 
-    /// Returns the hash that determines the position in the table.
     fn hash(&self) -> u32;
 }
 
@@ -174,7 +173,6 @@ impl<E: TableEntry> ProbeTable<E> {
         if next >= self.positions.len() { 0 } else { next }
     }
 
-    /// Returns the steps from `from` to `to`.
     fn distance(&self, from: usize, to: usize) -> usize {
         let whole = if to < from { self.positions.len() } else { 0 };
         to.saturating_add(whole).saturating_sub(from)

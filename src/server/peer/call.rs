@@ -81,7 +81,6 @@ impl Pending {
         (sender, Pending { answer })
     }
 
-    /// Creates a call that has already failed.
     pub(super) fn failed(error: PeerError) -> Pending {
         let (sender, pending) = Pending::new();
         let _ = sender.send(Err(error));

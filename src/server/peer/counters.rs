@@ -18,7 +18,6 @@ macro_rules! counters {
         }
 
         impl Counters {
-            /// Returns the current values.
             pub(super) fn read(&self) -> PeerCounters {
                 PeerCounters { $($name: self.$name.load(Ordering::Relaxed),)+ }
             }
@@ -61,7 +60,6 @@ counters! {
     bytes_in,
 }
 
-/// Adds `count` to one counter.
 pub(super) fn add(counter: &AtomicU64, count: u64) {
     counter.fetch_add(count, Ordering::Relaxed);
 }

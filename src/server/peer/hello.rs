@@ -133,7 +133,6 @@ impl Welcome {
     }
 }
 
-/// Encodes a hello or a welcome.
 pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
     codec::encode(message).expect("a handshake is far below the record limit")
 }

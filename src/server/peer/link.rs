@@ -52,7 +52,6 @@ impl Drop for LinkHandle {
     }
 }
 
-/// State shared by a link and its driver.
 pub(super) struct LinkShared {
     pub(super) network: Arc<NetworkShared>,
     pub(super) to: Address,
@@ -68,7 +67,6 @@ struct CallQueue {
     bytes: usize,
     /// No later than the earliest deadline in `calls`.
     earliest: Option<Instant>,
-    /// Whether a driver runs.
     has_driver: bool,
     closed: bool,
     /// The end of the backoff after a failed dial.
@@ -162,7 +160,6 @@ impl LinkShared {
         self.waker.wake();
     }
 
-    /// Whether the link was closed.
     pub(super) fn is_closed(&self) -> bool {
         self.queue.lock().closed
     }

@@ -45,7 +45,6 @@ struct ListenerShared {
     refused: Mutex<Option<String>>,
 }
 
-/// The connections of one listener.
 #[derive(Default)]
 struct ConnectionTable {
     next: u64,

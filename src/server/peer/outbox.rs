@@ -14,7 +14,6 @@ use super::frame::{Frame, FrameHeader, HEADER_BYTES, TRAILER_BYTES, body_checksu
 
 /// A body above this many bytes is not copied into the common buffer.
 const COPY_BYTES_MAX: usize = 8 << 10;
-/// The most slices in one vectored write.
 const SLICES_MAX: usize = 32;
 /// The number of buffered bytes at which the outbox is full.
 const FULL_BYTES: u64 = 256 << 10;

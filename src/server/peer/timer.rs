@@ -36,7 +36,6 @@ impl DeadlineTimer {
     }
 }
 
-/// Returns the earlier of two optional instants.
 pub(super) fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
     one.into_iter().chain(other).min()
 }

@@ -41,7 +41,6 @@ pub(crate) struct Pull {
     /// The total units accepted from this donor. The donor sends more only if its own total
     /// matches.
     pub(crate) accepted: u64,
-    /// Whether both buckets are in the same region.
     pub(crate) same_region: bool,
     /// The item's total, which bounds the units in transit.
     pub(crate) total: u64,
@@ -54,7 +53,6 @@ pub(crate) struct Pull {
 /// The demand that waits at a bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WaitingUnits {
-    /// The bucket.
     pub(crate) bucket: BucketId,
     /// The sum of the waiting quantities.
     pub(crate) units: u64,
@@ -62,7 +60,6 @@ pub(crate) struct WaitingUnits {
     pub(crate) rank: Option<Rank>,
 }
 
-/// The response to a [`BucketRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum BucketResponse {
     /// The levels and the waiting demand.

@@ -26,7 +26,6 @@ pub(crate) struct SpreadLayout {
 }
 
 impl SpreadLayout {
-    /// Returns the item's reference.
     pub(crate) fn item(&self) -> ItemRef {
         ItemRef { home: self.view.home, item: self.view.number }
     }
@@ -41,22 +40,18 @@ impl SpreadLayout {
         self.view.owner(scope.region, scope.buyer, scope.key)
     }
 
-    /// Returns where a bucket lives.
     pub(crate) fn place_of(&self, bucket: BucketId) -> Option<BucketPlacement> {
         self.view.buckets.iter().find(|place| place.bucket == bucket).copied()
     }
 
-    /// Returns a bucket's region.
     pub(crate) fn region_of(&self, bucket: BucketId) -> Option<RegionOrdinal> {
         self.place_of(bucket).map(|place| place.region)
     }
 
-    /// Returns all buckets.
     pub(crate) fn buckets(&self) -> &[BucketPlacement] {
         &self.view.buckets
     }
 
-    /// Returns the reference to one of the item's buckets.
     pub(crate) fn bucket(&self, bucket: BucketId) -> BucketRef {
         BucketRef { home: self.view.home, item: self.view.number, bucket }
     }
@@ -214,7 +209,6 @@ impl Directory {
     }
 }
 
-/// Returns the item that a bucket belongs to.
 pub(crate) fn item_of(bucket: BucketRef) -> ItemRef {
     ItemRef { home: bucket.home, item: bucket.item }
 }

@@ -134,7 +134,6 @@ impl Router {
         self.directory.shard_of_bucket(bucket).is_none()
     }
 
-    /// Returns the reply to a statement that could not be routed.
     pub(crate) fn unroutable(&self, statement: &Statement, failures: &LookupFailures) -> Reply {
         let bucket = unlocated_bucket(statement, &self.directory);
         let may_exist = bucket.is_some_and(|(bucket, _)| !failures.absent.contains(&bucket));

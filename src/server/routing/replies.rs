@@ -37,7 +37,6 @@ impl PartialReplies {
         PartialReplies(std::iter::repeat_with(|| None).take(count).collect())
     }
 
-    /// Returns whether no reply has arrived.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.iter().all(Option::is_none)
     }

@@ -98,12 +98,10 @@ impl Router {
         *self.preference.write() = preference;
     }
 
-    /// Returns the preferred leader of a shard.
     pub(crate) fn preferred(&self, shard: ShardId) -> Option<NodeId> {
         self.preference.read().preferred(shard)
     }
 
-    /// Returns this node's id.
     pub(crate) fn own(&self) -> NodeId {
         self.node
     }

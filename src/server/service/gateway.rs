@@ -32,7 +32,6 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
-    /// Returns the origin of a reply.
     pub(crate) fn of(reply: &Reply) -> Origin {
         Origin { commit: reply.commit.as_deref().copied(), leader: reply.leader }
     }
@@ -132,7 +131,6 @@ impl Gateway {
         self.read_local(shard, |ledger| ledger.run_query(query))
     }
 
-    /// Returns the shards on which a tenant's items can be at home.
     pub(crate) fn homes_of(&self, tenant: &str) -> Vec<ShardId> {
         self.node.homes().of_tenant(tenant).map_or_else(|| self.node.shards(), |home| vec![home])
     }

@@ -8,7 +8,6 @@ use crate::routing::{LocalHistory, PossibleCopy};
 use crate::runtime::{self, Instant};
 use crate::shard::{Outcome, Reply};
 
-/// The state of one volume in the whole cluster.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum VolumeFate {
     Unlisted,

@@ -15,7 +15,6 @@ use crate::raft::PackedCommand;
 use crate::runtime::{self, Instant};
 use crate::trace::{Recorder, SpanStage};
 
-/// The progress of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum StatementStage {
@@ -29,7 +28,6 @@ pub(crate) enum StatementStage {
     Abandoned = 3,
 }
 
-/// The stage of each statement of a call.
 #[derive(Debug)]
 pub(crate) struct StatementStages(Box<[AtomicU8]>);
 
@@ -59,7 +57,6 @@ impl StatementStages {
     }
 }
 
-/// The destination of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReplyAddress {
     /// The call's slot on the caller's thread.
@@ -148,7 +145,6 @@ impl QueuedStatement {
         &self.call.statements[self.at()].statement
     }
 
-    /// Returns the placement, if the statement is one.
     pub(crate) fn placing(&self) -> Option<PlaceRef<'_>> {
         match self.statement() {
             Statement::Command(command) => command.placing(),
@@ -267,7 +263,6 @@ pub(crate) enum GateLane {
     Finish,
 }
 
-/// A value for each lane.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Lanes<T> {
     places: T,

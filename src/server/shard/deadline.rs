@@ -12,7 +12,6 @@ pub fn time_between(start: Instant, end: Instant) -> Duration {
     if end > start { end - start } else { Duration::ZERO }
 }
 
-/// Converts a duration to whole milliseconds.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -112,7 +112,6 @@ pub(crate) struct Gate {
     pub(crate) left: Lanes<u64>,
 }
 
-/// The gate's decision on a statement.
 enum GateDecision {
     Reply(Reply),
     Join(FlightKey),
@@ -448,7 +447,6 @@ pub(crate) fn flight_key(ledger: &Ledger, scope: Scope<'_>) -> Option<FlightKey>
     FlightKey::of(scope, &mut ledger.key_names())
 }
 
-/// Builds a reply that is based on the state at `applied`.
 pub(crate) fn reply_at(outcome: Outcome, shard: ShardId, applied: Option<LogPosition>) -> Reply {
     let commit = |at: LogPosition| CommitPoint { shard, leader: at.leader, index: at.index };
     let commit = applied.map(|at| Arc::new(commit(at)));

@@ -73,7 +73,6 @@ pub(super) fn outcome_of(query: &Query, replica: &Replica, ledger: &Ledger) -> O
     if is_open { MAY_BE_FILED } else { Outcome::Found(found) }
 }
 
-/// Returns the key under which an `Archive` is in flight.
 pub(super) fn key_of_archive(command: &PackedCommand) -> Option<FlightKey> {
     matches!(command, PackedCommand::Other(it) if matches!(**it, Command::Archive(_)))
         .then_some(FlightKey::ARCHIVE)

@@ -85,7 +85,6 @@ impl FlightKey {
     /// The key of every `Archive`.
     pub(super) const ARCHIVE: FlightKey = FlightKey(NonZeroU64::MAX);
 
-    /// Wraps the hash of a placement's key.
     pub(crate) fn placing(hash: u64) -> FlightKey {
         FlightKey(never_zero(hash))
     }
@@ -127,7 +126,6 @@ impl InFlightFilter {
         cell.store(change(cell.load(Ordering::Relaxed)), Ordering::Release);
     }
 
-    /// Returns whether the key may be in flight.
     pub(crate) fn may_hold(&self, key: FlightKey) -> bool {
         self.cell(key).load(Ordering::Acquire) > 0
     }
@@ -210,7 +208,6 @@ pub(crate) struct InFlightTable {
 }
 
 impl InFlightTable {
-    /// Returns whether a key is in flight.
     #[inline]
     pub(crate) fn holds(&self, key: FlightKey) -> bool {
         self.keys.contains(&key)
@@ -234,7 +231,6 @@ impl InFlightTable {
             && demand.buyer.is_none_or(|(buyer, left)| fits(left, claimed_by(buyer)))
     }
 
-    /// Records the claim of an admitted command.
     pub(crate) fn take(&mut self, claim: &InFlightClaim, filter: &InFlightFilter) {
         if let Some(key) = claim.key {
             filter.change(key, |count| count + 1);

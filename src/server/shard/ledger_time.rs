@@ -32,7 +32,6 @@ struct Anchor {
     is_reliable: bool,
 }
 
-/// Produces the stamps of successive leaderships.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct StampSource {
     leader: Option<LeaderId>,

@@ -174,7 +174,6 @@ impl Meter {
         entered
     }
 
-    /// Starts or stops shedding new placements.
     pub(crate) fn shed_places(&self, sheds: bool) {
         self.sheds_places.store(sheds, Ordering::Relaxed);
     }
@@ -262,7 +261,6 @@ impl Meter {
         self.parked.store(parked as u64, Ordering::Relaxed);
     }
 
-    /// Returns the counts so far.
     pub(crate) fn traffic(&self) -> Traffic {
         let of = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let refused = REFUSALS.iter().zip(&self.refused.0);

@@ -84,7 +84,6 @@ struct UnsentStatements {
     flush_scheduled: bool,
 }
 
-/// One thread's pending calls.
 #[derive(Debug)]
 pub(crate) struct PendingCalls {
     inbox: Inbox,

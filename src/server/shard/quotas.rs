@@ -78,7 +78,6 @@ impl Quotas {
     }
 }
 
-/// Returns the command if it is the change of an order.
 pub(super) fn change_of(command: &PackedCommand) -> Option<&ChangeOrder> {
     let PackedCommand::Other(other) = command else { return None };
     if let Command::ChangeOrder(change) = &**other { Some(change) } else { None }

@@ -15,7 +15,6 @@ use crate::raft::PackedCommand;
 
 type UnitHashes = SmallVec<[u64; 2]>;
 
-/// The units that one placement names.
 pub(super) struct NamedUnits(FlightKey, UnitHashes);
 
 impl NamedUnits {

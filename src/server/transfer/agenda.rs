@@ -18,7 +18,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The most visits at once. Each may wait for a commit on two shards.
 const VISITS_MAX: usize = 512;
 
-/// A visit that is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BucketVisit {
     pub(super) bucket: BucketRef,
@@ -26,7 +25,6 @@ pub(super) struct BucketVisit {
     pub(super) may_collect: bool,
 }
 
-/// The work that a visit has left.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct WorkLeft {
     /// The bucket is selling, or has more to send.
@@ -116,7 +114,6 @@ impl Agenda {
         }
     }
 
-    /// Returns the buckets on the agenda.
     pub(super) fn buckets(&self) -> impl Iterator<Item = BucketRef> {
         self.entries.keys().copied()
     }

@@ -25,7 +25,6 @@ use crate::shard::ShardHandle;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The most changed buckets that one poll puts on the agenda: about a millisecond of work.
 const CHANGES_PER_POLL: usize = 4_096;
-/// The most visits that one poll begins.
 const VISITS_PER_POLL: usize = 128;
 /// The items of each poll in a leadership's first pass. Leaves half of the visits to changes.
 const FIRST_PASS_ITEMS: usize = VISITS_PER_POLL / 2;

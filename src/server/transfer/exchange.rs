@@ -35,7 +35,6 @@ impl StockExchange {
         StockExchange { router, waiters: StockWaiters::new(limits), policy, meter, verdicts }
     }
 
-    /// Returns this node's transfer metrics.
     pub(crate) fn traffic(&self) -> StockTraffic {
         StockTraffic {
             waiting: self.waiters.waiting() as u64,

@@ -123,7 +123,6 @@ impl LevelSurvey {
     }
 }
 
-/// Finds a bucket in a shard's levels.
 pub(crate) fn level_in(levels: &Levels, bucket: BucketId) -> Option<&Level> {
     levels.buckets.iter().find(|level| level.bucket == bucket)
 }

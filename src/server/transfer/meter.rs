@@ -20,7 +20,6 @@ struct Rate {
     per_second: u64,
 }
 
-/// One node's meter of transfers.
 #[derive(Debug, Default)]
 pub(crate) struct StockMeter {
     traffic: Mutex<StockTraffic>,
@@ -44,31 +43,26 @@ impl StockMeter {
         traffic.units_accepted = traffic.units_accepted.wrapping_add(units);
     }
 
-    /// Counts a pull that obtained no units.
     pub(crate) fn pulled_nothing(&self) {
         self.traffic.lock().pulls_empty += 1;
     }
 
-    /// Counts a double collect.
     pub(crate) fn collected(&self, sold_out: bool) {
         let mut traffic = self.traffic.lock();
         traffic.collects += 1;
         traffic.sold_out_verdicts += u64::from(sold_out);
     }
 
-    /// Counts a request that waited for stock.
     pub(crate) fn waited(&self, in_vain: bool) {
         let mut traffic = self.traffic.lock();
         traffic.waited += 1;
         traffic.waited_in_vain += u64::from(in_vain);
     }
 
-    /// Counts a visit of the balancer.
     pub(crate) fn visited(&self) {
         self.visits.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns the balancer's visits so far.
     pub(crate) fn visits(&self) -> u64 {
         self.visits.load(Ordering::Relaxed)
     }
@@ -79,7 +73,6 @@ impl StockMeter {
         self.rates.lock().entry(bucket).or_insert(Rate { given, at, per_second: 0 });
     }
 
-    /// Ends the measurement of a bucket.
     pub(crate) fn end_rate(&self, bucket: BucketRef) {
         self.rates.lock().remove(&bucket);
     }
@@ -109,7 +102,6 @@ impl StockMeter {
         self.rates.lock().get(&bucket).map_or(0, |rate| rate.per_second)
     }
 
-    /// Returns the counts so far.
     pub(crate) fn traffic(&self) -> StockTraffic {
         *self.traffic.lock()
     }

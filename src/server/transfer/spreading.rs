@@ -30,7 +30,6 @@ pub(crate) enum Spreading {
     Lacks,
 }
 
-/// The result of gathering stock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct GatheredStock {
     /// The units received.

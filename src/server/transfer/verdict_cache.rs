@@ -16,7 +16,6 @@ use crate::shard::time_between;
 /// The cache is cleared when it exceeds this many entries.
 const ITEMS_MAX: usize = 4_096;
 
-/// A verdict and its timing.
 #[derive(Debug, Clone)]
 pub(super) struct CachedVerdict {
     pub(super) began: Instant,

@@ -48,7 +48,6 @@ impl TransferLimits {
     }
 }
 
-/// The reason for waking a waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WaiterNotice {
     /// Stock may be available.
@@ -111,12 +110,10 @@ struct WaiterTable {
     waiting: usize,
 }
 
-/// A summary of one bucket's waiters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct QueueSummary {
     /// The sum of the requested quantities.
     pub(crate) units: u64,
-    /// The largest quantity.
     pub(crate) largest: u64,
     /// The part of `units` that the free stock covers, in order of arrival.
     pub(crate) servable: u64,

@@ -50,7 +50,6 @@ pub(crate) struct ImportArgs {
     counting: CountArgs,
 }
 
-/// The state that the rows of one import share.
 struct ImportRun<'a> {
     client: &'a Client,
     options: &'a ImportArgs,

@@ -85,7 +85,6 @@ pub(super) async fn of_refused_line(
     failure
 }
 
-/// Returns the failure of an extension of a cart that has a paused line.
 pub(crate) fn of_paused_line(PausedLine { line, item, reason, origin }: PausedLine) -> HttpError {
     let mut failure = HttpError::from(Refusal::ItemPaused { reason }).with_origin(origin);
     failure.problem.line = Some(line);

@@ -65,7 +65,6 @@ impl Census {
     }
 }
 
-/// A census in progress.
 #[derive(Default)]
 struct CensusDraft {
     totals: CatalogTotals,

@@ -10,7 +10,6 @@ use crate::service::NodeStatus;
 use crate::tls::port::{NodeTls, PortTls};
 use crate::tls::x509::Validity;
 
-/// Returns the validity of each port's certificate.
 pub(crate) fn validities(state: &HttpState) -> Vec<(&'static str, Validity)> {
     ports(state).map(|port| (port.name(), port.validity())).collect()
 }

@@ -11,7 +11,6 @@ const LIMIT_FILES: [(&str, &str, &str); 3] = [
     ("sys/fs/cgroup/memory", "memory", "memory.limit_in_bytes"),
 ];
 
-/// The memory of this process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct MemoryUse {
     pub(crate) resident_bytes: u64,

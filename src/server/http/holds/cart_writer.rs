@@ -39,7 +39,6 @@ impl<'a> CartWriter<'a> {
         cart.plain_lines().map(|_| CartWriter { cart, positions })
     }
 
-    /// Returns the cart with its lines.
     pub(super) fn body(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(HOLD_BYTES * (1 + self.cart.placed_lines()));
         self.write(true, &mut out);

@@ -109,7 +109,6 @@ pub(crate) async fn prepare(
     Ok(())
 }
 
-/// Returns the same scope with the key's other spelling.
 pub(crate) fn other_spelling(scope: &KeyScope) -> Option<KeyScope> {
     Some(KeyScope { key: respelled(&scope.key)?, ..scope.clone() })
 }

@@ -55,7 +55,6 @@ use crate::shard::{Consistency, Statement};
 /// The longest `reference` and `reason` of a hold, in bytes.
 pub(super) const NOTE_BYTES_MAX: usize = 128;
 
-/// The operation that a request performs on a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HoldAction {
     Place,
@@ -78,7 +77,6 @@ impl HoldAction {
     }
 }
 
-/// The result of a successful operation.
 #[derive(Debug)]
 pub(crate) struct HoldResult {
     pub action: HoldAction,

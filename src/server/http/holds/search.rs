@@ -25,7 +25,6 @@ enum PlusMeaning {
     Space,
 }
 
-/// The content of `cursor`.
 #[derive(Debug, Default)]
 struct SearchCursor {
     meaning: PlusMeaning,
@@ -67,7 +66,6 @@ pub(super) fn is_needed(state: &HttpState, parameters: &Parameters) -> Result<bo
         || (has("buyer") && !has("unit") && needs_history()))
 }
 
-/// Returns one page.
 pub(super) async fn list(
     state: &HttpState,
     call: &HttpCall,

@@ -37,7 +37,6 @@ pub(crate) async fn reviewed<T>(
     result
 }
 
-/// Returns the deadline for all reviews of one response.
 pub(crate) fn review_deadline(request_deadline: Instant) -> Instant {
     request_deadline.min(runtime::now() + CATCH_UP_MAX)
 }

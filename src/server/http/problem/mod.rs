@@ -58,7 +58,6 @@ impl Origin {
     }
 }
 
-/// The content of a successful reply.
 #[derive(Debug)]
 pub(crate) enum Success {
     Answer(Answer),
@@ -88,7 +87,6 @@ impl HttpError {
         HttpError::from(ProblemBody::new(kind, detail))
     }
 
-    /// A `validation` problem for a single field.
     pub(crate) fn invalid(field: &str, rule: impl Into<BrokenRule>) -> HttpError {
         Violations(vec![(field.to_owned(), rule.into())]).into()
     }
@@ -294,7 +292,6 @@ fn redirect(address: &str, uri: &Uri) -> Response {
     response
 }
 
-/// Maps the reply to a command.
 pub(crate) fn map_answer(reply: Reply) -> Result<(Answer, Origin), HttpError> {
     match map_reply(reply)? {
         (Success::Answer(answer), origin) => Ok((answer, origin)),
@@ -302,7 +299,6 @@ pub(crate) fn map_answer(reply: Reply) -> Result<(Answer, Origin), HttpError> {
     }
 }
 
-/// Maps the reply to a query.
 pub(crate) fn map_found(reply: Reply) -> Result<(Found, Origin), HttpError> {
     match map_reply(reply).map_err(HttpError::for_read)? {
         (Success::Found(found), origin) => Ok((found, origin)),
@@ -350,7 +346,6 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
     Err(HttpError::from(problem).with_origin(origin))
 }
 
-/// Returns the problem for a missing resource.
 pub(crate) fn not_found(what: &str) -> ProblemBody {
     let detail = format!("There is no such {what}, or it belongs to another tenant.");
     ProblemBody::new(ProblemKind::NotFound, detail)

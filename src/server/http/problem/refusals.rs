@@ -21,7 +21,6 @@ impl From<Refusal> for HttpError {
     }
 }
 
-/// Returns the problem for a refusal.
 pub(crate) fn refusal(refused: Refusal) -> ProblemBody {
     *failure_of(refused).problem
 }
@@ -281,7 +280,6 @@ fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> ProblemBody 
     ProblemBody { opens_at, closes_at, retryable, ..ProblemBody::new(K::SaleNotOpen, detail) }
 }
 
-/// Returns the problem for a hold that is in the wrong state for a request.
 pub(crate) fn hold_problem(kind: K, hold: Box<HoldView>) -> ProblemBody {
     let expired_at = response::time(hold.expires_at);
     let detail = orders::state_of(kind, &hold).unwrap_or_else(|| match hold.state {

@@ -65,7 +65,6 @@ impl Violations {
         value.filter(|_| self.0.is_empty()).ok_or_else(|| self.into())
     }
 
-    /// Returns the `validation` problem that lists the violations.
     pub(crate) fn problem(&self) -> ProblemBody {
         let detail = match self.0.as_slice() {
             [(field, BrokenRule::Sentence(rule))] => format!("`{field}`: {rule}."),

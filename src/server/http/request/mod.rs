@@ -120,7 +120,6 @@ impl HttpCall {
         Ok(Some(std::str::from_utf8(tenant).expect("a plain name is ASCII")))
     }
 
-    /// Returns the idempotency key.
     pub(crate) fn key(&self) -> Result<Cow<'_, str>, HttpError> {
         match self.header(&KEY)? {
             Some(key) => id_of(NameRule::Key, key, || "The header Idempotency-Key".to_owned()),
@@ -132,7 +131,6 @@ impl HttpCall {
         }
     }
 
-    /// Returns the request's deadline.
     pub(crate) fn deadline(&self) -> Result<Instant, HttpError> {
         let ms = match self.header(&DEADLINE)? {
             None => api::DEADLINE_MS_DEFAULT,
@@ -147,7 +145,6 @@ impl HttpCall {
         if self.list(&PREFER).any(is_redirect) { Hop::Redirect } else { Hop::Forward }
     }
 
-    /// Returns whether `Accept` names a media type.
     pub(crate) fn accepts(&self, kind: &str) -> bool {
         let is_kind = |value| without_parameters(value).eq_ignore_ascii_case(kind.as_bytes());
         self.list(&header::ACCEPT).any(is_kind)
@@ -166,7 +163,6 @@ impl HttpCall {
         call
     }
 
-    /// Returns whether `If-None-Match` matches an entity tag.
     pub(crate) fn matches_if_none_match(&self, etag: &[u8]) -> bool {
         self.list(&header::IF_NONE_MATCH)
             .any(|tag| tag == b"*" || tag.strip_prefix(b"W/").unwrap_or(tag) == etag)
@@ -253,7 +249,6 @@ impl HttpCall {
     }
 }
 
-/// The parameters of a query.
 pub(crate) struct Parameters(Vec<(&'static str, String)>);
 
 impl Parameters {
@@ -261,12 +256,10 @@ impl Parameters {
         self.0.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Refuses the value of a parameter.
     pub(crate) fn wrong(&self, name: &str, must_be: &str) -> HttpError {
         explain::wrong(name, must_be, self.text(name).unwrap_or_default().as_bytes())
     }
 
-    /// Returns an id.
     pub(crate) fn id(&self, name: &str) -> Result<Option<String>, HttpError> {
         let Some(value) = self.text(name) else { return Ok(None) };
         let subject = || format!("The query parameter `{name}`");
@@ -278,7 +271,6 @@ impl Parameters {
         self.text(name).map_or(Ok(false), str::parse).map_err(|_| self.wrong(name, "true or false"))
     }
 
-    /// Returns a mandatory id.
     pub(crate) fn required_id(&self, name: &str) -> Result<String, HttpError> {
         self.id(name)?.ok_or_else(|| {
             HttpError::malformed(format!("This call needs the query parameter `{name}`."))
@@ -300,7 +292,6 @@ impl Parameters {
         self.text(name).map(|text| integer(name, text.as_bytes(), min, max)).transpose()
     }
 
-    /// Returns the requested read consistency.
     pub(crate) fn consistency(&self, default: Consistency) -> Result<Consistency, HttpError> {
         match self.text("consistency") {
             None => Ok(default),

@@ -11,7 +11,6 @@ pub(crate) struct Memo<T, W> {
 }
 
 impl<T: Clone + PartialEq, W: Clone> Memo<T, W> {
-    /// Creates an empty cache for `write`.
     pub(crate) const fn new(write: fn(&T) -> W) -> Memo<T, W> {
         Memo { write, last: RefCell::new(None) }
     }

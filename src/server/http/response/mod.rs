@@ -26,7 +26,6 @@ use super::request::HttpCall;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// The result of every route handler.
 pub(crate) type HandlerResult = Result<Response, HttpError>;
 
 /// Truncates a list to one page. Returns the page's last entry if another page follows.
@@ -41,7 +40,6 @@ pub(crate) fn ok<T: Serialize>(value: &T) -> HandlerResult {
     Ok(json(StatusCode::OK, value, &Origin::default()))
 }
 
-/// Builds a response without a body.
 pub(crate) fn empty(status: StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
@@ -59,7 +57,6 @@ pub(crate) fn json<T: Serialize>(status: StatusCode, value: &T, origin: &Origin)
     json_bytes(status, to_json(value), origin)
 }
 
-/// Serialises a body.
 pub(crate) fn to_json<T: Serialize>(value: &T) -> Vec<u8> {
     /// Room for a hold, the most frequent body.
     const USUAL_BYTES: usize = 384;
@@ -112,12 +109,10 @@ pub(crate) fn tagged(call: &HttpCall, tag: &str, body: impl FnOnce() -> Vec<u8>)
     response
 }
 
-/// Sets `Cache-Control`.
 pub(crate) fn set_caching(response: &mut Response, directives: &'static str) {
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(directives));
 }
 
-/// Lets caches keep a tenant's response for one second.
 pub(crate) fn cache_for_a_second(response: &mut Response, call: &HttpCall) {
     // A shared cache that ignores `Vary` would show the body to callers without the token.
     let is_public = call.clearance.principal.is_anonymous();
@@ -127,14 +122,12 @@ pub(crate) fn cache_for_a_second(response: &mut Response, call: &HttpCall) {
     response.headers_mut().insert(header::VARY, vary);
 }
 
-/// Sets `Idempotent-Replayed` if the response is a replay.
 pub(crate) fn mark_replayed(response: &mut Response, replayed: bool) {
     if replayed {
         response.headers_mut().insert(REPLAYED, HeaderValue::from_static("true"));
     }
 }
 
-/// The entity tag of a revision.
 pub(crate) fn etag(revision: u64) -> HeaderValue {
     HeaderValue::try_from(format!("\"{revision}\"")).expect("digits in quotes")
 }

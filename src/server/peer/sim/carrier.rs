@@ -23,7 +23,6 @@ pub(super) struct Carrier {
     pub(super) user_timeout: Duration,
 }
 
-/// The next action of a carrier.
 enum CarrierStep {
     /// Sleep until this time.
     At(Instant),

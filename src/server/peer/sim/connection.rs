@@ -22,7 +22,6 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// Returns the opposite side.
     pub(super) fn other(self) -> Side {
         match self {
             Side::Caller => Side::Server,
@@ -113,7 +112,6 @@ impl SimStream {
     }
 }
 
-/// Takes the waker, if any, and wakes it.
 pub(super) fn wake(waker: &mut Option<Waker>) {
     if let Some(waker) = waker.take() {
         waker.wake();
@@ -143,12 +141,10 @@ impl SimConnection {
         }
     }
 
-    /// Returns the node on one side.
     pub(super) fn node(&self, side: Side) -> NodeId {
         self.nodes[side as usize]
     }
 
-    /// Whether a node is on either side.
     pub(super) fn has(&self, node: NodeId) -> bool {
         self.nodes.contains(&node)
     }

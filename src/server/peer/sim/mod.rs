@@ -231,7 +231,6 @@ impl SimState {
         self.next
     }
 
-    /// Fails if the endpoint's node has crashed.
     fn check_alive(&self, endpoint: u64) -> io::Result<()> {
         if self.alive.contains_key(&endpoint) {
             Ok(())
@@ -240,12 +239,10 @@ impl SimState {
         }
     }
 
-    /// Returns whether a partition blocks this direction.
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.cuts.contains(&(from, to))
     }
 
-    /// Draws the delay of one packet.
     fn draw_delay(&mut self) -> Duration {
         let SimDefaults { delay_min, delay_max, spikes_per_million, spike_max, .. } = self.defaults;
         let longest =
@@ -254,7 +251,6 @@ impl SimState {
         Duration::from_micros(self.rng.random_range(from..=to.max(from)))
     }
 
-    /// Draws whether a packet is lost.
     fn draw_loss(&mut self) -> bool {
         let losses = self.defaults.losses_per_million;
         losses > 0 && self.chance(losses)
@@ -269,7 +265,6 @@ impl SimState {
         self.alive.values().any(|of| *of == node)
     }
 
-    /// Returns the node that listens at an address.
     fn node_at(&self, addr: &str) -> Option<NodeId> {
         self.alive.get(&self.listeners.get(addr)?.endpoint).copied()
     }

@@ -28,7 +28,6 @@ pub(super) struct PeerTransport {
 }
 
 impl PeerTransport {
-    /// Takes the options from the node's limits.
     pub(super) fn new(limits: &PeerLimits, tls: Option<Arc<PortTls>>) -> PeerTransport {
         PeerTransport { limits: limits.clone(), tls }
     }
@@ -62,7 +61,6 @@ pub(super) async fn dial(transport: &PeerTransport, _to: NodeId, addr: &str) -> 
     transport.configure(TcpStream::connect(addr).await?).map(Socket::plain)
 }
 
-/// Binds an address.
 pub(super) async fn bind(transport: &PeerTransport, addr: &str) -> io::Result<Acceptor> {
     Ok(Acceptor { listener: TcpListener::bind(addr).await?, transport: transport.clone() })
 }
@@ -74,7 +72,6 @@ pub(super) struct Acceptor {
 }
 
 impl Acceptor {
-    /// Returns the bound address.
     pub(super) fn local_addr(&self) -> io::Result<String> {
         Ok(self.listener.local_addr()?.to_string())
     }

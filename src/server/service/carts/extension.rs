@@ -21,7 +21,6 @@ use crate::shard::{Consistency, Hop, Outcome, Request, Statement, time_between};
 /// A line that keeps its cart from being extended.
 #[derive(Debug)]
 pub(crate) struct PausedLine {
-    /// The line's number.
     pub(crate) line: usize,
     /// The line's item, if the local replica has the line.
     pub(crate) item: Option<String>,
@@ -110,7 +109,6 @@ impl Gateway {
     }
 }
 
-/// Returns a line's shard and item.
 fn item_of(LineRef { site, .. }: &LineRef) -> (ShardId, ItemRef) {
     (site.shard, ItemRef { home: site.bucket.home, item: site.bucket.item })
 }

@@ -99,7 +99,6 @@ fn choose_shards(
     chosen
 }
 
-/// Returns the region for requests that name none.
 fn default_region(regions: &BTreeMap<String, RegionPlan>) -> Option<&str> {
     match regions.contains_key(DEFAULT_REGION) {
         true => Some(DEFAULT_REGION),

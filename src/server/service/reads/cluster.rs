@@ -25,7 +25,6 @@ impl Gateway {
         self.read_local(ROSTER_SHARD, |ledger| ledger.access().tokens().cloned().collect())
     }
 
-    /// Returns the tenants that have limits.
     pub(crate) fn tenant_limits(&self) -> Option<BTreeMap<String, TenantLimits>> {
         self.read_local(ROSTER_SHARD, |ledger| ledger.access().tenants())
     }
@@ -65,7 +64,6 @@ impl Gateway {
         })
     }
 
-    /// Returns the progress of every tenant's webhooks.
     pub(crate) fn webhook_progress(&self) -> Vec<WebhookProgress> {
         let read = |ledger: &Ledger| ledger.webhooks().map(|hook| hook.progress.clone()).collect();
         self.read_local(ROSTER_SHARD, read).unwrap_or_default()
@@ -78,7 +76,6 @@ impl Gateway {
         })?
     }
 
-    /// Counts the retained records of all shards.
     pub(crate) fn retained_records(&self) -> u64 {
         let shards = self.node.shards().into_iter();
         shards.filter_map(|shard| self.read_local(shard, Ledger::retained_records)).sum()

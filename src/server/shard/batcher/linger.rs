@@ -48,7 +48,6 @@ impl Linger {
         proposed == 0 && (waiting >= most || self.remaining(now).is_zero())
     }
 
-    /// Returns the remaining delay.
     pub(crate) fn remaining(&self, now: Instant) -> Duration {
         self.until.filter(|until| *until > now).map_or(Duration::ZERO, |until| until - now)
     }

@@ -75,7 +75,6 @@ struct QueuedCall {
     reply: oneshot::Sender<Batched>,
 }
 
-/// The result of offering an attempt to the batcher.
 pub(super) enum Batched {
     /// The attempt went out in a batch, with this result.
     Sent(Result<Incoming, Failure>),

@@ -10,7 +10,6 @@ use super::Batched;
 use crate::api;
 use crate::client::{Incoming, PlaceCall};
 
-/// One call, encoded for a batch.
 pub(in crate::client) struct BatchOperation {
     pub(super) json: Vec<u8>,
     pub(super) class: CallClass,
