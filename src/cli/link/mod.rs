@@ -25,6 +25,7 @@ use super::{CliError, GlobalArgs, members, serve};
 const LINKED_ITEMS_MAX: usize = 1_000;
 /// The most items that are read at once in one region, and the most that are changed.
 const CONCURRENCY: usize = 32;
+/// The default of `--low`, in free units.
 const LOW_DEFAULT: u64 = 20;
 
 #[derive(Debug, Subcommand)]
