@@ -11,6 +11,8 @@ mod donor;
 mod double_collect;
 mod dry_bucket;
 mod exchange;
+#[cfg(test)]
+mod fixtures;
 mod layout_upkeep;
 mod levels;
 mod lowering;
@@ -27,9 +29,9 @@ mod waiters;
 pub use balancer::Balancer;
 pub use delivery::Delivery;
 pub(crate) use exchange::StockExchange;
-pub use meter::StockTraffic;
 #[cfg(test)]
-pub(crate) use policy::NoTransfers;
+pub(crate) use fixtures::NoTransfers;
+pub use meter::StockTraffic;
 pub use policy::{Donor, StockPolicy, Supply};
 pub use sales_rate::SalesRatePolicy;
 pub use waiters::TransferLimits;

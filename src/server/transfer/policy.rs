@@ -44,19 +44,3 @@ pub trait StockPolicy: Send + Sync + std::fmt::Debug {
     /// Returns the units that a donor should send, at most `lendable` and `room`.
     fn gives(&self, donor: &Donor, request: &TransferRequest) -> u64;
 }
-
-/// A test policy that never moves stock.
-#[cfg(test)]
-#[derive(Debug)]
-pub(crate) struct NoTransfers;
-
-#[cfg(test)]
-impl StockPolicy for NoTransfers {
-    fn wants(&self, _: &Supply) -> u64 {
-        0
-    }
-
-    fn gives(&self, _: &Donor, _: &TransferRequest) -> u64 {
-        0
-    }
-}

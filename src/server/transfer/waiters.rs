@@ -33,21 +33,6 @@ pub struct TransferLimits {
     pub transit_percent_max: u64,
 }
 
-#[cfg(test)]
-impl TransferLimits {
-    /// Returns limits for tests.
-    pub(crate) fn for_tests() -> TransferLimits {
-        let ms = Duration::from_millis;
-        TransferLimits {
-            wait_max: ms(250),
-            waiters_max: 64,
-            sold_out_age_max: ms(100),
-            collect_every: ms(50),
-            transit_percent_max: 5,
-        }
-    }
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WaiterNotice {
     /// Stock may be available.
