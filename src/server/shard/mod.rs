@@ -10,6 +10,8 @@ mod call;
 mod deadline;
 mod fast_path;
 mod fence;
+#[cfg(all(test, not(feature = "sim")))]
+mod fixtures;
 mod gate;
 mod handle;
 mod handover;
