@@ -124,7 +124,6 @@ impl Ledger {
         Some(NoteLines { order, tenant: hold.item.record.name.tenant.clone(), note })
     }
 
-    /// Plans a sold hold's new running total.
     pub(crate) fn plan_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> ShipPlan {
         let mut parts = hold.record.parts.with(&Shipped(shipped));
         if let Some(until) = self.kept_for_retry(hold) {

@@ -46,7 +46,6 @@ pub(super) struct ItemRecord {
     /// Increases with every change of definition, total, mode or layout. A copy has the revision of
     /// its last `Configure`.
     pub(super) revision: u64,
-    /// Whether the item is open, paused or closed.
     pub(super) mode: Mode,
     /// Whether a broken invariant has paused the item.
     pub(super) invariant_broken: bool,

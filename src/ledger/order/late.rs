@@ -35,7 +35,6 @@ impl Ledger {
             && order().is_some_and(|it| it.status_at(self.now().0) == RecordStatus::Expired)
     }
 
-    /// Checks that an expired order can sell all its lines.
     pub(crate) fn plan_late_lines(&self, order: OrderRef<'_>) -> Checked<LateLines> {
         let Some(lines) = self.unchanged_lines(order) else { return self.ended(order.head) };
         let (mut late, mut regions) = (LateLines::default(), BTreeMap::<_, u64>::new());
@@ -70,7 +69,6 @@ impl Ledger {
         lines.collect::<Option<Vec<_>>>().filter(|lines| order.head.is_expanded_like(lines))
     }
 
-    /// Applies the checked confirm of an expired order.
     #[inline(never)]
     pub(crate) fn confirm_late(
         &mut self,

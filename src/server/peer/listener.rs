@@ -34,7 +34,6 @@ pub struct Listener {
     bound: watch::Sender<()>,
 }
 
-/// State shared by a listener, its accept task and its connections.
 struct ListenerShared {
     network: Arc<NetworkShared>,
     service: Arc<dyn ConnectionHandler>,

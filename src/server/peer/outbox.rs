@@ -18,7 +18,6 @@ const SLICES_MAX: usize = 32;
 /// The number of buffered bytes at which the outbox is full.
 const FULL_BYTES: u64 = 256 << 10;
 
-/// The frames that wait to be written on one connection.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     tail: BytesMut,

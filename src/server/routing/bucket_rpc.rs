@@ -31,7 +31,6 @@ pub(crate) enum BucketRequest {
     Layout(ItemRef),
 }
 
-/// A bucket's request for stock from a donor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pull {
     /// The donor.

@@ -19,7 +19,6 @@ use parking_lot::RwLock;
 /// Beyond this number of cached layouts, those of deleted items are evicted.
 const LAYOUTS_MAX: usize = 65_536;
 
-/// The layout of one item that is spread over several buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SpreadLayout {
     view: ItemView,

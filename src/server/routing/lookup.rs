@@ -21,7 +21,6 @@ use crate::shard::{
     Addressed, Consistency, Outcome, Reply, Request, Statement, is_expired, late_or_paused,
 };
 
-/// The layouts that could not be fetched.
 #[derive(Debug, Default)]
 pub(crate) struct LookupFailures {
     /// Buckets that certainly do not exist.

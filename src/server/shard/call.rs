@@ -247,7 +247,6 @@ impl ReplyBuffer {
         }
     }
 
-    /// Sends all buffered replies.
     pub(crate) fn flush(&mut self) {
         self.expected = 0;
         for (known, answers) in self.answers.drain(..) {

@@ -213,7 +213,6 @@ impl InFlightTable {
         self.keys.contains(&key)
     }
 
-    /// Returns how many keys are in flight.
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
     }

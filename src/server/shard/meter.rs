@@ -183,7 +183,6 @@ impl Meter {
         self.queued(lane).fetch_sub(count, Ordering::AcqRel);
     }
 
-    /// Counts a statement that was not answered.
     pub(crate) fn count_failure(&self, outcome: &Outcome) {
         match outcome {
             Outcome::Unknown => self.unknown.fetch_add(1, Ordering::Relaxed),
@@ -228,7 +227,6 @@ impl Meter {
         self.grants_in_row.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts the lines that a change has added to an order.
     pub(crate) fn granted_lines(&self, lines: usize) {
         self.granted.fetch_add(lines as u64, Ordering::Relaxed);
     }

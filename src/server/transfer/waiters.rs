@@ -278,7 +278,6 @@ impl StockWaiters {
         None
     }
 
-    /// Returns how many requests wait on this node.
     pub(crate) fn waiting(&self) -> usize {
         self.table.lock().waiting
     }

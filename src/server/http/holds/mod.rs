@@ -452,7 +452,6 @@ pub(crate) fn read_doc() -> RouteDoc {
     RouteDoc::lookup::<HoldBody>("holds", "Reads an order, a line or a hold")
 }
 
-/// The query parameters of `GET /v1/holds`.
 const LIST_PARAMETERS: [&str; 8] =
     ["item", "buyer", "state", "unit", "unshipped", "limit", "cursor", "consistency"];
 

@@ -35,7 +35,6 @@ fn requirement_of(obstacle: Obstacle) -> (&'static str, &'static str) {
     }
 }
 
-/// Refuses the value of a header or query parameter.
 pub(crate) fn wrong(name: &str, must_be: &str, value: &[u8]) -> HttpError {
     HttpError::malformed(format!("`{name}` must be {must_be}; got {}.", quoted(value)))
 }

@@ -211,7 +211,6 @@ impl HttpCall {
         self.query(&["consistency"])?.consistency(Consistency::Leader)
     }
 
-    /// Parses the body as a JSON object.
     pub(crate) fn fields(&self) -> Result<Fields<'_>, HttpError> {
         if self.body.is_empty() {
             return Err(HttpError::malformed("This call needs a JSON object as its body."));

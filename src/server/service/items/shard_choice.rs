@@ -40,7 +40,6 @@ struct ShardLocation {
     region: Option<String>,
 }
 
-/// The shards of a cluster with the regions of their leaders.
 fn shard_locations(status: &NodeStatus) -> Vec<ShardLocation> {
     let region_of = |node| {
         let member = status.members.iter().find(|member| member.node == node);

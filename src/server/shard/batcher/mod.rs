@@ -183,7 +183,6 @@ impl Batcher {
         undecided.fold((0, 0), |(count, sum), entry| (count + 1, sum + entry.commands.len()))
     }
 
-    /// Returns the number of commands that wait for an entry.
     fn queued(&self) -> usize {
         self.gate.places.len() + self.gate.finishes.len()
     }
