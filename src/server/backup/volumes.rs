@@ -37,8 +37,7 @@ impl BaseVolumes {
             let group = source.shards()[usize::from(shard.0)].group();
             let searches = if is_needed(source, (shard, name)) { SEARCHES } else { 0 };
             for _ in 0..searches {
-                let read =
-                    source.parts.router.volume(shard, name, false, runtime::now() + SEARCH_TIMEOUT);
+                let read = source.parts.router.volume(shard, name, runtime::now() + SEARCH_TIMEOUT);
                 if let Some(volume) = group.throttled(Box::pin(read)).await {
                     let (VolumeName { number, hash }, bytes) = (name, volume.bytes().clone());
                     return Some(BackupFrame::Volume { shard, number, hash, bytes });

@@ -75,9 +75,7 @@ impl Router {
         let members = self.members();
         let reads = members.iter().map(|member| async move {
             match member.node == self.own() {
-                true => {
-                    runtime::timeout_at(deadline, self.own_volume(shard, name, false)).await.ok()?
-                }
+                true => runtime::timeout_at(deadline, self.own_volume(shard, name)).await.ok()?,
                 false => self.volume_at(member, shard, name, deadline).await,
             }
         });

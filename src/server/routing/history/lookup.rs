@@ -100,12 +100,7 @@ impl Router {
             }
             let mut found = vec![None; keys.len()];
             for (name, places) in by_volume {
-                let (until, caches) = (share_of(deadline), range.is_of_adjustments());
-                let Some(volume) = self.volume(shard, name, caches, deadline).await else {
-                    let lack = format!("no node that answers gives its volume {}", name.number);
-                    let cause = if runtime::now() >= until { TOO_SLOW } else { &lack };
-                    return Err(unavailable(shard, cause));
-                };
+                let volume = self.volume_for(&range, (shard, name), deadline).await?;
                 places.into_iter().for_each(|(at, place)| found[at] = volume.hit(place));
             }
             hits.extend(found.into_iter().flatten());
@@ -169,22 +164,40 @@ impl Router {
             Vec::from_iter(all.take_while(|name| name.number < point.end).take(UNINDEXED_MAX + 1))
         });
         for name in Some(unindexed).filter(|all| all.len() <= UNINDEXED_MAX)? {
-            let volume = self.volume(point.shard, name, false, deadline).await?;
+            let volume = self.volume(point.shard, name, deadline).await?;
             let scan = self.history_of(point.shard)?.scan_volume(volume, range.clone());
             keys.extend(runtime::timeout_at(share_of(deadline), scan).await.ok()??);
         }
         Some(keys)
     }
 
-    /// Reads a volume on this node, or else on any member. With `caches`, a recent read serves.
+    /// Reads a volume for the hits of a range. Lists of adjustments share their reads.
+    async fn volume_for(
+        &self,
+        range: &IndexRange,
+        (shard, name): (ShardId, VolumeName),
+        deadline: Instant,
+    ) -> Result<Volume, Box<Outcome>> {
+        let until = share_of(deadline);
+        if let Some(own) = self.history_of(shard).filter(|_| range.is_of_adjustments())
+            && let Ok(Some(volume)) = runtime::timeout_at(until, own.read_cached(name)).await
+        {
+            return Ok(volume);
+        }
+        self.volume(shard, name, deadline).await.ok_or_else(|| {
+            let lack = format!("no node that answers gives its volume {}", name.number);
+            unavailable(shard, if runtime::now() >= until { TOO_SLOW } else { &lack })
+        })
+    }
+
+    /// Reads a volume on this node, or else on any member.
     pub(crate) async fn volume(
         &self,
         shard: ShardId,
         name: VolumeName,
-        caches: bool,
         deadline: Instant,
     ) -> Option<Volume> {
-        let own = self.own_volume(shard, name, caches);
+        let own = self.own_volume(shard, name);
         if let Ok(Some(volume)) = runtime::timeout_at(share_of(deadline), own).await {
             return Some(volume);
         }
@@ -197,14 +210,9 @@ impl Router {
     }
 
     /// The ledger drops a volume only after it is saved, so memory must be asked first.
-    pub(super) async fn own_volume(
-        &self,
-        shard: ShardId,
-        name: VolumeName,
-        caches: bool,
-    ) -> Option<Volume> {
+    pub(super) async fn own_volume(&self, shard: ShardId, name: VolumeName) -> Option<Volume> {
         match self.with_list(shard, |list| list.unsaved().find(|it| it.name() == name).cloned()) {
-            None => self.history_of(shard)?.read(name, caches).await,
+            None => self.history_of(shard)?.read(name).await,
             unsaved => unsaved,
         }
     }

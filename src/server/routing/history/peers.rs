@@ -99,7 +99,7 @@ impl Router {
         let request = codec::decode(request).ok()?;
         let response = match request {
             HistoryRequest::Volume(name) => {
-                codec::encode(self.own_volume(shard, name, false).await?.bytes())
+                codec::encode(self.own_volume(shard, name).await?.bytes())
             }
             HistoryRequest::Scan { version, range, limit } => {
                 let is_known = version == IndexTerms::VERSION && limit <= KEYS_MAX;

@@ -142,7 +142,7 @@ impl Gateway {
         for _ in 0..VOLUMES_MAX {
             let reader = self.node.history().filter(|_| runtime::now() < until);
             let Some((reader, &(_, shard, name))) = reader.zip(volumes.last()) else { break };
-            let Some(volume) = reader.0.volume(shard, name, false, until).await else { break };
+            let Some(volume) = reader.0.volume(shard, name, until).await else { break };
             self.node.read_replica(shard, &mut |it, _| filed.pick(it.history(), &volume, &wanted));
             volumes.pop();
         }

@@ -178,10 +178,9 @@ impl ShardHistory {
     }
 
     /// Returns `None` if this node has no good copy. The next upkeep looks into that.
-    pub(crate) async fn read(self: &Arc<Self>, name: VolumeName, caches: bool) -> Option<Volume> {
+    pub(crate) async fn read(self: &Arc<Self>, name: VolumeName) -> Option<Volume> {
         let own = Arc::clone(self);
-        let read = move || if caches { own.read_cached(name) } else { own.files.read(name) };
-        let volume = self.store.reader.run(read).await.flatten().ok();
+        let volume = self.store.reader.run(move || own.files.read(name)).await.flatten().ok();
         if volume.is_none() && self.health.lock().missing.binary_search(&name).is_err() {
             self.faults.lock().volumes.insert(name);
             self.has_work.notify_one();
@@ -189,19 +188,24 @@ impl ShardHistory {
         volume
     }
 
-    /// Runs on the reader's thread, so concurrent lookups share one read.
-    fn read_cached(&self, name: VolumeName) -> io::Result<Volume> {
-        if let Some(volume) = self.store.recent.lock().volumes.get(&name) {
-            return Ok(volume.clone());
-        }
-        let volume = self.files.read(name)?;
-        let mut cache = self.store.recent.lock();
-        if cache.bytes >= CACHE_BYTES_MAX {
-            *cache = VolumeCache::default();
-        }
-        cache.bytes += volume.bytes().len();
-        cache.volumes.insert(name, volume.clone());
-        Ok(volume)
+    /// Takes a volume from the cache, or adds it. Concurrent lookups share one read, because both
+    /// steps run on the reader's thread. Only [`ShardHistory::read`] reports a failure to upkeep.
+    pub(crate) async fn read_cached(self: &Arc<Self>, name: VolumeName) -> Option<Volume> {
+        let own = Arc::clone(self);
+        let read = self.store.reader.run(move || {
+            if let Some(volume) = own.store.recent.lock().volumes.get(&name) {
+                return Some(volume.clone());
+            }
+            let volume = own.files.read(name).ok()?;
+            let mut cache = own.store.recent.lock();
+            if cache.bytes >= CACHE_BYTES_MAX {
+                *cache = VolumeCache::default();
+            }
+            cache.bytes += volume.bytes().len();
+            cache.volumes.insert(name, volume.clone());
+            Some(volume)
+        });
+        read.await.ok()?
     }
 
     /// Lists the files as they are now, without reading them.

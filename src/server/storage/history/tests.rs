@@ -274,7 +274,7 @@ fn damaged_or_deleted_volume_is_never_read_and_is_missing_until_a_copy_arrives()
                 let name = volume.name();
                 damage(&disk, &node.history.files.path(name));
                 if finder == "read" {
-                    assert_eq!(node.history.read(name, false).await, None);
+                    assert_eq!(node.history.read(name).await, None);
                 } else if finder == "start" {
                     node.restart(disk.mount());
                 }
@@ -284,10 +284,7 @@ fn damaged_or_deleted_volume_is_never_read_and_is_missing_until_a_copy_arrives()
                 assert_eq!(node.history.health().missing, [name], "{finder}");
                 node.history.receive(volume.clone()).await.expect("writable");
                 node.settle().await;
-                assert_eq!(
-                    (node.history.read(name, false).await, disk.files().len()),
-                    (Some(volume), 3)
-                );
+                assert_eq!((node.history.read(name).await, disk.files().len()), (Some(volume), 3));
             }
         }
     });
@@ -304,7 +301,7 @@ fn volume_that_a_replay_makes_again_replaces_its_damaged_file() {
         disk.flip(&node.history.files.path(volume.name()), 30, 4);
         node.restart(disk.mount());
         node.settle().await;
-        assert_eq!(node.history.read(volume.name(), false).await, Some(volume));
+        assert_eq!(node.history.read(volume.name()).await, Some(volume));
     });
 }
 
@@ -328,7 +325,7 @@ fn full_disk_keeps_a_volume_in_memory_and_still_deletes_those_off_the_list() {
         assert_eq!(node.step(&[]).await.saved, [first.name()]);
         disk.set_capacity(None);
         node.settle().await;
-        assert_eq!(node.history.read(second.name(), false).await, Some(second));
+        assert_eq!(node.history.read(second.name()).await, Some(second));
     });
 }
 
