@@ -101,8 +101,6 @@ pub(super) struct UpkeepState {
     filtered: BTreeSet<VolumeName>,
     indexed: BTreeSet<VolumeName>,
     unflushed: usize,
-    /// Whether the index was deleted after the last volume had gone.
-    is_cleared: bool,
 }
 
 /// Returns whether an error shows that the machine lacks something, and nothing about a file.
@@ -126,7 +124,10 @@ impl ShardHistory {
 
     fn step(&self, request: &UpkeepRequest, state: &mut UpkeepState) -> UpkeepProgress {
         let faults = std::mem::take(&mut *self.faults.lock());
-        let checked = self.check(request, faults, state).and(self.free(request, state));
+        let checked = self.check(request, faults, state);
+        if request.rescans {
+            *self.store.recent.lock() = VolumeCache::default();
+        }
         let mut saved = Vec::new();
         let written = request.unsaved.iter().take(FILES_MAX).try_for_each(|volume| {
             if !state.stored.contains(&volume.name()) {
@@ -134,7 +135,8 @@ impl ShardHistory {
             }
             self.write(volume, state).map(|()| saved.push(volume.name()))
         });
-        let opened = self.open_index(request, state);
+        let has_volumes = !(request.listed.is_empty() && state.stored.is_empty());
+        let opened = if has_volumes { self.open_index(request, state) } else { self.clear(state) };
         let filtered = self.fill_filter(request, state);
         let changed = opened.and_then(|()| match filtered {
             Ok(FILES_MAX) => Ok(true),
@@ -204,19 +206,11 @@ impl ShardHistory {
         names.try_for_each(|name| self.load(*name, state).map(drop))
     }
 
-    /// Empties the cache, and deletes an index without volumes. Removed keys keep their space until
-    /// a compaction, which only further volumes would cause.
-    fn free(&self, request: &UpkeepRequest, state: &mut UpkeepState) -> io::Result<()> {
-        if request.rescans {
-            *self.store.recent.lock() = VolumeCache::default();
-        }
-        let is_empty = request.listed.is_empty() && state.stored.is_empty();
-        if is_empty && !state.is_cleared {
-            (*self.filter.write(), state.filtered) = (KeyFilter::default(), BTreeSet::new());
-            self.delete_index(state)?;
-        }
-        state.is_cleared = is_empty;
-        Ok(())
+    /// Leaves a history without volumes no filter and no index. Removed keys would keep their space
+    /// until a compaction, which only further volumes cause.
+    fn clear(&self, state: &mut UpkeepState) -> io::Result<()> {
+        (*self.filter.write(), state.filtered) = (KeyFilter::default(), BTreeSet::new());
+        self.delete_index(state)
     }
 
     /// Reads a stored volume, and sets it aside if it is damaged.
