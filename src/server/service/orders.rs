@@ -131,11 +131,11 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<FoundOrders, FailedReply> {
         self.read_with_history(
-            (self.home_of(OrderBook::of(tenant)), limit + 1, deadline),
+            (self.home_of(OrderBook::of(tenant)), deadline),
             |it| {
                 (
                     it.find_orders(wanted, before, limit),
-                    Some(it.history().terms().orders(wanted, before)),
+                    Some((it.history().terms().orders(wanted, before), limit + 1)),
                 )
             },
             |history, found, hits| history.merge_orders(wanted, found, hits, limit),

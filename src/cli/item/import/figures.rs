@@ -4,7 +4,7 @@
 //! sentence without its subject.
 
 use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX};
-use holdfast_client::{CallError, Client, ItemInfo, StockRow};
+use holdfast_client::{CallError, Client, ItemInfo, StockRow, path_segment};
 
 use crate::item::outline::{is_spread, read_stock};
 use crate::item::sheet::cells::excerpt;
@@ -13,8 +13,8 @@ use crate::item::sheet::list::SheetRow;
 use crate::output::format::counted;
 use crate::request::{find_as, item_path};
 
-/// The numbers of adjustments that are read for a row, until they cover [`SPAN_MS`].
-const LIMITS: [u32; 3] = [64, 256, LIST_LIMIT_MAX];
+/// The pages of adjustments that are read for a row, until they cover [`SPAN_MS`].
+const LIMITS: [u32; 3] = [64, 192, LIST_LIMIT_MAX - 256];
 /// Sixty days, in ms. Much older adjustments are filed, and each takes the read of a volume.
 const SPAN_MS: u64 = 60 * 86_400_000;
 
@@ -137,16 +137,16 @@ async fn staleness(
     current: u64,
 ) -> Result<Option<String>, CallError> {
     let exported = sum(row, &StockRow::default());
-    let mut history = AdjustmentList::default();
+    let (mut history, mut cursor) = (Vec::new(), String::new());
     // The figures of a fresh export add up to the current total, so its new total is deliberate.
     for limit in LIMITS.into_iter().filter(|_| exported != Some(current)) {
-        let path = item_path(&row.item, &format!("/adjustments?limit={limit}"));
-        history = find_as(client, &path).await?.unwrap_or_default();
-        let ends = history.adjustments.first().zip(history.adjustments.last());
+        let path = item_path(&row.item, &format!("/adjustments?limit={limit}{cursor}"));
+        let page: AdjustmentList = find_as(client, &path).await?.unwrap_or_default();
+        history.extend(page.adjustments);
+        let ends = history.first().zip(history.last());
         let is_enough = ends.is_none_or(|(newest, oldest)| oldest.at.0 + SPAN_MS <= newest.at.0);
-        if is_enough || history.next_cursor.is_none() {
-            break;
-        }
+        let Some(next) = page.next_cursor.filter(|_| !is_enough) else { break };
+        cursor = format!("&cursor={}", path_segment(&next));
     }
     let change = counted(total.abs_diff(current) as usize, "unit");
     let effect = if total > current { "adds" } else { "removes" };
@@ -154,7 +154,7 @@ async fn staleness(
         "its total of {total} {effect} {change}. To change only rules, delete the column `total`"
     );
     let mut earlier = current;
-    for adjustment in &history.adjustments {
+    for adjustment in &history {
         let Some(delta) = adjustment.delta else { break };
         earlier = earlier.saturating_add_signed(delta.saturating_neg());
         if earlier == total || Some(earlier) == exported {

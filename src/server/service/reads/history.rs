@@ -13,12 +13,12 @@ fn failure(outcome: Outcome) -> FailedReply {
 }
 
 impl Gateway {
-    /// Calls `read`, which names the candidates that complete its result, and `merge` with the
-    /// first `limit` of them. The result is that of one state of the replica, and never a part.
+    /// Calls `read`, which names the candidates that complete its result and how many it needs, and
+    /// `merge` with those. The result is that of one state of the replica, and never a part.
     pub(in crate::service) async fn read_with_history<T>(
         &self,
-        (shard, limit, deadline): (ShardId, usize, Instant),
-        read: impl Fn(&Ledger) -> (T, Option<IndexRange>),
+        (shard, deadline): (ShardId, Instant),
+        read: impl Fn(&Ledger) -> (T, Option<(IndexRange, usize)>),
         merge: impl for<'a> Fn(HistoryView<'a>, T, &'a [FiledHit]) -> T,
     ) -> Result<T, FailedReply> {
         let at_point = |ledger: &Ledger| {
@@ -26,7 +26,7 @@ impl Gateway {
             (found, range.filter(|_| !history.is_empty()), history.point())
         };
         while let Some((found, range, point)) = self.read_local(shard, at_point) {
-            let Some(range) = range else { return Ok(found) };
+            let Some((range, limit)) = range else { return Ok(found) };
             let lacking =
                 if self.node.has_stopped() { Outcome::Late } else { Outcome::Unsupported };
             let reader = self.node.history().ok_or_else(|| failure(lacking))?;
@@ -51,8 +51,10 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<Option<Box<HoldView>>, FailedReply> {
         self.read_with_history(
-            (line.site.shard, usize::MAX, deadline),
-            |ledger| (ledger.line_view(line), ledger.history().range_of_line(line)),
+            (line.site.shard, deadline),
+            |ledger| {
+                (ledger.line_view(line), ledger.history().range_of_line(line).zip(Some(usize::MAX)))
+            },
             |history, _, hits| hits.iter().find_map(|hit| history.line_in(hit, line)),
         )
         .await

@@ -50,24 +50,20 @@ impl Gateway {
         (before, limit): (u64, usize),
         deadline: Instant,
     ) -> Result<Option<Vec<AdjustmentView>>, FailedReply> {
-        let newest = self.read_local(item.home_shard(), |it| it.adjustments(name, before, limit));
-        if newest.is_none() && !self.node.has_stopped() {
+        if self.read_local(item.home_shard(), |_| ()).is_none() && !self.node.has_stopped() {
             return Ok(None);
         }
-        // Each filed adjustment may take the read of a volume, so only the rest is sought.
-        let newest = newest.flatten().unwrap_or_default();
-        let (before, limit) = (newest.last().map_or(before, |it| it.number), limit - newest.len());
         let read = |ledger: &Ledger| {
             let views = ledger.adjustments(name, before, limit);
-            let has_room = views.as_ref().is_some_and(|views| views.len() < limit);
-            (views, ledger.history().range_of_adjustments(name, before).filter(|_| has_room))
+            // Each filed adjustment may take the read of a volume, so only the rest is sought.
+            let rest = views.as_ref().map(|views| limit - views.len()).filter(|rest| *rest > 0);
+            (views, ledger.history().range_of_adjustments(name, before).zip(rest))
         };
-        let lookup = (item.home_shard(), limit, deadline);
-        let rest = self.read_with_history(lookup, read, |history, views, hits| {
+        self.read_with_history((item.home_shard(), deadline), read, |history, views, hits| {
             let filed = hits.iter().filter_map(|hit| history.adjustment(name, hit));
-            Some(views?.into_iter().chain(filed).take(limit).collect())
-        });
-        Ok(rest.await?.map(|rest| newest.into_iter().chain(rest).collect()))
+            Some(views?.into_iter().chain(filed).collect())
+        })
+        .await
     }
 
     /// Returns the time up to which a result of [`Gateway::adjustments`] may lack forgotten ones.

@@ -70,13 +70,13 @@ impl Gateway {
     ) -> Result<(FoundHolds, FiledHolds), FailedReply> {
         let read = |ledger: &Ledger| {
             let (step, history) = (ledger.search_holds(search, from), ledger.history());
+            let range = || Some((history.range_of_search(search, from)?, FILED_MAX + 1));
             match known.and_then(|known| known.reused(history, from)) {
                 Some(filed) => ((history.merge_step(search, step, &filed), filed), None),
-                None => ((step, FiledHolds::new(history)), history.range_of_search(search, from)),
+                None => ((step, FiledHolds::new(history)), range()),
             }
         };
-        let lookup = (shard, FILED_MAX + 1, deadline);
-        self.read_with_history(lookup, read, |history, (step, filed), hits| {
+        self.read_with_history((shard, deadline), read, |history, (step, filed), hits| {
             let filed = filed.with(hits, FILED_MAX);
             (history.merge_step(search, step, &filed), filed)
         })
