@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::concurrency;
 use super::outline::{decode_stock, is_collapsed};
 use crate::CliError;
-use crate::output::progress;
+use crate::output::{list_in, progress};
 use crate::request::availability_path;
 use crate::response::decode;
 
@@ -52,7 +52,7 @@ impl ShelfReading {
             total: stock.total,
             held: stock.held,
             unshipped: stock.sold.saturating_sub(stock.shipped),
-            is_countable: !stock.named_units && stock.buckets.is_none_or(|all| all.len() < 2),
+            is_countable: !stock.named_units,
         };
         Ok((stock.item, reading))
     }
@@ -66,7 +66,8 @@ pub(super) async fn read_current(
     let stock = client.find(&(availability_path(item) + "&detail=buckets")).await?;
     let Some(stock) = stock else { return Ok(None) };
     let (_, mut reading) = ShelfReading::of(&stock)?;
-    reading.is_countable = reading.is_countable || is_collapsed(client, item).await?;
+    let is_spread = list_in(&stock["buckets"]).len() > 1 && !is_collapsed(client, item).await?;
+    reading.is_countable &= !is_spread;
     Ok(Some(reading))
 }
 
