@@ -4,6 +4,7 @@ use holdfast::client::{Client, ClientConfig, ItemDelta, JointAdjustment};
 use serde_json::json;
 
 use crate::import::{import, notes};
+use crate::scripted::{self, Scripted};
 use crate::stock::{sell, text};
 use crate::with_ledger::{json as run, shop};
 
@@ -64,6 +65,30 @@ fn note_is_recognised_without_its_key() {
     assert!(receive(&url, "item,qty\nmug,2\n", "7", 0).contains("already"));
     assert!(receive(&url, "item,qty\nmug,2\ncup,1\n", "7", 1).contains("row 3"));
     assert_eq!(totals(&url), [2, 0]);
+}
+
+#[test]
+fn node_that_cannot_search_by_reason_is_read_beyond_the_date_of_the_note() {
+    let page = |year: u32, reason: &str, cursor: Option<&str>| {
+        let entry =
+            json!({"at": format!("{year}-01-01T00:00:00.000Z"), "delta": 2, "reason": reason});
+        scripted::json(200, &json!({"adjustments": [entry], "next_cursor": cursor}).to_string())
+    };
+    for (status, slug) in [(400, "malformed"), (501, "not-implemented")] {
+        let node = Scripted::start(vec![
+            scripted::json(200, "{}"),
+            scripted::json(200, &scripted::item(&json!({})).to_string()),
+            scripted::problem(status, slug),
+            page(2016, "delivery 7", None),
+            page(2025, "found", Some("2")),
+            page(2020, "found", Some("1")),
+            page(2016, "delivery 7", None),
+        ]);
+        assert!(
+            receive(&node.url(), "item,qty\nx,2\n", "7 --date 2026-01-01", 0).contains("already")
+        );
+        assert!(node.got()[2].line.ends_with("reason=delivery%207"), "{:?}", node.got());
+    }
 }
 
 #[test]

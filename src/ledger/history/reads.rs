@@ -110,11 +110,15 @@ impl<'a> HistoryView<'a> {
     }
 
     /// Returns the candidates for an item's adjustments that are numbered below `before`.
-    pub fn range_of_adjustments(self, name: &ItemName, before: u64) -> Option<IndexRange> {
+    pub fn range_of_adjustments(
+        self,
+        (name, reason): (&ItemName, Option<&str>),
+        before: u64,
+    ) -> Option<IndexRange> {
         let (key, item) = self.ledger.named(name.borrowed())?;
         let (first, home) = (item.adjustments.first_key(), item.record.home.as_ref()?);
         let before = before.min(first.copied().unwrap_or(home.next_adjustment));
-        (before > 0).then(|| self.terms().adjustments(key, before))
+        (before > 0).then(|| self.terms().adjustments((key, reason), before))
     }
 
     /// Returns a candidate if it is an adjustment of this item.

@@ -7,9 +7,10 @@
 //! | tenant and reference, if it is an order | its `OrderPosition`, newest first |
 //! | tenant and buyer | its `SearchPoint` |
 //! | its item, if it is an adjustment | its number, newest first |
+//! | its item and reason, if it is an adjustment | the same |
 //!
 //! Each key ends with the record's place, newest volume first. A key only names a candidate: the
-//! reader compares the row. A change of the keys needs a new [`IndexTerms::VERSION`].
+//! reader compares the row. A change of existing keys needs a new [`IndexTerms::VERSION`].
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
@@ -18,7 +19,7 @@ use super::volume::{FiledRecord, FiledRow};
 use super::{HistoryView, RowId, Volume};
 use crate::cart::RecordAddress;
 use crate::collapse::ReferredHold;
-use crate::item::ItemKey;
+use crate::item::{AdjustmentRecord, ItemKey};
 use crate::key::hashes::SlotHasher;
 use crate::order::OrderPosition;
 use crate::order::references::references;
@@ -34,6 +35,8 @@ enum TermKind {
     Reference = 3,
     Buyer = 4,
     Adjustment = 5,
+    /// An older build indexes a volume without these keys.
+    Reason = 6,
 }
 
 /// A record that a call names, and that is not in memory.
@@ -72,7 +75,11 @@ impl IndexRange {
     }
 
     pub fn is_of_adjustments(&self) -> bool {
-        self.from.first() == Some(&(TermKind::Adjustment as u8))
+        self.from.first() == Some(&(TermKind::Adjustment as u8)) || self.is_of_reasons()
+    }
+
+    pub fn is_of_reasons(&self) -> bool {
+        IndexTerms::is_reason(&self.from)
     }
 
     /// Leaves out this key, or all that begin like this, and all smaller ones.
@@ -144,6 +151,11 @@ impl IndexTerms {
         IndexTerms { seed: hasher.buyer("") }
     }
 
+    /// Returns whether a key finds an adjustment by its reason.
+    pub fn is_reason(key: &[u8]) -> bool {
+        key.first() == Some(&(TermKind::Reason as u8))
+    }
+
     /// Returns the keys of a volume, in no order.
     pub fn keys_of(self, volume: &Volume) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
@@ -176,7 +188,10 @@ impl IndexTerms {
     fn visit_terms(self, tenant: &str, filed: &FiledRecord<'_>, mut visit: impl FnMut(Vec<u8>)) {
         let Some((at, record)) = filed.hold() else {
             let PageId { home, item, number, .. } = filed.name;
-            return visit(self.adjustment((home, item), Some(number)));
+            if let Some(AdjustmentRecord { reason, .. }) = AdjustmentRecord::decode(filed.bytes) {
+                visit(self.adjustment(((home, item), Some(&reason)), Some(number)));
+            }
+            return visit(self.adjustment(((home, item), None), Some(number)));
         };
         if record.status == RecordStatus::Voided {
             return;
@@ -238,9 +253,9 @@ impl IndexTerms {
     }
 
     /// Returns the candidates for an item's adjustments that are numbered below `before`.
-    pub(super) fn adjustments(self, item: ItemKey, before: u64) -> IndexRange {
-        let mut range = IndexRange::of(self.adjustment(item, None));
-        range.resume_after(&self.adjustment(item, Some(before)));
+    pub(super) fn adjustments(self, wanted: (ItemKey, Option<&str>), before: u64) -> IndexRange {
+        let mut range = IndexRange::of(self.adjustment(wanted, None));
+        range.resume_after(&self.adjustment(wanted, Some(before)));
         range
     }
 
@@ -276,9 +291,12 @@ impl IndexTerms {
         term
     }
 
-    fn adjustment(self, item: ItemKey, number: Option<u64>) -> Vec<u8> {
+    fn adjustment(self, (item, reason): (ItemKey, Option<&str>), number: Option<u64>) -> Vec<u8> {
         let item = PageId::of_item(PageKind::Item, item, 0).bytes();
-        let mut term = term(TermKind::Adjustment, self.hash(&[&item]));
+        let mut term = match reason.map(str::to_ascii_lowercase) {
+            Some(reason) => term(TermKind::Reason, self.hash(&[&item, reason.as_bytes()])),
+            None => term(TermKind::Adjustment, self.hash(&[&item])),
+        };
         term.extend(number.into_iter().flat_map(|number| (!number).to_be_bytes()));
         term
     }

@@ -290,17 +290,19 @@ impl Ledger {
     }
 
     /// Returns up to `limit` adjustments numbered below `before`, newest first, or `None` if the
-    /// item is not at home on this shard.
+    /// item is not at home on this shard. A `reason` matches in any case of its ASCII letters.
     #[doc(hidden)]
     pub fn adjustments(
         &self,
-        name: &ItemName,
+        (name, reason): (&ItemName, Option<&str>),
         before: u64,
         limit: usize,
     ) -> Option<Vec<AdjustmentView>> {
         let (_, item) = self.item_at_home(name).ok()?;
         let stored = item.adjustments.range(..before).rev();
-        Some(stored.filter_map(|(number, one)| one.view(*number, item)).take(limit).collect())
+        let found =
+            stored.filter(|(_, one)| reason.is_none_or(|it| one.reason.eq_ignore_ascii_case(it)));
+        Some(found.filter_map(|(number, one)| one.view(*number, item)).take(limit).collect())
     }
 
     /// Iterates over an item's oldest adjustments, as far as they are due to be filed at `now`.

@@ -2,12 +2,17 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use serde_json::json;
 
 use super::deliveries::{file_adjustments, receive};
 use super::{OldShop, paths_in, plan};
+use crate::access::call;
+use crate::changes::clerk::{has, says};
 use crate::harness::{SOON, wait_for};
+use crate::orders::each;
+use crate::skip::skip;
 
 const ITEMS: usize = 16;
 
@@ -56,33 +61,65 @@ fn cost(shop: &OldShop, line: &str, file: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn dated_note_and_import_read_no_old_volume_and_other_notes_share_its_read() {
+async fn note_is_found_at_any_age_and_no_note_or_import_reads_the_volumes_since() {
     let Some(mut shop) = Box::pin(adjusted_shop()).await else { return };
+    adjust(&shop, 99).await;
+    Box::pin(file_adjustments(&mut shop)).await;
     adjust(&shop, 70).await;
     shop.pass_days(61).await;
     shop.wait_whole(1).await;
     adjust(&shop, 1).await;
     let page = shop.clerk(1).read("/v1/items/i0/adjustments?limit=1").await;
-    let date = format!("--date {}", page["adjustments"][0]["at"].as_str().expect("a time"));
+    let today = format!("--date {}", page["adjustments"][0]["at"].as_str().expect("a time"));
 
-    let fresh = format!("item,total,available\n{}", rows("500,171").replacen("171", "176", 1));
-    assert_eq!(cost(&shop, "item import --update --dry-run", &fresh), 0);
-    assert_eq!(
-        cost(&shop, "item import --update --dry-run", &format!("item,total\n{}", rows("600"))),
-        0
-    );
-    let note = format!("SKU,Qty\n{}", rows("5"));
-    assert_eq!(cost(&shop, &format!("item receive --number 8 {date}"), &note), 0);
-    // Two pages of each item have hits. The index is read too, and upkeep may empty the cache.
-    let volume = fs::metadata(&shop.volumes(1)[0]).expect("a volume").len();
-    let read = cost(&shop, "item receive --number 9", &note);
-    assert!((volume..8 * volume).contains(&read), "{read} bytes for a volume of {volume}");
+    let fresh = format!("item,total,available\n{}", rows("500,270").replacen("270", "275", 1));
+    for file in [fresh, format!("item,total\n{}", rows("600"))] {
+        assert_eq!(cost(&shop, "item import --update --dry-run", &file), 0);
+    }
+    // All items share the read of their first adjustments, unless upkeep empties the cache.
+    let (note, volumes) = (format!("SKU,Qty\n{}", rows("5")), shop.volumes(1));
+    let read = cost(&shop, "item receive --number 8 --dry-run", &note);
+    let volume = fs::metadata(&volumes[0]).expect("a volume").len();
+    assert!(read < 8 * volume, "{read} bytes for a volume of {volume}");
 
-    // Despite a late date, a correction or one item's trace leads to the first booking.
-    assert!(receive(&shop, "i0,5\ncap,5", &date, 0).contains("already"));
-    assert!(receive(&shop, "i0,6", &format!("{date} --complete"), 0).contains("received 1 unit"));
-    adjust(&shop, 40).await;
-    assert!(receive(&shop, "i0,6", "--date 9999-01-01", 0).contains("already"));
+    fs::remove_file(&volumes[1]).expect("a volume that no note needs");
+    for flags in ["8", &format!("9 {today}")] {
+        cost(&shop, &format!("item receive --number {flags}"), &note);
+    }
+    for date in ["", &today, "--date 9999-01-01"] {
+        assert!(receive(&shop, "i0,5", date, 0).contains("already"), "{date}");
+    }
+    assert!(receive(&shop, "i0,6", &format!("{today} --complete"), 0).contains("received 1 unit"));
+    let list = "/v1/items/i0/adjustments?reason=DELIVERY+7&";
+    let bookings = shop.clerk(1).pages(list, "adjustments", 1).await;
+    assert_eq!(each(&json!(bookings), "delta"), json!([1, 5]));
+}
+
+#[tokio::test]
+async fn slow_disk_is_not_called_a_loss() {
+    if !Command::new("strace").args(["-o/dev/null", "true"]).status().is_ok_and(|it| it.success()) {
+        return skip("strace, and the right to trace a child");
+    }
+    let Some(mut shop) = OldShop::filed(plan(1), 1).await else { return };
+    shop.checkpoint_on(1).await;
+    // Each read of the volume outlasts the second for which a lookup waits.
+    let slow = "strace -Df --seccomp-bpf -o/dev/null -etrace=pread64 \
+                -einject=pread64:delay_enter=2000000 -P";
+    let mut wrapper = Vec::from_iter(slow.split(' ').map(str::to_owned));
+    wrapper.push(shop.volumes(1)[0].display().to_string());
+    shop.fleet.kill(1);
+    shop.fleet.start_node_under(1, &wrapper, &[]);
+    shop.fleet.wait_ready().await;
+    shop.wait_whole(1).await;
+    // The second lookup also waits for the index, behind the read of the first.
+    for _ in 0..2 {
+        let read = call("", "GET /v1/orders?reference=o0");
+        let answer = read.on(&mut shop.fleet.caller(1)).await;
+        assert!(answer.text.contains("did not answer in time"), "{}", answer.text);
+        says(answer, "503 not-serving");
+    }
+    let history = shop.fleet.read(1, "/admin/v1/history").await;
+    has(&history.body["shards"][0], json!({"volumes": 1, "missing": 0}));
 }
 
 #[tokio::test]

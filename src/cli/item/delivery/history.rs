@@ -1,10 +1,13 @@
 //! Compares a delivery note with the adjustments that have its number as their reason.
 //!
-//! All items go back in time together, about a month in each round. They then need the same volumes
-//! of history at the same time, and a node reads each once.
+//! A node finds those by their reason, at any age. The command reads an item's other adjustments
+//! only if the node cannot do that, or to learn up to which time the item has forgotten some.
+//!
+//! All such items go back in time together, about a month in each round. They then need the same
+//! volumes of history at the same time, and a node reads each once.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_client::api::{AdjustmentList, LIST_LIMIT_MAX, Timestamp};
+use holdfast_client::api::{AdjustmentList, ItemAdjustment, LIST_LIMIT_MAX, Timestamp};
 use holdfast_client::{CallError, Client, path_segment};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -15,7 +18,7 @@ use crate::item::outline::{find_item, parts_of};
 use crate::item::sheet::delivery::DeliveryRow;
 use crate::output::advice::shell_quote;
 use crate::output::progress;
-use crate::request::{fetch_as, find_as, item_path};
+use crate::request::{fetch_as, item_path};
 
 /// The adjustments of an item that outlive their keys even without history.
 const KEPT_MIN: usize = 1_000;
@@ -23,8 +26,6 @@ const KEPT_MIN: usize = 1_000;
 const PAGE_MS: u64 = 30 * 86_400_000;
 /// The fewest adjustments of a page.
 const PAGE_MIN: u64 = 32;
-/// The time before a note's date that is searched too, in ms, in case that date is too late.
-const MARGIN_MS: u64 = 2 * PAGE_MS;
 
 /// The trace of a note in one item's adjustments.
 #[derive(Default)]
@@ -42,15 +43,26 @@ struct DeliveryTrace {
     horizon: Option<Timestamp>,
     /// Whether the history has forgotten any, and not only the limit of [`KEPT_MIN`].
     has_gap: bool,
-    /// The number of adjustments that were read, and their times.
+    /// Whether the node has found all bookings by their reason.
+    is_searched: bool,
+    has_first: bool,
+    /// The number of adjustments that were read, and the time of the oldest.
     listed: usize,
-    newest: Option<Timestamp>,
     oldest: Option<Timestamp>,
     /// The query of the next page, until the search has ended.
     next: Option<String>,
 }
 
 impl DeliveryTrace {
+    /// Adds the bookings among some adjustments, which are older than the previous ones.
+    fn count(&mut self, adjustments: &[ItemAdjustment], reason: &str) {
+        for earlier in adjustments.iter().filter(|it| it.reason.eq_ignore_ascii_case(reason)) {
+            self.bookings += 1;
+            self.units = self.units.saturating_add(earlier.delta.unwrap_or_default());
+            self.at = Some(earlier.at);
+        }
+    }
+
     /// Returns whether the history ends after the time at which other items got the note.
     fn may_have_forgotten(&self, received_at: Option<Timestamp>) -> bool {
         self.at.is_none() && received_at.is_some() && self.horizon >= received_at
@@ -65,22 +77,20 @@ pub(super) struct DeliveryHistory<'a> {
 }
 
 impl<'a> DeliveryHistory<'a> {
-    /// Searches all adjustments if `is_whole`, or if the note has no date.
     pub(super) async fn read(
         client: &Client,
         rows: &'a [DeliveryRow],
         reason: &'a str,
         date: Option<Timestamp>,
-        is_whole: bool,
     ) -> Result<DeliveryHistory<'a>, CallError> {
         let bar = progress::bar(rows.len() as u64, "items");
-        let (at_once, since) = (concurrency(client).await, date.filter(|_| !is_whole));
-        let reads = stream::iter(rows).map(|row| Box::pin(begin_trace(client, &row.item)));
+        let at_once = concurrency(client).await;
+        let reads = stream::iter(rows).map(|row| Box::pin(begin_trace(client, &row.item, reason)));
         let mut traces: Vec<DeliveryTrace> = reads.buffered(at_once).try_collect().await?;
         while let open @ 1.. = traces.iter().filter(|trace| trace.next.is_some()).count() {
             bar.set_position((rows.len() - open) as u64);
             let reads = stream::iter(rows.iter().zip(&mut traces))
-                .map(|(row, trace)| Box::pin(read_page(client, &row.item, (reason, since), trace)));
+                .map(|(row, trace)| Box::pin(read_page(client, &row.item, (reason, date), trace)));
             reads.buffer_unordered(at_once).try_collect::<()>().await?;
         }
         for trace in &mut traces {
@@ -211,47 +221,64 @@ impl<'a> DeliveryHistory<'a> {
     }
 }
 
-async fn begin_trace(client: &Client, item: &str) -> Result<DeliveryTrace, CallError> {
+async fn begin_trace(
+    client: &Client,
+    item: &str,
+    reason: &str,
+) -> Result<DeliveryTrace, CallError> {
     let Some(found) = find_item(client, item).await? else {
         return Ok(DeliveryTrace::default());
     };
-    let next = Some(format!("limit={PAGE_MIN}"));
-    Ok(DeliveryTrace { exists: true, parts: parts_of(found), next, ..Default::default() })
+    let mut trace = DeliveryTrace { exists: true, parts: parts_of(found), ..Default::default() };
+    let query = format!("limit={LIST_LIMIT_MAX}&reason={}", path_segment(reason));
+    let mut is_complete = false;
+    match list(client, item, &query).await {
+        Ok(AdjustmentList { adjustments, next_cursor: None, forgotten_until, .. }) => {
+            trace.count(&adjustments, reason);
+            (trace.is_searched, is_complete) = (true, forgotten_until.is_none());
+        }
+        // More bookings than fit a page.
+        Ok(_) => {}
+        // The node is older, or has yet to index the reasons.
+        Err(CallError::Refused(problem)) if matches!(problem.status, 400 | 501) => {}
+        Err(error) => return Err(error),
+    }
+    // An item numbers its adjustments from 0, and without history forgets the oldest first.
+    trace.has_first = !list(client, item, "cursor=1").await?.adjustments.is_empty();
+    trace.next = (!is_complete || !trace.has_first).then(|| format!("limit={PAGE_MIN}"));
+    Ok(trace)
 }
 
 async fn read_page(
     client: &Client,
     item: &str,
-    (reason, since): (&str, Option<Timestamp>),
+    (reason, date): (&str, Option<Timestamp>),
     trace: &mut DeliveryTrace,
 ) -> Result<(), CallError> {
     let Some(query) = trace.next.take() else { return Ok(()) };
     let AdjustmentList { adjustments: page, next_cursor, forgotten_until, .. } =
-        fetch_as(client, &item_path(item, &format!("/adjustments?{query}"))).await?;
-    for earlier in page.iter().filter(|it| it.reason.eq_ignore_ascii_case(reason)) {
-        trace.bookings += 1;
-        trace.units = trace.units.saturating_add(earlier.delta.unwrap_or_default());
-        trace.at = Some(earlier.at);
+        list(client, item, &query).await?;
+    if !trace.is_searched {
+        trace.count(&page, reason);
     }
     trace.listed += page.len();
     trace.horizon = trace.horizon.max(forgotten_until);
     trace.has_gap = trace.horizon.is_some();
     let (first, last) = (page.first().map(|it| it.at), page.last().map(|it| it.at));
-    (trace.newest, trace.oldest) = (trace.newest.or(first), last.or(trace.oldest));
+    trace.oldest = last.or(trace.oldest);
     if let (Some(cursor), Some(first), Some(last)) = (next_cursor, first, last) {
         let span_ms = first.0.saturating_sub(last.0).max(PAGE_MS / 4);
         let limit = (page.len() as u64 * PAGE_MS / span_ms).clamp(PAGE_MIN, LIST_LIMIT_MAX.into());
-        // A date in the future must not shorten the search.
-        let goes_on = since.min(trace.newest) <= Some(Timestamp(last.0 + MARGIN_MS));
+        // A gap before the note's date cannot hide it. The date never limits the search for
+        // bookings, because a script may give an old note today's.
+        let goes_on = !trace.is_searched || date <= Some(last);
         trace.next = goes_on.then(|| format!("limit={limit}&cursor={}", path_segment(&cursor)));
-    } else if !trace.has_gap && trace.listed >= KEPT_MIN {
-        trace.horizon = if has_first_adjustment(client, item).await? { None } else { trace.oldest };
+    } else if !trace.has_gap && !trace.has_first && trace.listed >= KEPT_MIN {
+        trace.horizon = trace.oldest;
     }
     Ok(())
 }
 
-/// An item numbers its adjustments from 0, and forgets the oldest first.
-async fn has_first_adjustment(client: &Client, item: &str) -> Result<bool, CallError> {
-    let page = find_as::<AdjustmentList>(client, &item_path(item, "/adjustments?cursor=1")).await?;
-    Ok(page.is_some_and(|page| !page.adjustments.is_empty()))
+async fn list(client: &Client, item: &str, query: &str) -> Result<AdjustmentList, CallError> {
+    fetch_as(client, &item_path(item, &format!("/adjustments?{query}"))).await
 }

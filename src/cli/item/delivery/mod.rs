@@ -41,8 +41,8 @@ pub(crate) struct ReceiveArgs {
     /// item still lacks.
     #[arg(long)]
     complete: bool,
-    /// The note's date, like 2026-12-23. It shows that the note cannot be among much older or
-    /// forgotten adjustments, which shortens the search for its number.
+    /// The note's date, like 2026-12-23. It shows that the note cannot be among forgotten
+    /// adjustments.
     #[arg(long, value_parser = note_date)]
     date: Option<Timestamp>,
     /// Check the file, its names and the number. Change nothing.
@@ -88,12 +88,11 @@ impl ReceiveArgs {
             return Err(CliError::file(&self.file, cause));
         }
         let reason = format!("delivery {}", self.number);
-        let read = |whole| DeliveryHistory::read(client, &note.rows, &reason, self.date, whole);
-        let mut history = read(false).await?;
-        if history.missing(false).is_err() || (self.complete && self.date.is_some()) {
-            // Another run may have received the note between two of the reads. A correction needs
-            // every booking, and may be dated long after the first.
-            history = read(self.complete || history.received_at().is_some()).await?;
+        let read = || DeliveryHistory::read(client, &note.rows, &reason, self.date);
+        let mut history = read().await?;
+        if history.missing(self.complete).is_err() {
+            // Another run may have received the note between two of the reads.
+            history = read().await?;
         }
         let (earlier, mut steps) = (history.received_at(), BTreeMap::<_, Vec<_>>::new());
         for (bookings, row) in history.missing(self.complete)? {

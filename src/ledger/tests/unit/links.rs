@@ -75,7 +75,7 @@ fn counters_only_rise_and_move_the_total_by_their_difference() {
     }
     assert_eq!(links_of(&shard.ledger).links, [PeerLink { peer: PEER, sent: 5, accepted: 9 }]);
     assert!(shard.audit().buckets[0].holds);
-    assert_eq!(shard.ledger.adjustments(&name(), u64::MAX, 9), Some(Vec::new()));
+    assert_eq!(shard.ledger.adjustments((&name(), None), u64::MAX, 9), Some(Vec::new()));
     assert!(matches!(shard.ledger.precheck(&set(&shard, PEER, Sent(5))), Precheck::Answer(_)));
 }
 

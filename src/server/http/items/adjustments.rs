@@ -13,6 +13,7 @@ use utoipa::openapi::Required;
 use super::bodies::ItemBody;
 use super::conditions::{self, IfMatch};
 use super::{item_response, spread};
+use crate::http::openapi::parameter::{query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, map_answer, not_found};
 use crate::http::request::HttpCall;
@@ -20,15 +21,18 @@ use crate::http::request::fields::Fields;
 use crate::http::response::{self, HandlerResult};
 use crate::http::seats::problems::UNITS_ARE_NAMED;
 use crate::http::state::HttpState;
-use crate::service::Adjusted;
-use crate::shard::{Consistency, Reply, Statement};
+use crate::service::{Adjusted, FailedReply};
+use crate::shard::{Consistency, Outcome, Reply, Statement};
+
+const REASONS_UNINDEXED: &str = "This node has yet to index the reasons of its history. Repeat the \
+                                 call later, or without `reason`.";
 
 /// `GET /v1/items/{item}/adjustments`
 ///
 /// Reads the item at the requested consistency, then lists from the local replica once that has
 /// reached the same log position.
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parameters = call.query(&["limit", "cursor", "consistency"])?;
+    let parameters = call.query(&["limit", "cursor", "consistency", "reason"])?;
     let limit = parameters.limit()?;
     let before = parameters.text("cursor").map_or(Ok(u64::MAX), str::parse).map_err(|_| {
         HttpError::malformed("`cursor` must be the `next_cursor` of the previous page.")
@@ -36,14 +40,25 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let consistency = parameters.consistency(Consistency::Leader)?;
     let name = call.item()?;
     let (item, origin) = state.find_item(call, &name, consistency).await?;
-    state.reach(&origin, call.deadline()?).await?;
+    let deadline = call.deadline()?;
+    state.reach(&origin, deadline).await?;
     // One extra entry shows whether there is a next page.
-    let wanted = limit as usize + 1;
-    let read = state.gateway.adjustments(&item, (before, wanted), call.deadline()?).await;
-    let read = read.map_err(|reply| HttpError::from(reply).for_read())?;
-    let mut views = read.ok_or_else(|| origin.not_found("item"))?;
+    let (range, reason) = ((before, limit as usize + 1), parameters.text("reason"));
+    let read = |reason, range| state.gateway.adjustments((&item, reason), range, deadline);
+    let failed = |reply: FailedReply| match matches!(reply.0.outcome, Outcome::Unsupported) {
+        true if reason.is_some() => HttpError::new(ProblemKind::NotImplemented, REASONS_UNINDEXED),
+        _ => HttpError::from(reply).for_read(),
+    };
+    let views = read(reason, range).await.map_err(failed)?;
+    let mut views = views.ok_or_else(|| origin.not_found("item"))?;
+    let forgotten = if reason.is_some() {
+        // All adjustments that were not read count as one gap. It begins after the first, if any.
+        let first = read(None, (1, 1)).await.map_err(failed)?.unwrap_or_default();
+        state.gateway.adjustments_forgotten_until(&item, (u64::MAX, 1), &first)
+    } else {
+        state.gateway.adjustments_forgotten_until(&item, range, &views)
+    };
     let mut list = AdjustmentList::default();
-    let forgotten = state.gateway.adjustments_forgotten_until(&item, (before, wanted), &views);
     list.forgotten_until = forgotten.map(response::time);
     list.next_cursor =
         response::truncate_page(&mut views, limit).map(|last| last.number.to_string());
@@ -52,9 +67,13 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn list_doc() -> RouteDoc {
+    let reason = "Lists only those with this reason, in any case of its ASCII letters. \
+                  `forgotten_until` then concerns all of the item's adjustments.";
     RouteDoc::read("items", "Lists the changes of an item's total, newest first")
         .paged()
+        .with(query("reason", text(), reason))
         .returns::<AdjustmentList>(200, "A page.")
+        .or(&[ProblemKind::NotImplemented])
 }
 
 fn adjustment(view: AdjustmentView) -> ItemAdjustment {

@@ -129,6 +129,8 @@ impl Router {
                 runtime::sleep(pause).await;
             }
             let others = std::iter::once_with(|| self.others()).flatten();
+            // An older member would claim to cover the reasons that it has never indexed.
+            let others = others.filter(|_| !range.is_of_reasons());
             for source in std::iter::once(None).chain(others.map(Some)) {
                 let until = share_of(deadline);
                 let scan = match &source {
@@ -145,6 +147,9 @@ impl Router {
                 }
                 is_slow |= runtime::now() >= until;
             }
+        }
+        if range.is_of_reasons() && !is_slow {
+            return Err(Box::new(Outcome::Unsupported));
         }
         let lack = "no node that answers has indexed all its volumes";
         Err(unavailable(shard, if is_slow { TOO_SLOW } else { lack }))

@@ -46,7 +46,7 @@ impl Gateway {
     /// Returns up to `limit` adjustments numbered below `before`, newest first.
     pub(crate) async fn adjustments(
         &self,
-        item @ ItemView { name, .. }: &ItemView,
+        (item @ ItemView { name, .. }, reason): (&ItemView, Option<&str>),
         (before, limit): (u64, usize),
         deadline: Instant,
     ) -> Result<Option<Vec<AdjustmentView>>, FailedReply> {
@@ -54,10 +54,10 @@ impl Gateway {
             return Ok(None);
         }
         let read = |ledger: &Ledger| {
-            let views = ledger.adjustments(name, before, limit);
+            let views = ledger.adjustments((name, reason), before, limit);
             // Each filed adjustment may take the read of a volume, so only the rest is sought.
             let rest = views.as_ref().map(|views| limit - views.len()).filter(|rest| *rest > 0);
-            (views, ledger.history().range_of_adjustments(name, before).zip(rest))
+            (views, ledger.history().range_of_adjustments((name, reason), before).zip(rest))
         };
         self.read_with_history((item.home_shard(), deadline), read, |history, views, hits| {
             let filed = hits.iter().filter_map(|hit| history.adjustment(name, hit));

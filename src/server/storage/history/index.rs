@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 /// The first byte of a mark's key.
 const MARK: u8 = 0;
+/// Ends the value of a mark if its volume's reasons are indexed. Older builds ignore this byte.
+const WITH_REASONS: u8 = 1;
 
 /// The volumes that an index has: all listed ones below `end`, except for the gaps.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +33,8 @@ pub(crate) struct IndexScan {
 
 /// Gets a key and its value, and returns whether to go on.
 pub(super) type EntryVisitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> bool;
+
+type MarkVisitor<'a> = &'a mut dyn FnMut(VolumeName, &[[u8; 4]], bool);
 
 /// An ordered map with one writer and any readers. Every call blocks.
 pub(super) trait HistoryIndex: Debug + Send + Sync {
@@ -57,17 +61,18 @@ pub(super) trait HistoryIndex: Debug + Send + Sync {
     /// Sets the mark of a volume, or removes it.
     fn mark(&self, name: VolumeName, fingerprints: Option<&[u32]>) {
         let key = [&[MARK][..], &name.number.to_be_bytes(), &name.hash.to_be_bytes()].concat();
-        let value =
-            fingerprints.map(|all| Vec::from_iter(all.iter().flat_map(|it| it.to_le_bytes())));
+        let bytes = fingerprints.map(|all| all.iter().flat_map(|it| it.to_le_bytes()));
+        let value = bytes.map(|bytes| Vec::from_iter(bytes.chain([WITH_REASONS])));
         self.set(&key, value.as_deref());
     }
 
-    /// Visits each mark, with its fingerprints in little-endian bytes.
-    fn marks(&self, visit: &mut dyn FnMut(VolumeName, &[[u8; 4]])) -> io::Result<()> {
+    /// Visits each mark, with its fingerprints in little-endian bytes and [`WITH_REASONS`].
+    fn marks(&self, visit: MarkVisitor<'_>) -> io::Result<()> {
         self.visit(&IndexRange { from: vec![MARK], until: vec![MARK + 1] }, &mut |key, value| {
             if let Some((number, hash)) = key[1..].first_chunk().zip(key.last_chunk()) {
                 let (number, hash) = (u32::from_be_bytes(*number), u128::from_be_bytes(*hash));
-                visit(VolumeName { number, hash }, value.as_chunks().0);
+                let (fingerprints, rest) = value.as_chunks();
+                visit(VolumeName { number, hash }, fingerprints, rest == [WITH_REASONS]);
             }
             true
         })

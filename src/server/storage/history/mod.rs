@@ -98,6 +98,8 @@ pub(crate) struct HistoryHealth {
     /// The missing volumes that no member has given at the last attempt.
     pub(crate) unobtainable: BTreeSet<VolumeName>,
     pub(crate) coverage: IndexCoverage,
+    /// Whether the coverage also holds for the keys of reasons.
+    has_reasons: bool,
     /// The volumes and indexes that were found damaged or deleted since the start.
     pub(crate) damages: u64,
     /// The reason why the last upkeep could not write.
@@ -155,7 +157,10 @@ impl ShardHistory {
         let scan = self.store.reader.run(move || {
             let index = own.index.read();
             // Read first: the index may gain volumes during the scan.
-            let coverage = own.health.lock().coverage.clone();
+            let health = own.health.lock();
+            let is_complete = health.has_reasons || !range.is_of_reasons();
+            let coverage = is_complete.then(|| health.coverage.clone())?;
+            drop(health);
             let keys = index.as_ref()?.keys(&range, limit).map_err(|error| {
                 own.faults.lock().index = Some(error);
                 own.has_work.notify_one();

@@ -39,7 +39,7 @@ fn both_indexes_are_ordered_sets_with_marks_and_a_flush_outlasts_a_restart() {
         assert_eq!(keys(255, 999, 2), [255, 256].map(key));
         assert!([keys(5, 5, 9), keys(6, 5, 9), keys(600, 999, 9)].iter().all(Vec::is_empty));
         let mut marks = Vec::new();
-        index.marks(&mut |name, keys| marks.push((name, keys.concat()))).expect("readable");
+        index.marks(&mut |name, keys, _| marks.push((name, keys.concat()))).expect("readable");
         assert_eq!(marks, [(names[1], vec![]), (names[2], vec![3, 0, 0, 0])]);
     };
     let lsm = Box::new(open(dir.path()).expect("an index"));
@@ -218,6 +218,32 @@ fn no_filed_key_is_denied_through_growth_a_restart_and_rebuilds() {
             damaged(&index).iter().for_each(|file| flip(file, 9, 1));
             node.settle().await;
             assert_eq!(node.history.health().damages, 1);
+        }
+    });
+}
+
+#[test]
+fn index_of_an_older_build_keeps_serving_and_covers_no_reason_until_it_has_all() {
+    run(async {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut node = KeptHistory::new(Arc::new(RealDisk), dir.path());
+        node.file(18).await;
+        if let Some(index) = &*node.history.index.read() {
+            let (all, mut marks) = (IndexRange { from: vec![0], until: vec![1] }, Vec::new());
+            let read = index.visit(&all, &mut |key, value| {
+                marks.push((key.to_vec(), value[..value.len() - 1].to_vec()));
+                true
+            });
+            marks.iter().for_each(|(key, value)| index.set(key, Some(value)));
+            read.and_then(|()| index.flush()).expect("an index");
+        }
+        let reasons = IndexRange { from: vec![6], until: vec![7] };
+        // A step adds 16 volumes, and a restart keeps them.
+        for covered in [0, 18, 18] {
+            node.restart(Arc::new(RealDisk));
+            node.step(&[]).await;
+            assert_eq!(node.scan(0).await, (Some(0), Vec::new()));
+            assert_eq!(node.history.scan(reasons.clone(), 9).await.coverage.end, covered);
         }
     });
 }

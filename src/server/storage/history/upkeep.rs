@@ -100,6 +100,8 @@ pub(super) struct UpkeepState {
     stored: BTreeSet<VolumeName>,
     filtered: BTreeSet<VolumeName>,
     indexed: BTreeSet<VolumeName>,
+    /// The indexed volumes whose reasons an older build has left out.
+    outdated: BTreeSet<VolumeName>,
     unflushed: usize,
 }
 
@@ -155,6 +157,7 @@ impl ShardHistory {
         }
         health.unobtainable.retain(|name| missing.binary_search(name).is_ok());
         health.coverage = IndexCoverage { end: request.end, gaps };
+        health.has_reasons = state.outdated.is_empty();
         (health.missing, health.error) = (missing, error);
         UpkeepProgress { saved, has_more, is_settled: is_settled && state.unflushed == 0 }
     }
@@ -292,9 +295,10 @@ impl ShardHistory {
         // Recalled rows stay in the marks, so there may be more keys than rows.
         let mut filter = KeyFilter::for_keys(request.rows.max(self.filter.read().keys));
         let mut marked = BTreeSet::new();
-        index.marks(&mut |name, keys| {
+        index.marks(&mut |name, keys, has_reasons| {
             filter.extend(keys.iter().copied().map(u32::from_le_bytes));
             marked.insert(name);
+            state.outdated.extend((!has_reasons).then_some(name));
         })?;
         // The filter of a lost index stays good.
         if state.filtered.is_subset(&marked) {
@@ -331,9 +335,12 @@ impl ShardHistory {
         gone.extend(request.unlisted(&state.indexed).take(UNFLUSHED_MAX));
         gone.iter().try_for_each(|name| self.discard(*name, index, (request, state)))?;
         let room = UNFLUSHED_MAX.saturating_sub(state.unflushed);
-        let names = request.beyond(&state.indexed).collect();
+        let names = state.outdated.iter().copied().chain(request.beyond(&state.indexed)).collect();
         self.for_volumes((names, room), (request, state), |volume, state| {
             let mut keys = self.terms.keys_of(volume);
+            if state.outdated.remove(&volume.name()) {
+                keys.retain(|key| IndexTerms::is_reason(key));
+            }
             keys.sort_unstable();
             keys.iter().for_each(|key| index.set(key, Some(&[])));
             index.mark(volume.name(), Some(&self.terms.fingerprints_of(volume)));
@@ -359,6 +366,7 @@ impl ShardHistory {
         (request, state): (&UpkeepRequest, &mut UpkeepState),
     ) -> io::Result<()> {
         state.filtered.remove(&name);
+        state.outdated.remove(&name);
         if state.indexed.remove(&name) {
             index.mark(name, None);
             // A full disk stops the flushes, and then needs the space more than a clean index.
@@ -386,7 +394,7 @@ impl ShardHistory {
         self.health.lock().coverage = IndexCoverage::default();
         *self.index.write() = None;
         self.faults.lock().index = None;
-        (state.indexed, state.unflushed) = (BTreeSet::new(), 0);
+        (state.indexed, state.outdated, state.unflushed) = Default::default();
         let Some(dir) = self.index_dir() else { return Ok(()) };
         // Without this file, the next start discards whatever an interrupted removal leaves.
         if_exists(fs::remove_file(dir.join("current")))?;

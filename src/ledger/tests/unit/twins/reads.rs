@@ -195,7 +195,7 @@ impl Twins {
         self.agree(name, |it| it.is_local_as_requested(&order));
         self.agree(name, |it| (it.has_forgotten_sales(name), it.item_awaits_reopening(name)));
         self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
-        self.agree(name, |it| (it.waiting_for(name), it.adjustments(owned, u64::MAX, 100)));
+        self.agree(name, |it| (it.waiting_for(name), it.adjustments((owned, None), u64::MAX, 100)));
         self.agree(name, |it| it.draw_named(name).map(|draw| draw.item));
         self.compare_prechecks(name);
     }

@@ -293,9 +293,9 @@ impl FilingShop {
     pub(super) fn adjustments_of(&self, name: &ItemName) -> Vec<AdjustmentView> {
         let history = self.ledger.history();
         let page = |before| {
-            let hits = self.hits(history.range_of_adjustments(name, before), PAGE);
+            let hits = self.hits(history.range_of_adjustments((name, None), before), PAGE);
             let filed = hits.iter().filter_map(|hit| history.adjustment(name, hit));
-            let own = self.ledger.adjustments(name, before, PAGE).expect("an item");
+            let own = self.ledger.adjustments((name, None), before, PAGE).expect("an item");
             Vec::from_iter(own.into_iter().chain(filed).take(PAGE))
         };
         let next = |last: &Vec<AdjustmentView>| Some(page(last.get(PAGE - 1)?.number));
