@@ -100,6 +100,8 @@ impl Ledger {
                         continue;
                     }
                     let first = if Some(here) == start { from.sequence } else { 0 };
+                    let may_skip = only_unshipped && first == 0;
+                    let first = if may_skip { records.unshipped_from() } else { first };
                     for (sequence, record) in records.records_from(first) {
                         if left == 0 {
                             return FoundHolds { holds, next: Some(at(here, sequence)) };

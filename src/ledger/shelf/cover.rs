@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::bucket::Bucket;
 use crate::cart::LinePart;
+use crate::slot::HoldSlot;
 use crate::{BucketRef, HoldState, HoldView, Ledger};
 
 /// A sale's place in the queue of its item: its order's time and id, and its own slot and sequence.
@@ -65,6 +66,18 @@ impl HoldView {
     }
 }
 
+impl HoldSlot {
+    /// Returns a sequence before which every sale has left the shelf. Sales ship roughly in turn,
+    /// so the newest few records usually have all units that the slot's sums still count.
+    pub(crate) fn unshipped_from(&self) -> u64 {
+        let has_all = |from: &u64| {
+            let units = self.records_from(*from).map(|(_, it)| it.on_shelf());
+            units.fold(self.shipped, u64::saturating_add) >= self.units.1
+        };
+        [4, 32, 256].map(|few| self.next.saturating_sub(few)).into_iter().find(has_all).unwrap_or(0)
+    }
+}
+
 impl Bucket {
     fn first_uncovered(&self, home: &Ledger) -> Option<(ClaimRank, u64)> {
         let real = self.wanted().saturating_sub(self.shelf_allowance()).max(0).unsigned_abs();
@@ -77,7 +90,9 @@ impl Bucket {
         }
         let mut queue = Vec::new();
         for (slot, records) in self.holds.slots.iter().filter(|(_, it)| it.shipped < it.units.1) {
-            let sales = records.records_from(0).filter(|(_, it)| it.awaits_shipment());
+            let sales = records
+                .records_from(records.unshipped_from())
+                .filter(|(_, it)| it.awaits_shipment());
             queue.extend(sales.map(|(sequence, it)| {
                 (rank(home, it.placed_at, it.parts.get(), (slot, sequence)), it.on_shelf())
             }));

@@ -1,11 +1,39 @@
 //! An order has no units: only its lines say what can ship or come back.
 
 use super::*;
-use crate::Ship;
+use crate::shelf::cover::ShelfCover;
 use crate::tests::cart_shop::DAMAGED_PARCEL;
+use crate::{HoldSearch, SearchPoint, Ship};
 
 fn leaves_lines(order: HoldView) -> bool {
     order.facts.expect("those of an order").leaves_lines
+}
+
+#[test]
+fn lists_skip_old_shipments_and_still_find_a_sale_that_was_left_behind() {
+    for (later, read) in [(2, 4), (20, 32), (40, 256), (300, u64::MAX)] {
+        let mut shop = OrderShop::new(1_000, &unlimited());
+        let sell_and_ship = |shop: &mut OrderShop, orders| {
+            for _ in 0..orders {
+                let order = shop.sell("ann", "a");
+                shop.grant(ship_order(&order, None));
+            }
+        };
+        shop.send(super::rows::count(&shop, "a", 1_000));
+        sell_and_ship(&mut shop, 9);
+        shop.sell("ann", "a*2");
+        sell_and_ship(&mut shop, later);
+        shop.sell("ann", "a");
+        shop.send(super::rows::count(&shop, "a", 10 + later));
+
+        let search = HoldSearch { tenant: "t", only_unshipped: true, ..HoldSearch::default() };
+        let found = shop.ledger.search_holds(search, &SearchPoint::default()).holds;
+        let mut cover = ShelfCover::default();
+        assert_eq!(Vec::from_iter(found.iter().map(|it| cover.short(&shop.ledger, it))), [1, 1]);
+        let (bucket, slot, _) = found[0].id.address();
+        let slot = shop.ledger.buckets.get(&bucket).and_then(|it| it.slot(slot)).expect("a slot");
+        assert_eq!(slot.unshipped_from(), slot.next.saturating_sub(read));
+    }
 }
 
 /// Trap 11.
