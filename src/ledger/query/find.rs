@@ -179,7 +179,8 @@ impl Ledger {
         after: Option<&HoldId>,
         limit: usize,
     ) -> Found {
-        let mut buckets: Vec<&Bucket> = self.buckets_of(key).collect();
+        let mut buckets =
+            Vec::from_iter(self.buckets_of(key).filter(|it| wanted.may_be_in(it, self)));
         buckets.sort_by_key(|bucket| (bucket.stock.region, bucket.key.bucket));
         let mut holds = Vec::new();
         for bucket in buckets {
@@ -256,6 +257,17 @@ impl HoldFilter<'_> {
                 slot.records_from(first).map(move |(sequence, record)| (number, sequence, record))
             })
             .filter(move |(_, _, record)| self.names(record, ledger.context.now.0))
+    }
+
+    /// Returns false if the bucket's counters show that it has no hold in the state.
+    fn may_be_in(&self, bucket: &Bucket, ledger: &Ledger) -> bool {
+        let has_ended = bucket.holds.counts.ended > 0;
+        match self.state {
+            Some(HoldState::Waiting) => ledger.context.waiting.has(bucket.key),
+            Some(HoldState::Released | HoldState::Returned) => has_ended,
+            Some(HoldState::Expired) => has_ended || bucket.holds.counts.held > 0,
+            Some(HoldState::Held | HoldState::Sold) | None => true,
+        }
     }
 
     /// Returns whether a slot has no match, however many sales it keeps.

@@ -378,3 +378,24 @@ fn joint_adjustment_changes_all_items_once_or_none() {
     van.changes[1].item = "c".into();
     assert_eq!(shop.refusal(Command::AdjustMany(van)), KeyReused { field: "changes".into() });
 }
+
+#[test]
+fn list_of_a_state_finds_the_only_hold_of_its_bucket() {
+    let mut shop = OrderShop::new(1, &unlimited());
+    let (order, sale) = (shop.place("ann", "a"), shop.sell("ann", "b"));
+    shop.grant(cancel(&order));
+    shop.grant(take_back(sale.id, None, RESTOCK));
+    shop.grant(shop.single("ann", "c", false));
+    // The hold is due, and not swept.
+    shop.wait(600, 0);
+    for (item, only) in [("a", Released), ("b", Returned), ("c", Expired)] {
+        for wanted in [Held, Waiting, Sold, Released, Returned, Expired] {
+            let (name, state) = (named(item), Some(wanted));
+            let query = Query::Holds { name, buyer: None, state, after: None, limit: 9 };
+            let Found::Holds { holds, .. } = shop.ledger.run_query(&query) else {
+                panic!("{item}")
+            };
+            assert_eq!(holds.len(), usize::from(wanted == only), "{item}: {wanted:?}");
+        }
+    }
+}
