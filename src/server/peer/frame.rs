@@ -25,8 +25,11 @@ pub(super) const TRAILER_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
 /// The buffer grows before a read if it has fewer free bytes than this.
 const READ_BYTES_MIN: usize = 4 << 10;
+/// The role `Lost` with this kind encodes [`FrameRole::Part`], because an unknown role would end an
+/// older caller's connection. That caller reports an unknown outcome, and ignores the other parts.
+const PART_KIND: u16 = u16::MAX;
 
-/// The purpose of a frame. The discriminant is its code on the wire.
+/// The purpose of a frame. The discriminant is its code on the wire, but see [`PART_KIND`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FrameRole {
     /// The caller's first frame.
@@ -43,13 +46,16 @@ pub(super) enum FrameRole {
     Refusal = 6,
     /// The service may have acted and has no answer; the body is the reason.
     Lost = 7,
+    /// The next bytes of an answer that exceeds a frame. Its last bytes follow as the `Answer`.
+    Part,
 }
 
 impl FrameRole {
-    fn from_code(code: u8) -> Option<FrameRole> {
-        use FrameRole::{Answer, Call, Hello, Lost, Refusal, Refused, Welcome};
+    fn from_code(code: u8, kind: u16) -> Option<FrameRole> {
+        use FrameRole::{Answer, Call, Hello, Lost, Part, Refusal, Refused, Welcome};
         let roles = [Hello, Welcome, Refused, Call, Answer, Refusal, Lost];
-        roles.into_iter().find(|role| *role as u8 == code)
+        let role = roles.into_iter().find(|role| *role as u8 == code)?;
+        Some(if (role, kind) == (Lost, PART_KIND) { Part } else { role })
     }
 }
 
@@ -99,10 +105,13 @@ impl FrameError {
 impl FrameHeader {
     /// Returns the header's bytes, its checksum last.
     pub(super) fn encode(&self) -> [u8; HEADER_BYTES] {
+        let is_part = self.role == FrameRole::Part;
+        let (role, kind) =
+            if is_part { (FrameRole::Lost, PART_KIND) } else { (self.role, self.kind) };
         let mut bytes = [0; HEADER_BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
-        bytes[4..6].copy_from_slice(&self.kind.to_le_bytes());
-        bytes[6] = self.role as u8;
+        bytes[4..6].copy_from_slice(&kind.to_le_bytes());
+        bytes[6] = role as u8;
         bytes[8..16].copy_from_slice(&self.correlation.to_le_bytes());
         bytes[16..20].copy_from_slice(&self.length.to_le_bytes());
         let checksum = crc32fast::hash(&bytes[..20]);
@@ -125,8 +134,8 @@ impl FrameHeader {
         let mut fields = &fields[4..];
         let kind = fields.get_u16_le();
         let (role, zero) = (fields.get_u8(), fields.get_u8());
-        let role =
-            FrameRole::from_code(role).filter(|_| zero == 0).ok_or(FrameError::FrameRole(role))?;
+        let known = FrameRole::from_code(role, kind).filter(|_| zero == 0);
+        let role = known.ok_or(FrameError::FrameRole(role))?;
         let (correlation, length) = (fields.get_u64_le(), fields.get_u32_le());
         if length as usize > limit {
             return Err(FrameError::TooLong { bytes: length as usize, limit });
@@ -286,6 +295,16 @@ mod tests {
         mixed.extend_from_slice(&two[HEADER_BYTES..]);
         let error = reader_of(&mixed, 64).next_frame().expect_err("mixed");
         assert!(matches!(error, FrameError::Checksum), "{error}");
+    }
+
+    /// The releases know only the roles 1 to 7.
+    #[test]
+    fn part_of_an_answer_reads_as_a_lost_call_in_older_builds() {
+        let part = bytes_of(FrameRole::Part, 32, 5, b"the first half");
+        assert_eq!(part, bytes_of(FrameRole::Lost, u16::MAX, 5, b"the first half"));
+        let role = |bytes| reader_of(bytes, 64).next_frame().expect("good").expect("whole").role;
+        let lost = bytes_of(FrameRole::Lost, 32, 5, b"a reason");
+        assert_eq!([role(&part), role(&lost)], [FrameRole::Part, FrameRole::Lost]);
     }
 
     #[test]

@@ -77,7 +77,8 @@ pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
         | FrameRole::Call
         | FrameRole::Answer
         | FrameRole::Refusal
-        | FrameRole::Lost => Err(FrameError::UnexpectedRole(role).into()),
+        | FrameRole::Lost
+        | FrameRole::Part => Err(FrameError::UnexpectedRole(role).into()),
     }
 }
 

@@ -120,12 +120,12 @@ impl InboundConnection {
         }
         let mut loaded = 0;
         replies.drain(|reply| {
+            self.in_flight -= usize::from(reply.role != FrameRole::Part);
             self.outbox.push(reply);
             loaded += 1;
             !self.outbox.is_full()
         });
-        self.in_flight -= loaded;
-        add(&self.network.counters.frames_out, loaded as u64);
+        add(&self.network.counters.frames_out, loaded);
     }
 
     /// Passes complete calls to the conversation, up to the limit. Returns their number.

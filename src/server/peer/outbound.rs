@@ -9,6 +9,7 @@ use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use holdfast_ledger::planted::{Fault, planted};
 use tokio::sync::oneshot;
 
@@ -24,6 +25,8 @@ use crate::runtime::{self, Instant};
 
 /// How long an outdated connection waits for an idle moment before it holds new calls back.
 const RENEWAL_PATIENCE: Duration = Duration::from_secs(1);
+/// The most bytes in the parts of one answer. 1,000 orders of 100 lines need a fifth of it.
+const PARTS_BYTES_MAX: usize = 256 << 20;
 
 /// One connection of a link.
 pub(super) struct OutboundConnection<'a> {
@@ -56,6 +59,9 @@ struct UnansweredCall {
     end: u64,
     deadline: Instant,
     answer: oneshot::Sender<CallResult>,
+    /// The parts of the answer that have arrived, and the sum of their lengths.
+    parts: Vec<Bytes>,
+    parts_bytes: usize,
 }
 
 enum CloseCause {
@@ -188,7 +194,8 @@ impl<'a> OutboundConnection<'a> {
             *next_correlation += 1;
             let end = outbox.push(Frame { role: FrameRole::Call, kind, correlation, body });
             *earliest = earlier(*earliest, Some(deadline));
-            in_flight.insert(correlation, UnansweredCall { end, deadline, answer });
+            let sent = UnansweredCall { end, deadline, answer, parts: Vec::new(), parts_bytes: 0 };
+            in_flight.insert(correlation, sent);
             loaded += 1;
             room(outbox, in_flight)
         });
@@ -206,7 +213,17 @@ impl<'a> OutboundConnection<'a> {
         let mut frames = 0;
         while let Some(frame) = self.reader.next_frame()? {
             let Frame { role, kind: _, correlation, body } = frame;
+            frames += 1;
             let outcome = match role {
+                FrameRole::Part => {
+                    let Some(sent) = self.in_flight.get_mut(&correlation) else { continue };
+                    sent.parts_bytes += body.len();
+                    sent.parts.push(body);
+                    if sent.parts_bytes <= PARTS_BYTES_MAX {
+                        continue;
+                    }
+                    Err(PeerError::Unknown(format!("an answer exceeds {PARTS_BYTES_MAX} bytes")))
+                }
                 FrameRole::Answer => Ok(body),
                 FrameRole::Refusal => Err(PeerError::Refused(reason_text(&body))),
                 FrameRole::Lost => Err(PeerError::Unknown(reason_text(&body))),
@@ -214,7 +231,6 @@ impl<'a> OutboundConnection<'a> {
                     return Err(FrameError::UnexpectedRole(role));
                 }
             };
-            frames += 1;
             let correlation = if planted(Fault::LateAnswer) {
                 self.in_flight.range(correlation..).next().map_or(correlation, |(next, _)| *next)
             } else {
@@ -222,7 +238,13 @@ impl<'a> OutboundConnection<'a> {
             };
             match self.in_flight.remove(&correlation) {
                 // The caller may have stopped waiting.
-                Some(sent) => drop(sent.answer.send(outcome)),
+                Some(sent) if sent.parts.is_empty() => drop(sent.answer.send(outcome)),
+                Some(UnansweredCall { answer, mut parts, .. }) => {
+                    drop(answer.send(outcome.map(|last| {
+                        parts.push(last);
+                        parts.concat().into()
+                    })));
+                }
                 None => add(&counters.late_answers, 1),
             }
         }

@@ -74,6 +74,24 @@ impl ReplyTo {
         }
     }
 
+    /// Sends an answer of any length, or the rest of one.
+    pub(crate) fn send_in_parts(self, mut rest: Vec<u8>) {
+        self.send_parts(&mut rest);
+        self.send(rest.into());
+    }
+
+    /// Sends parts from the front of an answer, until `rest` fits a frame. Returns whether it sent
+    /// any.
+    pub(crate) fn send_parts(&self, rest: &mut Vec<u8>) -> bool {
+        let (limit, kind, correlation) = (self.replies.limit, self.kind, self.correlation);
+        let sent = rest.len().saturating_sub(1) / limit * limit;
+        for body in rest[..sent].chunks(limit).map(Bytes::copy_from_slice) {
+            self.replies.push(Frame { role: FrameRole::Part, kind, correlation, body });
+        }
+        rest.drain(..sent);
+        sent > 0
+    }
+
     /// Reports that the call had no effect. The caller receives the first 512 bytes of `reason`.
     pub fn refuse(mut self, reason: impl AsRef<str>) {
         self.reply(FrameRole::Refusal, reason_bytes(reason.as_ref()).into());

@@ -147,20 +147,27 @@ impl Router {
         let statements: Vec<_> =
             statements.into_iter().map(|one| (one.statement, one.consistency)).collect();
         let schema = handle.replica.schema.version();
-        let replies = match Recorder::current() {
-            None => forward(&link, shard, &statements, deadline, schema).await,
-            Some(recorder) => {
-                let began = runtime::now();
-                let (replies, timings) =
-                    Box::pin(forward_traced(&link, shard, &statements, deadline, schema)).await;
-                recorder.hop(leader.node, shard, began, timings);
-                replies
+        let (mut replies, mut frame_count) = (Vec::new(), count);
+        while replies.len() < count {
+            let next = &statements[replies.len()..count.min(replies.len() + frame_count)];
+            let answered = match Recorder::current() {
+                None => forward(&link, shard, next, deadline, schema).await,
+                Some(recorder) => {
+                    let began = runtime::now();
+                    let (replies, timings) =
+                        Box::pin(forward_traced(&link, shard, next, deadline, schema)).await;
+                    recorder.hop(leader.node, shard, began, timings);
+                    replies
+                }
+            };
+            match answered {
+                Ok(first) if replies.is_empty() => replies = first,
+                Ok(further) => replies.extend(further),
+                // The statements exceed a frame, and were not sent.
+                Err(Outcome::Overloaded) if next.len() > 1 => frame_count = next.len() / 2,
+                Err(outcome) => replies.extend(self.fail_all(shard, outcome, next.len()).replies),
             }
-        };
-        let replies = match replies {
-            Ok(replies) => replies,
-            Err(outcome) => return self.fail_all(shard, outcome, count),
-        };
+        }
         let misrouted = select(&replies, is_misrouted, |at| {
             let (statement, consistency) = statements[at].clone();
             Addressed { shard, statement, consistency }

@@ -17,8 +17,8 @@ use crate::routing::{
     CompactStatement, FORWARD_FRAME, ShardEnvelope, TRACED_FORWARD_FRAME,
 };
 use crate::runtime;
-use crate::shard::{Consistency, Statement};
-use crate::trace::Recorder;
+use crate::shard::{Consistency, Reply, Statement};
+use crate::trace::{Recorder, SpanTimings};
 
 /// The maximum number of statements in one frame.
 const STATEMENTS_MAX: usize = 1024;
@@ -48,7 +48,7 @@ impl Conversation for ForwardConversation {
             ACCESS_FRAME => serve_access(&service, &body, reply_to),
             EVENTS_FRAME => serve_events(&service, &body, reply_to),
             REPORT_FRAME => match service.reports.get().and_then(|hook| hook.write(&body)) {
-                Some(report) => reply_to.send(report.into()),
+                Some(report) => reply_to.send_in_parts(report),
                 None => reply_to.refuse("this node cannot give that report"),
             },
             _ => reply_to.refuse(UNKNOWN_FRAME),
@@ -67,17 +67,39 @@ fn serve_forwarded(service: Arc<Service>, kind: u16, body: &Bytes, reply_to: Rep
     runtime::spawn(async move {
         let deadline = call.deadline();
         let answer = || service.answer_forwarded(call.shard, call.request, deadline);
-        if kind == TRACED_FORWARD_FRAME {
-            respond(reply_to, &Recorder::record(Box::pin(answer())).await);
-            return;
-        }
-        let replies = answer().await;
-        if kind == COMPACT_FORWARD_FRAME {
-            respond(reply_to, &Vec::from_iter(replies.iter().map(CompactReply::of)));
+        let (replies, timings) = if kind == TRACED_FORWARD_FRAME {
+            let (replies, timings) = Recorder::record(Box::pin(answer())).await;
+            (replies, Some(timings))
         } else {
-            respond(reply_to, &replies);
+            (answer().await, None)
+        };
+        if let Err(error) = send_replies(reply_to, kind, replies, timings).await {
+            crate::error!(%error, "cannot encode the replies to a peer");
         }
     });
+}
+
+/// Encodes a list of replies one by one, so that a long list is sent while it is written.
+async fn send_replies(
+    reply_to: ReplyTo,
+    kind: u16,
+    replies: Vec<Reply>,
+    timings: Option<SpanTimings>,
+) -> Result<(), CodecError> {
+    let mut rest = codec::encode_in_one_pass(&replies.len())?;
+    for reply in replies {
+        if kind == COMPACT_FORWARD_FRAME {
+            codec::encode_into(&mut rest, &CompactReply::of(&reply))?;
+        } else {
+            codec::encode_into(&mut rest, &reply)?;
+        }
+        if reply_to.send_parts(&mut rest) {
+            runtime::yield_now().await;
+        }
+    }
+    timings.iter().try_for_each(|timings| codec::encode_into(&mut rest, timings))?;
+    reply_to.send_in_parts(rest);
+    Ok(())
 }
 
 fn decode_forwarded(
@@ -135,7 +157,7 @@ fn serve_events(service: &Service, body: &Bytes, reply_to: ReplyTo) {
 /// Sends a response, or drops it if encoding fails. A refusal would claim that nothing was done.
 pub(super) fn respond(reply_to: ReplyTo, response: &impl Serialize) {
     match codec::encode_in_one_pass(response) {
-        Ok(bytes) => reply_to.send(Bytes::from(bytes)),
+        Ok(bytes) => reply_to.send_in_parts(bytes),
         Err(error) => crate::error!(%error, "cannot encode a response to a peer"),
     }
 }

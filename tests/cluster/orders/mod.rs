@@ -1,5 +1,6 @@
 //! Orders on real nodes. The slow cases are in `drills/orders.rs`.
 
+mod large_batches;
 mod one_shard;
 mod several_shards;
 
