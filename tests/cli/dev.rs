@@ -3,8 +3,11 @@
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Duration;
 
-use holdfast::client::{CallError, Client, ClientConfig, Credentials, NewHold, Placing};
+use holdfast::client::{
+    CallError, Client, ClientConfig, Credentials, NewHold, Placing, Purchase, Selection,
+};
 use http::Method;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -84,6 +87,35 @@ async fn dev_nodes_sell_side_by_side_and_each_signal_leaves_nothing_behind() {
         assert_eq!(node.stop(signal), "");
     }
     assert_eq!(entries(tmp.path()), 0);
+}
+
+/// A caller with a fixed port does not wait for the URL. It found the node ready, or had its order
+/// refused, while the founding still raised the schema version.
+#[tokio::test]
+async fn dev_node_is_not_ready_and_refuses_nothing_until_it_is_founded() {
+    let tmp = tempfile::tempdir().expect("a directory");
+    let port = holdfast_server::http::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+    let address = port.local_addr().expect("it is bound").as_socket().expect("an address");
+    let mut node = DevNode::start(dev(tmp.path()).arg(format!("--set=http.listen={address}")));
+    let mut config = ClientConfig::new([format!("http://{address}")]);
+    config.operation_within = Duration::from_secs(60);
+    config.unreachable_within = config.operation_within;
+    let client = Client::new(config).expect("a URL");
+    let first_order = async {
+        let (path, body) = ("/v1/items/mug", json!({"total": 1}));
+        client.send(Method::PUT, path, Some(&body), None, client.deadline()).await?;
+        let mug = Purchase::order("ann").with_line("mug", Selection::any(1));
+        client.reserve(&mug, "k", client.deadline()).await
+    };
+    let first_ready = async {
+        while !client.probe("/readyz").await.is_ok_and(|it| it.status == 200) {
+            assert!(node.child.try_wait().expect("a status").is_none());
+        }
+        client.get("/admin/v1/cluster").await.expect("a view").body["schema"].take()
+    };
+    let (order, schema) = tokio::join!(Box::pin(first_order), Box::pin(first_ready));
+    assert!(order.is_ok(), "{order:?}");
+    assert_eq!(schema["active"], schema["reads"]["newest"]);
 }
 
 #[test]

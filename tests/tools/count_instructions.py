@@ -151,8 +151,7 @@ def count(binary: str, cases: list[str], profile: Path) -> list[float]:
         for item in ITEMS:
             call(node, "PUT", f"/v1/items/{item}", item, {"total": 1_000_000})
         call(node, "PUT", f"/v1/items/{SOLD_OUT}", SOLD_OUT, {"total": 1})
-        # A new node may be ready before it writes a schema version with orders.
-        retry(lambda: call(node, "POST", "/v1/orders", "winner", basket("winner", [SOLD_OUT])))
+        call(node, "POST", "/v1/orders", "winner", basket("winner", [SOLD_OUT]))
         for number, case in enumerate(cases, start=1):
             step, steps, buyers = CASES[case]
             step(node, steps)

@@ -82,6 +82,8 @@ async fn serve(
     let url = local_url(config.http.listen);
     let starting = Node::start_with(config.clone());
     let node = starting.await.map_err(|e| CliError::Unavailable(e.to_string()))?;
+    // A new cluster has its leaders before it has reached the schema version that orders need.
+    node.set_founding(true);
 
     let serving = async {
         let mut founding = Box::pin(found(config, &url, global));
@@ -92,6 +94,7 @@ async fn serve(
                 return Ok(());
             }
         }
+        node.set_founding(false);
         console.message(&format!("the data in {} is deleted when this stops", data.0.display()));
         let steps = help::first_order(&format!(" --url {url}"));
         console.message(&format!("to sell a first order:\n{steps}"));

@@ -11,7 +11,16 @@ use super::state::HttpState;
 use crate::raft::PackedCommand;
 use crate::runtime::Instant;
 
+/// The reason why a shop takes no order before it has the schema version of its homes.
+pub(super) const UNFOUNDED: &str = "this node has not seen the end of `cluster init --shop`. If \
+    that was interrupted, run it again, or repeat `holdfast cluster upgrade`";
+
 impl HttpState {
+    /// Returns whether a shop has yet to reach its first schema version, as far as this node knows.
+    pub(super) fn is_unfounded(&self) -> bool {
+        self.node.schema() < self.node.homes().rule.since()
+    }
+
     /// Returns whether this node knows that the cluster stores wide names. Versions never go back.
     pub(crate) fn has_wide_names(&self) -> bool {
         if self.wide_names.load(Ordering::Relaxed) {
@@ -96,7 +105,8 @@ impl HttpState {
     ///
     /// # Errors
     ///
-    /// A retryable 503 if the leader is unreachable or the replica does not catch up.
+    /// A retryable 503 if the leader is unreachable, the replica does not catch up, or the shop is
+    /// still being founded.
     pub(crate) async fn has_schema(
         &self,
         version: SchemaVersion,
@@ -109,6 +119,9 @@ impl HttpState {
         let has = self.node.schema() >= version;
         if !has && (lags || self.node.has_stopped()) {
             let detail = "This node is catching up; nothing was taken. Ask another node.";
+            return Err(HttpError::new(ProblemKind::NotServing, detail));
+        } else if !has && self.is_unfounded() {
+            let detail = format!("Nothing was taken: {UNFOUNDED}.");
             return Err(HttpError::new(ProblemKind::NotServing, detail));
         }
         Ok(has)

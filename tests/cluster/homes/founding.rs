@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use super::{Till, exchange_of, reopen, tenant_on};
 use crate::access::call;
 use crate::backup::{checkpoint, exits, is_refused, report_of};
-use crate::harness::{Fleet, Plan, SOON, place_line};
+use crate::harness::{Fleet, Plan, SOON, place_line, wait_for};
+use crate::orders::{basket, order};
 
 fn settings() -> Value {
     json!({"shards": 4, "tag_key": "0f".repeat(16), "slots": 16, "sweep_max": 512,
@@ -42,7 +43,14 @@ async fn older_node_takes_no_part(fleet: &mut Fleet) {
     let own = json!({"node": 1, "log_uuid": adopted["log_uuid"], "region": "default",
         "peer_addr": fleet.peer(1).to_string(), "http_addr": fleet.http(1).to_string()});
     call("", "POST /admin/v1/begin").json(json!({"members": [own]})).gets(200, fleet, 1).await;
-    fleet.wait_ready().await;
+    wait_for("only the upgrade is missing", SOON, async || {
+        let ready = fleet.caller(1).get("/readyz").await.expect("an answer").text;
+        if ready.contains("has not seen the end") { Ok(()) } else { Err(ready) }
+    })
+    .await;
+    assert_eq!(call("", "GET /readyz?shards=any").on(&mut fleet.caller(1)).await.status, 503);
+    let early = order("k", basket("r", &["mug"])).on(&mut fleet.caller(1)).await;
+    assert!(early.is_not_taken() && early.text.contains("has not seen the end"), "{early:?}");
     assert_eq!(fleet.read(1, "/admin/v1/cluster").await.body["schema"]["active"], 1);
     let token = fleet.begin("POST", "/admin/v1/nodes").await.1.expect("a token");
     fleet.start_node_with(2, &["--join".to_owned(), fleet.url(1), "--token".to_owned(), token]);

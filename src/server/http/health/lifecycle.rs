@@ -1,6 +1,6 @@
-//! Responses of a node that is loading its data or is about to stop.
+//! Responses of a node that is loading its data, founding its cluster or about to stop.
 //!
-//! In both stages `/livez` is 200, `/readyz` is 503, and every response closes its connection, so
+//! In these stages `/livez` is 200, `/readyz` is 503, and every response closes its connection, so
 //! that clients behind a TCP balancer reconnect to another node.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ use crate::runtime;
 
 /// Older command lines recognise a loading node by this phrase, so it must not change.
 const LOADING: &str = "is loading its data";
-/// How long a request about this very node waits for the data: no other node can answer it.
+/// How long a request that no other node can answer waits for the data or the founding.
 const LOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A stage in the life of the process.
@@ -27,6 +27,8 @@ const LOAD_WAIT_MAX: Duration = Duration::from_secs(5);
 pub(crate) enum ServiceStage {
     /// The log and the pages are being read.
     Loading,
+    /// The process makes its node a cluster of one, through the admin routes.
+    Founding,
     /// Requests are served.
     #[default]
     Serving,
@@ -49,14 +51,14 @@ impl Lifecycle {
         self.in_transition.store(stage != ServiceStage::Serving, Ordering::Release);
     }
 
-    /// Returns whether the node is loading or stopping.
+    /// Returns whether the node is starting or stopping.
     pub(crate) fn in_transition(&self) -> bool {
         self.in_transition.load(Ordering::Acquire)
     }
 
     /// Returns the response that the stage dictates; `None` leaves the call to its handler.
     pub(crate) async fn intercept(&self, route: Route, call: &HttpCall) -> Option<Response> {
-        let stage = *self.stage.borrow();
+        let (stage, is_api) = (*self.stage.borrow(), route.path().starts_with("/v1/"));
         let not_ready = |reason: &str| {
             let text = format!("not ready\n- the node {reason}\n");
             Some(response::text(StatusCode::SERVICE_UNAVAILABLE, text))
@@ -64,8 +66,15 @@ impl Lifecycle {
         match stage {
             ServiceStage::Stopping if route == Route::Readyz => not_ready("is stopping"),
             ServiceStage::Loading if route == Route::Readyz => not_ready(LOADING),
+            ServiceStage::Founding if route == Route::Readyz => {
+                not_ready("is founding its cluster")
+            }
+            ServiceStage::Founding if is_api && !self.leaves_in_time(stage).await => {
+                let detail = "This node is founding its cluster; nothing was taken. Retry.";
+                Some(HttpError::new(ProblemKind::NotServing, detail).into_response(&call.parts.uri))
+            }
             ServiceStage::Loading if route != Route::Livez => {
-                if !route.path().starts_with("/v1/") && self.loads_in_time().await {
+                if !is_api && self.leaves_in_time(stage).await {
                     return None;
                 }
                 let detail = format!("This node {LOADING}. Ask another node, or retry.");
@@ -76,11 +85,14 @@ impl Lifecycle {
                 response.headers_mut().remove(header::RETRY_AFTER);
                 Some(response)
             }
-            ServiceStage::Loading | ServiceStage::Serving | ServiceStage::Stopping => None,
+            ServiceStage::Loading
+            | ServiceStage::Founding
+            | ServiceStage::Serving
+            | ServiceStage::Stopping => None,
         }
     }
 
-    /// Makes the response close its connection if the node is loading or stopping.
+    /// Makes the response close its connection if the node is starting or stopping.
     pub(crate) fn finish(&self, mut response: Response) -> Response {
         if self.in_transition() {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -88,10 +100,9 @@ impl Lifecycle {
         response
     }
 
-    async fn loads_in_time(&self) -> bool {
-        let mut stage = self.stage.subscribe();
-        let loaded =
-            async { stage.wait_for(|stage| *stage != ServiceStage::Loading).await.is_ok() };
-        runtime::timeout(LOAD_WAIT_MAX, loaded).await == Ok(true)
+    async fn leaves_in_time(&self, stage: ServiceStage) -> bool {
+        let mut stages = self.stage.subscribe();
+        let left = async { stages.wait_for(|current| *current != stage).await.is_ok() };
+        runtime::timeout(LOAD_WAIT_MAX, left).await == Ok(true)
     }
 }

@@ -21,6 +21,7 @@ use super::openapi::parameter::{one_of, query, text};
 use super::openapi::route_doc::RouteDoc;
 use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
+use super::schema_gate::UNFOUNDED;
 use super::state::HttpState;
 use crate::service::NodeStatus;
 use crate::shard::{Role, ShardStatus};
@@ -83,8 +84,12 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         }
     };
     let status = state.node.status();
-    let reasons = reasons(&status);
-    let is_ready = if needs_all { reasons.is_empty() } else { serves_any_shard(&status) };
+    let mut reasons = reasons(&status);
+    let mut is_ready = if needs_all { reasons.is_empty() } else { serves_any_shard(&status) };
+    if is_ready && state.is_unfounded() {
+        is_ready = false;
+        reasons.push(UNFOUNDED.to_owned());
+    }
     let (code, mut text) = if is_ready {
         (StatusCode::OK, "ready\n".to_owned())
     } else {

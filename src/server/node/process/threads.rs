@@ -210,6 +210,13 @@ impl Node {
         self.state.lifecycle.enter(ServiceStage::Stopping);
     }
 
+    /// While set, `/readyz` answers 503 and calls under `/v1` wait.
+    #[doc(hidden)]
+    pub fn set_founding(&self, is_founding: bool) {
+        let stage = if is_founding { ServiceStage::Founding } else { ServiceStage::Serving };
+        self.state.lifecycle.enter(stage);
+    }
+
     /// Returns the node's controller.
     pub fn office(&self) -> &Arc<NodeController> {
         &self.controller
