@@ -6,23 +6,25 @@
 
 mod process;
 
-use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, io};
 
+use holdfast_server::http;
 use holdfast_server::runtime::{now, sleep};
 use holdfast_server::whole_file::write_whole;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
+use socket2::Socket;
 
 use super::credentials::CredentialArgs;
 use super::json::read_file;
 use super::output::Console;
 use super::output::progress::spinner;
 use super::{CliError, GlobalArgs, cluster};
-use process::{NodeProcess, free_addresses, read_log};
+use process::{NodeProcess, read_log};
 
 /// The default HTTP port of node 1. Further nodes count up.
 pub(super) const HTTP_PORT_FIRST: u16 = 7101;
@@ -67,9 +69,28 @@ struct NodePorts {
     peer: SocketAddr,
 }
 
+/// The ports of a cluster, kept from other clusters also while no node listens on them.
+#[derive(Default)]
+struct PortClaims(Vec<(Socket, Option<UdpSocket>)>);
+
+impl PortClaims {
+    /// Claims a port, or any free one for port 0. The system gives no other process a port that has
+    /// a bound socket, but any can bind it by number, as the node must. So the UDP port of the same
+    /// number serves as a lock.
+    fn claim(&mut self, port: u16) -> io::Result<SocketAddr> {
+        let wanted = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let lock = (port != 0).then(|| UdpSocket::bind(wanted)).transpose()?;
+        let socket = http::bind(wanted)?;
+        let address = socket.local_addr()?.as_socket().unwrap_or(wanted);
+        self.0.push((socket, lock));
+        Ok(address)
+    }
+}
+
 /// The running cluster; its nodes are killed when it is dropped.
 pub(super) struct LocalCluster {
     layout: LocalLayout,
+    ports: PortClaims,
     data: PathBuf,
     temporary: bool,
     credentials: CredentialArgs,
@@ -95,22 +116,22 @@ impl LocalCluster {
     ) -> Result<LocalCluster, CliError> {
         let console = global.console();
         let temporary = wanted.data.is_none();
-        let data = wanted.data.unwrap_or_else(|| {
+        let data = wanted.data.clone().unwrap_or_else(|| {
             std::env::temp_dir().join(format!("holdfast-{:08x}", rand::random::<u32>()))
         });
+        let mut ports = PortClaims::default();
         let layout = match LocalLayout::read(&data)? {
             Some(layout) => {
                 layout.check_first_port(wanted.http_port)?;
+                for port in layout.nodes.iter().flat_map(|it| [it.http.port(), it.peer.port()]) {
+                    let taken = |e| format!("port {port} of the cluster in --data is taken ({e})");
+                    ports.claim(port).map_err(|e| CliError::Unavailable(taken(e)))?;
+                }
                 console.message(&format!("starting the cluster in {} again", data.display()));
                 layout
             }
             None => {
-                let layout = LocalLayout::choose(
-                    wanted.nodes,
-                    wanted.shards,
-                    (wanted.http_port, default_port),
-                    console,
-                )?;
+                let layout = LocalLayout::choose(&wanted, default_port, &mut ports, console)?;
                 fs::create_dir_all(&data).map_err(|e| CliError::file(&data, e))?;
                 layout.write(&data)?;
                 layout
@@ -119,7 +140,7 @@ impl LocalCluster {
         let children = layout.nodes.iter().map(|_| None).collect();
         let credentials = global.credentials.clone();
         let mut cluster =
-            LocalCluster { layout, data, temporary, credentials, set: wanted.set, children };
+            LocalCluster { layout, ports, data, temporary, credentials, set: wanted.set, children };
         let bar = spinner("starting the nodes");
         for id in cluster.ids() {
             cluster.start_node(id)?;
@@ -175,9 +196,10 @@ impl LocalCluster {
 
     /// Starts an additional node, which joins through node 1.
     pub(super) fn start_new_node(&mut self, token: &str) -> Result<(), CliError> {
-        let free = free_addresses(Ipv4Addr::LOCALHOST.into(), 2)?;
         let first = self.urls().swap_remove(0);
-        self.layout.nodes.push(NodePorts { http: free[0], peer: free[1] });
+        self.layout
+            .nodes
+            .push(NodePorts { http: self.ports.claim(0)?, peer: self.ports.claim(0)? });
         self.layout.write(&self.data)?;
         self.children.push(None);
         self.spawn(self.layout.nodes.len(), &["--join", &first, "--token", token])
@@ -185,7 +207,7 @@ impl LocalCluster {
 
     fn spawn(&mut self, id: usize, more: &[&str]) -> Result<(), CliError> {
         let dir = self.dir(id);
-        let cannot = |e: std::io::Error| CliError::Usage(format!("cannot start node {id}: {e}"));
+        let cannot = |e: io::Error| CliError::Usage(format!("cannot start node {id}: {e}"));
         fs::create_dir_all(&dir).map_err(cannot)?;
         let config = dir.join("node.toml");
         let ports = &self.layout.nodes[id - 1];
@@ -301,31 +323,21 @@ impl LocalLayout {
 
     /// Chooses ports. A busy port is replaced by a free one, unless it is a requested HTTP port.
     fn choose(
-        nodes: u16,
-        shards: u16,
-        (http_port, default_port): (Option<u16>, u16),
+        &LocalSpec { nodes, shards, http_port, .. }: &LocalSpec,
+        default_port: u16,
+        ports: &mut PortClaims,
         console: Console,
     ) -> Result<LocalLayout, CliError> {
-        // The listeners stay open until the end, so that all ports are distinct.
-        let mut open = Vec::new();
-        let mut choose = |wanted: u16, is_fixed: bool| -> Result<SocketAddr, CliError> {
-            let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, wanted)) {
-                Ok(listener) => listener,
-                Err(e) if is_fixed => {
-                    return Err(CliError::Usage(format!(
-                        "port {wanted} cannot be used ({e}): choose another --http-port"
-                    )));
-                }
-                Err(e) => {
-                    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-                    let port = free.local_addr()?.port();
-                    console.message(&format!("port {wanted} is taken ({e}): using {port}"));
-                    free
-                }
-            };
-            let address = listener.local_addr()?;
-            open.push(listener);
-            Ok(address)
+        let mut choose = |wanted: u16, is_fixed: bool| match ports.claim(wanted) {
+            Ok(address) => Ok(address),
+            Err(e) if is_fixed => Err(CliError::Usage(format!(
+                "port {wanted} cannot be used ({e}): choose another --http-port"
+            ))),
+            Err(e) => {
+                let free = ports.claim(0)?;
+                console.message(&format!("port {wanted} is taken ({e}): using {}", free.port()));
+                Ok(free)
+            }
         };
         let mut layout = LocalLayout { shards, nodes: Vec::new() };
         for port in (0..nodes).map(|n| http_port.unwrap_or(default_port) + n) {
@@ -350,18 +362,31 @@ fn node_config(ports: &NodePorts, dir: &Path, shards: u16) -> String {
 mod tests {
     use super::*;
 
+    /// Chooses five nodes' ports, from `first` on.
+    fn choose(first: u16, ports: &mut PortClaims) -> LocalLayout {
+        let wanted = LocalSpec {
+            nodes: 5,
+            shards: 4,
+            is_shop: false,
+            data: None,
+            http_port: None,
+            set: Vec::new(),
+        };
+        LocalLayout::choose(&wanted, first, ports, Console::new(true)).expect("free ports")
+    }
+
+    /// Two commands that started together both chose the default ports, before any node listened.
     #[test]
-    fn a_taken_port_is_replaced_by_a_free_one_and_no_two_are_the_same() {
-        // If the bind fails, another process has the port. Either way it is busy.
-        let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, HTTP_PORT_FIRST));
-        let layout = LocalLayout::choose(5, 4, (None, HTTP_PORT_FIRST), Console::new(true))
-            .expect("free ports");
-        assert_ne!(layout.nodes[0].http.port(), HTTP_PORT_FIRST);
-        let mut ports: Vec<_> =
-            layout.nodes.iter().flat_map(|ports| [ports.http.port(), ports.peer.port()]).collect();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), 10);
+    fn clusters_share_no_port_with_each_other_or_a_listener_and_nodes_can_bind_theirs() {
+        let taken = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+        let first = taken.local_addr().expect("it is bound");
+        let mut claims = [PortClaims::default(), PortClaims::default()];
+        let nodes = claims.iter_mut().flat_map(|ports| choose(first.port(), ports).nodes);
+        let all = std::collections::BTreeSet::from_iter(nodes.flat_map(|it| [it.http, it.peer]));
+        assert!(all.len() == 20 && !all.contains(&first), "{all:?}");
+        for address in all {
+            http::bind(address).and_then(http::listen).expect("a node can listen");
+        }
     }
 
     #[test]
@@ -381,8 +406,7 @@ mod tests {
     fn a_directory_remembers_its_cluster() {
         let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(LocalLayout::read(dir.path()).expect("empty"), None);
-        let layout = LocalLayout::choose(3, 4, (None, HTTP_PORT_FIRST), Console::new(true))
-            .expect("free ports");
+        let layout = choose(HTTP_PORT_FIRST, &mut PortClaims::default());
         layout.write(dir.path()).expect("written");
         assert_eq!(LocalLayout::read(dir.path()).expect("read"), Some(layout));
     }

@@ -4,7 +4,6 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -46,10 +45,4 @@ impl Drop for NodeProcess {
 /// Returns the log of all processes that ran in `dir`.
 pub(super) fn read_log(dir: &Path) -> String {
     String::from_utf8_lossy(&fs::read(dir.join(LOG_FILE)).unwrap_or_default()).into_owned()
-}
-
-/// Returns `count` free addresses. Their listeners are open together, so that the ports differ.
-pub(super) fn free_addresses(ip: IpAddr, count: usize) -> io::Result<Vec<SocketAddr>> {
-    let open: Vec<_> = (0..count).map(|_| TcpListener::bind((ip, 0))).collect::<Result<_, _>>()?;
-    open.iter().map(TcpListener::local_addr).collect()
 }

@@ -1,7 +1,7 @@
 //! Starts, kills, freezes, resumes and stops the processes of one cluster.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::addresses::{node_address, own_address};
 use super::command::{binary, command_of, finish};
 use super::plan::{CALM_DEADLINE, Plan};
-use super::process::{NodeProcess, free_addresses, read_log};
+use super::process::{NodeProcess, read_log};
 use super::turn::Turn;
 use super::view::{Digests, NodeView, ShardView};
 use super::wire::{Answer, Caller, Lost, Sent};
@@ -160,7 +160,8 @@ impl Fleet {
     /// Makes a node serve HTTP on every address, from its next start.
     pub(crate) fn listen_publicly(&mut self, id: usize) {
         // Another test process may have the node's usual port on another loopback address.
-        let public = free_addresses([0, 0, 0, 0].into(), 1).expect("a free port")[0];
+        let public =
+            TcpListener::bind("0.0.0.0:0").and_then(|it| it.local_addr()).expect("a free port");
         self.places[id - 1].http.set_port(public.port());
         self.set_on(id, "http.listen", public);
         self.set_on(id, "http.advertise", self.http(id));
