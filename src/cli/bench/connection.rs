@@ -81,23 +81,15 @@ impl HttpConnection {
         self.filled = 0;
         self.stream.write_all(request).await.map_err(|_| Unanswered)?;
         self.stream.flush().await.map_err(|_| Unanswered)?;
-        let mut seen = 0;
-        let head_end = loop {
+        let head = loop {
             self.read_more().await?;
-            if let Some(end) = end_of_head(&self.buffer[..self.filled], seen) {
-                break end;
+            if let Some(head) = read_head(&self.buffer[..self.filled])? {
+                break head;
             }
-            seen = self.filled.saturating_sub(3);
         };
-        let (mut head, length) = read_head(&self.buffer[..head_end]).ok_or(Unanswered)?;
-        let end = head_end.saturating_add(length);
-        if end > RESPONSE_BYTES_MAX {
-            return Err(Unanswered);
-        }
-        while self.filled < end {
+        while self.filled < head.body.end {
             self.read_more().await?;
         }
-        head.body = head_end..end;
         self.is_closed = head.close;
         Ok(head)
     }
@@ -120,27 +112,24 @@ impl HttpConnection {
     }
 }
 
-/// Returns the offset after the empty line that ends the head, searching from `from`.
-fn end_of_head(bytes: &[u8], from: usize) -> Option<usize> {
-    bytes[from..].windows(4).position(|four| four == b"\r\n\r\n").map(|at| from + at + 4)
-}
-
-/// Parses a response head and its body length. Returns `None` if it is malformed or chunked.
-fn read_head(bytes: &[u8]) -> Option<(ResponseHead, usize)> {
+/// Parses a response head, once it is complete. Fails if it is malformed or chunked.
+fn read_head(bytes: &[u8]) -> Result<Option<ResponseHead>, ExchangeError> {
     let mut headers = [MaybeUninit::uninit(); HEADERS_MAX];
     let mut response = httparse::Response::new(&mut []);
     let parser = httparse::ParserConfig::default();
-    parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers).ok()?;
-    let status = response.code.filter(|status| *status >= 100 && response.version == Some(1))?;
-    let mut head = ResponseHead { status, body: 0..0, location: None, leader: None, close: false };
+    let parsed = parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers);
+    let httparse::Status::Complete(end) = parsed.or(Err(Unanswered))? else { return Ok(None) };
+    let status = response.code.filter(|status| *status >= 100 && response.version == Some(1));
+    let (status, body) = (status.ok_or(Unanswered)?, end..end);
+    let mut head = ResponseHead { status, body, location: None, leader: None, close: false };
     let mut length = matches!(status, 204 | 304).then_some(0);
     for header in response.headers.iter() {
         let name = header.name.as_bytes();
         let value = || str::from_utf8(header.value).unwrap_or_default();
         if name.eq_ignore_ascii_case(b"content-length") {
-            length = Some(value().parse().ok()?);
+            length = value().parse().ok();
         } else if name.eq_ignore_ascii_case(b"transfer-encoding") {
-            return None;
+            return Err(Unanswered);
         } else if name.eq_ignore_ascii_case(b"location") {
             head.location = resolve(value()).ok();
         } else if name.eq_ignore_ascii_case(b"holdfast-leader") {
@@ -149,7 +138,8 @@ fn read_head(bytes: &[u8]) -> Option<(ResponseHead, usize)> {
             head.close = value().eq_ignore_ascii_case("close");
         }
     }
-    Some((head, length?))
+    head.body.end += length.filter(|it| *it <= RESPONSE_BYTES_MAX).ok_or(Unanswered)?;
+    Ok(Some(head))
 }
 
 /// Returns the `host:port` of a URL, whose scheme is optional.
@@ -172,8 +162,8 @@ mod tests {
         let bytes =
             b"HTTP/1.1 307 Temporary Redirect\r\nLocation:  http://127.0.0.1:7102/v1/x \r\n\
             content-Length: 12\r\nconnection: close\r\n\r\n";
-        let (head, length) = read_head(bytes).expect("a right head");
-        assert_eq!((head.status, length, head.close), (307, 12, true));
+        let head = read_head(bytes).expect("a right head").expect("a whole head");
+        assert_eq!((head.status, head.body.len(), head.close), (307, 12, true));
         assert_eq!(head.location, "127.0.0.1:7102".parse().ok());
     }
 
@@ -186,17 +176,16 @@ mod tests {
             b"HTTP/1.1 200 OK\r\ncontent-length: -1\r\n\r\n",
             b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n",
         ] {
-            assert!(read_head(bad).is_none(), "{}", String::from_utf8_lossy(bad));
+            assert!(read_head(bad).is_err(), "{}", String::from_utf8_lossy(bad));
         }
     }
 
     #[test]
     fn the_end_of_a_head_is_found_across_reads() {
-        let bytes = b"HTTP/1.1 200 OK\r\n\r\nbody";
+        let bytes = b"HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nbody";
         for cut in 0..bytes.len() {
-            let first = end_of_head(&bytes[..cut], 0);
-            let found = first.or_else(|| end_of_head(bytes, cut.saturating_sub(3)));
-            assert_eq!(found, Some(19), "cut at {cut}");
+            let body = read_head(&bytes[..cut]).expect("no fault").map(|head| head.body);
+            assert_eq!(body, (cut >= 38).then_some(38..42), "cut at {cut}");
         }
     }
 }

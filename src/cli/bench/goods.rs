@@ -60,9 +60,15 @@ impl Goods {
         ((items as f64 + 1.0).powf(share) as u64).clamp(1, items) - 1
     }
 
+    /// Returns the number of its further items.
+    pub(super) fn line_count(self, number: u64) -> u64 {
+        let is_cart = self == Goods::Carts || (self.is_shop_mix() && number.is_multiple_of(3));
+        if is_cart { CART_ITEMS - 1 } else { 0 }
+    }
+
     /// Returns the indexes of its further items. A cart needs [`CART_ITEMS`] `items`.
     pub(super) fn lines(self, number: u64, items: u64) -> Vec<u64> {
-        if !(self == Goods::Carts || (self.is_shop_mix() && number.is_multiple_of(3))) {
+        if self.line_count(number) == 0 {
             return Vec::new();
         }
         let mut all = vec![self.item(number, items)];

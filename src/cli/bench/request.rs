@@ -1,12 +1,13 @@
 //! Writes the load's requests from prepared heads, and scans response bodies without a JSON parser.
+//!
+//! The writers avoid `format!`, because the load competes with local nodes for the CPU.
 
-use std::io::Write;
-
-use holdfast_client::{Credentials, NewHold, Purchase, Selection, path_segment};
+use holdfast_client::{Credentials, Purchase, Selection, path_segment};
+use itoa::Buffer as Digits;
 
 use super::goods::{Goods, seat_id};
 use super::items::item_name;
-use super::tally::{KeyRange, LoadTally};
+use super::tally::LoadTally;
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
 pub(super) const TTL_MS: u64 = 3_600_000;
@@ -21,8 +22,8 @@ pub(super) struct RequestWriter {
     /// That name as a path segment.
     item_segment: String,
     /// The number of items, which operations take in turn.
-    items: u64,
-    goods: Goods,
+    pub(super) items: u64,
+    pub(super) goods: Goods,
     /// The end of the request line, and the headers of every request.
     head: String,
     key_prefix: String,
@@ -52,7 +53,7 @@ impl RequestWriter {
             items: 1,
             goods: Goods::Counted,
             head,
-            key_prefix: format!("bench-{:08x}", rand::random::<u32>()),
+            key_prefix: format!("bench-{:08x}-", rand::random::<u32>()),
             buyers,
             batch,
             regions: 1,
@@ -70,16 +71,6 @@ impl RequestWriter {
         RequestWriter { head: self.head.replace("prefer: redirect\r\n", ""), ..self }
     }
 
-    /// Sets the goods, and distributes the operations over `items` items.
-    pub(super) fn selling(self, goods: Goods, items: u64) -> RequestWriter {
-        RequestWriter { goods, items, ..self }
-    }
-
-    /// Returns the items of placement `number`, without the first.
-    pub(super) fn lines(&self, number: u64) -> impl ExactSizeIterator<Item = String> {
-        self.goods.lines(number, self.items).into_iter().map(|index| item_name(&self.item, index))
-    }
-
     /// Adds the token, if there is one, to every request.
     pub(super) fn authorized(mut self, credentials: &Credentials) -> RequestWriter {
         if let Some(Ok(value)) = credentials.authorization().map(|value| value.to_str()) {
@@ -90,69 +81,36 @@ impl RequestWriter {
 
     /// Returns the idempotency key of operation `number`.
     pub(super) fn key(&self, number: u64) -> String {
-        format!("{}-{number}", self.key_prefix)
+        [&self.key_prefix, Digits::new().format(number)].concat()
     }
 
-    /// Returns the item of operation `number`.
-    pub(super) fn item(&self, number: u64) -> String {
-        item_name(&self.item, self.item_index(number))
-    }
-
+    /// Returns the index of the first item of operation `number`.
     pub(super) fn item_index(&self, number: u64) -> u64 {
         self.goods.item(number, self.items)
     }
 
-    /// Writes the text that follows the first item's name in the name of this operation's item.
-    fn write_item_suffix(&self, number: u64, out: &mut Vec<u8>) {
-        if let index @ 1.. = self.item_index(number) {
-            out.push(b'-');
-            out.extend_from_slice(itoa::Buffer::new().format(index).as_bytes());
-        }
-    }
-
-    /// Returns placement `number` for the client library.
-    pub(super) fn new_hold(&self, number: u64) -> NewHold {
-        let (ttl_ms, region) = (Some(TTL_MS), self.region(number));
-        NewHold { ttl_ms, region, ..NewHold::new(1, self.buyer(number)) }
-    }
-
-    /// Returns placement `number` of a shop for the client library.
+    /// Returns placement `number` for the client library, which does not ask for seats by name.
     pub(super) fn purchase(&self, number: u64) -> Purchase {
-        let (first, buyer) = (self.item(number), self.buyer(number));
-        let mut purchase = if self.goods == Goods::Orders {
+        let (first, buyer) = (item_name(&self.item, self.item_index(number)), self.buyer(number));
+        let mut purchase = if self.goods.uses_orders() {
             Purchase::order(buyer).with_line(first, Selection::any(1))
         } else {
             Purchase::of(first, Selection::any(1), buyer)
         };
+        let has_region = self.regions > 1 && !self.goods.uses_orders();
+        purchase.region = has_region.then(|| format!("r{}", self.region_at(number)));
         purchase.ttl_ms = Some(TTL_MS);
-        self.lines(number).fold(purchase, |all, item| all.with_line(item, Selection::any(1)))
-    }
-
-    /// Returns the path of the receipt of placement `number`.
-    pub(super) fn receipt_path(&self, number: u64) -> String {
-        let scope = if self.goods.uses_orders() {
-            "order=true".to_owned()
-        } else {
-            format!("item={}", path_segment(&self.item(number)))
-        };
-        let (key, buyer) = (self.key(number), self.buyer(number));
-        let region = self.region(number).filter(|_| !self.goods.uses_orders());
-        let region = region.map(|region| format!("&region={region}"));
-        format!("/v1/receipts/{key}?{scope}&buyer={buyer}{}", region.unwrap_or_default())
+        let lines = self.goods.lines(number, self.items).into_iter();
+        lines.fold(purchase, |all, at| all.with_line(item_name(&self.item, at), Selection::any(1)))
     }
 
     /// Returns the buyer of operation `number`.
     pub(super) fn buyer(&self, number: u64) -> String {
-        format!("b{}", self.buyer_number(number))
+        ["b", Digits::new().format(self.buyer_number(number))].concat()
     }
 
     fn buyer_number(&self, number: u64) -> u64 {
         if number % 100 < self.skew { 0 } else { number % self.buyers }
-    }
-
-    /// Returns the region name of operation `number`, if there are several regions.
-    pub(super) fn region(&self, number: u64) -> Option<String> {
-        (self.regions > 1).then(|| format!("r{}", self.region_at(number)))
     }
 
     /// Returns the region index of operation `number`.
@@ -160,100 +118,101 @@ impl RequestWriter {
         (self.buyer_number(number) % self.regions) as usize
     }
 
-    /// Returns the body's `region`, `units` or `lines` with a leading comma, or an empty string.
-    fn extra_member(&self, number: u64) -> String {
-        match self.goods {
-            Goods::Counted | Goods::BestSeats(_) | Goods::OneLine => {
-                let region = self.region(number);
-                region.map(|region| format!(",\"region\":\"{region}\"")).unwrap_or_default()
-            }
-            Goods::NamedSeats(seats) => [",\"units\":[\"", &seat_id(number, seats), "\"]"].concat(),
-            Goods::Carts | Goods::HoldsAndCarts | Goods::Orders => {
-                let line = |item| format!(r#"{{"item":"{item}","quantity":1}}"#);
-                let lines = Vec::from_iter(self.lines(number).map(line)).join(",");
-                if lines.is_empty() { lines } else { format!(",\"lines\":[{lines}]") }
-            }
-        }
-    }
-
     /// Returns a GET request.
     pub(super) fn get(&self, path: &str) -> Vec<u8> {
         format!("GET {path}{}\r\n", self.head).into_bytes()
     }
 
-    /// Completes a request whose method and path are in `out`.
-    fn write_rest(&self, number: u64, body: &[&str], out: &mut Vec<u8>) {
-        let (head, prefix) = (&self.head, &self.key_prefix);
-        let length: usize = body.iter().map(|part| part.len()).sum();
-        write!(out, "{head}idempotency-key: {prefix}-{number}\r\ncontent-length: {length}\r\n\r\n")
-            .expect("a Vec takes every write");
-        body.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
-    }
-
     /// Writes a placement of one unit of each of its items.
     pub(super) fn place(&self, number: u64, out: &mut Vec<u8>) {
         out.clear();
-        if self.goods == Goods::Orders {
-            out.extend_from_slice(b"POST /v1/orders");
-            let body = serde_json::to_string(&self.purchase(number)).expect("a purchase is JSON");
-            return self.write_rest(number, &[&body], out);
+        if self.goods.uses_orders() {
+            put(out, ["POST /v1/orders"]);
+        } else {
+            put(out, ["POST /v1/items/", &self.item_segment]);
+            put_item_suffix(out, self.item_index(number));
+            put(out, ["/holds"]);
         }
-        let (buyer, extra) = (self.buyer_number(number), self.extra_member(number));
-        let end = format!(r#","buyer":"b{buyer}","ttl_ms":{TTL_MS}}}"#);
-        if self.goods == Goods::OneLine {
-            out.extend_from_slice(b"POST /v1/orders");
-            let item = item_name(&self.item_json, self.item_index(number));
-            let body = [r#"{"lines":[{"item":"#, &item, r#"","quantity":1"#, &extra, "}]", &end];
-            return self.write_rest(number, &body, out);
-        }
-        out.extend_from_slice(b"POST /v1/items/");
-        out.extend_from_slice(self.item_segment.as_bytes());
-        self.write_item_suffix(number, out);
-        out.extend_from_slice(b"/holds");
-        self.write_rest(number, &[r#"{"quantity":1"#, &extra, &end], out);
+        self.write_rest(Some(number), out, |out| self.write_placement(number, out));
     }
 
     /// Writes a batch of single-unit placements, with keys numbered from `first`.
     pub(super) fn place_batch(&self, first: u64, out: &mut Vec<u8>) {
-        /// Digits reserved for the content length, which is filled in last.
-        const LENGTH_DIGITS: usize = 10;
         out.clear();
-        write!(out, "POST /v1/holds:batch{}content-length: ", self.head)
-            .expect("a Vec takes every write");
-        let length_at = out.len();
-        out.extend_from_slice(&[b'0'; LENGTH_DIGITS]);
-        out.extend_from_slice(b"\r\n\r\n");
-        let body_at = out.len();
-        out.extend_from_slice(br#"{"operations":["#);
-        // The loop avoids `write!`: the generator competes with local nodes for the CPU.
-        let before_key = format!("{{\"op\":\"place\",\"key\":\"{}-", self.key_prefix);
-        let item = format!("\",\"item\":{}", self.item_json);
-        let behind_buyer = format!("\",\"ttl_ms\":{TTL_MS}");
-        let mut digits = itoa::Buffer::new();
-        for number in first..first + self.batch {
-            if number > first {
-                out.push(b',');
+        put(out, ["POST /v1/holds:batch"]);
+        self.write_rest(None, out, |out| {
+            put(out, [r#""operations":["#]);
+            for number in first..first + self.batch {
+                let start = if number > first { ",{" } else { "{" };
+                put(out, [start, r#""op":"place","key":""#, &self.key_prefix]);
+                put(out, [Digits::new().format(number), r#"","item":"#, &self.item_json]);
+                put_item_suffix(out, self.item_index(number));
+                put(out, ["\","]);
+                self.write_placement(number, out);
+                out.push(b'}');
             }
-            out.extend_from_slice(before_key.as_bytes());
-            out.extend_from_slice(digits.format(number).as_bytes());
-            out.extend_from_slice(item.as_bytes());
-            self.write_item_suffix(number, out);
-            out.extend_from_slice(br#"","quantity":1,"buyer":"b"#);
-            out.extend_from_slice(digits.format(self.buyer_number(number)).as_bytes());
-            out.extend_from_slice(behind_buyer.as_bytes());
-            out.extend_from_slice(self.extra_member(number).as_bytes());
-            out.push(b'}');
-        }
-        out.extend_from_slice(b"]}");
-        let length = format!("{:0LENGTH_DIGITS$}", out.len() - body_at);
-        out[length_at..length_at + LENGTH_DIGITS].copy_from_slice(length.as_bytes());
+            out.push(b']');
+        });
     }
 
     /// Writes a change of a hold.
     pub(super) fn change(&self, id: &str, verb: &str, number: u64, out: &mut Vec<u8>) {
         out.clear();
-        write!(out, "POST /v1/holds/{id}/{verb}").expect("a Vec takes every write");
-        self.write_rest(number, &["{}"], out);
+        put(out, ["POST /v1/holds/", id, "/", verb]);
+        self.write_rest(Some(number), out, |_| ());
+    }
+
+    /// Completes a request whose method and path are in `out`. `members` fills its body's braces.
+    fn write_rest(&self, key: Option<u64>, out: &mut Vec<u8>, members: impl FnOnce(&mut Vec<u8>)) {
+        put(out, [&self.head]);
+        if let Some(key) = key {
+            put(out, ["idempotency-key: ", &self.key_prefix, Digits::new().format(key), "\r\n"]);
+        }
+        // The length is filled in last.
+        put(out, ["content-length: 0000000\r\n\r\n{"]);
+        let (body_at, mut digits) = (out.len() - 1, Digits::new());
+        members(out);
+        out.push(b'}');
+        let length = digits.format(out.len() - body_at).as_bytes();
+        out[body_at - 4 - length.len()..body_at - 4].copy_from_slice(length);
+    }
+
+    /// Writes the members of a placement's body.
+    fn write_placement(&self, number: u64, out: &mut Vec<u8>) {
+        let open_line = |out: &mut Vec<u8>, start: &str, index| {
+            put(out, [start, r#"{"item":"#, &self.item_json]);
+            put_item_suffix(out, index);
+            put(out, [r#"","quantity":1"#]);
+        };
+        let mut has_lines = self.goods.uses_orders();
+        if has_lines {
+            open_line(out, r#""lines":["#, self.item_index(number));
+        } else {
+            put(out, [r#""quantity":1"#]);
+        }
+        if let Goods::NamedSeats(seats) = self.goods {
+            put(out, [r#","units":[""#, &seat_id(number, seats), r#""]"#]);
+        } else if self.regions > 1 {
+            put(out, [r#","region":"r"#, Digits::new().format(self.region_at(number)), "\""]);
+        }
+        for index in self.goods.lines(number, self.items) {
+            open_line(out, if has_lines { "}," } else { r#","lines":["# }, index);
+            has_lines = true;
+        }
+        put(out, [if has_lines { "}]" } else { "" }, r#","buyer":"b"#]);
+        put(out, [Digits::new().format(self.buyer_number(number)), r#"","ttl_ms":"#]);
+        put(out, [Digits::new().format(TTL_MS)]);
+    }
+}
+
+fn put<const N: usize>(out: &mut Vec<u8>, texts: [&str; N]) {
+    texts.iter().for_each(|text| out.extend_from_slice(text.as_bytes()));
+}
+
+/// Writes the text that follows the first item's name in the name of item `index`.
+fn put_item_suffix(out: &mut Vec<u8>, index: u64) {
+    if index > 0 {
+        put(out, ["-", Digits::new().format(index)]);
     }
 }
 
@@ -315,13 +274,13 @@ pub(super) fn scan_results(body: &str, first: u64, tally: &mut LoadTally) -> Bat
                     tally.keep(id);
                 }
             }
-            503 | 429 | 400..=428 => {
+            503 | 400..=429 => {
                 let slug = slug_of(&rest[..rest.find(MARK).unwrap_or(rest.len())]);
                 tally.refused(slug, 1);
             }
             _ => {
                 results.unknown += 1;
-                tally.unknown.push(KeyRange { first: number, count: 1 });
+                tally.unknown.push(number..number + 1);
             }
         }
     }
@@ -363,17 +322,21 @@ mod tests {
     }
 
     #[test]
-    fn order_has_every_item_as_a_line_and_its_receipt_names_none() {
-        let (requests, mut out) = (requests(1).selling(Goods::Orders, 5), Vec::new());
-        for (number, lines) in [(2, 1), (6, 3)] {
-            requests.place(number, &mut out);
-            let (head, body) = split(&out);
-            assert!(head.starts_with("POST /v1/orders HTTP/1.1\r\n"), "{head}");
-            assert_eq!(body["lines"].as_array().map(Vec::len), Some(lines));
-            assert_eq!(body["lines"][0]["item"], requests.item(number));
-            let key = field_of_head(&head, "idempotency-key");
-            let path = format!("/v1/receipts/{key}?order=true&buyer=b{number}");
-            assert_eq!(requests.receipt_path(number), path);
+    fn written_placement_equals_that_of_the_client_library() {
+        let mut out = Vec::new();
+        for goods in
+            [Goods::Counted, Goods::Carts, Goods::HoldsAndCarts, Goods::Orders, Goods::OneLine]
+        {
+            let requests = RequestWriter { goods, items: 5, ..requests(1) };
+            for number in [2, 6] {
+                requests.place(number, &mut out);
+                let ((head, body), purchase) = (split(&out), requests.purchase(number));
+                assert_eq!(head.starts_with("POST /v1/orders HTTP/1.1\r\n"), goods.uses_orders());
+                assert_eq!(field_of_head(&head, "idempotency-key"), requests.key(number));
+                assert_eq!(body, serde_json::json!(purchase), "{goods:?}");
+                let lines = goods.line_count(number) + u64::from(goods.uses_orders());
+                assert_eq!(purchase.lines.len() as u64, lines);
+            }
         }
     }
 
@@ -386,10 +349,7 @@ mod tests {
             let (head, body) = split(&out);
             assert!(!head.contains("redirect"), "{head}");
             assert_eq!(body["buyer"], spread.buyer(number));
-            assert_eq!(
-                Some(body["region"].as_str().expect("a region").to_owned()),
-                spread.region(number)
-            );
+            assert_eq!(body["region"], spread.purchase(number).region.expect("a region"));
         }
         assert_eq!(spread.buyer(49), "b0", "half of them are one buyer's");
         spread.place_batch(70, &mut out);
@@ -410,11 +370,11 @@ mod tests {
 
     #[test]
     fn operations_take_the_items_in_turn() {
-        let (requests, mut out) = (requests(4).selling(Goods::Counted, 3), Vec::new());
+        let (requests, mut out) = (RequestWriter { items: 3, ..requests(4) }, Vec::new());
         requests.place_batch(0, &mut out);
         for (number, item) in ["it \"em", "it \"em-1", "it \"em-2", "it \"em"].iter().enumerate() {
             assert_eq!(split(&out).1["operations"][number]["item"], *item);
-            assert_eq!(requests.item(number as u64), *item);
+            assert_eq!(requests.purchase(number as u64).item.as_deref(), Some(*item));
         }
         requests.place(5, &mut out);
         assert!(out.starts_with(b"POST /v1/items/it%20%22em-2/holds HTTP/1.1\r\n"));
@@ -432,7 +392,7 @@ mod tests {
         assert_eq!((results.count, results.granted, results.unknown), (5, 2, 1));
         assert_eq!(tally.refused["sold-out"], 1);
         assert_eq!(tally.refused["item-paused"], 1);
-        assert_eq!(tally.unknown, [KeyRange { first: 42, count: 1 }]);
+        assert_eq!(Vec::from_iter(tally.unknown.iter().cloned().flatten()), [42]);
         assert_eq!(tally.ids, ["hld_1", "hld_2"]);
     }
 

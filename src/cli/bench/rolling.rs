@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use holdfast_client::{Client, Placing};
+use holdfast_client::{CallError, Client};
 use holdfast_server::runtime::{Instant, now, sleep, spawn, timeout};
 use parking_lot::Mutex;
 use serde_json::json;
@@ -16,7 +16,7 @@ use serde_json::json;
 use super::Bench;
 use super::readout::Readout;
 use super::request::RequestWriter;
-use super::tally::{KeyRange, LoadTally};
+use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::timeline::GrantGaps;
 use crate::local_cluster::LocalCluster;
@@ -101,22 +101,21 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
 impl OpenLoad {
     /// Places one unit, with retries.
     async fn buy(&self, number: u64, due: Instant) {
-        let (item, key) = (self.requests.item(number), self.requests.key(number));
-        let new = self.requests.new_hold(number);
-        let placing = self.client.place(&item, &new, &key, self.client.deadline()).await;
+        let (purchase, key) = (self.requests.purchase(number), self.requests.key(number));
+        let placing = self.client.reserve(&purchase, &key, self.client.deadline()).await;
         let mut tally = self.tally.lock();
         match placing {
-            Placing::Placed { hold, .. } => {
+            Ok(hold) => {
                 tally.measured(now() - due, 1);
                 tally.placed += 1;
                 tally.granted += 1;
-                tally.keep(&hold.id);
+                tally.keep(hold.id);
                 self.gaps.lock().sample(tally.placed, now());
             }
-            Placing::Refused(problem) => tally.refused(&problem.slug, 1),
-            Placing::GaveUp { last, .. } => tally.refused(&format!("gave up: {last}"), 1),
-            Placing::Unresolved { .. } => tally.unknown.push(KeyRange { first: number, count: 1 }),
-            Placing::Invalid(message) => tally.fault(message),
+            Err(CallError::Refused(problem)) => tally.refused(&problem.slug, 1),
+            Err(CallError::Unavailable(last)) => tally.refused(&format!("gave up: {last}"), 1),
+            Err(CallError::Unknown { .. }) => tally.unknown.push(number..number + 1),
+            Err(CallError::Invalid(message)) => tally.fault(message),
         }
         self.buying.fetch_sub(1, Ordering::AcqRel);
     }

@@ -4,6 +4,7 @@
 //! the audit also sees the warm-up.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::readout::Readout;
@@ -25,8 +26,8 @@ pub(super) struct LoadTally {
     pub(super) refused: BTreeMap<String, u64>,
     /// Grants measured.
     pub(super) granted: u64,
-    /// Placements with an unknown outcome, in the whole run.
-    pub(super) unknown: Vec<KeyRange>,
+    /// The key numbers of placements with an unknown outcome, in the whole run.
+    pub(super) unknown: Vec<Range<u64>>,
     /// Holds acknowledged in the whole run.
     pub(super) placed: u64,
     /// The units of those holds beyond the first of each.
@@ -44,13 +45,6 @@ pub(super) struct LoadTally {
     ids_max: usize,
     /// Responses that a correct server never gives.
     pub(super) faults: Vec<String>,
-}
-
-/// Keys `first` … `first + count − 1` of the run.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct KeyRange {
-    pub(super) first: u64,
-    pub(super) count: u64,
 }
 
 /// The most faults that are reported.
@@ -91,14 +85,14 @@ impl LoadTally {
     }
 
     /// Keeps the id of an acknowledged hold, while there is room.
-    pub(super) fn keep(&mut self, id: &str) {
+    pub(super) fn keep(&mut self, id: impl Into<String>) {
         if self.has_room() {
-            self.ids.push(id.to_owned());
+            self.ids.push(id.into());
         }
     }
 
     /// Records an acknowledged confirmation.
-    pub(super) fn sold(&mut self, id: &str) {
+    pub(super) fn sold(&mut self, id: String) {
         self.confirmed += 1;
         self.keep(id);
     }
@@ -112,7 +106,7 @@ impl LoadTally {
 
     /// Returns the number of keys with an unknown outcome.
     pub(super) fn unknown_keys(&self) -> u64 {
-        self.unknown.iter().map(|range| range.count).sum()
+        self.unknown.iter().map(|keys| keys.end - keys.start).sum()
     }
 
     /// Adds another connection's tally.
@@ -166,7 +160,7 @@ mod tests {
         for (tally, us) in [(&mut one, 10), (&mut two, 1_000)] {
             tally.measured(Duration::from_micros(us), 100);
             tally.refused("sold-out", 2);
-            tally.unknown.push(KeyRange { first: 5, count: 100 });
+            tally.unknown.push(5..105);
             tally.keep("hld_a");
             tally.keep("hld_b");
             tally.placed += 98;

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use holdfast_client::api::ReceiptState;
 use holdfast_client::{CallError, Client, path_segment};
 use holdfast_server::runtime::sleep;
 use serde_json::Value;
@@ -55,13 +56,12 @@ impl BenchVerdict {
         let unknown = tally.unknown_keys();
         let indicator = bar(unknown.min(UNKNOWN_LOOKUPS_MAX), "looking up unknown outcomes");
         self.unknown_left = unknown.saturating_sub(UNKNOWN_LOOKUPS_MAX);
-        let numbers = tally.unknown.iter().flat_map(|keys| keys.first..keys.first + keys.count);
+        let numbers = tally.unknown.iter().cloned().flatten();
         for number in numbers.take(UNKNOWN_LOOKUPS_MAX as usize) {
             indicator.inc(1);
-            let path = requests.receipt_path(number);
-            if made_a_hold(&testbed.client, &path).await? {
+            if made_a_hold(&testbed.client, requests, number).await? {
                 self.unknown_made += 1;
-                self.before += requests.lines(number).len() as u64;
+                self.before += requests.goods.line_count(number);
             }
         }
         Ok(())
@@ -161,16 +161,16 @@ impl BenchVerdict {
 }
 
 /// Returns whether a key created a hold. Waits while the key is in flight.
-async fn made_a_hold(client: &Client, path: &str) -> Result<bool, CliError> {
+async fn made_a_hold(
+    client: &Client,
+    requests: &RequestWriter,
+    number: u64,
+) -> Result<bool, CliError> {
     for _ in 0..IN_FLIGHT_TRIES {
-        let receipt = client.get(path).await?.body;
-        match receipt["state"].as_str() {
-            Some("committed") => return Ok(true),
-            Some("voided" | "not_found") => return Ok(false),
-            Some("in_flight") => sleep(IN_FLIGHT_PAUSE).await,
-            Some(_) | None => {
-                return Err(CliError::Unavailable(format!("a receipt without a state: {receipt}")));
-            }
+        match client.receipt(&requests.purchase(number), &requests.key(number)).await?.state {
+            ReceiptState::Committed => return Ok(true),
+            ReceiptState::Voided | ReceiptState::NotFound => return Ok(false),
+            ReceiptState::InFlight => sleep(IN_FLIGHT_PAUSE).await,
         }
     }
     Err(CliError::Unavailable("timed out waiting for a key that is in flight".into()))

@@ -62,9 +62,10 @@ impl LoadPlan {
         if bench.is_spread() {
             requests = requests.spread(bench.regions.into(), bench.skew.into());
         }
+        (requests.goods, requests.items) = (bench.goods, bench.items);
         LoadPlan {
             mode: bench.mode,
-            requests: requests.selling(bench.goods, bench.items),
+            requests,
             connections: bench.connections as usize,
             threads: usize::from(bench.threads),
             warm_up: bench.warm_up,
@@ -228,7 +229,6 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::{TcpListener, TcpStream};
 
-    use super::super::tally::KeyRange;
     use super::*;
 
     /// Starts a server that responds with `answer(turn)`, or closes the connection on `None`.
@@ -311,7 +311,7 @@ mod tests {
         assert!(tally.unknown_keys() >= 20, "{}", tally.unknown_keys());
         assert_eq!(tally.placed + tally.unknown_keys(), count.load(Ordering::SeqCst));
         assert_eq!(tally.ids.len() as u64, tally.placed);
-        let mut keys: Vec<_> = tally.unknown.iter().map(|range| range.first).collect();
+        let mut keys: Vec<_> = tally.unknown.iter().map(|range| range.start).collect();
         keys.sort_unstable();
         keys.dedup();
         assert_eq!(keys.len() as u64, tally.unknown_keys(), "each unknown key is another");
@@ -339,7 +339,7 @@ mod tests {
         let tally = run(Workload::Batch, 1, 40, address);
         assert!(tally.faults.is_empty(), "{:?}", tally.faults);
         assert_eq!((tally.placed, tally.unknown_keys()), (40, 10));
-        assert_eq!(tally.unknown, [KeyRange { first: 10, count: 10 }]);
+        assert_eq!(tally.unknown[0], 10..20);
         assert_eq!(tally.decisions, 40);
     }
 

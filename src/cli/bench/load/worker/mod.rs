@@ -17,7 +17,7 @@ use crate::bench::Workload;
 use crate::bench::connection::{ExchangeError, HttpConnection, ResponseHead};
 use crate::bench::request::{field, scan_results, slug_of};
 use crate::bench::routes::BuyerRoutes;
-use crate::bench::tally::{KeyRange, LoadTally};
+use crate::bench::tally::LoadTally;
 
 /// How long a response may take before the outcome counts as unknown.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -42,6 +42,13 @@ struct TimedResponse {
     head: ResponseHead,
 }
 
+impl TimedResponse {
+    /// Returns the body, which stays in the connection's buffer until the next request.
+    fn body<'a>(&self, connection: &'a Option<HttpConnection>) -> &'a str {
+        connection.as_ref().map_or("", |open| open.body(&self.head))
+    }
+}
+
 impl Worker {
     /// Creates worker `number`, which keeps at most `ids_max` hold ids.
     pub(super) fn new(shared: Arc<LoadState>, number: usize, ids_max: usize) -> Worker {
@@ -54,13 +61,7 @@ impl Worker {
     /// Sends requests until the load is over, and returns their tally.
     pub(super) async fn run(mut self, client: Option<Client>) -> LoadTally {
         let shared = Arc::clone(&self.shared);
-        let mode = shared.plan.mode;
-        if let Some(client) = &client
-            && mode != Workload::Shop
-        {
-            self.place_through(client).await;
-            return self.tally;
-        }
+        let (mode, client) = (shared.plan.mode, client.as_ref());
         while let Some(_permit) = shared.next_request().await {
             if shared.plan.read.is_some() {
                 self.read().await;
@@ -69,17 +70,17 @@ impl Worker {
             } else if mode == Workload::LifeCycle {
                 self.life_cycle().await;
             } else if mode == Workload::Shop {
-                self.order(client.as_ref()).await;
+                self.order(client).await;
             } else if mode == Workload::Rush {
                 let (key, buyers) = (shared.take_keys(1), shared.plan.requests.buyers);
                 if key >= buyers {
                     break;
                 }
-                if self.sell(key, key.wrapping_add(buyers)).await {
+                if self.sell(client, key, key.wrapping_add(buyers)).await {
                     shared.tail.sold(now());
                 }
-            } else if let Some(id) = self.place(shared.take_keys(1)).await {
-                self.tally.keep(&id);
+            } else if let Some(id) = self.place(client, shared.take_keys(1)).await {
+                self.tally.keep(id);
             }
         }
         self.tally
@@ -167,28 +168,25 @@ impl Worker {
         }
     }
 
-    fn body(&self, sent: &TimedResponse) -> &str {
-        self.connection.as_ref().map_or("", |open| open.body(&sent.head))
-    }
-
-    /// Sends the placements of `keys`, and records them as unknown if no response arrives.
-    async fn send_placements(&mut self, keys: KeyRange) -> Option<TimedResponse> {
+    /// Sends the placements of `keys`. Returns the response if it decides them, and otherwise
+    /// records the failure.
+    async fn send_placements(&mut self, keys: Range<u64>) -> Option<TimedResponse> {
         let sent = self.send().await;
         if let Err(ExchangeError::Unanswered) = sent {
-            self.tally.unknown.push(keys);
+            self.tally.unknown.push(keys.clone());
         }
-        sent.ok()
-    }
-
-    /// Records a request that failed as a whole, then backs off.
-    async fn record_failure(&mut self, keys: KeyRange, sent: &TimedResponse) {
-        let slug = slug_of(self.body(sent)).to_owned();
+        let sent = sent.ok()?;
+        if matches!(sent.head.status, 200 | 201 | 409) {
+            return Some(sent);
+        }
+        let slug = slug_of(sent.body(&self.connection));
         match sent.head.status {
-            503 | 429 if !slug.is_empty() => self.tally.refused(&slug, keys.count),
+            503 | 429 if !slug.is_empty() => self.tally.refused(slug, keys.end - keys.start),
             500.. => self.tally.unknown.push(keys),
             status => self.tally.fault(format!("a placement failed with {status} {slug}")),
         }
         sleep(PAUSE).await;
+        None
     }
 
     fn measure(&mut self, time: &Range<Instant>, decisions: u64) -> bool {
@@ -203,9 +201,9 @@ impl Worker {
     }
 
     /// Records a response with one refusal.
-    fn refused(&mut self, time: &Range<Instant>, slug: &str) {
-        if self.measure(time, 1) {
-            self.tally.refused(slug, 1);
+    fn refused(&mut self, sent: &TimedResponse) {
+        if self.measure(&sent.time, 1) {
+            self.tally.refused(slug_of(sent.body(&self.connection)), 1);
         }
     }
 
@@ -228,31 +226,30 @@ impl Worker {
         }
     }
 
-    /// Places one unit. Returns the hold's id if it was granted.
-    async fn place(&mut self, key: u64) -> Option<String> {
+    /// Places one unit of each item of placement `key`. Returns the hold's id if it was granted.
+    async fn place(&mut self, client: Option<&Client>, key: u64) -> Option<String> {
+        let id = match client {
+            Some(client) => Box::pin(self.place_through(client, key)).await?,
+            None => self.place_directly(key).await?,
+        };
+        self.tally.lines += self.shared.plan.requests.goods.line_count(key);
+        Some(id)
+    }
+
+    async fn place_directly(&mut self, key: u64) -> Option<String> {
         let plan = &self.shared.plan;
         plan.requests.place(key, &mut self.request);
         self.shard = plan.routes.as_ref().map(|routes| routes.shard_of(&plan.requests, key));
-        let keys = KeyRange { first: key, count: 1 };
-        let sent = self.send_placements(keys).await?;
-        match sent.head.status {
-            200 if self.shared.plan.mode == Workload::Empty => {
-                self.measure(&sent.time, 1);
-            }
-            200 | 201 => {
-                let id = field(self.body(&sent), "id").map(str::to_owned);
-                self.granted(&sent.time, 1, 1);
-                self.tally.lines += self.shared.plan.requests.lines(key).len() as u64;
-                if id.is_none() {
-                    self.tally.fault("a granted hold has no id".into());
-                }
-                return id;
-            }
-            409 => {
-                let slug = slug_of(self.body(&sent)).to_owned();
-                self.refused(&sent.time, &slug);
-            }
-            _ => self.record_failure(keys, &sent).await,
+        let sent = self.send_placements(key..key + 1).await?;
+        if sent.head.status == 409 {
+            self.refused(&sent);
+        } else if self.shared.plan.mode == Workload::Empty {
+            self.measure(&sent.time, 1);
+        } else if let Some(id) = field(sent.body(&self.connection), "id").map(str::to_owned) {
+            self.granted(&sent.time, 1, 1);
+            return Some(id);
+        } else {
+            self.tally.fault("a granted hold has no id".into());
         }
         None
     }
@@ -280,17 +277,10 @@ impl Worker {
         let count = self.shared.plan.requests.batch;
         let first = self.shared.take_keys(count);
         self.shared.plan.requests.place_batch(first, &mut self.request);
-        self.shard = None;
-        let keys = KeyRange { first, count };
-        let Some(sent) = self.send_placements(keys).await else { return };
-        if sent.head.status != 200 {
-            return self.record_failure(keys, &sent).await;
-        }
-        let body = self.connection.as_ref().map_or("", |open| open.body(&sent.head));
-        let results = scan_results(body, first, &mut self.tally);
+        let Some(sent) = self.send_placements(first..first + count).await else { return };
+        let results = scan_results(sent.body(&self.connection), first, &mut self.tally);
         if results.count != count {
-            let message = format!("{} results for {count} operations", results.count);
-            self.tally.fault(message);
+            self.tally.fault(format!("{} results for {count} operations", results.count));
         }
         self.granted(&sent.time, results.count - results.unknown, results.granted);
     }
@@ -298,11 +288,11 @@ impl Worker {
     /// Places and extends a hold, then confirms it (two in three) or releases it.
     async fn life_cycle(&mut self) {
         let key = self.shared.take_keys(3);
-        let Some(id) = self.place(key).await else { return };
+        let Some(id) = self.place(None, key).await else { return };
         self.change(&id, "extend", key + 1).await;
         let sells = !self.tally.placed.is_multiple_of(3);
         if sells && self.change(&id, "confirm", key + 2).await {
-            self.tally.sold(&id);
+            self.tally.sold(id);
         } else if !sells && self.change(&id, "release", key + 2).await {
             self.tally.released += 1;
         }
@@ -321,21 +311,20 @@ impl Worker {
         if due >= self.shared.until {
             return;
         }
-        let is_sold = match client {
-            Some(client) => Box::pin(self.sell_through(client, key)).await,
-            None => self.sell(key, key + 1).await,
-        };
-        if is_sold && due >= self.shared.measure_from {
+        if self.sell(client, key, key + 1).await && due >= self.shared.measure_from {
             self.tally.orders.record(now() - due);
         }
     }
 
     /// Places an order and confirms it. Returns whether both were acknowledged.
-    async fn sell(&mut self, key: u64, confirm_key: u64) -> bool {
-        let Some(id) = self.place(key).await else { return false };
-        let is_sold = self.change(&id, "confirm", confirm_key).await;
+    async fn sell(&mut self, client: Option<&Client>, key: u64, confirm_key: u64) -> bool {
+        let Some(id) = self.place(client, key).await else { return false };
+        let is_sold = match client {
+            Some(client) => Box::pin(self.confirm_through(client, &id, confirm_key)).await,
+            None => self.change(&id, "confirm", confirm_key).await,
+        };
         if is_sold {
-            self.tally.sold(&id);
+            self.tally.sold(id);
         }
         is_sold
     }
@@ -351,21 +340,21 @@ impl Worker {
                     return false;
                 }
             };
-            let slug = slug_of(self.body(&sent)).to_owned();
+            if matches!(sent.head.status, 200 | 201) {
+                self.measure(&sent.time, 1);
+                return true;
+            }
+            let slug = slug_of(sent.body(&self.connection));
             match sent.head.status {
-                200 | 201 => {
-                    self.measure(&sent.time, 1);
-                    return true;
-                }
                 503 | 429 if !slug.is_empty() => {
-                    self.tally.refused(&slug, 1);
+                    self.tally.refused(slug, 1);
                     sleep(PAUSE).await;
                     if !self.shared.is_over() {
                         continue;
                     }
                 }
                 500.. => self.tally.unknown_changes += 1,
-                409 | 410 | 422 => self.refused(&sent.time, &slug),
+                409 | 410 | 422 => self.refused(&sent),
                 status => self.tally.fault(format!("{verb} failed with {status} {slug}")),
             }
             return false;
