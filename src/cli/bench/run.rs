@@ -52,9 +52,6 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<Readou
         report.left_bytes = Some(growth_each(&memory, &at_rest(&testbed.pids()).await, 1));
     }
     report.verdict = Some(testbed.finish(&requests, &report.tally).await?);
-    if report.disturbed() {
-        global.console().message("other processes used the CPU during the run: measure again");
-    }
     Ok(report.figures())
 }
 
