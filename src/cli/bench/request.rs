@@ -13,7 +13,7 @@ use super::tally::LoadTally;
 pub(super) const TTL_MS: u64 = 3_600_000;
 
 /// The parts that all requests of a run share. They may contain a token, so there is no `Debug`.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct RequestWriter {
     /// The name of the first item.
     item: String,

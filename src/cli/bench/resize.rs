@@ -12,10 +12,10 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::Bench;
-use super::load::{self, LoadPlan, LoadState};
+use super::load::{LoadPlan, LoadState};
 use super::readout::Readout;
 use super::report::per_second;
-use super::run::{drive, watch};
+use super::run::drive;
 use super::testbed::{Testbed, units_taken};
 use super::timeline::GrantGaps;
 use super::verdict::require_no_faults;
@@ -55,14 +55,14 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
 
     let plan = LoadPlan { duration: LOAD_TIMEOUT, ..testbed.plan() };
     let requests = plan.requests.clone();
-    let shared = Arc::new(testbed.load_state(plan)?);
-    let running = load::start(&shared)?;
+    let load = testbed.start(plan)?;
+    let shared = Arc::clone(&load.shared);
     let steps = async {
         let made = steps(&mut testbed, &shared).await;
         shared.stop();
         made
     };
-    let (tally, phases) = tokio::join!(watch(&shared, running, &filled.what), steps);
+    let (tally, phases) = tokio::join!(load.watch(&filled.what), steps);
     let (tally, phases) = (tally?, phases?);
     let verdict = testbed.finish(&requests, &tally).await?;
     Ok(report(&filled.what, &phases)

@@ -5,7 +5,6 @@
 
 use std::net::SocketAddr;
 
-use parking_lot::Mutex;
 use serde_json::Value;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -21,9 +20,8 @@ pub(super) struct BuyerRoutes {
     regions: Vec<RegionRoute>,
     /// The home shard of each item, if there are several.
     homes: Vec<usize>,
-    /// Indexed by shard.
-    leaders: Mutex<Vec<SocketAddr>>,
-    nodes: Vec<SocketAddr>,
+    /// The leader of each shard before the load.
+    pub(super) leaders: Vec<SocketAddr>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,8 +51,7 @@ impl BuyerRoutes {
         let leaders: Option<Vec<SocketAddr>> =
             cluster["shards"].as_array().and_then(|shards| shards.iter().map(leader).collect());
         let homes = if testbed.homes.len() > 1 { testbed.homes.clone() } else { Vec::new() };
-        let known = regions.zip(leaders.map(Mutex::new));
-        Ok(known.map(|(regions, leaders)| BuyerRoutes { regions, homes, leaders, nodes }))
+        Ok(regions.zip(leaders).map(|(regions, leaders)| BuyerRoutes { regions, homes, leaders }))
     }
 
     /// Returns the shard that serves operation `number`.
@@ -64,30 +61,6 @@ impl BuyerRoutes {
         }
         let region = self.regions.get(requests.region_at(number));
         region.map_or(0, |region| region.shard_of(&requests.buyer(number)))
-    }
-
-    /// Returns the last known leader of a shard.
-    pub(super) fn leader(&self, shard: usize) -> Option<SocketAddr> {
-        self.leaders.lock().get(shard).copied()
-    }
-
-    /// Records the leader of a shard.
-    pub(super) fn learn(&self, shard: usize, leader: SocketAddr) {
-        if let Some(known) = self.leaders.lock().get_mut(shard) {
-            *known = leader;
-        }
-    }
-
-    /// Routes a shard to the next node, if it is still routed to `failed`.
-    pub(super) fn leave(&self, shard: usize, failed: SocketAddr) {
-        let at = self.nodes.iter().position(|node| *node == failed).unwrap_or(0);
-        let next = self.nodes.get((at + 1) % self.nodes.len().max(1)).copied();
-        let mut leaders = self.leaders.lock();
-        if let (Some(known), Some(next)) = (leaders.get_mut(shard), next)
-            && *known == failed
-        {
-            *known = next;
-        }
     }
 }
 
@@ -130,21 +103,5 @@ mod tests {
         });
         assert!(counts[0] > 400 && counts[2] > 400 && counts[1] + counts[3] == 0, "{counts:?}");
         assert_eq!(region_of(&layout, "asia"), None);
-    }
-
-    #[test]
-    fn the_next_node_is_asked_once_for_all_who_found_the_leader_gone() {
-        let node = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let nodes: Vec<_> = (1..=3).map(node).collect();
-        let region = RegionRoute { seed: 0, shards: vec![0, 1] };
-        let leaders = Mutex::new(vec![node(1), node(2)]);
-        let routes = BuyerRoutes { regions: vec![region], homes: Vec::new(), leaders, nodes };
-        for _ in 0..2 {
-            routes.leave(1, node(2));
-        }
-        assert_eq!(routes.leader(1), Some(node(3)));
-        assert_eq!(routes.leader(0), Some(node(1)));
-        routes.learn(0, node(2));
-        assert_eq!(routes.leader(0), Some(node(2)));
     }
 }

@@ -2,31 +2,23 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_server::http;
 use holdfast_server::runtime::{now, sleep};
-use tokio::sync::oneshot::Receiver;
 
-use super::load::{self, LoadPlan, LoadState};
+use super::load::{LoadPlan, LoadState, RunningLoad};
 use super::machine::{CpuReading, resident};
 use super::memory::{at_rest, growth_each};
 use super::metrics::MetricSums;
 use super::readout::Readout;
-use super::report::{BenchReport, describe_run, per_second};
+use super::report::{BenchReport, describe_run};
 use super::request::RequestWriter;
 use super::routes::BuyerRoutes;
-use super::tally::LoadTally;
 use super::testbed::Testbed;
-use super::timeline::SelloutTimer;
 use super::{Bench, Workload};
-use crate::output::format::grouped;
-use crate::output::progress::spinner;
 use crate::{CliError, GlobalArgs};
 
-/// The interval between progress updates.
-const TICK: Duration = Duration::from_millis(250);
 /// Time for a restarted node to hear from its peers.
 const AFTER_RUN_PAUSE: Duration = Duration::from_millis(100);
 
@@ -83,9 +75,9 @@ pub(super) async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError>
     })?;
     let (mode, requests) = (Workload::Empty, RequestWriter::new("empty", None, bench.buyers, 1));
     let plan = LoadPlan { mode, requests, dashboards: 0, ..LoadPlan::new(bench, "", None) };
-    let shared = Arc::new(LoadState::new(plan, vec![address], address));
     let cpu = CpuReading::take(&[]);
-    let tally = watch(&shared, load::start(&shared)?, "an empty handler").await?;
+    let load = RunningLoad::start(LoadState::new(plan, vec![address], address))?;
+    let tally = load.watch("an empty handler").await?;
     let cpu = cpu.and_then(|before| before.used_since(&[]));
     if let Some(fault) = tally.faults.first() {
         return Err(CliError::Unavailable(format!("the empty handler: {fault}")));
@@ -111,10 +103,8 @@ pub(super) async fn drive(
     let begun = now();
     // A killed node's CPU time disappears from `/proc` and would count as other processes' time.
     let cpu = CpuReading::take(&pids).filter(|_| testbed.local.is_some() && !bench.kill_leader);
-    let mut shared = testbed.load_state(plan)?;
-    shared.tail = SelloutTimer::of(bench.total);
-    let shared = Arc::new(shared);
-    let running = load::start(&shared)?;
+    let load = testbed.start(plan)?;
+    let shared = Arc::clone(&load.shared);
     let killing = async {
         if let Some(leader) = testbed.leader.filter(|_| bench.kill_leader) {
             sleep(half).await;
@@ -131,7 +121,7 @@ pub(super) async fn drive(
         sleep(warm_up).await;
         Some(MetricSums::read(global, &urls).await)
     };
-    let (tally, killed, settled) = tokio::join!(watch(&shared, running, &what), killing, settled);
+    let (tally, killed, settled) = tokio::join!(load.watch(&what), killing, settled);
     killed?;
     // A hall may sell out before the time is over.
     let measured = bench.duration.min((now() - begun).saturating_sub(warm_up));
@@ -158,32 +148,4 @@ pub(super) async fn drive(
         tail: (bench.mode == Workload::Tail).then(|| shared.tail.took()),
         ..BenchReport::default()
     })
-}
-
-/// Shows progress until the load ends. Dropping the future (Ctrl-C) stops the load.
-pub(super) async fn watch(
-    shared: &Arc<LoadState>,
-    mut running: Receiver<LoadTally>,
-    message: &str,
-) -> Result<LoadTally, CliError> {
-    struct StopOnDrop(Arc<LoadState>);
-    impl Drop for StopOnDrop {
-        fn drop(&mut self) {
-            self.0.stop();
-        }
-    }
-    let _stop = StopOnDrop(shared.clone());
-    let indicator = spinner(message.to_owned());
-    let mut last = (now(), 0);
-    loop {
-        tokio::select! {
-            ended = &mut running => return ended.map_err(load::died),
-            () = sleep(TICK) => {
-                let decided = shared.decided.load(Ordering::Relaxed);
-                let rate = per_second(decided - last.1, now() - last.0);
-                indicator.set_message(format!("{message}: {}/s", grouped(rate)));
-                last = (now(), decided);
-            }
-        }
-    }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::connection::{LoadTls, authority_of, resolve};
 use super::goods::build_hall;
 use super::items::{audit_all, for_each, item_name};
-use super::load::{LoadPlan, LoadState};
+use super::load::{LoadPlan, LoadState, RunningLoad};
 use super::machine::{fdatasync_p50, resident};
 use super::request::{RequestWriter, TTL_MS};
 use super::tally::LoadTally;
@@ -100,12 +100,12 @@ impl<'a> Testbed<'a> {
         LoadPlan { requests: plan.requests.authorized(&self.seller), tls: self.tls.clone(), ..plan }
     }
 
-    /// Returns the state of a load that begins at the item's leader.
-    pub(super) fn load_state(&self, plan: LoadPlan) -> Result<LoadState, CliError> {
+    /// Starts a load at the item's leader.
+    pub(super) fn start(&self, plan: LoadPlan) -> Result<RunningLoad, CliError> {
         let nodes = self.addresses()?;
         let target = nodes.get(self.leader.map_or(0, |id| id - 1)).copied();
         let target = target.ok_or_else(|| CliError::Usage("there is no node to measure".into()))?;
-        Ok(LoadState::new(plan, nodes, target))
+        RunningLoad::start(LoadState::new(plan, nodes, target))
     }
 
     /// Returns a client with the load's credentials. It follows leaders unless `--any-node` is set.

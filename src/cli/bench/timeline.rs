@@ -11,8 +11,8 @@ use holdfast_server::runtime::{Instant, now};
 pub(super) struct SelloutTimer {
     sold: AtomicU64,
     /// The item's total.
-    pub(super) total: u64,
-    pub(super) began: OnceLock<Instant>,
+    total: u64,
+    began: OnceLock<Instant>,
     pub(super) ended: OnceLock<Instant>,
 }
 

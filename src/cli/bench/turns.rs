@@ -13,10 +13,9 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Args, Command, FromArgMatches};
 use holdfast_server::runtime::{now, sleep, timeout};
-use tokio::sync::oneshot::Receiver;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock};
 
-use super::load::{self, LoadPlan, LoadState};
+use super::load::{LoadPlan, RunningLoad};
 use super::machine::CpuReading;
 use super::readout::Readout;
 use super::report::{OTHERS_MAX, describe_run, per_second, rounded};
@@ -67,17 +66,10 @@ impl TurnRates {
 /// A load that waits for its next turn. Dropping it ends the load.
 struct PausedLoad<'a> {
     testbed: Testbed<'a>,
-    shared: Arc<LoadState>,
-    running: Receiver<LoadTally>,
+    running: RunningLoad,
     gate: Arc<RwLock<()>>,
     closed: Option<OwnedRwLockWriteGuard<()>>,
     turns: Vec<(u64, Duration)>,
-}
-
-impl Drop for PausedLoad<'_> {
-    fn drop(&mut self) {
-        self.shared.stop();
-    }
 }
 
 impl<'a> PausedLoad<'a> {
@@ -88,33 +80,34 @@ impl<'a> PausedLoad<'a> {
         let plan = run::routed_plan(&testbed).await?;
         let mut plan = LoadPlan { gate: Some(Arc::clone(&gate)), ..plan.open_ended() };
         plan.duration += lasts;
-        let shared = Arc::new(testbed.load_state(plan)?);
-        let running = load::start(&shared)?;
-        Ok(PausedLoad { testbed, shared, running, gate, closed, turns: Vec::new() })
+        let running = testbed.start(plan)?;
+        Ok(PausedLoad { testbed, running, gate, closed, turns: Vec::new() })
     }
 
     /// Lets the load send for `length`, and waits for its last responses.
     async fn take_turn(&mut self, length: Duration) -> Result<(u64, Duration), CliError> {
-        let (before, begun) = (self.shared.decided.load(Ordering::Relaxed), now());
+        let shared = &self.running.shared;
+        let (before, begun) = (shared.decided.load(Ordering::Relaxed), now());
         self.closed = None;
-        while now() - begun < length && !self.shared.is_over() {
+        while now() - begun < length && !shared.is_over() {
             sleep(POLL_INTERVAL).await;
         }
         let closed = timeout(DRAIN_TIMEOUT, Arc::clone(&self.gate).write_owned()).await;
         let silent = |_| CliError::Unavailable("a cluster stopped responding to its load".into());
         self.closed = Some(closed.map_err(silent)?);
-        let turn = (self.shared.decided.load(Ordering::Relaxed) - before, now() - begun);
+        let turn = (shared.decided.load(Ordering::Relaxed) - before, now() - begun);
         sleep(SETTLE).await;
         Ok(turn)
     }
 
     /// Ends the load, and verifies it as any other run.
     async fn finish(mut self, disturbed: bool) -> Result<TurnRates, CliError> {
-        self.shared.stop();
-        self.closed = None;
-        let tally = (&mut self.running).await.map_err(load::died)?;
-        self.testbed.finish(&self.shared.plan.requests, &tally).await?;
-        Ok(TurnRates { turns: std::mem::take(&mut self.turns), tally, disturbed })
+        let shared = Arc::clone(&self.running.shared);
+        shared.stop();
+        drop(self.closed);
+        let tally = self.running.watch("stopping").await?;
+        self.testbed.finish(&shared.plan.requests, &tally).await?;
+        Ok(TurnRates { turns: self.turns, tally, disturbed })
     }
 }
 
@@ -128,16 +121,16 @@ pub(super) async fn measure(loads: &[(Bench, &GlobalArgs)]) -> Result<Vec<TurnRa
         paused.push(Box::pin(PausedLoad::start(testbed, lasts)).await?);
     }
     for load in paused.iter_mut().filter(|_| !first.warm_up.is_zero()) {
-        load.shared.is_warming_up.store(true, Ordering::Relaxed);
+        load.running.shared.is_warming_up.store(true, Ordering::Relaxed);
         load.take_turn(first.warm_up).await?;
-        load.shared.is_warming_up.store(false, Ordering::Relaxed);
+        load.running.shared.is_warming_up.store(false, Ordering::Relaxed);
     }
     let pids: Vec<u32> = paused.iter().flat_map(|load| load.testbed.pids()).collect();
     let cpu = CpuReading::take(&pids).filter(|_| !pids.is_empty());
     let rounds = first.duration.div_duration_f64(TURN).ceil() as u64;
     let indicator = bar(rounds, "taking turns");
     for _ in 0..rounds {
-        if paused.iter().any(|load| load.shared.is_over()) {
+        if paused.iter().any(|load| load.running.shared.is_over()) {
             break;
         }
         for load in &mut paused {

@@ -6,28 +6,34 @@
 mod worker;
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_client::Client;
-use holdfast_server::runtime::{Instant, now, spawn};
+use holdfast_server::runtime::{Instant, now, spawn, timeout};
 use parking_lot::Mutex;
 use tokio::sync::oneshot::Receiver;
 use tokio::sync::oneshot::error::RecvError;
 use tokio::sync::{RwLock, RwLockReadGuard, watch};
 
 use super::connection::LoadTls;
+use super::report::per_second;
 use super::request::RequestWriter;
 use super::routes::BuyerRoutes;
 use super::tally::{IDS_MAX, LoadTally};
 use super::timeline::{SelloutTimer, Timeline};
 use super::{Bench, Workload, on_thread};
 use crate::CliError;
+use crate::output::format::grouped;
+use crate::output::progress::spinner;
 use worker::Worker;
 
+/// The interval between progress updates.
+const TICK: Duration = Duration::from_millis(250);
+
 /// The parameters of a load.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct LoadPlan {
     pub(super) mode: Workload,
     pub(super) requests: RequestWriter,
@@ -37,6 +43,8 @@ pub(super) struct LoadPlan {
     pub(super) duration: Duration,
     /// Ends the load early after this many holds.
     pub(super) holds: Option<u64>,
+    /// The units whose sale `tail` and `rush` time.
+    pub(super) total: u64,
     /// In `shop`, the orders that are due each second. Without it, each is due at once.
     pub(super) rate: Option<f64>,
     /// The number of the first key.
@@ -71,15 +79,10 @@ impl LoadPlan {
             warm_up: bench.warm_up,
             duration: bench.duration,
             holds: bench.goods.hall_seats(),
-            rate: None,
-            first_key: 0,
+            total: bench.total,
             round_robin: bench.spans_shards(),
-            routes: None,
-            tls: None,
-            clients: Vec::new(),
-            read: None,
             dashboards: bench.dashboards,
-            gate: None,
+            ..LoadPlan::default()
         }
     }
 
@@ -98,8 +101,8 @@ impl LoadPlan {
 pub(super) struct LoadState {
     pub(super) plan: LoadPlan,
     nodes: Vec<SocketAddr>,
-    target: Mutex<SocketAddr>,
-    turn: AtomicUsize,
+    /// The last known leader of each shard of the routes, or else of the only shard.
+    leaders: Mutex<Vec<SocketAddr>>,
     next_key: AtomicU64,
     stop: AtomicBool,
     pub(super) measure_from: Instant,
@@ -120,16 +123,17 @@ pub(super) struct LoadState {
 }
 
 impl LoadState {
+    /// Creates the state of a load that begins at `target`, one of the `nodes`.
     pub(super) fn new(plan: LoadPlan, nodes: Vec<SocketAddr>, target: SocketAddr) -> LoadState {
         let measure_from = now() + plan.warm_up;
         LoadState {
             until: measure_from + plan.duration,
             timeline: Timeline::of(plan.warm_up + plan.duration),
             next_key: AtomicU64::new(plan.first_key),
+            leaders: Mutex::new(plan.routes.as_ref().map_or(vec![target], |it| it.leaders.clone())),
+            tail: SelloutTimer::of(plan.total),
             plan,
             nodes,
-            target: Mutex::new(target),
-            turn: AtomicUsize::new(0),
             stop: AtomicBool::new(false),
             measure_from,
             is_warming_up: AtomicBool::new(false),
@@ -137,7 +141,6 @@ impl LoadState {
             placed: AtomicU64::new(0),
             killed: OnceLock::new(),
             granted_again: OnceLock::new(),
-            tail: SelloutTimer::default(),
         }
     }
 
@@ -167,43 +170,72 @@ impl LoadState {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    /// Moves the target away from a failed node, unless another connection already has.
-    fn leave(&self, failed: SocketAddr) {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        let mut target = self.target.lock();
-        if *target == failed && !self.nodes.is_empty() {
-            let others: Vec<_> = self.nodes.iter().filter(|node| **node != failed).collect();
-            *target = others.get(turn % others.len().max(1)).map_or(failed, |node| **node);
+    /// Sends a shard's requests to `leader`, unless another connection has moved them from `old`.
+    fn redirect(&self, shard: usize, old: SocketAddr, leader: SocketAddr) {
+        if let Some(known) = self.leaders.lock().get_mut(shard).filter(|known| **known == old) {
+            *known = leader;
         }
     }
 }
 
-/// Starts the load on its own threads. The tally arrives when all connections have finished.
-pub(super) fn start(shared: &Arc<LoadState>) -> Result<Receiver<LoadTally>, CliError> {
-    let threads = shared.plan.threads.max(1);
-    let running = (0..threads).map(|thread| {
-        let connections = (shared.plan.connections + threads - 1 - thread) / threads;
-        let client = shared.plan.clients.get(thread).cloned();
-        on_thread(connect_all(shared.clone(), connections, client))
-    });
-    let (running, shared) = (running.collect::<Result<_, _>>()?, shared.clone());
-    on_thread(async move {
-        let count = shared.plan.dashboards;
-        let phases = (0..count).map(|at| f64::from(at) / f64::from(count));
-        let (is_selling, sale_ended) = watch::channel(());
-        let open =
-            |phase| spawn(Worker::new(shared.clone(), 0, 0).watch_sale(phase, sale_ended.clone()));
-        let viewers = phases.map(open).collect();
-        let mut tally = sum(running).await;
-        drop(is_selling);
-        tally.add(sum(viewers).await);
-        tally
-    })
+/// A load that runs on its own threads. Dropping it (Ctrl-C) stops the load.
+pub(super) struct RunningLoad {
+    pub(super) shared: Arc<LoadState>,
+    /// Arrives when all connections have finished.
+    tally: Receiver<LoadTally>,
+}
+
+impl RunningLoad {
+    pub(super) fn start(state: LoadState) -> Result<RunningLoad, CliError> {
+        let (threads, shared) = (state.plan.threads, Arc::new(state));
+        let running = (0..threads).map(|thread| {
+            let connections = (shared.plan.connections + threads - 1 - thread) / threads;
+            let client = shared.plan.clients.get(thread).cloned();
+            on_thread(connect_all(shared.clone(), connections, client))
+        });
+        let tally = on_thread(accompany(shared.clone(), running.collect::<Result<_, _>>()?))?;
+        Ok(RunningLoad { shared, tally })
+    }
+
+    /// Shows progress until the load ends.
+    pub(super) async fn watch(mut self, message: &str) -> Result<LoadTally, CliError> {
+        let indicator = spinner(message.to_owned());
+        let mut last = (now(), 0);
+        loop {
+            if let Ok(ended) = timeout(TICK, &mut self.tally).await {
+                return ended.map_err(died);
+            }
+            let decided = self.shared.decided.load(Ordering::Relaxed);
+            let rate = per_second(decided - last.1, now() - last.0);
+            indicator.set_message(format!("{message}: {}/s", grouped(rate)));
+            last = (now(), decided);
+        }
+    }
+}
+
+impl Drop for RunningLoad {
+    fn drop(&mut self) {
+        self.shared.stop();
+    }
 }
 
 /// Returns the failure of a load that ended without a tally.
 pub(super) fn died(_: RecvError) -> CliError {
     CliError::Unavailable("the load generator died".into())
+}
+
+/// Lets the dashboards poll until the threads of the load have ended, and adds up all tallies.
+async fn accompany(shared: Arc<LoadState>, threads: Vec<Receiver<LoadTally>>) -> LoadTally {
+    let count = shared.plan.dashboards;
+    let phases = (0..count).map(|at| f64::from(at) / f64::from(count));
+    let (is_selling, sale_ended) = watch::channel(());
+    let open =
+        |phase| spawn(Worker::new(shared.clone(), 0, 0).watch_sale(phase, sale_ended.clone()));
+    let viewers = phases.map(open).collect();
+    let mut tally = sum(threads).await;
+    drop(is_selling);
+    tally.add(sum(viewers).await);
+    tally
 }
 
 async fn connect_all(shared: Arc<LoadState>, count: usize, client: Option<Client>) -> LoadTally {
@@ -284,22 +316,24 @@ mod tests {
             requests: RequestWriter::new("x", None, 100, 10),
             connections,
             threads: 1,
-            warm_up: Duration::ZERO,
             duration: Duration::from_secs(60),
             holds: Some(holds),
-            rate: None,
-            first_key: 0,
-            round_robin: false,
-            routes: None,
-            tls: None,
-            clients: Vec::new(),
-            read: None,
-            dashboards: 0,
-            gate: None,
+            ..LoadPlan::default()
         };
-        let shared = Arc::new(LoadState::new(plan, vec![target], target));
-        let ended = start(&shared).expect("it starts");
-        ended.blocking_recv().expect("it ends")
+        let load = RunningLoad::start(LoadState::new(plan, vec![target], target));
+        crate::event_loop()
+            .expect("a runtime")
+            .block_on(load.expect("it starts").watch(""))
+            .expect("it ends")
+    }
+
+    #[test]
+    fn leader_that_is_gone_is_replaced_once_for_all_connections() {
+        let nodes = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let shared = LoadState::new(LoadPlan::default(), nodes.to_vec(), nodes[0]);
+        shared.redirect(0, nodes[0], nodes[2]);
+        shared.redirect(0, nodes[0], nodes[1]);
+        assert_eq!(*shared.leaders.lock(), [nodes[2]]);
     }
 
     #[test]

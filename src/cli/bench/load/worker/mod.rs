@@ -16,7 +16,6 @@ use super::LoadState;
 use crate::bench::Workload;
 use crate::bench::connection::{ExchangeError, HttpConnection, ResponseHead};
 use crate::bench::request::{field, scan_results, slug_of};
-use crate::bench::routes::BuyerRoutes;
 use crate::bench::tally::LoadTally;
 
 /// How long a response may take before the outcome counts as unknown.
@@ -31,9 +30,9 @@ pub(super) struct Worker {
     parked: Vec<HttpConnection>,
     request: Vec<u8>,
     tally: LoadTally,
-    /// This worker's position in the node list, if connections are distributed round-robin.
-    round_robin: Option<usize>,
-    /// The shard of the current request, if known.
+    /// This worker's position in the node list, for requests that follow no leader.
+    turn: usize,
+    /// The index in [`LoadState::leaders`] of the leader that the current request follows.
     shard: Option<usize>,
 }
 
@@ -52,10 +51,9 @@ impl TimedResponse {
 impl Worker {
     /// Creates worker `number`, which keeps at most `ids_max` hold ids.
     pub(super) fn new(shared: Arc<LoadState>, number: usize, ids_max: usize) -> Worker {
-        let round_robin = shared.plan.round_robin.then_some(number);
-        let (connection, parked, request, shard) = (None, Vec::new(), Vec::new(), None);
-        let tally = LoadTally::new(ids_max);
-        Worker { shared, connection, parked, request, tally, round_robin, shard }
+        let (shard, tally) = ((!shared.plan.round_robin).then_some(0), LoadTally::new(ids_max));
+        let (connection, parked, request) = (None, Vec::new(), Vec::new());
+        Worker { shared, connection, parked, request, tally, turn: number, shard }
     }
 
     /// Sends requests until the load is over, and returns their tally.
@@ -131,40 +129,23 @@ impl Worker {
         Ok(TimedResponse { time: begun..now(), head: head.or(Err(ExchangeError::Unanswered))?? })
     }
 
-    /// Returns the routes and the shard, if the current request is routed directly.
-    fn route(&self) -> Option<(&BuyerRoutes, usize)> {
-        self.shared.plan.routes.as_deref().zip(self.shard)
-    }
-
     fn target(&self) -> SocketAddr {
-        if let Some(leader) = self.route().and_then(|(routes, shard)| routes.leader(shard)) {
-            return leader;
-        }
-        let nodes = &self.shared.nodes;
-        let assigned = self.round_robin.and_then(|turn| nodes.get(turn % nodes.len().max(1)));
-        assigned.copied().unwrap_or_else(|| *self.shared.target.lock())
+        let leader = self.shard.and_then(|shard| self.shared.leaders.lock().get(shard).copied());
+        leader.unwrap_or_else(|| self.shared.nodes[self.turn % self.shared.nodes.len()])
     }
 
     /// Drops the connection to a node that failed, and chooses another node.
     fn leave(&mut self, target: SocketAddr) {
+        let nodes = &self.shared.nodes;
         self.connection = None;
-        if let Some((routes, shard)) = self.route() {
-            routes.leave(shard, target);
-        }
-        match &mut self.round_robin {
-            Some(turn) => *turn += 1,
-            None => self.shared.leave(target),
-        }
+        self.turn = nodes.iter().position(|node| *node == target).unwrap_or(self.turn) + 1;
+        self.follow(target, Some(nodes[self.turn % nodes.len()]));
     }
 
     /// Sends later requests to the leader that a response from `target` named.
     fn follow(&self, target: SocketAddr, leader: Option<SocketAddr>) {
-        let Some(leader) = leader else { return };
-        if let Some((routes, shard)) = self.route() {
-            routes.learn(shard, leader);
-        }
-        if leader != target && self.round_robin.is_none() {
-            *self.shared.target.lock() = leader;
+        if let Some((shard, leader)) = self.shard.zip(leader.filter(|leader| *leader != target)) {
+            self.shared.redirect(shard, target, leader);
         }
     }
 
@@ -229,7 +210,7 @@ impl Worker {
     /// Places one unit of each item of placement `key`. Returns the hold's id if it was granted.
     async fn place(&mut self, client: Option<&Client>, key: u64) -> Option<String> {
         let id = match client {
-            Some(client) => Box::pin(self.place_through(client, key)).await?,
+            Some(client) => self.place_through(client, key).await?,
             None => self.place_directly(key).await?,
         };
         self.tally.lines += self.shared.plan.requests.goods.line_count(key);
@@ -239,7 +220,7 @@ impl Worker {
     async fn place_directly(&mut self, key: u64) -> Option<String> {
         let plan = &self.shared.plan;
         plan.requests.place(key, &mut self.request);
-        self.shard = plan.routes.as_ref().map(|routes| routes.shard_of(&plan.requests, key));
+        self.shard = plan.routes.as_ref().map(|it| it.shard_of(&plan.requests, key)).or(self.shard);
         let sent = self.send_placements(key..key + 1).await?;
         if sent.head.status == 409 {
             self.refused(&sent);
@@ -320,7 +301,7 @@ impl Worker {
     async fn sell(&mut self, client: Option<&Client>, key: u64, confirm_key: u64) -> bool {
         let Some(id) = self.place(client, key).await else { return false };
         let is_sold = match client {
-            Some(client) => Box::pin(self.confirm_through(client, &id, confirm_key)).await,
+            Some(client) => self.confirm_through(client, &id, confirm_key).await,
             None => self.change(&id, "confirm", confirm_key).await,
         };
         if is_sold {
