@@ -2,15 +2,29 @@
 //! and the command would succeed although its files never left the machine.
 
 use std::any::TypeId;
+use std::fs::Permissions;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::Command;
 use clap::builder::{PathBufValueParser, TypedValueParser};
+use tempfile::TempDir;
+
+use crate::CliError;
 
 /// Names that storage tools write before a colon without slashes, as in `s3:bucket/folder`.
 const STORAGE_SCHEMES: [&str; 9] =
     ["azure", "b2", "gcs", "gs", "rclone", "rest", "s3", "sftp", "swift"];
+
+/// Creates a directory that only its owner can read. Dropping it removes it.
+pub(super) fn temporary_dir(prefix: &str) -> Result<TempDir, CliError> {
+    let made = tempfile::Builder::new()
+        .prefix(prefix)
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir();
+    made.map_err(|e| CliError::Usage(format!("{e}: set TMPDIR to a writable directory")))
+}
 
 /// Makes every path argument of a command and its subcommands refuse a remote address.
 pub(super) fn refuse_remote(command: Command) -> Command {

@@ -18,7 +18,7 @@ use super::verdict::{BenchVerdict, require_no_faults};
 use super::{Bench, Workload, security};
 use crate::hold::placed;
 use crate::json::JsonFields;
-use crate::local_cluster::{LocalCluster, LocalSpec};
+use crate::local_cluster::{HTTP_PORT_FIRST, LocalCluster, LocalSpec};
 use crate::request::{TrialItem, create_trial_item, item_path, send};
 use crate::{CliError, GlobalArgs, audit};
 
@@ -57,7 +57,7 @@ impl<'a> Testbed<'a> {
             let (data, set) = (bench.data.clone(), bench.set.clone());
             let shards = bench.shards.max(bench.buckets);
             let spec = LocalSpec { nodes, shards, is_shop: bench.shop, data, http_port: None, set };
-            local = Some(LocalCluster::start(spec, global).await?);
+            local = Some(LocalCluster::start(spec, HTTP_PORT_FIRST, global).await?);
         }
         let urls = local.as_ref().map_or_else(|| global.url.clone(), LocalCluster::urls);
         // The reads after a run may take longer than a normal operation.

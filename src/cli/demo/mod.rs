@@ -13,7 +13,7 @@ use clap::Args;
 use holdfast_client::{Client, Step};
 use serde_json::json;
 
-use super::local_cluster::{LocalCluster, LocalSpec};
+use super::local_cluster::{HTTP_PORT_FIRST, LocalCluster, LocalSpec};
 use super::{CliError, GlobalArgs, audit, serve};
 use sale::DemoSale;
 use seats::HallSale;
@@ -134,7 +134,7 @@ impl Demo {
             http_port: self.http_port,
             set: if self.crowd { crowd::node_settings() } else { Vec::new() },
         };
-        let mut cluster = LocalCluster::start(wanted, global).await?;
+        let mut cluster = LocalCluster::start(wanted, HTTP_PORT_FIRST, global).await?;
         console.message(&format!(
             "{} nodes at {}\ndata in {}",
             self.nodes,

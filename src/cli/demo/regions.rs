@@ -53,7 +53,7 @@ pub(super) async fn run(demo: Demo, global: &GlobalArgs) -> Result<(), CliError>
             http_port: demo.http_port.map(|port| port + offset),
             set: Vec::new(),
         };
-        let cluster = LocalCluster::start_at(wanted, HTTP_PORT_FIRST + offset, global).await?;
+        let cluster = LocalCluster::start(wanted, HTTP_PORT_FIRST + offset, global).await?;
         console.message(&format!("cluster {name} at {}", cluster.urls().join("  ")));
         let client = global.client_for(&cluster.urls())?;
         victim = create_trial_item(&client, &item, json!({"total": quota}), TTL_MS).await?.leader;

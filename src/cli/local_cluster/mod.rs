@@ -18,12 +18,13 @@ use holdfast_server::whole_file::write_whole;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use socket2::Socket;
+use tempfile::TempDir;
 
 use super::credentials::CredentialArgs;
 use super::json::read_file;
 use super::output::Console;
 use super::output::progress::spinner;
-use super::{CliError, GlobalArgs, cluster};
+use super::{CliError, GlobalArgs, cluster, paths};
 use process::{NodeProcess, read_log};
 
 /// The default HTTP port of node 1. Further nodes count up.
@@ -92,33 +93,27 @@ pub(super) struct LocalCluster {
     layout: LocalLayout,
     ports: PortClaims,
     data: PathBuf,
-    temporary: bool,
     credentials: CredentialArgs,
     set: Vec<(String, String)>,
     children: Vec<Option<NodeProcess>>,
+    /// Dropped last, because the nodes must be gone before their directories are.
+    _temporary: Option<TempDir>,
 }
 
 impl LocalCluster {
     /// Starts the nodes, initialises the cluster if it is new, and waits until every shard has a
-    /// leader.
+    /// leader. `default_port` is the first HTTP port unless one is requested.
     pub(super) async fn start(
-        wanted: LocalSpec,
-        global: &GlobalArgs,
-    ) -> Result<LocalCluster, CliError> {
-        LocalCluster::start_at(wanted, HTTP_PORT_FIRST, global).await
-    }
-
-    /// As [`LocalCluster::start`], with another default for the first HTTP port.
-    pub(super) async fn start_at(
         wanted: LocalSpec,
         default_port: u16,
         global: &GlobalArgs,
     ) -> Result<LocalCluster, CliError> {
         let console = global.console();
-        let temporary = wanted.data.is_none();
-        let data = wanted.data.clone().unwrap_or_else(|| {
-            std::env::temp_dir().join(format!("holdfast-{:08x}", rand::random::<u32>()))
-        });
+        let mut _temporary = None;
+        let data = match &wanted.data {
+            Some(data) => data.clone(),
+            None => _temporary.insert(paths::temporary_dir("holdfast-")?).path().to_owned(),
+        };
         let mut ports = PortClaims::default();
         let layout = match LocalLayout::read(&data)? {
             Some(layout) => {
@@ -138,9 +133,9 @@ impl LocalCluster {
             }
         };
         let children = layout.nodes.iter().map(|_| None).collect();
-        let credentials = global.credentials.clone();
+        let (credentials, set) = (global.credentials.clone(), wanted.set);
         let mut cluster =
-            LocalCluster { layout, ports, data, temporary, credentials, set: wanted.set, children };
+            LocalCluster { layout, ports, data, credentials, set, children, _temporary };
         let bar = spinner("starting the nodes");
         for id in cluster.ids() {
             cluster.start_node(id)?;
@@ -216,7 +211,7 @@ impl LocalCluster {
         command.arg("serve").arg("--config").arg(&config).args(more).env_remove("HOLDFAST_CA");
         // The nodes share this machine's cores.
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let threads = (cores / self.layout.nodes.len().max(1)).max(1);
+        let threads = (cores / self.layout.nodes.len()).max(1);
         command.arg("--set").arg(format!("node.shard_threads={threads}"));
         command.arg("--set").arg(format!("node.name=n{id}"));
         for (key, value) in &self.set {
@@ -286,16 +281,6 @@ impl LocalCluster {
             }
         }
         Ok(())
-    }
-}
-
-impl Drop for LocalCluster {
-    fn drop(&mut self) {
-        // The nodes must be gone before their directories are.
-        self.children.clear();
-        if self.temporary {
-            let _ = fs::remove_dir_all(&self.data);
-        }
     }
 }
 

@@ -3,10 +3,7 @@
 //! The node's data is in a new temporary directory, which ends with the process. Only `--set`
 //! configures the node, so no file or variable can point it at real data or at a fixed port.
 
-use std::fs::{self, DirBuilder};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use holdfast_ledger::planted;
@@ -20,7 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{StopSignals, init_logging};
 use crate::credentials::CredentialArgs;
-use crate::{CliError, GlobalArgs, block_on, cluster, help};
+use crate::{CliError, GlobalArgs, block_on, cluster, help, paths};
 
 /// The keys whose defaults differ from those of a real node. A small log starts quickly.
 const DEFAULTS: [(&str, &str); 9] = [
@@ -76,8 +73,9 @@ async fn serve(
         }
     };
     let mut stop = Box::pin(stop);
-    let data = TemporaryData::create()?;
-    config.node.data_dir.clone_from(&data.0);
+    let temporary = paths::temporary_dir("holdfast-dev-")?;
+    let data = temporary.path().to_owned();
+    config.node.data_dir.clone_from(&data);
     let _ports = [reserve(&mut config.http.listen)?, reserve(&mut config.peer.listen)?];
     let url = local_url(config.http.listen);
     let starting = Node::start_with(config.clone());
@@ -95,11 +93,11 @@ async fn serve(
             }
         }
         node.set_founding(false);
-        console.message(&format!("the data in {} is deleted when this stops", data.0.display()));
+        console.message(&format!("the data in {} is deleted when this stops", data.display()));
         let steps = help::first_order(&format!(" --url {url}"));
         console.message(&format!("to sell a first order:\n{steps}"));
         console.message(&format!("the API reference is at {url}/docs"));
-        console.report(&json!({"url": url, "data_dir": data.0.to_string_lossy()}), || url.clone());
+        console.report(&json!({"url": url, "data_dir": data.to_string_lossy()}), || url.clone());
         tokio::select! {
             () = stop => Ok(()),
             end = node.failed() => Err(CliError::Unavailable(end.why)),
@@ -107,6 +105,9 @@ async fn serve(
     };
     let served = serving.await;
     node.shutdown().await;
+    if let Err(error) = temporary.close() {
+        holdfast_server::warn!(%error, "{} was not removed", data.display());
+    }
     served
 }
 
@@ -143,25 +144,4 @@ fn local_url(mut address: SocketAddr) -> String {
         address.set_ip(if is_v4 { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
     }
     format!("http://{address}")
-}
-
-/// A new directory that only its owner can read. Dropping it removes it.
-struct TemporaryData(PathBuf);
-
-impl TemporaryData {
-    fn create() -> Result<TemporaryData, CliError> {
-        let name = format!("holdfast-dev-{:016x}", rand::random::<u64>());
-        let dir = std::path::absolute(std::env::temp_dir().join(name))?;
-        let failed = |e| CliError::file(&dir, format!("{e}: set TMPDIR to a writable directory"));
-        DirBuilder::new().mode(0o700).create(&dir).map_err(failed)?;
-        Ok(TemporaryData(dir))
-    }
-}
-
-impl Drop for TemporaryData {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
-            holdfast_server::warn!(%error, "{} was not removed", self.0.display());
-        }
-    }
 }
