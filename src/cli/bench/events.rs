@@ -7,16 +7,15 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_client::{Client, NewHold, path_segment};
+use holdfast_client::{Client, path_segment};
 use holdfast_server::runtime::{Instant, now, sleep};
 use memchr::memmem;
 
+use super::items::hold_one;
 use super::readout::Readout;
 use super::report::per_second;
-use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, run};
-use crate::hold::placed;
 use crate::latency::Latencies;
 use crate::{CliError, GlobalArgs};
 
@@ -75,9 +74,7 @@ async fn probe(bench: &Bench, client: &Client, item: &str) -> Result<Vec<Instant
     sleep(bench.warm_up).await;
     let (mut answered, until) = (Vec::new(), now() + bench.duration);
     while now() < until {
-        let buyer = format!("{PROBE}{}", answered.len());
-        let new = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, buyer) };
-        placed(client.place(item, &new, &client.fresh_key(), client.deadline()).await)?;
+        hold_one(client, item, &format!("{PROBE}{}", answered.len())).await?;
         answered.push(now());
         sleep(PROBE_PAUSE).await;
     }

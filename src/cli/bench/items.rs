@@ -1,9 +1,10 @@
-//! The items of a run: their names, and requests for all of them at once.
+//! The items of a run: their names, single holds, and requests for all of them at once.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use holdfast_client::Client;
+use holdfast_client::{Client, NewHold};
 use serde_json::{Value, json};
 
+use crate::hold::placed;
 use crate::output::progress::bar;
 use crate::{CliError, audit};
 
@@ -13,6 +14,14 @@ const CONCURRENCY: usize = 256;
 /// Returns the name of item `index`: `first`, `first-1`, `first-2`, …
 pub(super) fn item_name(first: &str, index: u64) -> String {
     if index == 0 { first.to_owned() } else { format!("{first}-{index}") }
+}
+
+/// Holds one unit for as long as the item allows.
+pub(super) async fn hold_one(client: &Client, item: &str, buyer: &str) -> Result<(), CliError> {
+    placed(
+        client.place(item, &NewHold::new(1, buyer), &client.fresh_key(), client.deadline()).await,
+    )
+    .map(drop)
 }
 
 /// Runs `task` for every index below `count`, concurrently. The results are in index order.

@@ -1,8 +1,9 @@
 //! Measurements of the host: sync time, CPU use and resident memory.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Seek, SeekFrom, Write};
+use std::fs;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -21,24 +22,13 @@ const TICKS_PER_SECOND: f64 = 100.0;
 /// Measures the median time of one fdatasync on the disk under `dir`.
 pub(super) fn fdatasync_p50(dir: &Path) -> io::Result<Duration> {
     fs::create_dir_all(dir)?;
-    let path = dir.join(format!("holdfast-sync-probe-{:08x}", rand::random::<u32>()));
-    let measured = time_syncs(&path);
-    let removed = fs::remove_file(&path);
-    let median = measured?;
-    removed?;
-    Ok(median)
-}
-
-fn time_syncs(path: &Path) -> io::Result<Duration> {
-    let mut file = File::options().write(true).create_new(true).open(path)?;
+    let mut probe = tempfile::NamedTempFile::with_prefix_in("holdfast-sync-probe-", dir)?;
+    let file = probe.as_file_mut();
     file.write_all(&vec![0; PROBE_BYTES])?;
     file.sync_all()?;
-    let block = [0x5a_u8; PROBE_WRITE];
     let mut times = Vec::new();
     for turn in 0..PROBE_SYNCS {
-        let at = turn * PROBE_WRITE as u64 % PROBE_BYTES as u64;
-        file.seek(SeekFrom::Start(at))?;
-        file.write_all(&block)?;
+        file.write_all_at(&[0x5a; PROBE_WRITE], turn * PROBE_WRITE as u64)?;
         let begun = now();
         file.sync_data()?;
         times.push(now() - begun);

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use holdfast_client::{NewHold, Placing};
 use holdfast_server::runtime::{now, sleep};
 
+use super::items::hold_one;
 use super::machine::resident;
 use super::readout::Readout;
-use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::{Bench, Workload, run};
 use crate::output::progress::spinner;
@@ -99,16 +98,10 @@ async fn restart_all(testbed: &mut Testbed<'_>) -> Result<Duration, CliError> {
         }
         sleep(POLL_INTERVAL).await;
     }
-    let new = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, "after-the-restart") };
-    match client.place(item, &new, &client.fresh_key(), until).await {
-        Placing::Placed { .. } => {}
-        Placing::Refused(problem) => {
-            return Err(CliError::Broken(format!("no grant after the restart: {problem}")));
+    match hold_one(client, item, "after-the-restart").await {
+        Err(CliError::Refused(problem)) => {
+            Err(CliError::Broken(format!("no grant after the restart: {problem}")))
         }
-        Placing::GaveUp { last, .. } | Placing::Unresolved { last, .. } => {
-            return Err(CliError::Unavailable(format!("no grant after the restart: {last}")));
-        }
-        Placing::Invalid(message) => return Err(CliError::Usage(message)),
+        result => result.map(|()| now() - begun),
     }
-    Ok(now() - begun)
 }

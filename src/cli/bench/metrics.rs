@@ -4,31 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::GlobalArgs;
 
-/// Counter of log entries proposed.
-const ENTRIES: &str = "holdfast_entries_total";
-/// Counter of commands proposed.
-const COMMANDS: &str = "holdfast_commands_total";
+/// Counters of the log entries and commands proposed.
+pub(super) const ENTRIES: &str = "holdfast_entries_total";
+pub(super) const COMMANDS: &str = "holdfast_commands_total";
 /// Counters of transfers between buckets and of the units transferred.
-const TRANSFERS: &str = "holdfast_stock_sends_total";
-const MOVED: &str = "holdfast_stock_units_sent_total";
+pub(super) const TRANSFERS: &str = "holdfast_stock_sends_total";
+pub(super) const MOVED: &str = "holdfast_stock_units_sent_total";
 
 /// Counters summed over nodes and labels.
-#[derive(Debug, Clone, Default, PartialEq)]
+#[derive(Debug, Default)]
 pub(super) struct MetricSums(BTreeMap<String, f64>);
-
-/// Log entries and commands proposed between two readings.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct ProposalCounts {
-    pub(super) entries: f64,
-    pub(super) commands: f64,
-}
-
-/// Transfers between buckets between two readings.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct TransferCounts {
-    pub(super) transfers: f64,
-    pub(super) units: f64,
-}
 
 impl MetricSums {
     /// Sums the counters of all nodes that respond.
@@ -36,9 +21,7 @@ impl MetricSums {
         let mut counters = MetricSums::default();
         for node in nodes {
             let Ok(client) = global.client_for(std::slice::from_ref(node)) else { continue };
-            if let Ok(text) = client.get_text("/metrics").await {
-                counters.add(&text);
-            }
+            counters.add(&client.get_text("/metrics").await.unwrap_or_default());
         }
         counters
     }
@@ -54,21 +37,11 @@ impl MetricSums {
         }
     }
 
-    fn grown(&self, earlier: &MetricSums, name: &str) -> Option<f64> {
-        Some(self.0.get(name)? - earlier.0.get(name)?)
-    }
-
-    /// Returns the transfers since `earlier`, or `None` if a counter is missing or was reset.
-    pub(super) fn moved_since(&self, earlier: &MetricSums) -> Option<TransferCounts> {
-        let grown = |name: &str| self.grown(earlier, name).filter(|grown| *grown >= 0.0);
-        Some(TransferCounts { transfers: grown(TRANSFERS)?, units: grown(MOVED)? })
-    }
-
-    /// Returns the proposals since `earlier`, or `None` if a counter is missing or was reset.
-    pub(super) fn since(&self, earlier: &MetricSums) -> Option<ProposalCounts> {
-        let grown = |name: &str| self.grown(earlier, name);
-        let proposed = ProposalCounts { entries: grown(ENTRIES)?, commands: grown(COMMANDS)? };
-        (proposed.entries > 0.0 && proposed.commands >= 0.0).then_some(proposed)
+    /// Returns the growth of two counters since `earlier`, unless one is missing or was reset.
+    pub(super) fn since(&self, earlier: &MetricSums, names: [&str; 2]) -> Option<(f64, f64)> {
+        let grown =
+            |name: &str| Some(self.0.get(name)? - earlier.0.get(name)?).filter(|it| *it >= 0.0);
+        grown(names[0]).zip(grown(names[1]))
     }
 }
 
@@ -76,38 +49,27 @@ impl MetricSums {
 mod tests {
     use super::*;
 
-    #[test]
-    fn counters_are_summed_over_labels_and_nodes() {
-        let mut before = MetricSums::default();
-        before.add("holdfast_entries_total{shard=\"0\"} 5\nholdfast_commands_total 1\n");
-        let mut after = MetricSums::default();
-        after.add(
-            "# HELP x\nholdfast_entries_total{shard=\"0\"} 7\n\
-             holdfast_entries_total{shard=\"1\",words=\"a b\"} 3\nholdfast_commands_total 501\n",
-        );
-        let proposed = after.since(&before).expect("both are told");
-        assert_eq!(proposed, ProposalCounts { entries: 5.0, commands: 500.0 });
+    fn reading(text: &str) -> MetricSums {
+        let mut counters = MetricSums::default();
+        counters.add(text);
+        counters
     }
 
     #[test]
-    fn transfers_are_reported_unless_a_node_restarted() {
-        let reading = |sends, units| {
-            let mut counters = MetricSums::default();
-            counters.add(&format!("{TRANSFERS} {sends}\n{MOVED} {units}\n"));
-            counters
-        };
-        let moved = reading(12, 700).moved_since(&reading(2, 100));
-        assert_eq!(moved, Some(TransferCounts { transfers: 10.0, units: 600.0 }));
-        assert_eq!(reading(1, 700).moved_since(&reading(2, 100)), None);
+    fn counters_are_summed_over_labels_and_nodes() {
+        let before = reading("holdfast_entries_total{shard=\"0\"} 5\nholdfast_commands_total 1\n");
+        let after = reading(
+            "# HELP x\nholdfast_entries_total{shard=\"0\"} 7\n\
+             holdfast_entries_total{shard=\"1\",words=\"a b\"} 3\nholdfast_commands_total 501\n",
+        );
+        assert_eq!(after.since(&before, [ENTRIES, COMMANDS]), Some((5.0, 500.0)));
     }
 
     #[test]
     fn reset_or_missing_counters_yield_nothing() {
-        let mut before = MetricSums::default();
-        before.add("holdfast_entries_total 9\nholdfast_commands_total 9\n");
-        let mut restarted = MetricSums::default();
-        restarted.add("holdfast_entries_total 1\nholdfast_commands_total 1\n");
-        assert_eq!(restarted.since(&before), None);
-        assert_eq!(MetricSums::default().since(&before), None);
+        let before = reading(&format!("{TRANSFERS} 2\n{MOVED} 100\n"));
+        for after in [format!("{TRANSFERS} 1\n{MOVED} 700\n"), format!("{TRANSFERS} 3\n")] {
+            assert_eq!(reading(&after).since(&before, [TRANSFERS, MOVED]), None);
+        }
     }
 }

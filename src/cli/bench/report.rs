@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::goods::Goods;
 use super::machine::CpuUse;
-use super::metrics::{ProposalCounts, TransferCounts};
 use super::readout::Readout;
 use super::tally::LoadTally;
 use super::timeline::KillWindow;
@@ -34,7 +33,9 @@ pub(super) struct BenchReport {
     pub(super) seconds: f64,
     pub(super) tally: LoadTally,
     pub(super) sync_p50: Option<Duration>,
-    pub(super) proposed: Option<ProposalCounts>,
+    /// The log entries and commands proposed.
+    pub(super) entries: Option<f64>,
+    pub(super) commands: Option<f64>,
     /// Length of the whole run, including the warm-up.
     pub(super) ran_for: Duration,
     pub(super) cpu: Option<CpuUse>,
@@ -43,7 +44,8 @@ pub(super) struct BenchReport {
     /// The grants around the kill.
     pub(super) around: Option<KillWindow>,
     /// Transfers between a spread item's buckets during the measurement.
-    pub(super) moved: Option<TransferCounts>,
+    pub(super) transfers: Option<f64>,
+    pub(super) units_moved: Option<f64>,
     /// In `tail`, the time to sell the last 1% of the units; `Some(None)` if units were left.
     pub(super) tail: Option<Option<Duration>>,
     /// In `rush`, the time until the last unit was paid, and each node's growth once it rests.
@@ -101,19 +103,18 @@ impl BenchReport {
 
     /// Adds transfers, log entries and processor time. The last two include the warm-up.
     fn add_costs(&self, figures: Readout) -> Readout {
-        let (moved, log, cpu) = (self.moved, self.proposed, self.cpu.as_ref());
+        let (transfers, entries, cpu) = (self.transfers, self.entries, self.cpu.as_ref());
         let each = |sum: Option<f64>, n: u64| sum.filter(|_| n > 0).map(|sum| sum / n as f64);
         let us = |seconds| each(seconds, self.tally.placed).map(|seconds| seconds * 1e6);
         let thread = us(cpu.map(|cpu| cpu.busiest_shard_thread_seconds));
         let node = us(cpu.and_then(|cpu| cpu.node_seconds.iter().copied().reduce(f64::max)));
         let all = us(cpu.map(|cpu| cpu.node_seconds.iter().sum()));
-        let (transfers, entries) = (moved.map(|it| it.transfers), log.map(|it| it.entries));
         let entry_rate = entries.map(|entries| entries / self.ran_for.as_secs_f64());
-        let commands = log.map(|log| log.commands / log.entries);
+        let commands = self.commands.zip(entries).map(|(commands, entries)| commands / entries);
         figures
             .with("transfers", "transfers", transfers, "")
             .with("transfers_per_unit", "", each(transfers, self.tally.granted), " a unit")
-            .row("units transferred", moved.map(|moved| grouped(moved.units)))
+            .row("units transferred", self.units_moved.map(grouped))
             .with("entries", "log entries", entries, "")
             .with("entries_per_s", "", entry_rate, "/s")
             .with("entries_per_unit", "", each(entries, self.tally.placed), " a unit")
@@ -151,16 +152,17 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::NotAdmitted => "not-admitted refusals, one a request".to_owned(),
         Workload::LifeCycle => "place, extend, confirm or release".to_owned(),
         Workload::Tail => format!("{} units sold out, one a request", bench.total),
-        Workload::Seats => "seats".to_owned(),
-        Workload::Carts => "carts".to_owned(),
         Workload::Shop => "orders placed and confirmed".to_owned(),
         Workload::Rush => format!("a rush of {} buyers for {} units", bench.buyers, bench.total),
-        Workload::Empty => "an empty handler".to_owned(),
         Workload::Preload => format!("{} holds placed", bench.holds),
         Workload::Restart => format!("a restart with {} holds", bench.holds),
         Workload::Resize => format!("{} holds, a machine joins, the leader goes", bench.holds),
-        Workload::Waiting => format!("a restock for {} waiting holds", bench.holds),
-        Workload::Rolling => format!("a rolling restart under {} placements/s", bench.rate),
+        // These have reports of their own.
+        Workload::Seats
+        | Workload::Carts
+        | Workload::Empty
+        | Workload::Waiting
+        | Workload::Rolling => String::new(),
     };
     if bench.is_spread() {
         text += &format!(", {} regions of {} buckets", bench.regions, bench.buckets);
@@ -219,7 +221,7 @@ mod tests {
         assert_eq!(fields["of_empty_handler"], 0.005);
         assert!(report.figures().rows.concat().concat().contains("DISTURBED"));
         report.tally.granted = 50;
-        report.moved = Some(TransferCounts { transfers: 2.0, units: 40.0 });
+        report.transfers = Some(2.0);
         let (slots, before_per_s) = (vec![9, 8, 4], 85.0);
         report.around = Some(KillWindow { slots, kill_at: 2, before_per_s, second: 34 });
         let fields = report.figures().json;

@@ -47,12 +47,7 @@ struct OpenLoad {
 /// Runs the measurement.
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
-    let config = global.with_timeout_ms(BUYER_TIMEOUT_MS).client_config(&testbed.urls);
-    let client = Client::with_credentials(config, testbed.seller.clone())?;
-    // A `sell` token may not list the members, so its requests are forwarded.
-    if !bench.token {
-        client.learn_nodes().await?;
-    }
+    let client = testbed.selling_client(&global.with_timeout_ms(BUYER_TIMEOUT_MS)).await?;
     let (begun, tenant) = (now(), global.tenant.as_deref());
     let buyers = Arc::new(OpenLoad {
         client,

@@ -10,7 +10,7 @@ use holdfast_server::runtime::{now, sleep};
 use super::load::{LoadPlan, LoadState, RunningLoad};
 use super::machine::{CpuReading, resident};
 use super::memory::{at_rest, growth_each};
-use super::metrics::MetricSums;
+use super::metrics::{COMMANDS, ENTRIES, MOVED, MetricSums, TRANSFERS};
 use super::readout::Readout;
 use super::report::{BenchReport, describe_run};
 use super::request::RequestWriter;
@@ -34,7 +34,9 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<Readou
     let (requests, memory) = (plan.requests.clone(), resident(&testbed.pids()));
     let counters = MetricSums::read(global, &testbed.urls).await;
     let mut report = drive(&mut testbed, plan).await?;
-    report.proposed = MetricSums::read(global, &testbed.urls).await.since(&counters);
+    let proposed =
+        MetricSums::read(global, &testbed.urls).await.since(&counters, [ENTRIES, COMMANDS]);
+    (report.entries, report.commands) = proposed.filter(|(entries, _)| *entries > 0.0).unzip();
     report.empty_per_second = empty.map(|empty| empty.per_second(empty.tally.requests));
     if let Some(killed) = testbed.leader.filter(|_| bench.kill_leader) {
         testbed.cluster()?.restart(killed, global).await?;
@@ -58,7 +60,8 @@ pub(super) async fn routed_plan(testbed: &Testbed<'_>) -> Result<LoadPlan, CliEr
     }
     if bench.uses_client() {
         for _ in 0..bench.threads {
-            plan.clients.push(testbed.selling_client().await?.with_batching(bench.client_batching));
+            let client = testbed.selling_client(testbed.global).await?;
+            plan.clients.push(client.with_batching(bench.client_batching));
         }
     }
     Ok(plan)
@@ -125,9 +128,11 @@ pub(super) async fn drive(
     killed?;
     // A hall may sell out before the time is over.
     let measured = bench.duration.min((now() - begun).saturating_sub(warm_up));
-    let moved = match settled {
-        Some(settled) => MetricSums::read(global, &urls).await.moved_since(&settled),
-        None => None,
+    let (transfers, units_moved) = match settled {
+        Some(settled) => {
+            MetricSums::read(global, &urls).await.since(&settled, [TRANSFERS, MOVED]).unzip()
+        }
+        None => (None, None),
     };
     let killed = shared.killed.get().copied();
     let failover = killed.and_then(|at| Some(*shared.granted_again.get()? - at));
@@ -143,7 +148,8 @@ pub(super) async fn drive(
         cpu: cpu.and_then(|before| before.used_since(&pids)),
         failover: bench.kill_leader.then_some(failover),
         around: killed.and_then(|at| shared.timeline.around(shared.measure_from, at)),
-        moved,
+        transfers,
+        units_moved,
         sold_out_after: sold_out.map(|at| *at - begun),
         tail: (bench.mode == Workload::Tail).then(|| shared.tail.took()),
         ..BenchReport::default()

@@ -4,19 +4,18 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_client::{Client, Credentials, NewHold};
+use holdfast_client::{Client, Credentials};
 use serde_json::json;
 
 use super::connection::{LoadTls, authority_of, resolve};
 use super::goods::build_hall;
-use super::items::{audit_all, for_each, item_name};
+use super::items::{audit_all, for_each, hold_one, item_name};
 use super::load::{LoadPlan, LoadState, RunningLoad};
 use super::machine::{fdatasync_p50, resident};
 use super::request::{RequestWriter, TTL_MS};
 use super::tally::LoadTally;
 use super::verdict::{BenchVerdict, require_no_faults};
 use super::{Bench, Workload, security};
-use crate::hold::placed;
 use crate::json::JsonFields;
 use crate::local_cluster::{HTTP_PORT_FIRST, LocalCluster, LocalSpec};
 use crate::request::{TrialItem, create_trial_item, item_path, send};
@@ -109,8 +108,8 @@ impl<'a> Testbed<'a> {
     }
 
     /// Returns a client with the load's credentials. It follows leaders unless `--any-node` is set.
-    pub(super) async fn selling_client(&self) -> Result<Client, CliError> {
-        let (bench, global, mut urls) = (self.bench, self.global, self.urls.clone());
+    pub(super) async fn selling_client(&self, global: &GlobalArgs) -> Result<Client, CliError> {
+        let (bench, mut urls) = (self.bench, self.urls.clone());
         if !bench.any_node {
             urls.rotate_left(self.leader.map_or(0, |id| id - 1));
         }
@@ -197,9 +196,8 @@ async fn create_item(bench: &Bench, client: &Client, item: &str) -> Result<Trial
     }
     let created = create_trial_item(client, item, body, TTL_MS).await?;
     if bench.mode == Workload::SoldOut {
-        let last = NewHold { ttl_ms: Some(TTL_MS), ..NewHold::new(1, "the-last-buyer") };
-        match placed(client.place(item, &last, &client.fresh_key(), client.deadline()).await) {
-            Ok(_) => {}
+        match hold_one(client, item, "the-last-buyer").await {
+            Ok(()) => {}
             // An item given by `--item` may be sold out already.
             Err(CliError::Refused(problem)) if problem.slug == "sold-out" => {}
             Err(failure) => return Err(failure),

@@ -40,7 +40,7 @@ impl SelloutTimer {
 }
 
 /// The resolution of a timeline.
-pub(super) const SLOT: Duration = Duration::from_millis(100);
+const SLOT: Duration = Duration::from_millis(100);
 /// Slots shown before and after a kill.
 const SLOTS_AROUND_KILL: (usize, usize) = (10, 20);
 /// Slots per second.
@@ -56,8 +56,7 @@ pub(super) struct Timeline {
 impl Timeline {
     /// Creates the timeline of a run that starts now.
     pub(super) fn of(length: Duration) -> Timeline {
-        let slots = length.as_millis() / SLOT.as_millis() + 1;
-        let slots = usize::try_from(slots).unwrap_or(1).min(1 << 20);
+        let slots = (length.as_millis() / SLOT.as_millis() + 1).min(1 << 20);
         Timeline { began: now(), slots: (0..slots).map(|_| AtomicU64::new(0)).collect() }
     }
 
@@ -103,8 +102,7 @@ impl KillWindow {
 
 fn around(counts: &[u64], from: usize, kill: usize) -> Option<KillWindow> {
     let before = counts.get(from..kill).filter(|slots| !slots.is_empty())?;
-    let per_second = 1.0 / SLOT.as_secs_f64();
-    let before_per_s = before.iter().sum::<u64>() as f64 / before.len() as f64 * per_second;
+    let before_per_s = before.iter().sum::<u64>() as f64 / before.len() as f64 * SECOND as f64;
     let second = counts.get(kill..kill + SECOND)?.iter().sum();
     let first = kill.saturating_sub(SLOTS_AROUND_KILL.0);
     let last = (kill + SLOTS_AROUND_KILL.1).min(counts.len());

@@ -1,22 +1,23 @@
 //! `holdfast bench waiting`: the latency of other requests while a restock serves a long list.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
-use holdfast_client::{Client, NewHold};
+use holdfast_client::Client;
 use holdfast_server::runtime::{now, sleep};
 use http::Method;
 use serde_json::{Value, json};
 
 use super::Bench;
+use super::items::hold_one;
 use super::readout::Readout;
 use super::request::TTL_MS;
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
-use crate::hold::placed;
 use crate::json::JsonFields;
+use crate::latency::Latencies;
 use crate::output::progress;
 use crate::request::{availability_path, create_trial_item, item_path};
 use crate::{CliError, GlobalArgs, audit};
@@ -114,18 +115,15 @@ async fn probe_during(
     item: &str,
     work: impl Future<Output = Result<(), CliError>>,
 ) -> Result<Readout, CliError> {
-    let is_done = Cell::new(false);
-    let probes = try_join_all((0..PROBES).map(|_| probe(client, item, &is_done)));
-    let (times, ()) = tokio::try_join!(probes, async { work.await.map(|()| is_done.set(true)) })?;
-    let mut times = times.concat();
-    times.sort();
-    let at = |percent: usize| times.get(times.len().saturating_sub(1) * percent / 100).copied();
-    let figures = Readout::default().with("count", "requests", times.len(), "");
-    Ok(figures.time("p50_ms", "p50", at(50)).time("p99_ms", "p99", at(99)).time(
-        "max_ms",
-        "max",
-        at(100),
-    ))
+    let (is_done, times) = (Cell::new(false), RefCell::new(Latencies::default()));
+    let probes = try_join_all((0..PROBES).map(|_| probe(client, item, &is_done, &times)));
+    tokio::try_join!(probes, async { work.await.map(|()| is_done.set(true)) })?;
+    let times = times.into_inner();
+    Ok(Readout::default()
+        .with("count", "requests", times.0.len(), "")
+        .time("p50_ms", "p50", times.at(0.5))
+        .time("p99_ms", "p99", times.at(0.99))
+        .time("max_ms", "max", times.at(1.0)))
 }
 
 /// Alternates a placement, which must be refused, and a void, which goes through the log.
@@ -133,18 +131,18 @@ async fn probe(
     client: &Client,
     item: &str,
     is_done: &Cell<bool>,
-) -> Result<Vec<Duration>, CliError> {
-    let mut times = Vec::new();
+    times: &RefCell<Latencies>,
+) -> Result<(), CliError> {
     while !is_done.get() {
         let (key, begun) = (client.fresh_key(), now());
-        match placed(client.place(item, &NewHold::new(1, &key), &key, client.deadline()).await) {
-            Ok(_) => return Err(CliError::Broken("a newcomer passed the waiting list".into())),
-            Err(CliError::Refused(_)) => times.push(now() - begun),
+        match hold_one(client, item, &key).await {
+            Ok(()) => return Err(CliError::Broken("a newcomer passed the waiting list".into())),
+            Err(CliError::Refused(_)) => times.borrow_mut().record(now() - begun),
             Err(failure) => return Err(failure),
         }
         let begun = now();
         client.void(item, Some(&key), None, &key, client.deadline()).await?;
-        times.push(now() - begun);
+        times.borrow_mut().record(now() - begun);
     }
-    Ok(times)
+    Ok(())
 }

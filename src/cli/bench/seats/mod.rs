@@ -7,11 +7,11 @@ mod race;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use holdfast_client::{Changed, Client, HoldOrder, NewHold, Selection, Step, path_segment};
+use holdfast_client::{Client, ConfirmOptions, path_segment};
 use holdfast_server::runtime::{now, sleep};
 
 use super::goods::{CART_ITEMS, Goods, HALL_SEATS_MAX, ROW_SEATS};
-use super::items::item_name;
+use super::items::hold_one;
 use super::load::LoadPlan;
 use super::memory::{at_rest, growth_each};
 use super::readout::Readout;
@@ -20,7 +20,6 @@ use super::tally::LoadTally;
 use super::testbed::Testbed;
 use super::verdict::require_no_faults;
 use super::{Bench, Workload, run, turns};
-use crate::hold::placed;
 use crate::json::JsonFields;
 use crate::latency::Latencies;
 use crate::output::format::millis;
@@ -136,7 +135,7 @@ async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let (client, whole) = (testbed.client.clone(), item_path(&testbed.item, "/units"));
     let before = client.get(&format!("{whole}?consistency=leader")).await?.body;
     let changes = format!("{whole}?since={}", path_segment(before.text("revision")));
-    placed(client.place(&testbed.item, &NewHold::new(1, "last"), "last", client.deadline()).await)?;
+    hold_one(&client, &testbed.item, "last").await?;
     let counted = item_path(&testbed.item, "/availability");
     let (mut all, mut baseline) = (Readout::default(), None::<f64>);
     for (name, path) in [("availability", counted), ("whole", whole), ("changes", changes)] {
@@ -190,17 +189,15 @@ async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError>
 async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let bench = &variant(bench, Workload::Unary, Goods::Carts);
     let mut testbed = Testbed::open(bench, global).await?;
-    let (client, item) = (testbed.selling_client().await?, &testbed.item);
-    let plain = HoldOrder::new(Selection::any(1), "buyer");
-    let add_line = |cart: HoldOrder, at| cart.with_line(item_name(item, at), Selection::any(1));
-    let cart = (1..CART_ITEMS).fold(plain.clone(), add_line);
+    let (client, cart) =
+        (testbed.selling_client(global).await?, testbed.plan().requests.purchase(0));
+    let mut plain = cart.clone();
+    plain.lines.clear();
     let mut timed = [plain, cart].map(|order| (order, Latencies::default()));
     let until = now() + bench.duration;
     while now() < until {
         for (order, latencies) in &mut timed {
-            let key = client.fresh_key();
-            let (hold, _) =
-                placed(client.place_order(item, order, &key, client.deadline()).await.0)?;
+            let hold = client.reserve(order, &client.fresh_key(), client.deadline()).await?;
             sleep(IDLE).await;
             let begun = now();
             confirm(&client, &hold.id).await?;
@@ -216,12 +213,8 @@ async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Readout, 
 }
 
 async fn confirm(client: &Client, hold: &str) -> Result<(), CliError> {
-    let step = Step::Confirm { quantity: None, reacquire: false, reference: None };
-    match client.change(hold, &step, &client.fresh_key(), client.deadline()).await {
-        Changed::Done { .. } => Ok(()),
-        Changed::Refused(problem) => Err(CliError::Refused(problem)),
-        Changed::Unavailable(last) | Changed::Unresolved { last, .. } | Changed::Invalid(last) => {
-            Err(CliError::Unavailable(last))
-        }
-    }
+    client
+        .confirm(hold, &ConfirmOptions::default(), &client.fresh_key(), client.deadline())
+        .await?;
+    Ok(())
 }
