@@ -5,14 +5,13 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use holdfast_ledger::{Command, PauseReason, ShardId};
 
-use super::forward::{forward, forward_traced};
+use super::forward::forward;
 use super::replies::{
     PartialReplies, Routed, is_dry, is_misrouted, is_moving, no_such_shard, select,
 };
 use super::router::Router;
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Consistency, Hop, Outcome, Reply, Statement};
-use crate::trace::Recorder;
 
 /// The period after startup in which requests wait for a leader. The last leader's lease must
 /// end, and elections follow.
@@ -150,17 +149,7 @@ impl Router {
         let (mut replies, mut frame_count) = (Vec::new(), count);
         while replies.len() < count {
             let next = &statements[replies.len()..count.min(replies.len() + frame_count)];
-            let answered = match Recorder::current() {
-                None => forward(&link, shard, next, deadline, schema).await,
-                Some(recorder) => {
-                    let began = runtime::now();
-                    let (replies, timings) =
-                        Box::pin(forward_traced(&link, shard, next, deadline, schema)).await;
-                    recorder.hop(leader.node, shard, began, timings);
-                    replies
-                }
-            };
-            match answered {
+            match forward(&link, shard, next, deadline, schema).await {
                 Ok(first) if replies.is_empty() => replies = first,
                 Ok(further) => replies.extend(further),
                 // The statements exceed a frame, and were not sent.

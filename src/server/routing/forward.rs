@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::codec;
+use holdfast_ledger::codec::{self, CodecError};
 use holdfast_ledger::{PauseReason, SchemaVersion, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use super::compact::{CompactReply, CompactStatement};
 use crate::peer::{Link, PeerError};
 use crate::runtime::{self, Instant};
 use crate::shard::{Consistency, Outcome, Reply, Statement, millis, time_between};
-use crate::trace::SpanTimings;
+use crate::trace::{Recorder, SpanTimings};
 
 /// The frame kind of forwarded statements.
 pub const FORWARD_FRAME: u16 = 32;
@@ -50,7 +50,7 @@ impl<T: Serialize> ShardEnvelope<T> {
 
 /// Sends statements over a link and returns one reply for each, in order. Without the leader's
 /// replies, returns the outcome of all.
-pub(crate) async fn forward(
+pub(super) async fn forward(
     link: &Link,
     shard: ShardId,
     statements: &[(Statement, Consistency)],
@@ -59,63 +59,28 @@ pub(crate) async fn forward(
 ) -> Result<Vec<Reply>, Outcome> {
     let may_be_cart = matches!(statements, [(Statement::Command(first), _), ..]
         if first.has_options() || !first.is_place());
-    if !may_be_cart || schema < SchemaVersion::EIGHTH {
-        let response = exchange(link, FORWARD_FRAME, shard, statements, deadline).await;
-        return one_for_each(response.and_then(|bytes| decode(&bytes)), statements);
-    }
-    let compact = Vec::from_iter(statements.iter().map(|it| (CompactStatement::of(&it.0), it.1)));
-    let response = exchange(link, COMPACT_FORWARD_FRAME, shard, compact, deadline).await;
-    let replies = response.and_then(|bytes| {
-        let replies: Vec<CompactReply<'_>> = decode(&bytes)?;
-        Ok(replies.into_iter().map(CompactReply::into_reply).collect())
-    });
-    one_for_each(replies, statements)
-}
-
-/// As [`forward`], with the leader's timings if every member can return them. An older build would
-/// refuse the frame, which the caller would see as a lost quorum.
-pub(super) async fn forward_traced(
-    link: &Link,
-    shard: ShardId,
-    statements: &[(Statement, Consistency)],
-    deadline: Instant,
-    schema: SchemaVersion,
-) -> (Result<Vec<Reply>, Outcome>, SpanTimings) {
-    if schema < SchemaVersion::TRACED_FORWARD {
-        return (forward(link, shard, statements, deadline, schema).await, SpanTimings::default());
-    }
-    let response = exchange(link, TRACED_FORWARD_FRAME, shard, statements, deadline).await;
-    let (result, timings) = match response.and_then(|bytes| decode(&bytes)) {
-        Ok((replies, timings)) => (Ok(replies), timings),
-        Err(outcome) => (Err(outcome), SpanTimings::default()),
+    let trace = Recorder::current().map(|recorder| (recorder, runtime::now()));
+    // An older build would refuse a newer frame, which the caller would see as a lost quorum.
+    let (kind, body) = if trace.is_some() && schema >= SchemaVersion::TRACED_FORWARD {
+        (TRACED_FORWARD_FRAME, ShardEnvelope::encode(shard, statements, deadline))
+    } else if may_be_cart && schema >= SchemaVersion::EIGHTH {
+        let compact =
+            Vec::from_iter(statements.iter().map(|it| (CompactStatement::of(&it.0), it.1)));
+        (COMPACT_FORWARD_FRAME, ShardEnvelope::encode(shard, compact, deadline))
+    } else {
+        (FORWARD_FRAME, ShardEnvelope::encode(shard, statements, deadline))
     };
-    (one_for_each(result, statements), timings)
-}
-
-/// Sends one frame and returns its response. A failure is the outcome of every statement.
-async fn exchange(
-    link: &Link,
-    kind: u16,
-    shard: ShardId,
-    statements: impl Serialize,
-    deadline: Instant,
-) -> Result<Bytes, Outcome> {
-    let body = ShardEnvelope::encode(shard, statements, deadline).ok_or(Outcome::Overloaded)?;
-    link.send(kind, body, deadline).await.map_err(|error| {
+    let response = link.send(kind, body.ok_or(Outcome::Overloaded)?, deadline).await;
+    let response = response.map_err(|error| {
         crate::debug!(%error, "a forwarded question was not answered");
         failure_outcome(&error)
-    })
-}
-
-fn decode<'a, T: Deserialize<'a>>(response: &'a [u8]) -> Result<T, Outcome> {
-    codec::decode(response).or(Err(Outcome::Unknown))
-}
-
-fn one_for_each(
-    result: Result<Vec<Reply>, Outcome>,
-    statements: &[(Statement, Consistency)],
-) -> Result<Vec<Reply>, Outcome> {
-    let mut replies = result?;
+    });
+    let mut decoded = response.and_then(|bytes| decode(kind, &bytes).or(Err(Outcome::Unknown)));
+    if let Some((recorder, began)) = trace {
+        let timings = decoded.as_mut().map(|(_, timings)| std::mem::take(timings));
+        recorder.hop(link.to().node, shard, began, timings.unwrap_or_default());
+    }
+    let (mut replies, _) = decoded?;
     if replies.len() != statements.len() {
         return Err(Outcome::Unknown);
     }
@@ -123,6 +88,19 @@ fn one_for_each(
         statement.reply_decoder()(reply);
     }
     Ok(replies)
+}
+
+/// Decodes the response to a frame of this kind. Only a traced one has timings.
+fn decode(kind: u16, response: &[u8]) -> Result<(Vec<Reply>, SpanTimings), CodecError> {
+    let replies = match kind {
+        TRACED_FORWARD_FRAME => return codec::decode(response),
+        COMPACT_FORWARD_FRAME => {
+            let replies: Vec<CompactReply<'_>> = codec::decode(response)?;
+            replies.into_iter().map(CompactReply::into_reply).collect()
+        }
+        _ => codec::decode(response)?,
+    };
+    Ok((replies, SpanTimings::default()))
 }
 
 /// Maps a failed forward to an outcome, which is definite only if the peer cannot have acted.
