@@ -3,8 +3,8 @@
 //! They and the paid sales run after the batch's other operations, several at a time.
 
 use futures_util::{StreamExt, stream};
-use holdfast_ledger::Answer;
 use holdfast_ledger::cart::{CartOrder, LINES_MAX};
+use holdfast_ledger::{Answer, codec};
 
 use super::PendingResult;
 use crate::http::carts;
@@ -54,21 +54,26 @@ pub(super) async fn place_all(
     let mut results = stream::iter(work).buffer_unordered(CARTS_AT_ONCE);
     while let Some((at, mut result)) = results.next().await {
         let was_sent = pending[at].has_reply();
-        let is_folded = result.1.as_mut().is_ok_and(fold_lines);
-        pending[at] = PendingResult::Cart { was_sent, is_folded, result: Some(Box::new(result)) };
+        let folded = result.1.as_mut().ok().and_then(fold_lines);
+        pending[at] = PendingResult::Cart { was_sent, folded, result: Some(Box::new(result)) };
     }
 }
 
-/// Attaches many lines to their cart, where they take less memory. Returns whether it has.
-fn fold_lines(Conclusion { answer, lines, .. }: &mut Conclusion) -> bool {
-    let many = lines.as_ref().filter(|it| it.len() > LINES_MAX);
-    let (Answer::Hold { hold, .. }, Some(many)) = (answer, many) else { return false };
+/// Takes many lines out of a result, and returns them attached to the encoded answer. They then
+/// need less than half of the memory.
+fn fold_lines(Conclusion { answer, lines, .. }: &mut Conclusion) -> Option<Box<[u8]>> {
+    let many = lines.as_mut().filter(|it| it.len() > LINES_MAX)?;
+    let Answer::Hold { hold, replayed } = answer else { return None };
+    // Lines that were read a moment after their cart take its time, as attached ones do.
+    many.iter_mut().for_each(|line| line.now = hold.now);
     let mut cart = hold.clone();
     cart.attach(many);
-    if cart.attached_lines() == *lines {
-        (*hold, *lines) = (cart, None);
-    }
-    lines.is_none()
+    let whole = (cart.attached_lines() == *lines).then_some(cart)?;
+    let bytes =
+        codec::encode_in_one_pass(&Answer::Hold { hold: whole, replayed: *replayed }).ok()?;
+    hold.facts.as_mut()?.lines = None;
+    *lines = None;
+    Some(bytes.as_slice().into())
 }
 
 /// Completes the shipments with `lines` and the returns of parts. Returns the failures, each with

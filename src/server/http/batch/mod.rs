@@ -19,7 +19,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::api::{BATCH_OPERATIONS_MAX, ProblemKind};
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::{Answer, Command, NameRef, PlaceRef};
+use holdfast_ledger::{Answer, Command, NameRef, PlaceRef, codec};
 use utoipa::openapi::Required;
 
 use self::bodies::{BatchBody, ResultBody};
@@ -181,11 +181,7 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
             }
             ParsedOperation::Cart(order) => {
                 orders.push((pending.len(), *order));
-                pending.push(PendingResult::Cart {
-                    was_sent: false,
-                    is_folded: false,
-                    result: None,
-                });
+                pending.push(PendingResult::Cart { was_sent: false, folded: None, result: None });
                 continue;
             }
             ParsedOperation::Invalid(failure) => {
@@ -315,8 +311,8 @@ enum PendingResult {
     /// A cart, with its result once it is placed. One on a bundle was first sent without lines.
     Cart {
         was_sent: bool,
-        /// Whether the lines to show are the attached ones.
-        is_folded: bool,
+        /// The encoded answer with its lines attached, if the result lacks them.
+        folded: Option<Box<[u8]>>,
         result: Option<Box<(HoldAction, Result<Conclusion, HttpError>)>>,
     },
     Invalid(Box<HttpError>),
@@ -404,7 +400,7 @@ async fn results(
                 }
                 Err(advised(action, *failure))
             }
-            PendingResult::Cart { was_sent, is_folded, result } => {
+            PendingResult::Cart { was_sent, folded, result } => {
                 if was_sent {
                     reply();
                     places.next();
@@ -412,10 +408,11 @@ async fn results(
                 let (action, result) = *result.expect("every cart was placed");
                 let decided = result.map(|done| {
                     lines = done.lines;
-                    if is_folded && let Answer::Hold { hold, .. } = &done.answer {
+                    let whole = folded.map(|it| codec::decode(&it).expect("this node encoded it"));
+                    if let Some(Answer::Hold { hold, .. }) = &whole {
                         lines = hold.attached_lines();
                     }
-                    (done.answer, done.origin)
+                    (whole.unwrap_or(done.answer), done.origin)
                 });
                 result_of(action, decided)
             }
