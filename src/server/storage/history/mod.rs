@@ -8,13 +8,13 @@
 
 mod files;
 mod filter;
+#[cfg(all(test, not(feature = "sim")))]
+mod fixtures;
 mod index;
 mod lsm;
 #[cfg(all(test, not(feature = "sim")))]
 mod tests;
 mod upkeep;
-#[cfg(all(test, not(feature = "sim")))]
-mod volume_source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

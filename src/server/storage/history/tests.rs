@@ -6,10 +6,10 @@ use std::path::Path;
 use holdfast_ledger::history::RecordPlace;
 use holdfast_ledger::{Command, GiveUpVolume};
 
+use super::fixtures::VolumeSource;
 use super::index::MemoryIndex;
 use super::lsm::{BlockCache, LsmIndex};
 use super::upkeep::UpkeepProgress;
-use super::volume_source::VolumeSource;
 use super::*;
 use crate::raft::fixtures::{SHARD, run};
 use crate::storage::{RealDisk, SimDisk};
