@@ -1,13 +1,15 @@
 //! `holdfast sales` against responses that a healthy node of this build does not give on demand.
 
+use std::fmt::Display;
 use std::path::Path;
 
+use holdfast_ledger::HoldId;
 use serde_json::{Value, json};
 
 use crate::scripted::{self, Scripted, Step};
 use crate::with_ledger::holdfast;
 
-fn page(next: u64, events: &[Value]) -> Step {
+fn page(next: impl Display, events: &[Value]) -> Step {
     let page = json!({"next": format!("c1.0000abcd.{next}"), "more": true, "events": events});
     scripted::json(200, &page.to_string())
 }
@@ -41,6 +43,30 @@ fn run_ends_at_the_position_of_its_start_although_sales_go_on() {
     assert_eq!(code, Some(0), "{message}");
     assert!(last.ends_with("after=c1.0000abcd.9"), "{last}");
     assert_eq!(first_file(dir.path()).lines().count(), 3);
+}
+
+/// Each order was read by itself, and each such read took a whole volume of history.
+#[test]
+fn orders_that_follow_their_lines_on_the_next_page_are_taken_from_there() {
+    let events = |is_order: bool| {
+        Vec::from_iter((1..=9).map(|sequence| {
+            let id = HoldId { sequence, ..HoldId::default() }.to_string();
+            let mut sale = event("hold.confirmed", 10, 3);
+            if is_order {
+                let order = json!({"id": id, "order": true, "confirm_reference": "pi_7"});
+                sale["data"] = scripted::sale(&order);
+            } else {
+                sale["data"]["cart"] = json!(id);
+            }
+            sale
+        }))
+    };
+    let dir = tempfile::tempdir().expect("a directory");
+    let pages =
+        vec![page("10-9", &events(false)), page(10, &events(true)), page(10, &events(true))];
+    let (code, message, last) = export(dir.path(), pages);
+    assert!(code == Some(0) && last.ends_with("after=c1.0000abcd.10-9"), "{message} {last}");
+    assert_eq!(first_file(dir.path()).matches("pi_7").count(), 9);
 }
 
 #[test]

@@ -143,7 +143,7 @@ impl SalesExport {
                 Ok(Err(gap)) => break Ok(Some(gap)),
                 Err(error) => break Err(error),
             };
-            if let Err(error) = orders.merge_into_lines(&mut page.events, &self.feed).await {
+            if let Err(error) = orders.merge_into_lines(&mut page, &self.feed).await {
                 break Err(error);
             }
             cursor = page.next;

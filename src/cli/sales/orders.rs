@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::Reservation;
 use holdfast_ledger::{HoldId, ItemNumber, ShardId};
 
-use super::feed::SalesFeed;
+use super::feed::{SalesFeed, SalesPage};
 use super::row::SaleEvent;
 use crate::CliError;
 
@@ -31,7 +31,7 @@ impl SoldOrders {
     /// Removes the events of orders from a page, and completes those of their lines.
     pub(super) async fn merge_into_lines(
         &mut self,
-        events: &mut Vec<SaleEvent>,
+        SalesPage { events, next }: &mut SalesPage,
         feed: &SalesFeed,
     ) -> Result<(), CliError> {
         if self.by_id.len() > KEPT_ORDERS_MAX {
@@ -40,7 +40,17 @@ impl SoldOrders {
         events.iter().for_each(|event| self.remember(&event.data));
         events.retain(|event| !event.data.order);
         let carts = events.iter().filter_map(|event| event.data.cart.clone());
-        let missing: BTreeSet<_> = carts.filter(|id| self.may_lack(id)).collect();
+        let mut missing: BTreeSet<_> = carts.filter(|id| self.may_lack(id)).collect();
+        // A batch's orders follow all its lines. The read of a filed one would take a whole volume.
+        let mut ahead = next.clone();
+        while missing.len() > READS_AT_ONCE
+            && next.shards.iter().zip(&ahead.shards).any(|(a, b)| a.steps > 0 && a.index == b.index)
+            && let Ok(page) = feed.page_after(&ahead, u64::MAX).await?
+        {
+            page.events.iter().for_each(|event| self.remember(&event.data));
+            missing.retain(|id| self.may_lack(id));
+            ahead = page.next;
+        }
         let reads = stream::iter(&missing).map(|id| feed.sold_cart(id));
         let mut reads = reads.buffer_unordered(READS_AT_ONCE);
         while let Some(cart) = reads.next().await {
