@@ -4,7 +4,7 @@
 
 use futures_util::{StreamExt, stream};
 use holdfast_ledger::cart::{CartOrder, LINES_MAX};
-use holdfast_ledger::{Answer, codec};
+use holdfast_ledger::{Answer, Place, codec};
 
 use super::PendingResult;
 use crate::http::carts;
@@ -17,7 +17,8 @@ use crate::runtime::Instant;
 use crate::service::needs_parts;
 use crate::shard::Reply;
 
-/// The carts that are placed at once. With 32 lines each they still fit a shard's queue.
+/// The carts that are placed at once. With 32 lines each they still fit a shard's queue. Longer
+/// ones go in smaller numbers, because a replay has only a second to read its lines.
 const CARTS_AT_ONCE: usize = 128;
 
 /// Places the carts, and replaces their pending results. `orders` has the operations with `lines`,
@@ -37,21 +38,25 @@ pub(super) async fn place_all(
         }
     }
     orders.sort_by_key(|(at, _)| *at);
-    let (ready, others): (Vec<_>, _) =
+    let (ready, others): (Vec<_>, Vec<_>) =
         orders.into_iter().partition(|it| state.gateway.is_ready(&it.1));
-    let mut sent = Vec::with_capacity(ready.len());
+    let mut answered = Vec::with_capacity(ready.len());
     for some in ready.chunks(CARTS_AT_ONCE) {
-        sent.extend(state.gateway.send_all_whole(some.iter().map(|it| &it.1), deadline).await);
+        answered.extend(state.gateway.send_all_whole(some.iter().map(|it| &it.1), deadline).await);
     }
-    let (mut sent, mut work) = (sent.into_iter(), Vec::with_capacity(ready.len() + others.len()));
+    let with_parts = |line: &Place| 1 + state.gateway.local_includes(line.name.borrowed()).len();
+    let lengths = others.iter().map(|(_, order)| order.lines.iter().map(with_parts).sum());
+    let at_once = (CARTS_AT_ONCE * LINES_MAX).div_ceil(lengths.fold(LINES_MAX, usize::max));
+    let mut work = Vec::with_capacity(ready.len() + others.len());
+    let mut answered = answered.into_iter();
     for (at, order) in ready.into_iter().chain(others) {
-        let sent = sent.next();
+        let sent = answered.next();
         let action = if order.cart.options.paid { HoldAction::Sale } else { HoldAction::Place };
         work.push(async move {
             (at, (action, Box::pin(carts::conclude(state, order, sent, deadline)).await))
         });
     }
-    let mut results = stream::iter(work).buffer_unordered(CARTS_AT_ONCE);
+    let mut results = stream::iter(work).buffer_unordered(at_once);
     while let Some((at, mut result)) = results.next().await {
         let was_sent = pending[at].has_reply();
         let folded = result.1.as_mut().ok().and_then(fold_lines);
