@@ -253,9 +253,9 @@ kinds! {
          why, and `reason` names the rule. For example, a member of one cluster never joins \
          another, and features of a newer schema version need `holdfast cluster upgrade`.";
     HoldExpired "hold-expired" 410 "The hold has expired." false false
-        "The hold's deadline has passed (`expired_at`). Void the payment, or confirm with \
-         `\"reacquire\": true`. That takes the stock again atomically, provided that units are \
-         left and the hold was not released.";
+        "The hold's deadline has passed (`expired_at`), but it can still be sold. If it is paid, \
+         confirm it with `\"reacquire\": true`, which takes the stock again if units are left. \
+         Release the hold before you void or refund its payment.";
     RevisionMismatch "revision-mismatch" 412 "The revision has changed." false false
         "The item has changed since it was read (`revision`). Nothing was changed: read it again.";
     TooLarge "too-large" 413 "The body or the batch is above its limit." false false
