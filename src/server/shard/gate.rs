@@ -100,6 +100,8 @@ pub(crate) struct Gate {
     pub(crate) places: VecDeque<AdmittedCommand>,
     pub(crate) finishes: VecDeque<AdmittedCommand>,
     pub(crate) parked: VecDeque<QueuedStatement>,
+    /// The statements whose key has left the table of those in flight.
+    rejoined: Vec<QueuedStatement>,
     /// The number of parked placements. They have a limit separate from other statements.
     pub(crate) parked_places: usize,
     pub(crate) park_max: usize,
@@ -135,6 +137,7 @@ impl Gate {
             places: VecDeque::new(),
             finishes: VecDeque::new(),
             parked: VecDeque::new(),
+            rejoined: Vec::new(),
             parked_places: 0,
             park_max: limits.park_max,
             has_released: false,
@@ -374,13 +377,14 @@ impl Gate {
         fenced_reply(found, state.applied, &self.fence, self.shard, consistency)
     }
 
-    /// Retries all parked statements in order of arrival if a claim was released. Otherwise they
-    /// could wait for entries that no longer exist.
-    pub(crate) fn unpark(&mut self) {
+    /// Returns the statements to judge again: those that had joined a key, and then the parked ones
+    /// if a claim was released. Otherwise they could wait for entries that no longer exist.
+    pub(crate) fn take_retries(&mut self) -> Vec<QueuedStatement> {
+        let mut retries = std::mem::take(&mut self.rejoined);
         if std::mem::take(&mut self.has_released) {
-            let parked = self.take_parked();
-            self.take_all(parked);
+            retries.extend(self.take_parked());
         }
+        retries
     }
 
     /// Sheds queued and parked statements that have waited too long.
@@ -405,13 +409,13 @@ impl Gate {
         }
     }
 
-    /// Releases a claim and retries the statements that joined its key.
+    /// Releases a claim, and keeps the statements that joined its key for [`Gate::take_retries`].
     pub(crate) fn settle(&mut self, claim: &InFlightClaim) {
         self.has_released = true;
         self.named.release(claim);
         for queued in self.in_flight.give_back(claim, &self.filter) {
             if queued.requeue() {
-                self.take_all([queued]);
+                self.rejoined.push(queued);
             } else {
                 self.leave(queued.lane());
             }

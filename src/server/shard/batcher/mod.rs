@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use holdfast_ledger::planted::{Fault, planted};
-use holdfast_ledger::{Answer, Demand, HoldState, LeaderId, PauseReason, UnixMs};
+use holdfast_ledger::{Answer, Demand, HoldState, LeaderId, PREFETCH_MAX, PauseReason, UnixMs};
 use tokio::sync::mpsc;
 
 use self::linger::Linger;
@@ -70,6 +70,9 @@ type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, P
 
 /// The maximum number of call batches received between two proposals.
 const BATCHES_PER_LOOP: usize = 1024;
+/// The time after which the gate lets Raft send its heartbeats. A batch of large orders would
+/// otherwise keep the thread until the quorum counts as lost.
+const GATE_TURN_MAX: Duration = Duration::from_millis(20);
 /// The interval between fence checks while statements wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -108,10 +111,10 @@ impl Batcher {
                 }
                 delivery = deliveries.recv() => {
                     let Some(delivery) = delivery else { return };
-                    self.receive(delivery);
+                    self.receive(delivery.statements).await;
                     for _ in 1..BATCHES_PER_LOOP {
                         let Ok(delivery) = deliveries.try_recv() else { break };
-                        self.receive(delivery);
+                        self.receive(delivery.statements).await;
                     }
                 }
                 _ = progress.changed(), if self.proposed.iter().any(|entry| entry.in_doubt) => {}
@@ -135,7 +138,8 @@ impl Batcher {
         let (now, age_max) = (runtime::now(), self.limits.queue_age_max);
         self.gate.shed_old(|queued| time_between(queued.sent_at(), now) > age_max);
         loop {
-            self.gate.unpark();
+            let retries = self.gate.take_retries();
+            self.receive(retries).await;
             match self.propose().await {
                 Some(decision) => proposals.push(decision),
                 // A dropped command may have released units that a parked statement needs.
@@ -165,8 +169,19 @@ impl Batcher {
         !self.proposed.is_empty() || !self.gate.parked.is_empty() || self.queued() > 0
     }
 
-    fn receive(&mut self, delivery: CallBatch) {
-        self.gate.take_all(delivery.statements);
+    /// Passes statements through the gate. Raft shares the thread, and gets its turns meanwhile.
+    async fn receive(&mut self, statements: Vec<QueuedStatement>) {
+        let (mut statements, mut began) = (statements.into_iter(), None);
+        while statements.len() > 0 {
+            self.gate.take_all(statements.by_ref().take(PREFETCH_MAX));
+            if statements.len() > 0
+                && runtime::now() > *began.get_or_insert_with(runtime::now) + GATE_TURN_MAX
+            {
+                // After a mere yield, the runtime would not poll its sockets and timers.
+                runtime::sleep(Duration::from_millis(1)).await;
+                began = None;
+            }
+        }
     }
 
     /// Rejects all queued statements if this node may not propose.

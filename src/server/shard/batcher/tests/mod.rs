@@ -84,7 +84,7 @@ impl Harness {
 
     async fn deliver(&mut self) {
         let delivery = runtime::timeout(LONG, self.deliveries.recv()).await.expect("in time");
-        self.batcher.receive(delivery.expect("the home is there"));
+        self.batcher.receive(delivery.expect("the home is there").statements).await;
         self.batcher.gate.flush_replies();
     }
 

@@ -161,7 +161,7 @@ fn one_event_loop_turn_sends_one_message() {
         let delivery = harness.deliveries.recv().await.expect("a message");
         assert_eq!(delivery.statements.len(), 10);
         assert!(harness.deliveries.try_recv().is_err(), "and no other");
-        harness.batcher.receive(delivery);
+        harness.batcher.receive(delivery.statements).await;
         harness.commit().await;
         for answer in answers {
             held(one(answer).await);
