@@ -11,7 +11,7 @@ use super::replies::{
 };
 use super::router::Router;
 use crate::runtime::{self, Instant};
-use crate::shard::{Addressed, Consistency, Hop, Outcome, Reply, Statement};
+use crate::shard::{Addressed, Consistency, CountedKeys, Hop, Outcome, Reply, Statement};
 
 /// The period after startup in which requests wait for a leader. The last leader's lease must
 /// end, and elections follow.
@@ -69,11 +69,12 @@ impl Router {
         if !has_limits && statements.iter().all(Addressed::needs_shard_thread) {
             return self.submit_all(statements, deadline).await;
         }
-        let mut replies = PartialReplies::new(statements.len());
+        let (mut replies, mut counted) =
+            (PartialReplies::new(statements.len()), CountedKeys::default());
         let (mut positions, mut rest) = (Vec::new(), Vec::with_capacity(statements.len()));
         for (at, addressed) in statements.into_iter().enumerate() {
             let handle = &self.shards()[usize::from(addressed.shard.0)];
-            match handle.answer_now(&addressed, deadline).await {
+            match handle.answer_now(&addressed, &mut counted, deadline).await {
                 Some(reply) => {
                     handle.meter.count_failure(&reply.outcome);
                     replies.put(at, self.with_history(&addressed, reply, deadline).await)

@@ -1,5 +1,7 @@
 //! Answers statements from a replica's memory on the caller's thread, without a thread hop.
 
+use std::collections::BTreeSet;
+
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{PauseReason, Precheck, Query};
 
@@ -9,9 +11,15 @@ use super::deadline::{is_expired, late_or_paused};
 use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
 use super::history::{needs_lookup, outcome_of};
+use super::in_flight::FlightKey;
 use super::quotas::{AttemptedItems, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
 use crate::runtime::Instant;
+
+/// The keys of one call that have counted as a buyer's attempts, and are about to be granted. Their
+/// repeats in that call are retries, although the gate has not seen them yet.
+#[derive(Debug, Default)]
+pub(crate) struct CountedKeys(BTreeSet<FlightKey>);
 
 impl ShardHandle {
     /// Answers a local read, or a placement that applied state refuses or replays. Never grants a
@@ -82,20 +90,24 @@ impl ShardHandle {
 
     /// Counts a placement against the buyer's rate before it enters the gate, which may see it
     /// several times. Returns the refusal above the limit.
-    fn count_attempt(&self, statement: &Statement) -> Option<Reply> {
+    fn count_attempt(&self, statement: &Statement, counted: &mut CountedKeys) -> Option<Reply> {
         let Statement::Command(command) = statement else { return None };
         let change = self.quotas.active().and(change_of(command));
         let owner = change.and_then(|it| it.buyer(&self.replica.read().ledger).map(str::to_owned));
-        self.quotas.throttle_buyer((command, owner.as_deref()), &self.fence, || {
+        let mut granted = None;
+        let over = self.quotas.throttle_buyer((command, owner.as_deref()), &self.fence, || {
             let state = self.replica.read();
             let key = flight_key(&state.ledger, command.scope());
             let precheck = command.precheck(&state.ledger);
             let excluded = self.admission.exclude(command, &precheck, &state);
-            key.filter(|key| !self.filter.may_hold(*key))?;
+            key.filter(|key| !self.filter.may_hold(*key) && !counted.0.contains(key))?;
             let precheck = excluded.map_or(precheck, |it| Precheck::Answer(it.answer));
+            granted = key.filter(|_| matches!(precheck, Precheck::Admit(_)));
             AttemptedItems::after(command, &precheck)
                 .filter(|_| self.fence.may_answer(state.applied).is_ok())
-        })
+        });
+        counted.0.extend(granted.filter(|_| over.is_none()));
+        over
     }
 
     /// Answers any query except a receipt, which needs the in-flight table. A linearizable
@@ -103,6 +115,7 @@ impl ShardHandle {
     pub(crate) async fn answer_now(
         &self,
         addressed: &Addressed,
+        counted: &mut CountedKeys,
         deadline: Instant,
     ) -> Option<Reply> {
         let (statement, consistency) = (&addressed.statement, addressed.consistency);
@@ -115,7 +128,7 @@ impl ShardHandle {
             return Some(late_or_paused(is_late, PauseReason::QuorumLost));
         }
         match statement {
-            Statement::Command(_) => self.count_attempt(statement),
+            Statement::Command(_) => self.count_attempt(statement, counted),
             Statement::Query { query, .. } if matches!(**query, Query::Receipt(_)) => None,
             Statement::Query { query, .. } => Some(self.read(query, consistency)),
         }

@@ -18,7 +18,7 @@ use super::call::QueuedStatement;
 
 /// The hash of a command's idempotency scope. Only one command per hash may be in flight. Another
 /// waits for its outcome and is then checked on its own, so collisions are harmless.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct FlightKey(NonZeroU64);
 
 /// A cheap hasher for keys that are hashes or small integers.

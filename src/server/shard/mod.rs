@@ -31,6 +31,7 @@ pub(crate) use batcher::backlog;
 pub(crate) use call::Addressed;
 pub use deadline::time_between;
 pub(crate) use deadline::{is_expired, late_or_paused, millis};
+pub(crate) use fast_path::CountedKeys;
 pub use fence::FenceCause;
 pub use handle::{Abstaining, ShardHandle, open_shard};
 pub use limits::ShardLimits;
