@@ -60,12 +60,21 @@ impl StockExchange {
         shard: ShardId,
         layout: &SpreadLayout,
         own: &Level,
-        queue: QueueSummary,
+        mut queue: QueueSummary,
     ) -> bool {
         let deadline = runtime::now() + self.waiters.limits.pull_timeout();
         let bucket = layout.bucket(own.bucket);
         let region = own.region;
         let survey = self.survey(layout, deadline).await;
+        let left = survey.left_for(region, layout.buckets().len());
+        // The last units would otherwise follow each request that is too large, at two entries each.
+        if let Some(free) = left.filter(|free| (1..queue.largest).contains(free)) {
+            self.waiters.notify_too_little(bucket, free);
+            queue = self.waiters.queue(bucket, own.free);
+            if queue.units == 0 {
+                return false;
+            }
+        }
         let per_second = self.meter.per_second(bucket);
         let wanted =
             self.policy.wants(&Supply { free: own.free, waiting: queue.units, per_second });
@@ -80,7 +89,7 @@ impl StockExchange {
             return true;
         }
         self.meter.pulled_nothing();
-        match survey.left_for(region, layout.buckets().len()) {
+        match left {
             Some(0) => self.check_sold_out(shard, bucket, region, deadline).await,
             Some(free) => self.waiters.notify_too_little(bucket, free),
             None => {}

@@ -34,6 +34,7 @@ pub(crate) const SHOP_CASES: &[(&str, OrderCase)] = cases![
 pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     orders::cancelled_line_does_not_ship,
     orders::damaged_parcel_leaves_the_total,
+    orders::order_above_the_whole_stock_moves_none,
     keys::each_key_keeps_its_verdict,
     keys::each_region_keeps_its_limit_and_its_closing,
     keys::referred_attempt_counts_once,

@@ -145,3 +145,13 @@ pub(super) async fn decision_is_unknown_until_its_line_has_it(fleet: &Fleet) {
         shop.has_sold("boot=2").await;
     }
 }
+
+/// In a rush, each such loser fetched the rest from the bucket of the last one.
+pub(super) async fn order_above_the_whole_stock_moves_none(shop: Clerk<'_>) {
+    let buyers = shop.spread("shoe", json!({"total": 4})).await;
+    for buyer in buyers.iter().cycle().take(4) {
+        says(shop.order("many", basket_of(buyer, "shoe=5")).await, "409 insufficient-stock");
+        shop.audit_shows("shoe", "/buckets/1/available", 2).await;
+    }
+    says(shop.order("all", basket_of(&buyers[1], "shoe=4")).await, "201");
+}
