@@ -290,7 +290,7 @@ impl Ledger {
     }
 
     /// Returns up to `limit` adjustments numbered below `before`, newest first, or `None` if the
-    /// item is not at home on this shard. A `reason` matches in any case of its ASCII letters.
+    /// item is not at home on this shard. A `reason` matches in any letter case.
     #[doc(hidden)]
     pub fn adjustments(
         &self,
@@ -300,8 +300,9 @@ impl Ledger {
     ) -> Option<Vec<AdjustmentView>> {
         let (_, item) = self.item_at_home(name).ok()?;
         let stored = item.adjustments.range(..before).rev();
+        let wanted = reason.map(str::to_lowercase);
         let found =
-            stored.filter(|(_, one)| reason.is_none_or(|it| one.reason.eq_ignore_ascii_case(it)));
+            stored.filter(|(_, one)| wanted.iter().all(|it| one.reason.to_lowercase() == *it));
         Some(found.filter_map(|(number, one)| one.view(*number, item)).take(limit).collect())
     }
 

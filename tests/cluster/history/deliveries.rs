@@ -38,6 +38,19 @@ async fn filed_note_is_recognised_and_can_be_completed() {
 }
 
 #[tokio::test]
+async fn number_is_recognised_in_any_case_of_any_letter() {
+    let Some(mut shop) = OldShop::start(plan(1)).await else { return };
+    std::fs::write(shop.fleet.dir().join("note.csv"), "SKU,Qty\nmug,10\n").expect("a file");
+    let is_known = |shop: &OldShop, number: &str| {
+        let line = format!("item receive note.csv --number {number}");
+        shop.exits(&line, 0).output().contains("already")
+    };
+    assert_eq!(["Müller-7", "MÜLLER-7"].map(|it| is_known(&shop, it)), [false, true]);
+    Box::pin(file_adjustments(&mut shop)).await;
+    assert!(is_known(&shop, "mÜller-7"));
+}
+
+#[tokio::test]
 async fn item_that_has_forgotten_a_note_does_not_get_it_again() {
     let Some(shop) = Box::pin(with_old_note(Plan::new(1, 1))).await else { return };
     assert!(receive(&shop, "mug,10\ncap,3", "", 0).contains("assumed"));

@@ -56,7 +56,8 @@ struct DeliveryTrace {
 impl DeliveryTrace {
     /// Adds the bookings among some adjustments, which are older than the previous ones.
     fn count(&mut self, adjustments: &[ItemAdjustment], reason: &str) {
-        for earlier in adjustments.iter().filter(|it| it.reason.eq_ignore_ascii_case(reason)) {
+        let reason = reason.to_lowercase();
+        for earlier in adjustments.iter().filter(|it| it.reason.to_lowercase() == reason) {
             self.bookings += 1;
             self.units = self.units.saturating_add(earlier.delta.unwrap_or_default());
             self.at = Some(earlier.at);
