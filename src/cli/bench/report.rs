@@ -9,7 +9,7 @@ use super::tally::LoadTally;
 use super::timeline::KillWindow;
 use super::verdict::BenchVerdict;
 use super::{Bench, Workload};
-use crate::output::format::{failover_text, grouped, millis};
+use crate::output::format::{counted, failover_text, grouped, millis};
 
 /// A run is marked as disturbed if other processes use more than this many cores.
 pub(super) const OTHERS_MAX: f64 = 0.1;
@@ -165,7 +165,11 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         | Workload::Rolling => String::new(),
     };
     if bench.is_spread() {
-        text += &format!(", {} regions of {} buckets", bench.regions, bench.buckets);
+        text += &format!(
+            ", {} of {}",
+            counted(bench.regions.into(), "region"),
+            counted(bench.buckets.into(), "bucket")
+        );
     }
     text += match bench.goods {
         Goods::Counted => "",
