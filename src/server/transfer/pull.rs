@@ -67,7 +67,7 @@ impl StockExchange {
         let region = own.region;
         let survey = self.survey(layout, deadline).await;
         let left = survey.left_for(region, layout.buckets().len());
-        // The last units would otherwise follow each request that is too large, at two entries each.
+        // The last units would otherwise follow each oversized request, at two entries each.
         if let Some(free) = left.filter(|free| (1..queue.largest).contains(free)) {
             self.waiters.notify_too_little(bucket, free);
             queue = self.waiters.queue(bucket, own.free);
