@@ -23,7 +23,7 @@ use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
 use super::quotas::change_of;
-use super::request::{Outcome, Reply};
+use super::request::{Outcome, Reply, Statement};
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant, suspend};
 
@@ -73,6 +73,8 @@ const BATCHES_PER_LOOP: usize = 1024;
 /// The time after which the gate lets Raft send its heartbeats. A batch of large orders would
 /// otherwise keep the thread until the quorum counts as lost.
 const GATE_TURN_MAX: Duration = Duration::from_millis(20);
+/// The statements between two looks at that time, unless they are plain placements.
+const HEAVY_AT_ONCE: usize = 8;
 /// The interval between fence checks while statements wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -172,15 +174,18 @@ impl Batcher {
     /// Passes statements through the gate. Raft shares the thread, and gets its turns meanwhile.
     async fn receive(&mut self, statements: Vec<QueuedStatement>) {
         let (mut statements, mut began) = (statements.into_iter(), None);
-        while statements.len() > 0 {
-            self.gate.take_all(statements.by_ref().take(PREFETCH_MAX));
-            if statements.len() > 0
+        while let Some(next) = statements.as_slice().first() {
+            let is_light = matches!(next.statement(), Statement::Command(it)
+                if it.is_place() && !it.has_options());
+            let count = if is_light { PREFETCH_MAX } else { HEAVY_AT_ONCE };
+            if statements.len() > count
                 && runtime::now() > *began.get_or_insert_with(runtime::now) + GATE_TURN_MAX
             {
                 // After a mere yield, the runtime would not poll its sockets and timers.
                 runtime::sleep(Duration::from_millis(1)).await;
-                began = None;
+                began = Some(runtime::now());
             }
+            self.gate.take_all(statements.by_ref().take(count));
         }
     }
 
