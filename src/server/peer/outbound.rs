@@ -28,7 +28,6 @@ const RENEWAL_PATIENCE: Duration = Duration::from_secs(1);
 /// The most bytes in the parts of one answer. 1,000 orders of 100 lines need a fifth of it.
 const PARTS_BYTES_MAX: usize = 256 << 20;
 
-/// One connection of a link.
 pub(super) struct OutboundConnection<'a> {
     link: &'a LinkShared,
     socket: Socket,

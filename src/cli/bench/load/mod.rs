@@ -32,7 +32,6 @@ use worker::Worker;
 /// The interval between progress updates.
 const TICK: Duration = Duration::from_millis(250);
 
-/// The parameters of a load.
 #[derive(Clone, Default)]
 pub(super) struct LoadPlan {
     pub(super) mode: Workload,

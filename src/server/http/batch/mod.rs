@@ -292,7 +292,6 @@ async fn complete_voids(
     }
 }
 
-/// The result of parsing one operation.
 pub(super) enum ParsedOperation {
     /// A placement; its data is in the packer.
     Place,

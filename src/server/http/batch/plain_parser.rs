@@ -194,7 +194,6 @@ impl<'a> PlainParser<'a> {
     }
 }
 
-/// The fields of a placement.
 #[derive(Debug, Clone, Copy)]
 enum PlaceField {
     Op,

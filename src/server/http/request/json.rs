@@ -18,7 +18,6 @@ pub(crate) const DEPTH_MAX: usize = 16;
 const PAIRWISE_MAX: usize = 16;
 const DUPLICATE: &str = "an object has each member once, however it is spelled";
 
-/// A JSON value.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Json<'a> {
     Null,
@@ -45,7 +44,6 @@ impl<'a> Json<'a> {
 /// The members of an object, in their order, each name once.
 pub(crate) type Members<'a> = Vec<(Cow<'a, str>, Json<'a>)>;
 
-/// A syntax error in a body.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct JsonError {
     /// The cause, as a sentence.
