@@ -2,9 +2,6 @@
 //!
 //! Each value has one encoding, and the reader rejects all others. The reader never allocates.
 
-/// The longest encoding of an integer.
-const U64_BYTES_MAX: usize = 10;
-
 /// Appends `value`, seven bits a byte, least significant first.
 #[inline]
 pub(crate) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
@@ -15,23 +12,10 @@ pub(crate) fn put_u64(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Appends each value as [`put_u64`] does, and grows `out` only once.
+/// Appends each value as [`put_u64`] does.
 #[inline]
 pub(crate) fn put_all<const N: usize>(out: &mut Vec<u8>, values: [u64; N]) {
-    let mut buffer = [[0; U64_BYTES_MAX]; N];
-    let (bytes, mut length) = (buffer.as_flattened_mut(), 0_usize);
-    let mut push = |byte: u8| {
-        bytes[length] = byte;
-        length = length.wrapping_add(1);
-    };
-    for mut value in values {
-        while value >= 0x80 {
-            push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        push(value as u8);
-    }
-    out.extend_from_slice(&bytes[..length]);
+    values.into_iter().for_each(|value| put_u64(out, value));
 }
 
 /// Appends the length of `bytes`, then `bytes`.
