@@ -22,6 +22,13 @@ pub(crate) fn needs_parts(reply: &Reply) -> bool {
         || matches!(answer, Answer::Hold { hold, .. } if hold.cart().is_some())
 }
 
+/// Returns whether another attempt can end otherwise: the order had outdated parts, or it met
+/// lines that its leader ends within moments.
+pub(super) fn is_provisional(order: &CartOrder, outcome: &CartOutcome) -> bool {
+    matches!(outcome, CartOutcome::Refused(Refusal::LinesEnding))
+        || order.outdated_by(outcome).is_some()
+}
+
 impl Gateway {
     /// Returns the parts of a bundle in this node's replica. Any other item has none.
     pub(crate) fn local_includes(&self, name: NameRef<'_>) -> Vec<BundlePart> {
@@ -56,17 +63,12 @@ impl Gateway {
             if let CartOutcome::OtherParts(cart) = outcome {
                 return Box::pin(self.resume(order, cart, deadline)).await;
             }
-            // The order's leader ends them within moments. The survey is repeated after that.
-            if matches!(outcome, CartOutcome::Refused(Refusal::LinesEnding))
-                && pause(deadline).await
-            {
-                continue;
-            }
-            // Each item is corrected once, which bounds the attempts.
-            let Some((name, includes)) = order.outdated_by(&outcome) else {
-                return Ok((outcome, origins));
+            let repeats = match order.outdated_by(&outcome) {
+                // Each item is corrected once, which bounds the attempts.
+                Some((name, parts)) => of_leaders.insert(name.clone(), parts.to_vec()).is_none(),
+                None => is_provisional(order, &outcome) && pause(deadline).await,
             };
-            if of_leaders.insert(name.clone(), includes.to_vec()).is_some() {
+            if !repeats {
                 return Ok((outcome, origins));
             }
         }

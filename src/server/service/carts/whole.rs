@@ -6,6 +6,7 @@
 use holdfast_ledger::cart::{CartOrder, CartOutcome};
 use holdfast_ledger::{Answer, Ledger, Refusal, SchemaVersion};
 
+use super::bundles::is_provisional;
 use super::{CartError, StepOrigins};
 use crate::raft::{PackedCommand, PackedPlace};
 use crate::runtime::Instant;
@@ -73,10 +74,7 @@ fn statement_of(order: &CartOrder) -> Statement {
 
 /// Reads the reply to a ready cart. Returns `None` if the cart needs another attempt.
 pub(super) fn read_ready(order: &mut CartOrder, reply: Reply) -> WholeResult {
-    Ok(read_reply(order, reply, false)?.filter(|(outcome, _)| {
-        !matches!(outcome, CartOutcome::Refused(Refusal::LinesEnding))
-            && order.outdated_by(outcome).is_none()
-    }))
+    Ok(read_reply(order, reply, false)?.filter(|(outcome, _)| !is_provisional(order, outcome)))
 }
 
 fn read_reply(order: &mut CartOrder, reply: Reply, has_no_steps: bool) -> WholeResult {
