@@ -17,8 +17,7 @@ use crate::runtime::Instant;
 use crate::service::needs_parts;
 use crate::shard::Reply;
 
-/// The carts that are placed at once. With 32 lines each they still fit a shard's queue. Longer
-/// ones go in smaller numbers, because a replay has only a second to read its lines.
+/// The carts that are placed at once. With 32 lines each they still fit a shard's queue.
 const CARTS_AT_ONCE: usize = 128;
 
 /// Places the carts, and replaces their pending results. `orders` has the operations with `lines`,
@@ -30,13 +29,7 @@ pub(super) async fn place_all(
     pending: &mut [PendingResult],
     deadline: Instant,
 ) {
-    let sent = pending.iter().enumerate().filter(|(_, one)| one.has_reply()).zip(replies);
-    let placements = sent.filter(|((_, one), _)| one.is_packed()).zip(places.borrowed());
-    for (((at, _), reply), place) in placements {
-        if needs_parts(reply) {
-            orders.push((at, CartOrder { cart: place.owned(), lines: Vec::new() }));
-        }
-    }
+    orders.extend(on_bundles(places, replies, pending));
     orders.sort_by_key(|(at, _)| *at);
     let (ready, others): (Vec<_>, Vec<_>) =
         orders.into_iter().partition(|it| state.gateway.is_ready(&it.1));
@@ -44,9 +37,7 @@ pub(super) async fn place_all(
     for some in ready.chunks(CARTS_AT_ONCE) {
         answered.extend(state.gateway.send_all_whole(some.iter().map(|it| &it.1), deadline).await);
     }
-    let with_parts = |line: &Place| 1 + state.gateway.local_includes(line.name.borrowed()).len();
-    let lengths = others.iter().map(|(_, order)| order.lines.iter().map(with_parts).sum());
-    let at_once = (CARTS_AT_ONCE * LINES_MAX).div_ceil(lengths.fold(LINES_MAX, usize::max));
+    let at_once = window(state, &others);
     let mut work = Vec::with_capacity(ready.len() + others.len());
     let mut answered = answered.into_iter();
     for (at, order) in ready.into_iter().chain(others) {
@@ -62,6 +53,26 @@ pub(super) async fn place_all(
         let folded = result.1.as_mut().ok().and_then(fold_lines);
         pending[at] = PendingResult::Cart { was_sent, folded, result: Some(Box::new(result)) };
     }
+}
+
+/// Returns the placements that turned out to be on a bundle, each with its position in `pending`.
+fn on_bundles(
+    places: &PackedPlaces,
+    replies: &[Reply],
+    pending: &[PendingResult],
+) -> impl Iterator<Item = (usize, CartOrder)> {
+    let sent = pending.iter().enumerate().filter(|(_, one)| one.has_reply()).zip(replies);
+    let placements = sent.filter(|((_, one), _)| one.is_packed()).zip(places.borrowed());
+    let bundles = placements.filter(|((_, reply), _)| needs_parts(reply));
+    bundles.map(|(((at, _), _), place)| (at, CartOrder { cart: place.owned(), lines: Vec::new() }))
+}
+
+/// Returns how many of these carts to place at once. Long ones go in smaller numbers, because a
+/// replay has only a second to read its lines.
+fn window(state: &HttpState, orders: &[(usize, CartOrder)]) -> usize {
+    let with_parts = |line: &Place| 1 + state.gateway.local_includes(line.name.borrowed()).len();
+    let lengths = orders.iter().map(|(_, order)| order.lines.iter().map(with_parts).sum());
+    (CARTS_AT_ONCE * LINES_MAX).div_ceil(lengths.fold(LINES_MAX, usize::max))
 }
 
 /// Takes many lines out of a result, and returns them attached to the encoded answer. They then
