@@ -20,7 +20,7 @@ from itertools import count
 
 import pytest
 from holdfast import Client, Done, Pending, Refused
-from servers import free_addresses, retry, run, serve, wait_until
+from servers import Failure, free_addresses, retry, run, serve, wait_until
 from test_manual_shop import PROGRAM, is_at_rest
 
 SEEDS, TENANTS, STEPS = int(os.environ.get("TWIN_SEEDS", "10")), 10, 50
@@ -226,6 +226,15 @@ class Twin:
             results[key] = type(result)
         return results
 
+    def stock_at_rest(self):
+        """Reads the stock. A transfer can begin after the audit, so the rows must add up too."""
+        wait_until("the stock has arrived", lambda: is_at_rest(self.staff, SPREAD))
+        stock = self.staff.stock(list(self.shop["PRICES"]))
+        for item, it in stock.items():
+            if item in SPREAD and it.total != it.available + it.sold:
+                raise Failure(f"units are on their way: {it}")
+        return stock
+
     def outcome(self):
         """Lets the open baskets be abandoned, and returns the verdicts, stock and orders."""
         for key in self.open_keys():
@@ -234,8 +243,7 @@ class Twin:
             self.shop["changes"][key]["order_id"] = self.find(number).id
         found = self.call_back()
         assert Pending not in found.values()
-        wait_until("the stock has arrived", lambda: is_at_rest(self.staff, SPREAD))
-        for item, it in self.staff.stock(list(self.shop["PRICES"])).items():
+        for item, it in retry(self.stock_at_rest).items():
             found[item] = it.total, it.available, it.held, it.sold, it.shipped
         for order in map(self.find, self.numbers):
             for it in order.lines:
