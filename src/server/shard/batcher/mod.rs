@@ -64,6 +64,7 @@ pub(crate) struct Batcher {
     next_ticket: u64,
     linger: Linger,
     load: SustainedLoad,
+    gate_turn: Duration,
 }
 
 type Decision = futures_util::future::BoxFuture<'static, (u64, Result<Applied, ProposeError>)>;
@@ -95,6 +96,7 @@ impl Batcher {
             next_ticket: 0,
             linger: Linger::default(),
             load: SustainedLoad::default(),
+            gate_turn: GATE_TURN_MAX,
         }
     }
 
@@ -179,7 +181,7 @@ impl Batcher {
                 if it.is_place() && !it.has_options());
             let count = if is_light { PREFETCH_MAX } else { HEAVY_AT_ONCE };
             if statements.len() > count
-                && runtime::now() > *began.get_or_insert_with(runtime::now) + GATE_TURN_MAX
+                && *began.get_or_insert_with(runtime::now) + self.gate_turn <= runtime::now()
             {
                 // After a mere yield, the runtime would not poll its sockets and timers.
                 runtime::sleep(Duration::from_millis(1)).await;

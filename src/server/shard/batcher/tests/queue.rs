@@ -53,6 +53,30 @@ fn a_parked_statement_is_judged_again_when_what_was_queued_before_it_is_given_up
 }
 
 #[test]
+fn a_long_batch_gives_up_the_thread_when_its_turn_is_over_and_keeps_its_order() {
+    // A batch of large orders kept Raft from sending heartbeats, and the shard paused.
+    run(async {
+        for (turn, pauses) in [(LONG, false), (Duration::ZERO, true)] {
+            let mut harness = Harness::open(ShardLimits { queue_max: 1_000, ..limits() }, 70).await;
+            harness.batcher.gate_turn = turn;
+            let places = (0..72).map(|number| place(&format!("k{number}"), 1).into());
+            let answers = harness.send(places.collect(), LONG);
+            let batch = harness.deliveries.recv().await.expect("the batch");
+            let mut receiving = Box::pin(harness.batcher.receive(batch.statements));
+            assert_eq!((&mut receiving).now_or_never().is_none(), pauses);
+            if pauses {
+                (&mut receiving).await;
+            }
+            drop(receiving);
+            harness.commit().await;
+            let replies = answers.await.expect("the replies");
+            let losers = replies.iter().enumerate().filter(|(_, it)| is_sold_out(&it.outcome));
+            assert_eq!(Vec::from_iter(losers.map(|(at, _)| at)), [70, 71]);
+        }
+    });
+}
+
+#[test]
 fn an_entry_is_capped_in_bytes() {
     run(async {
         let mut harness =
