@@ -115,7 +115,7 @@ pub use hold::substitutes::paid_line_key;
 pub use hold::view::{HoldState, HoldView};
 pub use homes::{HomeRule, Homes};
 pub use ids::*;
-pub use item::adjustments::AdjustmentView;
+pub use item::adjustments::{AdjustmentView, fold_reason};
 pub use item::definition::{DEFAULT_REGION, Definition, HoldRules, Mode, RegionPlan};
 pub use item::listing::{ItemCursor, ItemSummary};
 pub use item::settings::ItemSettings;

@@ -38,6 +38,27 @@ fn follow(url: &str, message: &str) {
 }
 
 #[test]
+fn spellings_of_a_number_share_their_booking_and_their_key() {
+    // With different keys, two simultaneous runs both received the note.
+    let url = empty_shelves();
+    for numbers in [
+        ["Ü1", "ü1", "U\u{308}1"],
+        ["Straße1", "STRASSE1", "STRAẞE1"],
+        ["İzmir1", "izmir1", "İZMİR1"],
+        ["Işık1", "IŞIK1", "ışık1"],
+    ] {
+        receive(&url, "item,qty\nmug,2\n", numbers[0], 0);
+        let keys = numbers.map(|number| {
+            let advice = receive(&url, "item,qty\nmug,1\n", number, 1);
+            advice.split_once("--key ").expect(&advice).1.to_owned()
+        });
+        assert!(keys.iter().all(|key| *key == keys[0]), "{keys:?}");
+    }
+    assert_eq!(totals(&url), [8, 0]);
+    assert_eq!(holdfast_ledger::fold_reason("DN \u{a0}7"), "dn 7");
+}
+
+#[test]
 fn note_acts_once_however_it_is_saved() {
     let (url, note) = (empty_shelves(), "item,quantity\nmug,1200\ncup,3\n");
     receive(&url, note, "№1 --dry-run", 0);

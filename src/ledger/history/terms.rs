@@ -293,7 +293,7 @@ impl IndexTerms {
 
     fn adjustment(self, (item, reason): (ItemKey, Option<&str>), number: Option<u64>) -> Vec<u8> {
         let item = PageId::of_item(PageKind::Item, item, 0).bytes();
-        let mut term = match reason.map(str::to_lowercase) {
+        let mut term = match reason.map(crate::fold_reason) {
             Some(reason) => term(TermKind::Reason, self.hash(&[&item, reason.as_bytes()])),
             None => term(TermKind::Adjustment, self.hash(&[&item])),
         };

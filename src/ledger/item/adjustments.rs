@@ -197,6 +197,13 @@ fn difference(after: u64, before: u64) -> Option<i64> {
     i64::try_from(after).ok()?.checked_sub_unsigned(before)
 }
 
+/// Removes the letter case and spacing of a reason. The history's index stores hashes of the result.
+pub fn fold_reason(reason: &str) -> String {
+    // Capitals unite `ß` with `ss`, and `ı` with `i`. A small `İ` has a separate dot.
+    let small = reason.to_lowercase().to_uppercase().to_lowercase().replace("i\u{307}", "i");
+    Vec::from_iter(small.split_whitespace()).join(" ")
+}
+
 impl Ledger {
     /// Answers the adjustment as a replay or a conflict if its key has a receipt.
     pub(crate) fn check_adjustment_key(
@@ -290,7 +297,7 @@ impl Ledger {
     }
 
     /// Returns up to `limit` adjustments numbered below `before`, newest first, or `None` if the
-    /// item is not at home on this shard. A `reason` matches in any letter case.
+    /// item is not at home on this shard. A `reason` matches after [`fold_reason`].
     #[doc(hidden)]
     pub fn adjustments(
         &self,
@@ -300,9 +307,9 @@ impl Ledger {
     ) -> Option<Vec<AdjustmentView>> {
         let (_, item) = self.item_at_home(name).ok()?;
         let stored = item.adjustments.range(..before).rev();
-        let wanted = reason.map(str::to_lowercase);
+        let wanted = reason.map(fold_reason);
         let found =
-            stored.filter(|(_, one)| wanted.iter().all(|it| one.reason.to_lowercase() == *it));
+            stored.filter(|(_, one)| wanted.iter().all(|it| fold_reason(&one.reason) == *it));
         Some(found.filter_map(|(number, one)| one.view(*number, item)).take(limit).collect())
     }
 

@@ -9,6 +9,7 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::api::{AdjustmentList, ItemAdjustment, LIST_LIMIT_MAX, Timestamp};
 use holdfast_client::{CallError, Client, path_segment};
+use holdfast_ledger::fold_reason;
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::CliError;
@@ -56,8 +57,8 @@ struct DeliveryTrace {
 impl DeliveryTrace {
     /// Adds the bookings among some adjustments, which are older than the previous ones.
     fn count(&mut self, adjustments: &[ItemAdjustment], reason: &str) {
-        let reason = reason.to_lowercase();
-        for earlier in adjustments.iter().filter(|it| it.reason.to_lowercase() == reason) {
+        let reason = fold_reason(reason);
+        for earlier in adjustments.iter().filter(|it| fold_reason(&it.reason) == reason) {
             self.bookings += 1;
             self.units = self.units.saturating_add(earlier.delta.unwrap_or_default());
             self.at = Some(earlier.at);
@@ -153,8 +154,7 @@ impl<'a> DeliveryHistory<'a> {
     /// Returns the key for the items that have had `bookings` adjustments with this number. Two
     /// runs that find an item in the same state thus send the same key, whatever their other rows.
     pub(super) fn key(&self, bookings: usize) -> String {
-        let key =
-            format!("delivery-{:032x}", xxh3_128(self.reason.to_ascii_lowercase().as_bytes()));
+        let key = format!("delivery-{:032x}", xxh3_128(fold_reason(self.reason).as_bytes()));
         if bookings == 0 { key } else { format!("{key}-{bookings}") }
     }
 

@@ -67,8 +67,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn list_doc() -> RouteDoc {
-    let reason = "Lists only those with this reason, in any letter case. `forgotten_until` then \
-                  concerns all of the item's adjustments.";
+    let reason = "Lists only those with this reason, in any letter case and spacing. \
+                  `forgotten_until` then concerns all of the item's adjustments.";
     RouteDoc::read("items", "Lists the changes of an item's total, newest first")
         .paged()
         .with(query("reason", text(), reason))
