@@ -40,18 +40,24 @@ async fn buyer_above_the_limit_can_still_retry_confirm_and_void_on_every_node() 
 #[tokio::test]
 async fn repeats_of_a_granted_key_in_one_batch_are_one_attempt() {
     let fleet = secured(Plan::new(1, 1)).await;
-    let token = shop(&fleet, "shop", 9).await;
+    let token = shop(&fleet, "shop", 20).await;
     limit(&fleet, json!({"buyer_attempts_per_minute": 3})).await;
-    let lines = [json!({"item": "ticket", "quantity": 1})];
-    let order = |key| json!({"op": "order", "key": key, "buyer": "ann", "lines": lines});
-    let operations = ["a", "a", "a", "a", "b", "b", "c", "d", "d"].map(order);
-    // Another buyer opens the book, so that these orders travel together.
-    let first = call(&token, "POST /v1/orders").key("k");
-    first.json(json!({"buyer": "bob", "lines": lines})).gets(201, &fleet, 1).await;
-    let batch = call(&token, "POST /v1/holds:batch").json(json!({"operations": operations}));
-    let results = batch.gets(200, &fleet, 1).await.body["results"].take();
-    let expected = json!([201, 200, 200, 200, 201, 200, 201, 429, 429]);
-    assert_eq!(crate::orders::each(&results, "status"), expected);
+    let one = |item| [json!({"item": item, "quantity": 1})];
+    let kit = json!({"total": 9, "includes": one("ticket")});
+    call(&token, "PUT /v1/items/kit").json(kit).gets(201, &fleet, 1).await;
+    // Ann's orders open the book, Bob's travel together, and Eve's need their parts first.
+    for (buyer, item) in [("ann", "ticket"), ("bob", "ticket"), ("eve", "kit")] {
+        let statuses = async |keys: &[&str]| {
+            let order =
+                |key| json!({"op": "order", "key": key, "buyer": buyer, "lines": one(item)});
+            let body = json!({"operations": Vec::from_iter(keys.iter().map(order))});
+            let batch = call(&token, "POST /v1/holds:batch").json(body);
+            crate::orders::each(&batch.gets(200, &fleet, 1).await.body["results"], "status")
+        };
+        assert_eq!(statuses(&["a"; 4]).await, json!([201, 200, 200, 200]), "{buyer}");
+        let expected = json!([201, 200, 201, 429, 429]);
+        assert_eq!(statuses(&["b", "b", "c", "d", "d"]).await, expected, "{buyer}");
+    }
 }
 
 #[tokio::test]

@@ -2,6 +2,8 @@
 //!
 //! They and the paid sales run after the batch's other operations, several at a time.
 
+use std::collections::BTreeSet;
+
 use futures_util::{StreamExt, stream};
 use holdfast_ledger::cart::{CartOrder, LINES_MAX};
 use holdfast_ledger::{Answer, Place, codec};
@@ -38,16 +40,20 @@ pub(super) async fn place_all(
         answered.extend(state.gateway.send_all_whole(some.iter().map(|it| &it.1), deadline).await);
     }
     let at_once = window(state, &others);
-    let mut work = Vec::with_capacity(ready.len() + others.len());
+    // The repeats of a key go last. Beside its first use, they would count as further attempts.
+    let (mut rounds, mut keys) = ([Vec::new(), Vec::new()], BTreeSet::new());
     let mut answered = answered.into_iter();
     for (at, order) in ready.into_iter().chain(others) {
         let sent = answered.next();
         let action = if order.cart.options.paid { HoldAction::Sale } else { HoldAction::Place };
-        work.push(async move {
+        let is_repeat =
+            sent.is_none() && !keys.insert((order.cart.buyer.clone(), order.cart.key.clone()));
+        rounds[usize::from(is_repeat)].push(async move {
             (at, (action, Box::pin(carts::conclude(state, order, sent, deadline)).await))
         });
     }
-    let mut results = stream::iter(work).buffer_unordered(at_once);
+    let [firsts, repeats] = rounds.map(|work| stream::iter(work).buffer_unordered(at_once));
+    let mut results = firsts.chain(repeats);
     while let Some((at, mut result)) = results.next().await {
         let was_sent = pending[at].has_reply();
         let folded = result.1.as_mut().ok().and_then(fold_lines);
