@@ -150,6 +150,8 @@ fn all_alerts(
     failures: &BTreeMap<String, CallError>,
 ) -> Vec<StatusAlert> {
     let (mut found, mut down) = (unknown_nodes::alerts(cluster), Vec::new());
+    let recovery = ", once a majority is back. If a majority is lost: holdfast recover --help";
+    let recovery = if lacks_majority(cluster, views) { recovery } else { "" };
     for node in cluster.nodes.iter().filter(|node| view_of(views, node).is_none()) {
         let (id, address) = (node.id, node.http_addr.as_str());
         down.push(node);
@@ -161,7 +163,7 @@ fn all_alerts(
         let why = format!("every shard has one replica fewer while the node is down{failure}");
         let act = format!(
             "on its machine: systemctl status holdfast; journalctl -u holdfast -n 50. If the \
-             machine is lost: holdfast node replace {id}"
+             machine is lost: holdfast node replace {id}{recovery}"
         );
         found.push(warning(&silence(node), &why, &act));
     }
@@ -266,6 +268,7 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
     let active = cluster.active_schema();
     let homes = if cluster.homes.is_implied() { "" } else { "   homes by tenant (--shop)" };
     let more = may_fail(cluster, views);
+    let few = if lacks_majority(cluster, views) { " (NO MAJORITY)" } else { "" };
     let backup = match cluster.backup_age_ms {
         Some(ms) => format!("last backup {} ago", span(ms)),
         None => "no backup is known: see `holdfast backup --help`".to_owned(),
@@ -273,9 +276,17 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
     let lines = [memory::fullest(views), history::summary(cluster)];
     let sizes = String::from_iter(lines.iter().flatten().flat_map(|line| ["\n", line.as_str()]));
     format!(
-        "cluster {id}   schema version {active}{homes}\n{up} of {nodes} nodes answer, {shards} \
-         shards; {more} more may fail\n{backup}{sizes}"
+        "cluster {id}   schema version {active}{homes}\n{up} of {nodes} nodes answer{few}, \
+         {shards} shards; {more} more may fail\n{backup}{sizes}"
     )
+}
+
+/// Returns whether at least half of some shard's voters are silent.
+fn lacks_majority(cluster: &NodeView, views: &[NodeView]) -> bool {
+    cluster.shards.iter().any(|Shard { voters, .. }| {
+        let silent = voters.iter().filter(|id| views.iter().all(|view| view.node != **id));
+        2 * silent.count() >= voters.len().max(1)
+    })
 }
 
 /// Returns how many more nodes may fail while every shard still grants. A shard needs a majority
@@ -374,6 +385,19 @@ mod tests {
         let text = shards(&view, &[view.clone()]).to_string();
         assert!(text.contains("NONE") && text.contains("20 ms"), "{text}");
         assert!(head(&view, &[view.clone()]).contains("0 more may fail"));
+    }
+
+    #[test]
+    fn lost_majority_is_named_with_the_way_to_recover() {
+        let (nodes, shards) =
+            ([1, 2, 3].map(|id| json!({"id": id})), json!([{"voters": [1, 2, 3]}]));
+        let view = |id| json!({"cluster_id": "c", "node": id, "nodes": nodes, "shards": shards});
+        let views = [1, 2].map(view).map(parsed);
+        for (up, is_lost) in [(&views[..], false), (&views[..1], true)] {
+            assert_eq!(head(&up[0], up).contains("NO MAJORITY"), is_lost);
+            let alerts = all_alerts(&up[0], up, &BTreeMap::new());
+            assert_eq!(alerts.iter().any(|it| it.text().contains("recover")), is_lost);
+        }
     }
 
     #[test]
