@@ -120,6 +120,29 @@ fn region_that_stays_open_at_quota_0_is_named() {
 }
 
 #[test]
+fn closing_the_default_region_warns_of_requests_without_a_region() {
+    with_node(|url| {
+        run(url, "item create x --total 9 --region us=5 --region eu=4", 0);
+        let warns =
+            |flags| stderr(url, &format!("item regions x {flags}"), 0).contains("no region");
+        assert!(!warns("--set eu=9 --set us=0 --dry-run"));
+        assert!(warns("--set eu=0 --set us=9 --dry-run") && warns("--set eu=0 --set us=9"));
+        assert!(stderr(url, "hold place x --buyer ann", 1).contains("region-closed"));
+        assert!(!warns("--set eu=1 --set us=8"));
+        assert_eq!(run(url, "item regions x", 0)["eu"]["closed"], false);
+    });
+}
+
+#[test]
+fn refused_transfer_names_the_limits_of_its_donor() {
+    with_node(|url| {
+        run(url, CREATE, 0);
+        let refusal = stderr(url, "item transfer x --from 0 --to 1 --quantity 3", 1);
+        assert!(refusal.contains("floor is 5, and its limit in transit 2."), "{refusal}");
+    });
+}
+
+#[test]
 fn collapse_succeeds_only_once_all_shards_know_and_the_stock_is_home() {
     let url = shop();
     let item = run(&url, CREATE, 0).to_string();

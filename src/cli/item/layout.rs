@@ -29,12 +29,12 @@ const BAR_WIDTH: u64 = 40;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LayoutVerb {
-    /// Chart the sold, held and free units in each of an item's buckets.
+    /// Chart the sold, held and free units in each of an item's buckets, and its share of the floor.
     #[command(after_help = "Examples:
   holdfast item layout ticket-1
   holdfast item layout ticket-1 --json | jq '.buckets[] | {id, shard, available}'")]
     Layout(ItemArg),
-    /// Move stock from one bucket to another.
+    /// Move stock from one bucket to another, by default at most 5 % of the total at once.
     #[command(after_help = "Examples:
   holdfast item transfer ticket-1                       # list the totals moved so far
   holdfast item transfer ticket-1 --from 0 --to 2 --quantity 50
@@ -219,10 +219,16 @@ async fn change(
         console.message(&format!("note: {}", spread_note(item)));
     }
     for (name, was) in &layout.regions {
-        if was.quota == 0 && !was.closed && regions.get(name).is_some_and(|it| it["quota"] == 0) {
+        let is_closing = !was.closed && regions.get(name).is_some_and(|it| it["quota"] == 0);
+        if is_closing && was.quota == 0 {
             console.message(&format!(
                 "warning: the region {name:?} keeps selling, because its quota was 0 already. To \
                  close it, set its quota to 1 and then to 0"
+            ));
+        } else if is_closing && *name == layout.default_region {
+            console.message(&format!(
+                "warning: closing {name:?} also refuses every request that names no region, even \
+                 after a collapse. To serve them, give it a quota of at least 1"
             ));
         }
     }
@@ -273,14 +279,24 @@ fn bar(one: &BucketLevel, longest: u64) -> String {
 /// Tabulates the buckets, with one bar each.
 fn buckets_table(buckets: &[BucketLevel], is_collapsed: bool) -> Table {
     let header = "█ sold  ▓ held  ░ free";
-    let mut table =
-        table(&["bucket", "shard", "region", header, "sold", "held", "free", "in transit"]);
+    let mut table = table(&[
+        "bucket",
+        "shard",
+        "region",
+        header,
+        "sold",
+        "held",
+        "free",
+        "in transit",
+        "floor",
+    ]);
     let all = |one: &BucketLevel| one.sold + one.held + one.available;
     let longest = buckets.iter().map(all).max().unwrap_or(0);
     for one in buckets {
         let mark = if is_collapsed && one.id != 0 { " dormant" } else { "" };
         let names = [format!("{}{mark}", one.id), one.shard.to_string(), one.region.clone()];
-        let units = [one.sold, one.held, one.available, one.in_transit].map(|it| it.to_string());
+        let units =
+            [one.sold, one.held, one.available, one.in_transit, one.floor].map(|it| it.to_string());
         table.add_row(names.into_iter().chain([bar(one, longest)]).chain(units));
     }
     table

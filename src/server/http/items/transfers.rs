@@ -85,7 +85,9 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
             return Err(HttpError::unexpected(&answer));
         }
     }
-    let (answer, origin) = state.change(call, keyed(Change::Move(send))).await?;
+    let floor = current.level(from).map_or(0, |level| level.floor);
+    let moved = state.change(call, keyed(Change::Move(send))).await;
+    let (answer, origin) = moved.map_err(|error| with_limits(error, &send, floor))?;
     let Answer::Moved { sent, sent_in_all, floor_sent, replayed } = answer else {
         return Err(HttpError::unexpected(&answer));
     };
@@ -110,6 +112,17 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let mut response = response::json(status, &moved, &origin);
     response::mark_replayed(&mut response, replayed);
     Ok(response)
+}
+
+/// Adds the donor's limits to a refused move. The ledger names only the rule.
+fn with_limits(mut error: HttpError, send: &SendStock, floor: u64) -> HttpError {
+    if error.problem.slug() == ProblemKind::StockCommitted.slug() {
+        let bound = send.bound;
+        *error.problem.detail.to_mut() += &format!(
+            " The donor's share of the floor is {floor}, and its limit in transit {bound}."
+        );
+    }
+    error
 }
 
 pub(crate) fn create_doc() -> RouteDoc {
