@@ -35,7 +35,7 @@ impl Distance {
         };
         let or = if matches!(self, Distance::Spread) { ", or collapse the item" } else { "" };
         let rule = format!(
-            "cannot be in an order with {ability}, because `{item}` {cause}. Put it into an \
+            "cannot be in an order with {ability}, because `{item}` {cause}. Put it into a new \
              order of its own{or}"
         );
         Refusal::invalid(field, &rule)
