@@ -287,7 +287,8 @@ impl RunReport {
         let label = self.verdict.label().to_uppercase();
         let (profile, seed, skipped) = (&self.profile, self.seed, self.skipped.len());
         let run = format!("profile {profile}, {}, seed {seed}", self.founding());
-        let _ = writeln!(out, "verdict  {label}  ({run}, {skipped} skipped)");
+        let headline = format!("verdict  {label}  ({run}, {skipped} skipped)");
+        let _ = writeln!(out, "{headline}");
         if let Some(why) = &self.harness {
             let _ = writeln!(out, "the suite could not do its work: {why}");
         }
@@ -355,7 +356,8 @@ impl RunReport {
             let _ = writeln!(out, "SKIPPED: {skipped}");
         }
         self.violations(&mut out);
-        out
+        // The first line has left the screen by now.
+        format!("{out}\n{headline}")
     }
 
     fn violations(&self, out: &mut String) {
