@@ -79,7 +79,8 @@ pub(super) enum Workload {
     /// sells through /v1/orders, otherwise as single holds and carts.
     Shop,
     /// Each of `--buyers` orders one of `--total` units, and the winners pay (needs --cluster,
-    /// implies --shop). If it sells out, reports when, and the memory that is left behind.
+    /// implies --shop). If it sells out, reports when, and waits up to a minute to measure the
+    /// memory that is left behind.
     Rush,
 }
 

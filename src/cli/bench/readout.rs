@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::GlobalArgs;
 use crate::latency::Latencies;
-use crate::output::format::{grouped, listed, millis};
+use crate::output::format::{grouped, millis};
 use crate::output::{cell, table};
 
 /// A report in both formats. The table omits a figure that is `null`.
@@ -83,7 +83,7 @@ fn text(value: &Value, unit: &str) -> Option<String> {
     let text = match (value.as_f64(), value.as_array()) {
         (Some(n), _) if n >= 100.0 || n.fract() == 0.0 && n >= 0.0 => grouped(n),
         (Some(n), _) => format!("{n:.*}", (2.0 - n.abs().log10().floor()) as usize),
-        (None, Some(list)) => listed(list.iter().filter_map(|each| text(each, ""))),
+        (None, Some(list)) => Vec::from_iter(list.iter().filter_map(|it| text(it, ""))).join("; "),
         (None, None) => cell(value),
     };
     (!text.is_empty()).then(|| text + unit)

@@ -93,7 +93,7 @@ impl BenchReport {
             .time("tail_ms", "last 1% of units sold within", self.tail.flatten())
             .time("sold_out_after_ms", "last unit sold after", self.sold_out_after)
             .row("last unit", has_stock.then(|| "was not sold".to_owned()))
-            .with("memory_left_bytes", "memory left, by node", self.left_bytes.clone(), " bytes");
+            .with("memory_left_bytes", "growth of each node", self.left_bytes.clone(), " bytes");
         self.add_costs(figures)
             .sync_time(self.sync_p50)
             .disturbed(self.disturbed())
