@@ -29,7 +29,7 @@ const BAR_WIDTH: u64 = 40;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LayoutVerb {
-    /// Chart the sold, held and free units in each of an item's buckets, and its share of the floor.
+    /// Chart each bucket's sold, held and free units, and its share of the floor.
     #[command(after_help = "Examples:
   holdfast item layout ticket-1
   holdfast item layout ticket-1 --json | jq '.buckets[] | {id, shard, available}'")]

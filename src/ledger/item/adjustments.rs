@@ -197,7 +197,7 @@ fn difference(after: u64, before: u64) -> Option<i64> {
     i64::try_from(after).ok()?.checked_sub_unsigned(before)
 }
 
-/// Removes the letter case and spacing of a reason. The history's index stores hashes of the result.
+/// Removes the letter case and spacing of a reason. The history's index hashes the result.
 pub fn fold_reason(reason: &str) -> String {
     // Capitals unite `ß` with `ss`, and `ı` with `i`. A small `İ` has a separate dot.
     let small = reason.to_lowercase().to_uppercase().to_lowercase().replace("i\u{307}", "i");
