@@ -50,6 +50,11 @@ const PACED_BYTES_MAX: usize = 64 << 10;
 /// Timeout of the liveness probe that precedes a checkpoint transfer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The least timeout of an append. openraft offers one heartbeat interval, which a peer exceeds
+/// while it applies a backlog. Without its acknowledgements the leader would purge past it, and
+/// then send it a whole checkpoint, which causes the next backlog.
+const APPEND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
 const APPENDS_IN_FLIGHT: usize = 16;
 /// Bytes in flight on one connection at which sending pauses: further appends would only queue.
 const BYTES_IN_FLIGHT: usize = 4 << 20;
@@ -112,6 +117,7 @@ impl RaftClientFactory {
             votes,
             snapshots: link(Lane::Snapshot),
             chunk_bytes: chunk_bytes(self.network.limits()),
+            timeout_min: if appends == Lane::Append { APPEND_TIMEOUT_MIN } else { Duration::ZERO },
             in_flight: None,
             pacing: self.pacing.clone(),
             appended: self.appended.clone(),
@@ -143,6 +149,8 @@ pub(crate) struct RaftClient {
     snapshots: Link,
     /// The most bytes of pages in one message.
     chunk_bytes: usize,
+    /// The least timeout in a stream. Zero for heartbeats, because each waits for the last.
+    timeout_min: Duration,
     /// The checkpoint being sent. Holding it keeps its private copy for the next attempt.
     in_flight: Option<PinnedCheckpoint>,
     pacing: Pacing,
@@ -235,7 +243,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
             step: None,
             catch_up: CatchUpProgress::default(),
             pause: None,
-            option,
+            timeout: option.hard_ttl().max(self.timeout_min),
             input: Some(input),
             sent: VecDeque::new(),
             ended: false,
@@ -363,7 +371,7 @@ struct AppendStream<S> {
     step: Option<(ThrottledStep, u64)>,
     catch_up: CatchUpProgress,
     pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    option: RPCOption,
+    timeout: Duration,
     input: Option<S>,
     sent: VecDeque<SentAppend<Pending>>,
     ended: bool,
@@ -395,9 +403,8 @@ impl<S> AppendStream<S> {
         let body = encode(request)?;
         let bytes = body.len();
         // Acknowledgements are dated by their requests, so a late one cannot extend a lease.
-        let deadline = runtime::now()
-            + self.option.hard_ttl()
-            + transmission_time(self.bytes_in_flight() + bytes);
+        let deadline =
+            runtime::now() + self.timeout + transmission_time(self.bytes_in_flight() + bytes);
         let is_full =
             request.entries.len() >= usize::from(APPEND_ENTRIES_MAX) || body.len() >= FULL_BYTES;
         let is_throttled = is_full && self.throttle.is_learner(self.link.to().node.0);

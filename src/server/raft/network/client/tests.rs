@@ -287,27 +287,36 @@ mod over_the_wire {
         });
     }
 
-    /// With only a heartbeat's timeout, a peer on a slow link would be sent the same entries
-    /// forever.
+    /// Checks that an append of `bytes` still takes its answer after a later, small request on
+    /// `lane` has timed out.
+    async fn assert_append_outlasts(bytes: usize, lane: Lane) {
+        let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
+        let to = member(NodeId(2), pair.listener.local_addr());
+        let (mut first, mut later) = (pair.client(), pair.peers.client(2, &to, lane));
+        let option = || RPCOption::new(TTL);
+        let requests = stream::iter([request(bytes)]);
+        let mut answers = first.stream_append(requests, option()).await.expect("a stream");
+        let others = async {
+            let (_, reply) = pair.seen.recv().await.expect("the first request comes");
+            let requests = stream::iter([request(1)]);
+            let mut answers = later.stream_append(requests, option()).await.expect("a stream");
+            let late = answers.next().await.expect("a result");
+            assert!(matches!(late, Err(RPCError::Network(_))), "{late:?}");
+            reply.expect("a request").send(accepted(7).expect("a result"));
+        };
+        let (answer, ()) = tokio::join!(answers.next(), others);
+        assert!(matches!(answer, Some(Ok(Ok(_)))), "{answer:?}");
+    }
+
+    /// A busy learner would otherwise be sent one checkpoint after another.
     #[test]
-    fn a_request_with_much_in_it_is_waited_for_longer_than_a_heartbeat() {
-        run(async {
-            let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
-            let (mut full, mut small) = (pair.client(), pair.client());
-            let option = || RPCOption::new(TTL);
-            let requests = stream::iter([request(1 << 20)]);
-            let mut answers = full.stream_append(requests, option()).await.expect("a stream");
-            let others = async {
-                let (_, reply) = pair.seen.recv().await.expect("the full request comes");
-                // The failure of this later request proves that the plain timeout has passed.
-                let requests = stream::iter([request(1)]);
-                let mut answers = small.stream_append(requests, option()).await.expect("a stream");
-                let late = answers.next().await.expect("a result");
-                assert!(matches!(late, Err(RPCError::Network(_))), "{late:?}");
-                reply.expect("a request").send(accepted(7).expect("a result"));
-            };
-            let (answer, ()) = tokio::join!(answers.next(), others);
-            assert!(matches!(answer, Some(Ok(Ok(_)))), "{answer:?}");
-        });
+    fn acknowledgement_counts_even_if_it_takes_longer_than_a_heartbeat() {
+        run(assert_append_outlasts(1, Lane::Vote));
+    }
+
+    /// A peer on a slow link would otherwise be sent the same entries forever.
+    #[test]
+    fn large_append_is_waited_for_longer_than_a_small_one() {
+        run(assert_append_outlasts(1 << 20, Lane::Append));
     }
 }
