@@ -1,10 +1,15 @@
 //! The order of append results, and the messages sent to a lagging peer.
 
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
 use futures_util::task::noop_waker;
 use holdfast_ledger::{LeaderId, LogIndex};
 use openraft::raft::AppendError;
 use tokio::sync::oneshot;
 
+use super::appends::{SentAppend, poll_sent};
 use super::*;
 use crate::raft::entry::log_id_of;
 use crate::storage::LogPosition;
