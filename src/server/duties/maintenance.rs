@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{Answer, Command, LeaderId};
+use holdfast_ledger::{Answer, Command, LeaderId, LogIndex};
 use tokio::sync::watch;
 
 use super::checkpoints::CheckpointSchedule;
 use super::config::MaintenanceConfig;
-use crate::raft::AppliedState;
+use crate::raft::{AppliedState, GroupState};
 use crate::routing::Router;
 use crate::runtime::{self, IDLE_TICK, Instant};
 use crate::shard::{Outcome, ShardHandle, backlog, millis};
@@ -22,6 +22,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const CLEAN_UP_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for committing an entry that advances time.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
+/// A learner that has been silent for longer counts as down.
+const LEARNER_SILENCE_MS_MAX: u64 = 10_000;
 
 /// The maintenance task. Every node runs one per shard.
 // Released: its public shape is fixed.
@@ -37,7 +39,7 @@ pub struct Maintenance {
     leftovers_since: Option<Instant>,
 }
 
-/// Tracks the time since the last leadership change or handover attempt.
+/// Tracks the time since the last leadership change, handover attempt or lagging learner.
 #[derive(Debug, Clone, Copy)]
 struct Tenure {
     led: Option<LeaderId>,
@@ -136,10 +138,18 @@ impl Maintenance {
         let rested = self.tenure.is_over(led, runtime::now(), self.config.prefer_every);
         let Some(preferred) = self.router.preferred(self.shard.shard()) else { return };
         self.shard.prefer(preferred);
-        if own == preferred || !rested || !self.shard.leads() {
+        if own == preferred || !self.shard.leads() {
             return;
         }
-        if !self.shard.could_lead(own, preferred) {
+        let state = self.shard.group().state();
+        // There is no limit while a checkpoint is being written.
+        let limit = self.shard.group().checkpoints().purge_limit();
+        if learner_lacks(&state, limit.map_or(state.purged, |at| at.index)) {
+            // Another leader would send the learner a new checkpoint, even just after this one's.
+            self.tenure.since = runtime::now();
+            return;
+        }
+        if !rested || !self.shard.could_lead(own, preferred) {
             return;
         }
         self.tenure.since = runtime::now();
@@ -149,6 +159,14 @@ impl Maintenance {
         }
         self.shard.count_homecoming();
     }
+}
+
+/// Returns whether a running learner lacks the entry at `index`.
+fn learner_lacks(state: &GroupState, index: LogIndex) -> bool {
+    state.learners.iter().any(|node| {
+        state.heard_ms.get(node).is_some_and(|ms| *ms <= LEARNER_SILENCE_MS_MAX)
+            && state.matched.get(node).is_some_and(|at| *at < index)
+    })
 }
 
 /// Returns whether a deadline may pass before the idle tick, or records wait to be forgotten.
@@ -164,6 +182,24 @@ mod tests {
     use holdfast_ledger::NodeId;
 
     use super::*;
+
+    #[test]
+    fn leadership_stays_only_for_a_running_learner_that_is_far_behind() {
+        let stays = |node, matched, heard_ms: Option<u64>| {
+            let state = GroupState {
+                learners: vec![NodeId(4)],
+                matched: [(NodeId(node), LogIndex(matched))].into(),
+                heard_ms: heard_ms.map(|ms| (NodeId(node), ms)).into_iter().collect(),
+                ..GroupState::default()
+            };
+            learner_lacks(&state, LogIndex(5_000))
+        };
+        assert!(stays(4, 0, Some(50)), "it receives a checkpoint");
+        assert!(stays(4, 4_999, Some(50)), "it receives the log");
+        assert!(!stays(4, 5_000, Some(50)), "it has caught up");
+        assert!(!stays(4, 0, Some(60_000)) && !stays(4, 0, None), "it is down");
+        assert!(!stays(3, 0, Some(50)), "it votes");
+    }
 
     /// An operator's handover must not be undone at once just because the task has long been idle.
     #[test]
