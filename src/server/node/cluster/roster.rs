@@ -133,7 +133,6 @@ async fn follow(
         }
         drop(known);
         let (active, beyond) = live.service.coordinator.local_schema();
-        live.shards.iter().for_each(|shard| shard.write_as(active));
         if active.max(beyond.unwrap_or_default()) > schema {
             schema = active.max(beyond.unwrap_or_default());
             crate::info!(%schema, "the cluster's schema version");

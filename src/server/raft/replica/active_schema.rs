@@ -26,6 +26,11 @@ impl ActiveSchema {
         self.own.fetch_max(version.0, Ordering::Relaxed);
     }
 
+    /// Records the version that a ledger shows. Outside shard 0, that is the version of its rules.
+    pub(super) fn raise_to(&self, ledger: &Ledger) {
+        self.raise(ledger.schema().max(ledger.rules_version()));
+    }
+
     /// Returns the newest version that the cluster is known to have reached.
     pub(crate) fn version(&self) -> SchemaVersion {
         let followed = self.followed.get().map_or(0, |other| other.load(Ordering::Relaxed));

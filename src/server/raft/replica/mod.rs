@@ -113,6 +113,8 @@ impl Replica {
         applied: Option<LogPosition>,
         membership: StoredMembershipOf<TypeConfig>,
     ) -> Replica {
+        let schema = ActiveSchema::default();
+        schema.raise_to(&ledger);
         let state = AppliedState {
             ledger,
             applied,
@@ -135,7 +137,7 @@ impl Replica {
             timer: OnceLock::new(),
             events: OnceLock::new(),
             history: OnceLock::new(),
-            schema: ActiveSchema::default(),
+            schema,
             reads: OnceLock::new(),
             beyond: OnceLock::new(),
             suspect: AtomicBool::new(false),
@@ -357,7 +359,7 @@ impl Replica {
         if let Some(arrived_at) = self.leader_contact.arrived_at(position.index) {
             state.stamped = Some((now, arrived_at));
         }
-        self.schema.raise(state.ledger.schema());
+        self.schema.raise_to(&state.ledger);
         state.digest_marks.note(position.index, batch, &state.ledger);
         #[cfg(feature = "sim")]
         observer::notify(self.shard, position, &state.ledger);
@@ -403,6 +405,7 @@ impl Replica {
         membership: StoredMembershipOf<TypeConfig>,
     ) {
         let mut state = self.state.write();
+        self.schema.raise_to(&ledger);
         state.ledger = ledger;
         state.applied = applied;
         state.changed = applied;

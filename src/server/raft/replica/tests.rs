@@ -1,11 +1,12 @@
-//! The entries from which a replica takes its ledger time.
+//! The sources from which a replica takes its ledger time and its schema version.
 
-use holdfast_ledger::NodeId;
+use holdfast_ledger::payload::EntryBuilder;
+use holdfast_ledger::{Batch, NodeId, Roster, SetRoster, SetSchema};
 use openraft::storage::RaftLogStorageExt;
 use openraft::type_config::alias::EntryOf;
 
 use super::*;
-use crate::raft::fixtures::{Opened, Site, apply, entry, run};
+use crate::raft::fixtures::{Opened, Site, apply, entry, run, settings};
 use crate::raft::log::store::LogStore;
 use crate::storage::SimDisk;
 use crate::storage::pages::SimPages;
@@ -78,5 +79,37 @@ fn entry_that_is_applied_late_is_as_old_as_it_is() {
         assert_eq!(stamp, UnixMs(1_000));
         assert!(at <= appended, "the time until it was committed counts");
         opened.close().await;
+    });
+}
+
+/// Otherwise a node that has just become ready would refuse orders and advise an upgrade.
+#[test]
+fn replica_knows_the_schema_version_of_its_checkpoint_before_any_entry() {
+    let upgraded = || {
+        let mut ledger = Ledger::new(ShardId(0), settings());
+        let roster = Roster { next_operation: 1, ..Roster::default() };
+        let members = SetRoster { if_revision: 0, before: None, roster };
+        let set = Command::SetSchema(Box::new(SetSchema { to: SchemaVersion(2), members }));
+        ledger.apply_entry(LogIndex(1), &Batch { stamp: UnixMs(1), commands: vec![set] });
+        ledger
+    };
+    // The node's replica of shard 0 may lag.
+    let other_shard = || {
+        let mut ledger = Ledger::new(ShardId(1), settings());
+        let entry = EntryBuilder::new(usize::MAX, SchemaVersion::NINTH).finish(UnixMs(1));
+        ledger.apply_entry(LogIndex(1), &entry.decode().expect("an entry"));
+        ledger
+    };
+    let cases = [(0, upgraded(), upgraded(), 2), (1, other_shard(), other_shard(), 9)];
+    run(async {
+        for (shard, loaded, received, version) in cases {
+            let (shard, members) = (ShardId(shard), StoredMembershipOf::<TypeConfig>::default);
+            let start = |ledger| Replica::new(shard, settings(), ledger, None, members());
+            let joining = start(Ledger::new(shard, settings()));
+            assert_eq!(joining.schema.version(), SchemaVersion::FIRST);
+            joining.swap(received, None, members());
+            let known = [start(loaded).schema.version(), joining.schema.version()];
+            assert_eq!(known, [SchemaVersion(version); 2], "shard {shard}");
+        }
     });
 }

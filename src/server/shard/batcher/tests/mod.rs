@@ -57,6 +57,10 @@ impl Harness {
     async fn open(limits: ShardLimits, total: u64) -> Harness {
         let alone = Alone::start().await;
         alone.apply(&[define(item(1), total)]).await;
+        Harness::on(alone, limits)
+    }
+
+    fn on(alone: Alone, limits: ShardLimits) -> Harness {
         let (handle, batcher, deliveries) =
             assemble(alone.group.clone(), limits, Arc::new(|| None), Default::default());
         let calls = PendingCalls::open(vec![handle.sender.clone()], Arc::new(|_| Duration::MAX));

@@ -230,7 +230,7 @@ fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() 
 #[test]
 fn command_is_not_queued_before_its_schema_version_is_active() {
     run(async {
-        let mut harness = Harness::open(limits(), 1).await;
+        let mut harness = Harness::on(Alone::start().await, limits());
         let command = Command::SetAccess(SetAccess::Found);
         harness.handle.write_as(SchemaVersion(4));
         let early = one(harness.take(command.clone()).await).await;
