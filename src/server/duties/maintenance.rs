@@ -23,7 +23,7 @@ const CLEAN_UP_AFTER: Duration = Duration::from_secs(10);
 /// The timeout for committing an entry that advances time.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 /// A learner that has been silent for longer counts as down.
-const LEARNER_SILENCE_MS_MAX: u64 = 10_000;
+const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The maintenance task. Every node runs one per shard.
 // Released: its public shape is fixed.
@@ -164,7 +164,7 @@ impl Maintenance {
 /// Returns whether a running learner lacks the entry at `index`.
 fn learner_lacks(state: &GroupState, index: LogIndex) -> bool {
     state.learners.iter().any(|node| {
-        state.heard_ms.get(node).is_some_and(|ms| *ms <= LEARNER_SILENCE_MS_MAX)
+        state.has_heard(*node, LEARNER_SILENCE_MAX)
             && state.matched.get(node).is_some_and(|at| *at < index)
     })
 }

@@ -30,7 +30,7 @@ use super::replication_targets::ReplicationTargets;
 use super::report::{ClusterView, quorum};
 use crate::raft::{MemberChange, Membership};
 use crate::runtime::{self, Instant};
-use crate::shard::{ShardHandle, millis};
+use crate::shard::ShardHandle;
 
 /// The interval between comparisons of the membership with the roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -234,10 +234,7 @@ impl Reconciler {
     ) -> Result<(), String> {
         let own = self.coordinator.router.own();
         let state = self.shard.group().state();
-        let silent_ms = millis(SILENT_AFTER);
-        let hears = |node: &NodeId| {
-            *node == own || state.heard_ms.get(node).is_some_and(|age| *age <= silent_ms)
-        };
+        let hears = |node: &NodeId| *node == own || state.has_heard(*node, SILENT_AFTER);
         let (alive, all) = (target.iter().filter(|node| hears(node)).count(), target.len());
         if alive < quorum(all) {
             return Err(format!("{alive} of {all} voters would be alive: needs {}", quorum(all)));

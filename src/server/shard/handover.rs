@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use holdfast_ledger::{LeaderId, NodeId};
 
-use super::deadline::millis;
 use super::fence::Fence;
 use super::handle::ShardHandle;
 use crate::runtime;
@@ -33,13 +32,12 @@ impl ShardHandle {
     /// With `exact`, only voters that have the whole log qualify.
     fn successors(&self, own: NodeId, exact: bool) -> Vec<NodeId> {
         let state = self.group.state();
-        let fresh_ms = millis(self.heartbeat).saturating_mul(2);
         let matched = |voter: &NodeId| state.matched.get(voter).copied().unwrap_or_default();
-        let mut voters = state.voters;
+        let mut voters = state.voters.clone();
         voters.retain(|voter| {
             *voter != own
                 && !self.abstaining.has(*voter)
-                && state.heard_ms.get(voter).is_some_and(|age| *age <= fresh_ms)
+                && state.has_heard(*voter, self.heartbeat.saturating_mul(2))
                 && (!exact || matched(voter) >= state.last_log)
         });
         voters.sort_by_key(|voter| std::cmp::Reverse((matched(voter), *voter)));

@@ -157,6 +157,13 @@ pub struct GroupState {
     pub failed: Option<String>,
 }
 
+impl GroupState {
+    /// On the leader: returns whether `node` has answered within the last `period`.
+    pub(crate) fn has_heard(&self, node: NodeId, period: Duration) -> bool {
+        self.heard_ms.get(&node).is_some_and(|ms| Duration::from_millis(*ms) <= period)
+    }
+}
+
 impl std::fmt::Debug for Group {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Group").field("shard", &self.shard()).finish_non_exhaustive()
