@@ -337,8 +337,10 @@ async fn new_cluster_is_led_without_waiting_for_an_election_timeout() {
         .set("raft.election_min_ms", timeout.as_millis())
         .set("raft.election_max_ms", 50_000)
         .set("raft.pause_after_ms", 40_000);
+    // `prepare` may wait for other tests.
+    let mut fleet = Fleet::prepare(plan);
     let from = std::time::Instant::now();
-    let fleet = Fleet::start(plan).await;
+    fleet.unite().await;
     assert!(from.elapsed() < timeout, "{:?}", from.elapsed());
     fleet.put_item("ticket", &json!({"total": 9})).await;
     sell(&fleet, 1, 1).await;
