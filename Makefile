@@ -7,7 +7,10 @@ CARGO ?= cargo
 .NOTPARALLEL:
 
 # The last released commit. Its API, data and clients must keep working.
-RELEASED = 36325cb8
+RELEASED = 81781017
+
+# Ends and names a test that hangs.
+LIMITED_TEST = $(CARGO) test --config tests/watchdog.toml
 
 # A separate, optimised build: the feature puts every node on the simulator's runtime.
 SIM_TEST = $(CARGO) test --workspace --features holdfast/sim --config tests/simulation/profile.toml

@@ -42,3 +42,4 @@ include!("pins/c3fe07b.pin");
 include!("pins/437d39d.pin");
 include!("pins/d02c0df.pin");
 include!("pins/36325cb8.pin");
+include!("pins/81781017.pin");
