@@ -17,8 +17,10 @@ import copy
 import functools
 import http.client
 import inspect
+import io
 import json
 import logging
+import math
 import os
 import random
 import re
@@ -110,6 +112,8 @@ _LOGGED_SALES_MAX = 5
 _QUERY_BYTES_MAX = 7_000
 _IDLE_SECONDS = 30.0
 _CONNECT_SECONDS_MAX = 1.0
+# The longest that a wait delays a signal handler: see `_slices`.
+_SLICE_SECONDS = 0.1
 # Many proxies end a request after 30 seconds of silence.
 _FOLLOW_WAIT_MS = 20_000
 _RESTORED = "holdfast --sales"
@@ -2514,13 +2518,13 @@ class _ProcessState:
     def __init__(self, node_count: int) -> None:
         self.pid: int | None = os.getpid()
         self.lock = threading.Condition()
-        self.idle: list[list[tuple[float, http.client.HTTPConnection]]]
+        self.idle: list[list[tuple[float, _Connection]]]
         self.idle = [[] for _ in range(node_count)]
         self.queue: list[_Queued] = []
         self.in_flight = 0
         _STATES.add(self)
 
-    def reuse(self, node: int) -> http.client.HTTPConnection | None:
+    def reuse(self, node: int) -> _Connection | None:
         with self.lock:
             while self.idle[node]:
                 since, connection = self.idle[node].pop()
@@ -2528,6 +2532,10 @@ class _ProcessState:
                     return connection
                 connection.close()
         return None
+
+    def wait_for(self, is_ready: Callable[[], bool], seconds: float) -> bool:
+        """Returns false after `seconds`. The caller holds the lock."""
+        return any(self.lock.wait_for(is_ready, timeout) for timeout in _slices(seconds))
 
     def close_idle(self) -> None:
         closing, self.idle = self.idle, [[] for _ in self.idle]
@@ -2563,6 +2571,74 @@ def _abandon_all() -> None:
 _STATES: weakref.WeakSet[_ProcessState] = weakref.WeakSet()
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_abandon_all)
+
+
+def _slices(seconds: float) -> Iterator[float]:
+    """Divides a wait into at least one timeout.
+
+    Python runs signal handlers in the main thread, between its waits. A signal does not end a wait
+    if it arrives just before it, or in another thread. One long wait would then delay Ctrl-C.
+    """
+    end = time.monotonic() + seconds
+    is_main = threading.current_thread() is threading.main_thread()
+    longest = _SLICE_SECONDS if is_main else _ATTEMPT_SECONDS_MAX
+    while (left := end - time.monotonic()) > longest:
+        yield longest
+    yield max(left, 0)
+
+
+def _transfer(sock: socket.socket, move: Callable[[Any], int], data: Any, seconds: float) -> int:
+    """Sends or receives some bytes within `seconds`, and returns their number."""
+    for timeout in _slices(seconds):
+        # A timeout of 0 would raise other errors.
+        sock.settimeout(max(timeout, 0.001))
+        try:
+            return move(data)
+        except TimeoutError as error:
+            # The kernel's own timeout has a number, and ends the connection.
+            if error.errno:
+                raise
+    raise TimeoutError("timed out")
+
+
+class _Reader(io.RawIOBase):
+    """Reads a socket in slices. The socket's own file refuses every read after a timeout."""
+
+    def __init__(self, sock: socket.socket, file: io.IOBase, seconds: float) -> None:
+        # `file` keeps the socket open after `http.client` has closed the connection.
+        self._sock, self._file, self._seconds = sock, file, seconds
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return _transfer(self._sock, self._sock.recv_into, buffer, self._seconds)
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()
+
+
+class _Connection(http.client.HTTPConnection):
+    """A connection that waits in `_slices`. Sending, and each read, may take `wait_seconds`."""
+
+    wait_seconds = 0.0
+
+    def send(self, data: Any) -> None:
+        rest, end = memoryview(data), time.monotonic() + self.wait_seconds
+        while rest:
+            rest = rest[_transfer(self.sock, self.sock.send, rest, end - time.monotonic()) :]
+
+    def response_class(  # type: ignore[override]
+        self, sock: socket.socket, *arguments: Any, **options: Any
+    ) -> http.client.HTTPResponse:
+        response = http.client.HTTPResponse(sock, *arguments, **options)
+        response.fp = io.BufferedReader(_Reader(sock, response.fp, self.wait_seconds))
+        return response
+
+
+class _TlsConnection(_Connection, http.client.HTTPSConnection):
+    pass
 
 
 class _Interrupted(Exception):
@@ -2611,7 +2687,7 @@ class _SocketClient(_BaseClient):
         # A signal handler may call `interrupt`, which therefore cannot use a `threading.Event`.
         end = time.monotonic() + seconds
         while not self._interrupted and (left := end - time.monotonic()) > 0:
-            time.sleep(min(left, 0.1))
+            time.sleep(min(left, _SLICE_SECONDS))
         if self._interrupted:
             raise _Interrupted
 
@@ -2621,7 +2697,7 @@ class _SocketClient(_BaseClient):
         with state.lock:
             state.queue.append(own)
             try:
-                has_turn = state.lock.wait_for(
+                has_turn = state.wait_for(
                     lambda: own.taken or state.in_flight < _BATCHES_IN_FLIGHT,
                     min(own.turn.send_by - time.monotonic(), _ATTEMPT_SECONDS_MAX),
                 )
@@ -2631,7 +2707,7 @@ class _SocketClient(_BaseClient):
             if not has_turn:
                 return False
             if own.taken:
-                return state.lock.wait_for(lambda: own.finished)
+                return state.wait_for(lambda: own.finished, math.inf)
             batch = [own, *state.queue[: _BATCH_MAX - 1]]
             del state.queue[: _BATCH_MAX - 1]
             state.in_flight += 1
@@ -2660,7 +2736,7 @@ class _SocketClient(_BaseClient):
             connection.close()
             raise _Interrupted
         try:
-            connection.sock.settimeout(max(until - time.monotonic(), 0) + _GRACE_SECONDS)
+            connection.wait_seconds = max(until - time.monotonic(), 0) + _GRACE_SECONDS
             connection.request(call.method, url.path + call.path, call.data(), headers)
             response = connection.getresponse()
             text = response.read(_ANSWER_BYTES_MAX)
@@ -2674,12 +2750,12 @@ class _SocketClient(_BaseClient):
                 state.idle[node].append((time.monotonic(), connection))
         return _answer(call, response.status, text, response.getheader)
 
-    def _connect(self, url: SplitResult, until: float) -> http.client.HTTPConnection:
+    def _connect(self, url: SplitResult, until: float) -> _Connection:
         timeout = min(max(until - time.monotonic(), 0.001), _CONNECT_SECONDS_MAX)
         connection = (
-            http.client.HTTPSConnection(url.netloc, timeout=timeout, context=self._tls)
+            _TlsConnection(url.netloc, timeout=timeout, context=self._tls)
             if self._tls
-            else http.client.HTTPConnection(url.netloc, timeout=timeout)
+            else _Connection(url.netloc, timeout=timeout)
         )
         connection.connect()
         return connection

@@ -5,17 +5,19 @@ import inspect
 import json
 import os
 import signal
+import socket
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import fields, replace
 
 import holdfast
 import pytest
 from holdfast import Client, Held, HoldfastError, Refused, Unknown
 from holdfast.aio import AsyncClient, AsyncEvents
-from proxy import Proxy
+from proxy import Proxy, problem
 from servers import free_addresses, serve
 from test_catalogue import await_events, now
 from test_clients import OPENAPI, Shop, bound
@@ -180,6 +182,63 @@ def test_close_ends_a_blocked_reader(step, closer):
         closing.result()
         signal.signal(signal.SIGUSR1, previous)
     assert (events.cursor, len(proxy.reads)) == ("c", 1)
+
+
+class Signalled(BaseException):
+    """Stands for `KeyboardInterrupt`, which would end pytest."""
+
+
+@contextmanager
+def unnoticed_signal():
+    """Expects the block to end by a signal that interrupts no system call of the main thread.
+
+    A signal that arrives just before a wait has that effect by chance. One that arrives in another
+    thread always has it.
+    """
+
+    def handle(*_):
+        raise Signalled
+
+    previous = signal.signal(signal.SIGUSR1, handle)
+    timer = threading.Timer(0.5, signal.raise_signal, [signal.SIGUSR1])
+    began = time.monotonic()
+    try:
+        with pytest.raises(Signalled):
+            timer.start()
+            yield
+    finally:
+        timer.cancel()
+        signal.signal(signal.SIGUSR1, previous)
+    assert time.monotonic() - began < PATIENT["attempt_timeout"] - 1
+
+
+@pytest.mark.parametrize("wait", ["events", "answer", "send"])
+def test_signal_handler_runs_while_a_node_is_silent(wait):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        client = Client(f"http://127.0.0.1:{silent.getsockname()[1]}", **PATIENT)
+        # More than the buffers of both sockets hold.
+        body = {"text": "x" * 16_000_000} if wait == "send" else {}
+        with unnoticed_signal():
+            if wait == "events":
+                next(client.events())
+            else:
+                client.request("PUT", "/v1/items/x", body)
+
+
+def test_signal_handler_runs_while_a_call_waits_for_a_batch():
+    senders = holdfast._BATCHES_IN_FLIGHT
+    with ThreadPoolExecutor(senders) as pool, Proxy(None, ["stall"]) as proxy:
+        proxy.forward = lambda _: (400, json.dumps(problem(400, "invalid-request")).encode(), {})
+        client = Client(proxy.url, **PATIENT)
+        for key in range(senders):
+            pool.submit(client.place, "x", key=str(key))
+            assert proxy.stalled.acquire(timeout=30)
+        try:
+            with unnoticed_signal():
+                client.place("x", key="queued")
+            assert len(proxy.requests) == senders
+        finally:
+            proxy.resume.set()
 
 
 async def stalled(proxy):
