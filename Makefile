@@ -13,7 +13,7 @@ RELEASED = 81781017
 LIMITED_TEST = $(CARGO) test --config tests/watchdog.toml
 
 # A separate, optimised build: the feature puts every node on the simulator's runtime.
-SIM_TEST = $(CARGO) test --workspace --features holdfast/sim --config tests/simulation/profile.toml
+SIM_TEST = $(LIMITED_TEST) --workspace --features holdfast/sim --config tests/simulation/profile.toml
 
 # These need Python 3 with venv, Node.js 20, and their package indexes for the first run.
 PYTHON_BIN = target/python/bin
@@ -90,7 +90,7 @@ test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the dri
 	CARGO="$(CARGO)" $(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") tests/run --long
 
 jepsen-selftest: ## check that the partition suite accepts true histories and rejects false ones
-	$(CARGO) test --workspace --bin holdfast-jepsen
+	$(LIMITED_TEST) --workspace --bin holdfast-jepsen
 
 # More seeds: tests/tools/simulate.
 sim: ## the simulator's tests; ARGS="…" is passed on
@@ -190,7 +190,8 @@ example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; 
 
 VENDURE = clients/vendure
 VENDURE_NODE = BINARY="$(abspath $(DEBUG_BINARY))" VENDURE_DISABLE_TELEMETRY=true node
-VENDURE_TEST = $(VENDURE_NODE) --test-reporter=spec $(if $(ONLY),--test-name-pattern='$(ONLY)')
+VENDURE_TEST = $(VENDURE_NODE) --import "$(CURDIR)/.ci/watchdog.mjs" --test-reporter=spec \
+	$(if $(ONLY),--test-name-pattern='$(ONLY)')
 # The lock file has the oldest version that the plugin supports.
 VENDURE_NEWEST = 3.8.2
 # The last release whose plugin has other tables or rows than today's.
@@ -260,7 +261,7 @@ released-source:
 pin-api: released-source ## add the release's items to the program of `make api`, after RELEASED has changed
 	python3 tests/api/generate/pin.py target/released/source tests/api/pins/$(RELEASED).pin
 
-RELEASED_TEST = $(CARGO) test --workspace --features holdfast/drills --test cluster -- --ignored released::
+RELEASED_TEST = $(LIMITED_TEST) --workspace --features holdfast/drills --test cluster -- --ignored released::
 
 # The release shares the compiled dependencies. Its own packages have today's names and versions, so
 # only another profile keeps their files apart; its programs go to a directory of their own.

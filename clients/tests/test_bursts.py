@@ -14,7 +14,7 @@ from holdfast import Client, Done, Refused
 from holdfast.aio import AsyncClient
 from proxy import Proxy
 from servers import free_addresses, serve
-from test_clients import DRIVERS, HERE, Shop, bound
+from test_clients import DRIVERS, HERE, NODE_TEST, Shop, bound
 from test_stock import eventually
 
 # The blocking client has as many requests in flight as its program has threads.
@@ -69,7 +69,7 @@ def test_later_failures_do_not_hide_the_answer_of_a_node(nodes, language):
 
 
 def test_typescript_client_keeps_its_bounds():
-    subprocess.run(["node", "--test-reporter=spec", HERE / "bursts.mjs"], check=True, timeout=300)
+    subprocess.run([*NODE_TEST, HERE / "bursts.mjs"], check=True)
 
 
 def test_waits_for_events_and_cancelled_calls_take_no_room_from_others(nodes):

@@ -36,6 +36,7 @@ DRIVERS = {
     "typescript": ["node", SOURCE / "clients/tests/driver.mjs"],
     "rust": [BUILD / "examples/client_driver"],
 }
+NODE_TEST = ["node", "--import", ROOT / ".ci/watchdog.mjs", "--test-reporter=spec"]
 CHECKOUTS = {
     "python": [sys.executable, ROOT / "clients/python/checkout.py"],
     "typescript": ["node", ROOT / "target/typescript/checkout.js"],

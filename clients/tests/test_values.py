@@ -10,7 +10,7 @@ from math import inf, nan
 
 import pytest
 from holdfast import HoldfastError, Stock
-from test_clients import HERE, Shop
+from test_clients import HERE, NODE_TEST, Shop
 
 ROW = Stock("x", "on-sale", available=1, held=0, sold=0, shipped=0, total=1, revision=1)
 NOT_INTEGERS = [nan, inf, 1.5, 2**53, -(2**53), True, "2", [1]]
@@ -205,4 +205,4 @@ def test_python_sets_a_total_only_at_the_revision_that_it_read(connect, nodes):
 
 
 def test_typescript(nodes):
-    subprocess.run(["node", HERE / "values.mjs", nodes[0]], check=True)
+    subprocess.run([*NODE_TEST, HERE / "values.mjs", nodes[0]], check=True)
