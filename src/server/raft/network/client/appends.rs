@@ -12,7 +12,7 @@ use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::{
-    APPEND_ENTRIES_MAX, RaftClient, RpcResult, decode, encode, rpc_error, transmission_time,
+    APPEND_ENTRIES_MAX, APPEND_TIMEOUT_MIN, RaftClient, RpcResult, decode, encode, rpc_error, transmission_time,
 };
 use crate::peer::{Link, PeerError, Pending};
 use crate::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
@@ -88,7 +88,7 @@ impl<S> AppendStream<S> {
             step: None,
             catch_up: CatchUpProgress::default(),
             pause: None,
-            timeout: option.hard_ttl().max(client.timeout_min),
+            timeout: option.hard_ttl().max(APPEND_TIMEOUT_MIN),
             input: Some(input),
             sent: VecDeque::new(),
             ended: false,

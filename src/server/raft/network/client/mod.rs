@@ -46,10 +46,15 @@ pub(crate) const APPEND_ENTRIES_MAX: u16 = 300;
 /// Timeout of the liveness probe that precedes a checkpoint transfer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The least timeout of an append. openraft offers one heartbeat interval, which a peer exceeds
-/// while it applies a backlog. Without its acknowledgements the leader would purge past it, and
-/// then send it a whole checkpoint, which causes the next backlog.
-const APPEND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The least timeout of a heartbeat or an append. openraft offers one heartbeat interval, but
+/// counts a later answer. A leader whose round trips take longer would otherwise have no quorum.
+/// It would also purge past a peer that applies a backlog, and then send it a whole checkpoint,
+/// which causes the next backlog.
+pub(crate) const APPEND_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
+/// The least timeout of a vote, a pre-vote or a transfer. openraft offers the shortest election
+/// timeout, but counts a later answer, which may wait for two syncs of a slow disk.
+const VOTE_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// How long successive elections share a vote link that uses TLS.
 const VOTE_LINK_REUSE: Duration = Duration::from_secs(5);
@@ -109,7 +114,6 @@ impl RaftClientFactory {
             votes,
             snapshots: link(Lane::Snapshot),
             chunk_bytes: chunk_bytes(self.network.limits()),
-            timeout_min: if appends == Lane::Append { APPEND_TIMEOUT_MIN } else { Duration::ZERO },
             in_flight: None,
             pacing: self.pacing.clone(),
             appended: self.appended.clone(),
@@ -141,8 +145,6 @@ pub(crate) struct RaftClient {
     snapshots: Link,
     /// The most bytes of pages in one message.
     chunk_bytes: usize,
-    /// The least timeout in a stream. Zero for heartbeats, because each waits for the last.
-    timeout_min: Duration,
     /// The checkpoint being sent. Holding it keeps its private copy for the next attempt.
     in_flight: Option<PinnedCheckpoint>,
     pacing: Pacing,
@@ -250,7 +252,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
-        call(&self.votes, kind::TRANSFER, &req, option.hard_ttl()).await
+        call(&self.votes, kind::TRANSFER, &req, option.hard_ttl().max(VOTE_TIMEOUT_MIN)).await
     }
 
     async fn full_snapshot(
@@ -294,7 +296,7 @@ impl RaftClient {
         request: VoteRequest<TypeConfig>,
         limit: Duration,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let request = WireVoteRequest::from(request);
+        let (request, limit) = (WireVoteRequest::from(request), limit.max(VOTE_TIMEOUT_MIN));
         let response: WireVoteResponse = call(&self.votes, kind, &request, limit).await?;
         Ok(response.into())
     }

@@ -292,36 +292,33 @@ mod over_the_wire {
         });
     }
 
-    /// Checks that an append of `bytes` still takes its answer after a later, small request on
-    /// `lane` has timed out.
-    async fn assert_append_outlasts(bytes: usize, lane: Lane) {
+    /// Checks that an append of `bytes` on `lane` still takes its answer after `delay`.
+    async fn assert_append_waits(bytes: usize, lane: Lane, delay: Duration) {
         let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
         let to = member(NodeId(2), pair.listener.local_addr());
-        let (mut first, mut later) = (pair.client(), pair.peers.client(2, &to, lane));
-        let option = || RPCOption::new(TTL);
+        let mut client = pair.peers.client(2, &to, lane);
         let requests = stream::iter([request(bytes)]);
-        let mut answers = first.stream_append(requests, option()).await.expect("a stream");
-        let others = async {
-            let (_, reply) = pair.seen.recv().await.expect("the first request comes");
-            let requests = stream::iter([request(1)]);
-            let mut answers = later.stream_append(requests, option()).await.expect("a stream");
-            let late = answers.next().await.expect("a result");
-            assert!(matches!(late, Err(RPCError::Network(_))), "{late:?}");
-            reply.expect("a request").send(accepted(7).expect("a result"));
-        };
-        let (answer, ()) = tokio::join!(answers.next(), others);
+        let answers = client.stream_append(requests, RPCOption::new(TTL)).await;
+        let mut answers = answers.expect("a stream");
+        let early = runtime::timeout(delay, answers.next()).await;
+        assert!(early.is_err(), "{early:?}");
+        let (_, reply) = pair.seen.recv().await.expect("the request comes");
+        reply.expect("a request").send(accepted(7).expect("a result"));
+        let answer = answers.next().await;
         assert!(matches!(answer, Some(Ok(Ok(_)))), "{answer:?}");
     }
 
-    /// A busy learner would otherwise be sent one checkpoint after another.
+    /// A distant leader would otherwise have no quorum, and a busy learner would be sent one
+    /// checkpoint after another.
     #[test]
     fn acknowledgement_counts_even_if_it_takes_longer_than_a_heartbeat() {
-        run(assert_append_outlasts(1, Lane::Vote));
+        run(assert_append_waits(1, Lane::Vote, 2 * TTL));
+        run(assert_append_waits(1, Lane::Append, 2 * TTL));
     }
 
     /// A peer on a slow link would otherwise be sent the same entries forever.
     #[test]
     fn large_append_is_waited_for_longer_than_a_small_one() {
-        run(assert_append_outlasts(1 << 20, Lane::Append));
+        run(assert_append_waits(1 << 20, Lane::Append, APPEND_TIMEOUT_MIN + 2 * TTL));
     }
 }
