@@ -11,9 +11,12 @@
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
+
+use super::limits::transmission_time;
 
 /// The first four bytes of every frame.
 pub(super) const MAGIC: [u8; 4] = *b"HLDP";
@@ -184,6 +187,11 @@ impl FrameReader {
     /// Returns whether the buffer holds the start of a frame.
     pub(super) fn has_partial_frame(&self) -> bool {
         !self.buffer.is_empty()
+    }
+
+    /// Returns the time that the incomplete frame has earned by the bytes that have arrived.
+    pub(super) fn earned_time(&self) -> Duration {
+        transmission_time(self.buffer.len())
     }
 
     /// Returns the next complete frame. After an error the stream is unusable.

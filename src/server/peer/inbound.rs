@@ -156,7 +156,8 @@ impl InboundConnection {
     /// Ends the connection if a frame stays incomplete for too long.
     fn poll_frame_limit(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), FrameError>> {
         loop {
-            let limit = self.partial_since.map(|since| since + self.network.limits.frame_timeout);
+            let allowed = self.network.limits.frame_timeout + self.reader.earned_time();
+            let limit = self.partial_since.map(|since| since + allowed);
             ready!(self.timer.poll_due(cx, limit));
             if limit.is_some_and(|limit| limit <= runtime::now()) {
                 return Poll::Ready(Err(FrameError::Stalled));

@@ -4,6 +4,16 @@ use std::time::Duration;
 
 use super::hello::Lane;
 
+/// The time of one byte on the slowest connection that makes progress: 250 kbit/s, which is the
+/// share of one among eight shards on a link of 2 Mbit/s.
+const BYTE_TIME_MAX: Duration = Duration::from_micros(32);
+
+/// Returns the time that a timeout must allow for `bytes`. Without it, a lagging peer on a slow
+/// link would time out on the same message forever. TCP's user timeout still ends a dead link.
+pub(crate) fn transmission_time(bytes: usize) -> Duration {
+    BYTE_TIME_MAX.saturating_mul(u32::try_from(bytes).unwrap_or(u32::MAX))
+}
+
 /// The largest body of one frame on each lane, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 // Released: its public shape is fixed.
@@ -48,7 +58,8 @@ pub struct PeerLimits {
     pub tcp_user_timeout: Duration,
     /// The idle time before the first TCP keepalive probe.
     pub keepalive_idle: Duration,
-    /// How long a frame may take from its first byte to its last.
+    /// How long a frame may take from its first byte to its last, beyond the time that its bytes
+    /// need at 250 kbit/s.
     pub frame_timeout: Duration,
     /// The most unanswered calls on one connection. At the limit, the caller queues further calls
     /// and the listener stops reading.

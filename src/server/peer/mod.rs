@@ -40,6 +40,7 @@ pub use call::{PeerError, Pending};
 pub use counters::PeerCounters;
 pub(crate) use handshake::MEMBER_NEEDS_TLS;
 pub use hello::{Address, HELLO_VERSION, Hello, Lane, LocalIdentity, PeerId};
+pub(crate) use limits::transmission_time;
 pub use limits::{LaneBytes, PeerLimits};
 pub use link::Link;
 pub use listener::Listener;

@@ -290,7 +290,8 @@ impl<'a> OutboundConnection<'a> {
 
     /// Returns the deadline for the rest of a partial frame.
     fn frame_limit(&self) -> Option<Instant> {
-        Some(self.partial_since? + self.link.network.limits.frame_timeout)
+        let allowed = self.link.network.limits.frame_timeout + self.reader.earned_time();
+        Some(self.partial_since? + allowed)
     }
 
     /// Fails the sent calls whose deadline has passed.

@@ -12,9 +12,9 @@ use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::{
-    APPEND_ENTRIES_MAX, APPEND_TIMEOUT_MIN, RaftClient, RpcResult, decode, encode, rpc_error, transmission_time,
+    APPEND_ENTRIES_MAX, APPEND_TIMEOUT_MIN, RaftClient, RpcResult, decode, encode, rpc_error,
 };
-use crate::peer::{Link, PeerError, Pending};
+use crate::peer::{Link, PeerError, Pending, transmission_time};
 use crate::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
 use crate::raft::entry::TypeConfig;
 use crate::raft::log::end::LogEnd;

@@ -29,7 +29,7 @@ use super::directory::address;
 use super::pacing::Pacing;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use super::{kind, probe};
-use crate::peer::{Address, Lane, Link, Network, PeerError};
+use crate::peer::{Address, Lane, Link, Network, PeerError, transmission_time};
 use crate::raft::checkpoint::snapshot::{
     DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
 };
@@ -186,12 +186,6 @@ fn encode<T: Serialize>(value: &T) -> RpcResult<Bytes> {
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> RpcResult<T> {
     codec::decode(bytes).map_err(invalid)
-}
-
-/// Returns the extra timeout for `bytes`: one microsecond each, as at 8 Mbit/s. Without it, a
-/// lagging peer on a slow link would time out on the same entries forever.
-fn transmission_time(bytes: usize) -> Duration {
-    Duration::from_micros(u64::try_from(bytes).unwrap_or(u64::MAX))
 }
 
 async fn call<Q: Serialize, A: DeserializeOwned>(
