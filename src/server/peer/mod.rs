@@ -46,7 +46,7 @@ pub use link::Link;
 pub use listener::Listener;
 pub use service::{AcceptedConnection, ConnectionHandler, Conversation, ReplyTo, Spawner};
 #[cfg(feature = "sim")]
-pub use sim::{SimCounters, SimDefaults, SimNetwork};
+pub use sim::{SimCounters, SimDefaults, SimLink, SimNetwork};
 
 use holdfast_ledger::ShardId;
 

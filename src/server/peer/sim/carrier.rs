@@ -102,12 +102,13 @@ impl Carrier {
         if packet.due > now && held.is_none() {
             return CarrierStep::At(limit.map_or(packet.due, |limit| limit.min(packet.due)));
         }
+        let length = packet.bytes.len();
         if reader_off && state.is_up(to) && !state.is_cut(from, to) {
             // The machine has restarted and lost this connection.
             state.break_connection(self.number, io::ErrorKind::ConnectionReset, "reset by peer");
             return CarrierStep::Over;
         }
-        if reader_off || state.is_cut(from, to) {
+        if reader_off || state.is_cut(from, to) || state.link(from, to).drops(length) {
             return self.hold(state, held, now);
         }
         *held = None;

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::task::Waker;
+use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_ledger::NodeId;
@@ -65,8 +66,8 @@ impl SimStream {
     }
 
     /// Sends a packet. As in TCP, it never overtakes an earlier one.
-    pub(super) fn send(&mut self, due: Instant, bytes: Bytes) {
-        let due = self.last_due.map_or(due, |last| last.max(due));
+    pub(super) fn send(&mut self, due: Instant, transmission: Duration, bytes: Bytes) {
+        let due = self.last_due.map_or(due, |last| last.max(due)) + transmission;
         self.unread += bytes.len();
         self.last_due = Some(due);
         self.in_transit.push_back(Packet { due, bytes });

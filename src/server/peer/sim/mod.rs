@@ -10,6 +10,7 @@
 
 mod carrier;
 mod connection;
+mod link;
 mod socket;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,6 +27,7 @@ use rand::{RngExt, SeedableRng};
 use crate::runtime;
 use connection::{Side, SimConnection};
 
+pub use link::SimLink;
 pub(super) use socket::{
     Acceptor, PeerTransport, Socket, Socket as RawSocket, attach, attach as detach, bind, dial,
     negotiate,
@@ -96,6 +98,10 @@ struct SimState {
     defaults: SimDefaults,
     /// The partitioned directions, as (from, to).
     cuts: BTreeSet<(NodeId, NodeId)>,
+    /// The degraded directions, as (from, to).
+    links: BTreeMap<(NodeId, NodeId), SimLink>,
+    /// The nodes that no dial reaches.
+    firewalled: BTreeSet<NodeId>,
     /// The endpoints that have not crashed.
     alive: BTreeMap<u64, NodeId>,
     next: u64,
@@ -120,6 +126,8 @@ impl SimNetwork {
             rng: SmallRng::seed_from_u64(seed),
             defaults,
             cuts: BTreeSet::new(),
+            links: BTreeMap::new(),
+            firewalled: BTreeSet::new(),
             alive: BTreeMap::new(),
             next: 0,
             listeners: BTreeMap::new(),
@@ -141,10 +149,31 @@ impl SimNetwork {
         }
     }
 
-    /// Heals all partitions and stops packet loss.
+    /// Changes the lasting faults of the direction `from` → `to`.
+    #[doc(hidden)]
+    pub fn degrade(&self, from: NodeId, to: NodeId, change: impl FnOnce(&mut SimLink)) {
+        change(self.lock().links.entry((from, to)).or_default());
+    }
+
+    /// Breaks the connections that a node has accepted and drops further dials to it (`on`), or
+    /// admits them again. The node's own dials still pass.
+    #[doc(hidden)]
+    pub fn firewall(&self, node: NodeId, on: bool) {
+        let mut state = self.lock();
+        if on {
+            state.firewalled.insert(node);
+            state.break_where("firewall", |inbound| inbound.node(Side::Server) == node, None);
+        } else {
+            state.firewalled.remove(&node);
+        }
+    }
+
+    /// Heals all partitions, degraded links and firewalls, and stops packet loss.
     pub fn heal(&self) {
         let mut state = self.lock();
         state.cuts.clear();
+        state.links.clear();
+        state.firewalled.clear();
         state.defaults.losses_per_million = 0;
         state.resume_acks();
     }
@@ -241,6 +270,16 @@ impl SimState {
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         self.cuts.contains(&(from, to))
+    }
+
+    fn link(&self, from: NodeId, to: NodeId) -> SimLink {
+        self.links.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    /// Returns the direction in which one side of a connection writes.
+    fn link_from(&self, number: u64, side: Side) -> SimLink {
+        let link = |open: &SimConnection| self.link(open.node(side), open.node(side.other()));
+        self.connections.get(&number).map(link).unwrap_or_default()
     }
 
     fn draw_delay(&mut self) -> Duration {

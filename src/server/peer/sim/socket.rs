@@ -42,14 +42,16 @@ pub(crate) async fn dial(transport: &PeerTransport, to: NodeId, addr: &str) -> i
         let delay = {
             let mut state = network.lock();
             state.check_alive(*endpoint)?;
-            state.draw_delay() + state.draw_delay()
+            let lasting = state.link(*node, to).delay + state.link(to, *node).delay;
+            state.draw_delay() + state.draw_delay() + lasting
         };
         runtime::sleep(delay).await;
         {
             let mut state = network.lock();
             state.check_alive(*endpoint)?;
             let server = state.node_at(addr).unwrap_or(to);
-            if !state.is_cut(*node, server) && !state.is_cut(server, *node) {
+            let is_cut = state.is_cut(*node, server) || state.is_cut(server, *node);
+            if !is_cut && !state.firewalled.contains(&server) {
                 return connect(&mut state, transport, server, addr);
             }
             if !std::mem::replace(&mut held, true) {
@@ -180,13 +182,14 @@ impl Socket {
 
     fn end_stream(&self) {
         let mut state = self.network.lock();
-        let due = runtime::now() + state.draw_delay();
+        let link = state.link_from(self.number, self.side);
+        let due = runtime::now() + state.draw_delay() + link.delay;
         if let Some(connection) = state.connections.get_mut(&self.number)
             && connection.check(self.side).is_ok()
         {
             let stream = connection.stream(self.side);
             if !std::mem::replace(&mut stream.ended, true) {
-                stream.send(due, Bytes::new());
+                stream.send(due, Duration::ZERO, Bytes::new());
             }
         }
     }
@@ -245,7 +248,8 @@ impl AsyncWrite for Socket {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut state = self.network.lock();
-        let due = runtime::now() + state.draw_delay();
+        let link = state.link_from(self.number, self.side);
+        let due = runtime::now() + state.draw_delay() + link.delay;
         let Some(connection) = state.connections.get_mut(&self.number) else {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         };
@@ -254,7 +258,7 @@ impl AsyncWrite for Socket {
         if stream.ended {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let room = stream.room();
+        let room = stream.room().min(link.write_bytes_max());
         if room == 0 {
             stream.writer = Some(cx.waker().clone());
             return Poll::Pending;
@@ -266,7 +270,7 @@ impl AsyncWrite for Socket {
         }
         let length = packet.len();
         if length > 0 {
-            stream.send(due, packet.freeze());
+            stream.send(due, link.transmission_time(length), packet.freeze());
         }
         Poll::Ready(Ok(length))
     }
