@@ -7,6 +7,7 @@ use holdfast_ledger::{
     Answer, Command, Found, Query, ROSTER_SHARD, Refusal, Roster, SchemaRange, SchemaVersion,
     SetRoster, UnixMs,
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::cluster_change::ClusterChangeError;
@@ -26,11 +27,13 @@ pub(crate) struct Coordinator {
     pub(super) router: Arc<Router>,
     /// The reason for this node's removal, once it is known.
     pub(super) dismissed: watch::Sender<Option<String>>,
+    /// The newest committed roster from another source than the local replica.
+    pub(super) learned: Mutex<Roster>,
 }
 
 impl Coordinator {
     pub(crate) fn new(router: Arc<Router>) -> Coordinator {
-        Coordinator { router, dismissed: watch::Sender::new(None) }
+        Coordinator { router, dismissed: watch::Sender::new(None), learned: Mutex::default() }
     }
 
     /// Records that the roster lists this node as removed.
@@ -141,7 +144,8 @@ impl Coordinator {
 
     /// Explains to a non-member why it is rejected.
     pub(crate) fn rejection_message(&self, peer: &PeerId) -> String {
-        self.with_roster(|roster| rejection_message(roster, peer))
+        let members = self.router.members();
+        self.with_newest_roster(|roster| rejection_message(roster, &members, peer))
     }
 }
 

@@ -36,12 +36,14 @@ pub(crate) enum MemberRequest {
     Dismiss { why: String },
     /// Announces the sender's new addresses. It can reach the others though no leader reaches it.
     Moved(MemberSpec),
-    /// Requests the sender's membership status. Non-members may send only this request.
+    /// Requests the sender's membership status. A non-member may send this too.
     Status,
     /// Requests the schema versions that the receiver reads.
     Schema,
-    /// Requests the roster that the receiver has applied.
+    /// Requests the newest committed roster that the receiver knows.
     Roster,
+    /// Offers a committed roster. A non-member may send this too. Older nodes refuse it.
+    Offer(Box<Roster>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +75,11 @@ impl Coordinator {
             MemberRequest::Status => MemberResponse::Status(MemberStatus::Member),
             MemberRequest::Schema => MemberResponse::Schema(self.supported_schemas()),
             MemberRequest::Roster => {
-                MemberResponse::Roster(Box::new(self.with_roster(Roster::clone)))
+                MemberResponse::Roster(Box::new(self.with_newest_roster(Roster::clone)))
+            }
+            MemberRequest::Offer(roster) => {
+                self.learn_roster(*roster);
+                MemberResponse::Status(MemberStatus::Member)
             }
         }
     }
@@ -117,7 +123,7 @@ impl Coordinator {
     }
 
     /// Sends a request to several nodes concurrently. Returns the responses that `take` accepts.
-    async fn poll_all<T>(
+    pub(super) async fn poll_all<T>(
         &self,
         to: impl IntoIterator<Item = MemberSpec>,
         request: MemberRequest,
@@ -213,14 +219,6 @@ impl Coordinator {
         };
         let reasons = self.poll_all(self.router.others(), MemberRequest::Status, ended).await;
         reasons.into_values().next()
-    }
-
-    /// Returns the newest roster that another member has applied. An applied roster is committed.
-    pub(crate) async fn poll_roster(&self) -> Option<Roster> {
-        let roster =
-            |reply| if let MemberResponse::Roster(roster) = reply { Some(*roster) } else { None };
-        let rosters = self.poll_all(self.router.others(), MemberRequest::Roster, roster).await;
-        rosters.into_values().max_by_key(|roster| roster.revision)
     }
 }
 

@@ -18,6 +18,7 @@ mod reconciler;
 mod removal;
 mod replication_targets;
 mod report;
+mod roster_news;
 mod token;
 mod upgrade;
 mod view;
@@ -37,7 +38,7 @@ pub use progress::{
     StepView, describe_step, enter_step, next_step, progress, step_status, steps_of,
 };
 pub use reconciler::Reconciler;
-pub(crate) use removal::rejection_message;
 pub use removal::{MemberStatus, member_status, removal_message};
 pub use report::{ClusterView, NodeReport, ReplicaReport, quorum};
+pub(crate) use roster_news::lists;
 pub use token::token_of;

@@ -5,6 +5,7 @@ use holdfast_ledger::{NodeId, Roster, RosterRole};
 use serde::{Deserialize, Serialize};
 
 use crate::peer::PeerId;
+use crate::routing::MemberSpec;
 
 /// A node's membership, as another node knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,14 +45,35 @@ pub fn removal_message(node: NodeId) -> String {
     )
 }
 
-/// Explains to a non-member why it is rejected.
-pub(crate) fn rejection_message(roster: &Roster, peer: &PeerId) -> String {
+/// Explains to a non-member why it is rejected. Only a known id with another log is a wiped node.
+pub(super) fn rejection_message(roster: &Roster, members: &[MemberSpec], peer: &PeerId) -> String {
+    let node = peer.node;
     match member_status(roster, peer) {
         MemberStatus::Ended(why) => why,
-        MemberStatus::Member => format!(
+        MemberStatus::Member if members.iter().any(|member| member.node == node) => format!(
             "{peer} is no member of this cluster: a node whose log was lost or recreated needs a \
-             new id. Run `holdfast node replace {}`",
-            peer.node
+             new id. Run `holdfast node replace {node}`"
         ),
+        MemberStatus::Member => format!(
+            "{peer} is not known here yet. If it joined while this node was down, the two meet \
+             within seconds; otherwise compare `holdfast node list` on both"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A voter that had slept advised replacing the node with the newest data.
+    #[test]
+    fn only_a_known_id_with_another_log_is_advised_a_replacement() {
+        let members = [MemberSpec { node: NodeId(2), ..MemberSpec::default() }];
+        let advice = |node| {
+            let peer = PeerId { node: NodeId(node), log_uuid: [7; 16] };
+            rejection_message(&Roster::default(), &members, &peer)
+        };
+        assert!(advice(2).contains("holdfast node replace 2"));
+        assert!(!advice(4).contains("replace"));
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct PeerService {
 impl ConnectionHandler for PeerService {
     fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
         if !self.directory.knows(&hello.from) && !planted(Fault::ForeignLog) {
-            // Until it becomes a member, an unknown peer may only query its membership.
+            // Until it becomes a member, an unknown peer stays in the lobby.
             if hello.lane != Lane::Forward {
                 return Err(self.service.coordinator.rejection_message(&hello.from));
             }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use super::NodeError;
 use super::cluster::duplicate;
 use super::controller::NodeController;
+use super::files;
 use super::health::clocks::Clocks;
 use super::health::full_disk;
 use super::limits::{self, ms};
@@ -21,6 +22,7 @@ use super::running::{RunningNode, member_of, run_on};
 use crate::backup::{BackupParts, BackupSource};
 use crate::feed::EventFeed;
 use crate::http::encode_event;
+use crate::membership::lists;
 use crate::peer::{LocalIdentity, Network, PeerId, Spawner};
 use crate::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
 use crate::routing::MemberSpec;
@@ -88,6 +90,7 @@ impl NodeStartup<'_> {
         let (members, policy) = (self.members.clone(), Arc::new(SalesRatePolicy));
         let transfer = limits::transfer(config);
         let service = Service::open(node, &shards, members, network.clone(), transfer, policy);
+        self.recall_roster(&service, local.id);
         service.attach_access(access);
         service.reports.get_or_init(|| self.controller.reports.clone());
         let (router, readers_max) = (Arc::clone(&service.router), config.events.readers_max);
@@ -147,6 +150,15 @@ impl NodeStartup<'_> {
             spawners,
             stop,
         })
+    }
+
+    /// Passes on the stored roster. A node can do without it, as one of an older release did.
+    fn recall_roster(&self, service: &Service, own: PeerId) {
+        match files::ROSTER.read(self.controller.disk(), self.controller.dir()) {
+            Ok(Some(roster)) if lists(&roster, own) => service.coordinator.learn_roster(roster),
+            Ok(Some(_) | None) => {}
+            Err(error) => crate::warn!(%error, "the stored roster is ignored"),
+        }
     }
 
     fn start_event_store(&self) -> Result<Arc<EventStore>, NodeError> {

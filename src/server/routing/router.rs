@@ -106,6 +106,10 @@ impl Router {
         self.node
     }
 
+    pub(crate) fn network(&self) -> &Network {
+        &self.network
+    }
+
     pub(crate) fn shards(&self) -> &[ShardHandle] {
         &self.shards
     }

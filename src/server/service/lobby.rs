@@ -1,6 +1,7 @@
-//! Serves peers that are not members: removed nodes, and nodes whose log is not the recorded one.
+//! Serves peers that are not known as members: removed nodes, nodes whose log is not the recorded
+//! one, and nodes that joined while this one was down.
 //!
-//! Such a peer may ask for its membership status and nothing else.
+//! Such a peer may ask for its membership status, or offer a newer roster, and nothing else.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use holdfast_ledger::codec;
 use super::entrance::Service;
 use super::peers::respond;
 use crate::membership::{
-    MEMBER_RPC_FRAME, MemberRequest, MemberResponse, member_status, rejection_message,
+    MEMBER_RPC_FRAME, MemberRequest, MemberResponse, MemberStatus, member_status,
 };
 use crate::peer::{Conversation, PeerId, ReplyTo};
 
@@ -36,6 +37,19 @@ impl Lobby {
     ) -> Lobby {
         Lobby { service, peer, let_in: Box::new(let_in), inside: None }
     }
+
+    /// Serves a request, and returns the peer's status. `None` refuses the request.
+    fn status_after(&self, request: MemberRequest) -> Option<MemberStatus> {
+        let coordinator = &self.service.coordinator;
+        if let MemberRequest::Offer(roster) = request {
+            return coordinator.accept_offer(self.peer, *roster).then_some(MemberStatus::Member);
+        }
+        coordinator.with_newest_roster(|roster| {
+            let is_listed = roster.nodes.contains_key(&self.peer.node);
+            (request == MemberRequest::Status && is_listed)
+                .then(|| member_status(roster, &self.peer))
+        })
+    }
 }
 
 impl Conversation for Lobby {
@@ -49,15 +63,9 @@ impl Conversation for Lobby {
         let request = (kind == MEMBER_RPC_FRAME)
             .then(|| codec::decode::<MemberRequest>(&body).ok())
             .flatten();
-        let known = self.service.coordinator.with_roster(|roster| match request {
-            Some(MemberRequest::Status) if roster.nodes.contains_key(&self.peer.node) => {
-                Ok(member_status(roster, &self.peer))
-            }
-            Some(_) | None => Err(rejection_message(roster, &self.peer)),
-        });
-        match known {
-            Ok(status) => respond(reply, &MemberResponse::Status(status)),
-            Err(why) => reply.refuse(why),
+        match request.and_then(|request| self.status_after(request)) {
+            Some(status) => respond(reply, &MemberResponse::Status(status)),
+            None => reply.refuse(self.service.coordinator.rejection_message(&self.peer)),
         }
     }
 

@@ -4,6 +4,7 @@
 //!
 //! While any shard is leaderless, the node polls the other members for their roster. The current
 //! leader may have joined while this node was down, and would otherwise be rejected as unknown.
+//! The node also offers its own roster to the members that may have slept in the same way.
 //!
 //! A node learns of its removal from the replicated roster, from the node that removed it, or from
 //! that poll. The removal is stored before the node stops, so it survives a restart.
@@ -13,7 +14,6 @@ use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::{NodeId, OperationKind, Roster, RosterRole, SchemaVersion};
-use tokio::sync::Mutex;
 
 use super::duplicate;
 use crate::membership::member_spec;
@@ -69,11 +69,10 @@ fn members_of(roster: &Roster) -> (Vec<MemberSpec>, LeaderPreference) {
 /// Starts the roster tasks, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     let main_thread = &running.main_thread;
-    let applied_revision = Arc::new(Mutex::new(0));
     let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
-    let following = follow(controller.clone(), running.clone(), Arc::clone(&applied_revision));
+    let following = follow(controller.clone(), running.clone());
     main_thread(Box::pin(vital::task("the roster watch", following)));
-    let polling = poll_membership(controller.clone(), running.clone(), applied_revision);
+    let polling = poll_membership(controller.clone(), running.clone());
     main_thread(Box::pin(vital::task("the membership poll", polling)));
     main_thread(Box::pin(vital::task("the address watch", publish_addresses(controller, running))));
 }
@@ -117,21 +116,15 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
     }
 }
 
-/// Follows the local roster. `applied_revision` is the last revision applied from any source.
-async fn follow(
-    controller: Weak<NodeController>,
-    running: Weak<RunningNode>,
-    applied_revision: Arc<Mutex<u64>>,
-) {
-    let mut schema = SchemaVersion::FIRST;
+/// Applies each newer roster, from any source, and follows the schema version.
+async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
+    let (mut schema, mut revision) = (SchemaVersion::FIRST, 0);
     while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
-        let mut known = applied_revision.lock().await;
-        let newer = |roster: &Roster| (roster.revision > *known).then(|| roster.clone());
-        if let Some(roster) = live.service.coordinator.with_roster(newer) {
+        let newer = |roster: &Roster| (roster.revision > revision).then(|| roster.clone());
+        if let Some(roster) = live.service.coordinator.with_newest_roster(newer) {
             apply_roster(&controller, &live, &roster).await;
-            *known = roster.revision;
+            revision = roster.revision;
         }
-        drop(known);
         let (active, beyond) = live.service.coordinator.local_schema();
         if active.max(beyond.unwrap_or_default()) > schema {
             schema = active.max(beyond.unwrap_or_default());
@@ -172,19 +165,19 @@ async fn apply_roster(controller: &NodeController, live: &RunningNode, roster: &
     if let Err(error) = controller.store(files::MEMBERS, members).await {
         crate::error!(%error, "could not store the members; retrying at the next change");
     }
+    if let Err(error) = controller.store(files::ROSTER, roster.clone()).await {
+        crate::error!(%error, "could not store the roster; retrying at the next change");
+    }
     crate::info!(revision = roster.revision, nodes, "the roster of nodes has changed");
 }
 
 /// Polls the other members at startup and while any shard is leaderless. A node that was removed
 /// while it was down has no other way to find out.
-async fn poll_membership(
-    controller: Weak<NodeController>,
-    running: Weak<RunningNode>,
-    applied_revision: Arc<Mutex<u64>>,
-) {
+async fn poll_membership(controller: Weak<NodeController>, running: Weak<RunningNode>) {
     let mut first = true;
     while let Some(live) = running.upgrade() {
-        if first || live.shards.iter().any(|shard| shard.is_leaderless()) {
+        let is_leaderless = live.shards.iter().any(|shard| shard.is_leaderless());
+        if first || is_leaderless {
             let ended = live.service.coordinator.poll_removal().await;
             if let Some(why) = ended {
                 drop(live);
@@ -193,15 +186,12 @@ async fn poll_membership(
                 }
                 return;
             }
-            let reported = live.service.coordinator.poll_roster().await;
-            let mut known = applied_revision.lock().await;
-            if let Some(roster) = reported.filter(|roster| roster.revision > *known)
-                && let Some(controller) = controller.upgrade()
-            {
-                apply_roster(&controller, &live, &roster).await;
-                *known = roster.revision;
-            }
+            live.service.coordinator.poll_roster().await;
         }
+        // A member that does not know this node refuses its polls, and so counts as silent.
+        let (mut sleepers, silent) = (live.service.router.others(), live.clocks.silent());
+        sleepers.retain(|member| is_leaderless || silent.contains(&member.node));
+        live.service.coordinator.offer_roster(sleepers).await;
         first = false;
         drop(live);
         runtime::tick(QUERY_INTERVAL).await;

@@ -6,9 +6,8 @@ use std::io;
 use std::marker::PhantomData;
 use std::path::Path;
 
-use holdfast_ledger::SchemaVersion;
 use holdfast_ledger::access::AccessMark;
-use holdfast_ledger::codec;
+use holdfast_ledger::{Roster, SchemaVersion, codec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -24,6 +23,9 @@ pub(super) const JOINING: RecordFile<[u8; 16]> = RecordFile::new("joining", 0x04
 /// The cluster's schema version, once it is past the first. It lets an older build refuse to start
 /// before reading data that it could misinterpret.
 pub(super) const SCHEMA: RecordFile<SchemaVersion> = RecordFile::new("schema", 0x0404, 1 << 10);
+/// The newest committed roster that the node has seen. After a restart, its replica of shard 0 has
+/// an older one until a leader commits, and that leader may need a node of this one.
+pub(super) const ROSTER: RecordFile<Roster> = RecordFile::new("roster", 0x0405, 1 << 20);
 /// The newest known access mode and revision. It keeps the node closed while its replica of shard 0
 /// is empty or behind.
 pub(crate) const ACCESS: RecordFile<AccessMark> = RecordFile::new("access", 0x0410, 1 << 10);

@@ -182,7 +182,7 @@ impl Clocks {
     }
 
     /// Returns the members that have failed to answer several times in a row.
-    fn silent(&self) -> Vec<NodeId> {
+    pub(crate) fn silent(&self) -> Vec<NodeId> {
         let missed = self.missed.lock();
         missed.iter().filter(|(_, times)| **times >= SILENT_AFTER).map(|(node, _)| *node).collect()
     }

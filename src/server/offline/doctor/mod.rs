@@ -199,7 +199,7 @@ pub struct DiskFacts {
 }
 
 /// The files that a node creates in its directory.
-const KNOWN_FILES: [&str; 19] = [
+const KNOWN_FILES: [&str; 21] = [
     crate::backup::DUE_FILE,
     crate::backup::STORED_FILE,
     crate::storage::events::EVENTS_DIR,
@@ -214,6 +214,8 @@ const KNOWN_FILES: [&str; 19] = [
     "identity.tmp",
     "members",
     "members.tmp",
+    "roster",
+    "roster.tmp",
     "lock",
     "ballast",
     "ballast.tmp",
