@@ -59,11 +59,18 @@ def _end_backups(case):
         case.query["follow"] = "false"
 
 
+def _dial_no_stranger(case):
+    """Keeps a node from calling a made-up host: the confirmation becomes a refused one."""
+    if isinstance(case.body, dict) and case.body.get("old_process_is_gone") is True:
+        case.body["old_process_is_gone"] = False
+
+
 @schemathesis.hook
 def before_call(context, case, kwargs):
     _spare_the_cluster(case)
     _shorten_waits(case)
     _end_backups(case)
+    _dial_no_stranger(case)
     if _is_negative(case):
         return
     path = case.path_parameters or {}

@@ -315,7 +315,9 @@ def change_members(call: Recorder, empty: Recorder) -> None:
         number = str(started["operation"]["id"])
         wait_until("the operation", lambda: call("read_operation", id=number)["state"] == "done")
 
-    call("list_nodes")
+    seat = call("list_nodes")["nodes"][1]
+    address = {"peer_addr": seat["peer_addr"], "old_process_is_gone": True}
+    call("confirm_node_address", address, id=str(seat["id"]))
     added = call("add_node", {"learner": True, "valid_ms": 3_600_000})
     machine = empty("accept_invitation", {"token": added["token"]})
     empty("accept_admission", call("join_cluster", machine))

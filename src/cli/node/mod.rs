@@ -6,6 +6,7 @@
 
 mod follow;
 mod machine;
+mod moved;
 
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use super::status::view::NodeView;
 use super::{CliError, GlobalArgs};
 use follow::OperationWatcher;
 use machine::EmptyMachine;
+use moved::MovedArgs;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeVerb {
@@ -80,6 +82,13 @@ Without --machine, on the new, empty machine:
         #[command(flatten)]
         invite: InviteArgs,
     },
+    /// Confirm the new peer addresses of nodes that a paused cluster needs for its majority.
+    #[command(after_help = "Examples:
+  holdfast node moved 3=10.0.0.9:7201 --old-process-is-gone
+  holdfast node moved 1=n1:7201 2=n2:7201 3=n3:7201 --old-process-is-gone
+
+A cluster that has a majority records a new address by itself.")]
+    Moved(MovedArgs),
     /// Show an operation's steps until it is done. `node list` shows the operations.
     #[command(after_help = "Example:
   holdfast node wait 7")]
@@ -186,6 +195,7 @@ impl NodeVerb {
         };
         let change = match self {
             NodeVerb::List => return list(&client, console).await,
+            NodeVerb::Moved(moves) => return moves.run(&client, console).await,
             NodeVerb::Wait { operation, wait_ms } => {
                 let (last, within) = (Value::Null, Duration::from_millis(wait_ms));
                 let watcher = OperationWatcher::find(&global).await?;

@@ -10,7 +10,7 @@ use holdfast_ledger::{Mode, OperationKind};
 
 use super::access::policy::Permission;
 use super::access::{self, tenants, tokens};
-use super::admin::{self, backup, bootstrap, nodes};
+use super::admin::{self, addresses, backup, bootstrap, nodes};
 use super::holds::{self, HoldAction, receipts};
 use super::items::{self, adjustments, audit, layout, operation, overview, stock, transfers};
 use super::openapi::route_doc::RouteDoc;
@@ -136,6 +136,8 @@ routes! {
         => nodes::{change(OperationKind::Undrain), undrain_doc};
     ReplaceNode POST "/admin/v1/nodes/{id}/replace" replace_node Cluster(OPERATE)
         => nodes::{replace, replace_doc};
+    ConfirmAddress POST "/admin/v1/nodes/{id}/address" confirm_node_address Cluster(OPERATE)
+        => addresses::{confirm, confirm_doc};
     // A join carries its own token in the body.
     Join POST "/admin/v1/join" join_cluster Public => bootstrap::{join, join_doc};
     Upgrade POST "/admin/v1/cluster/upgrade" upgrade_cluster Cluster(OPERATE)

@@ -1,11 +1,12 @@
 //! Reads and writes the roster, which shard 0 stores.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::{
-    Answer, Command, Found, Query, ROSTER_SHARD, Refusal, Roster, SchemaRange, SchemaVersion,
-    SetRoster, UnixMs,
+    Answer, Command, Found, NodeId, Query, ROSTER_SHARD, Refusal, Roster, SchemaRange,
+    SchemaVersion, SetRoster, UnixMs,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -29,11 +30,21 @@ pub(crate) struct Coordinator {
     pub(super) dismissed: watch::Sender<Option<String>>,
     /// The newest committed roster from another source than the local replica.
     pub(super) learned: Mutex<Roster>,
+    /// The new addresses that shard 0 could not commit, by member.
+    pub(super) announcements: Mutex<BTreeMap<NodeId, Announcement>>,
+}
+
+/// An announced peer address that shard 0 could not commit.
+#[derive(Debug)]
+pub(super) struct Announcement {
+    pub(super) peer_addr: String,
+    pub(super) at: Instant,
 }
 
 impl Coordinator {
     pub(crate) fn new(router: Arc<Router>) -> Coordinator {
-        Coordinator { router, dismissed: watch::Sender::new(None), learned: Mutex::default() }
+        let (learned, announcements) = Default::default();
+        Coordinator { router, dismissed: watch::Sender::new(None), learned, announcements }
     }
 
     /// Records that the roster lists this node as removed.

@@ -20,9 +20,6 @@ use crate::shard::ShardHandle;
 pub(crate) const MEMBER_RPC_FRAME: u16 = 36;
 pub(crate) const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The timeout for recording new addresses.
-const MOVE_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// A request to another member. The order of the variants is part of the wire format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum MemberRequest {
@@ -44,6 +41,8 @@ pub(crate) enum MemberRequest {
     Roster,
     /// Offers a committed roster. A non-member may send this too. Older nodes refuse it.
     Offer(Box<Roster>),
+    /// Passes on the peer addresses that an operator has confirmed. Older nodes refuse it.
+    ConfirmedAddresses(BTreeMap<NodeId, String>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,6 +75,10 @@ impl Coordinator {
             MemberRequest::Schema => MemberResponse::Schema(self.supported_schemas()),
             MemberRequest::Roster => {
                 MemberResponse::Roster(Box::new(self.with_newest_roster(Roster::clone)))
+            }
+            MemberRequest::ConfirmedAddresses(confirmed) => {
+                self.adopt_addresses(confirmed);
+                MemberResponse::Done(Ok("confirmed".to_owned()))
             }
             MemberRequest::Offer(roster) => {
                 self.learn_roster(*roster);
@@ -175,40 +178,6 @@ impl Coordinator {
         let why = removal_message(member.node);
         let deadline = runtime::now() + REPORT_TIMEOUT;
         self.send_request(member, MemberRequest::Dismiss { why }, deadline).await.map(|_| ())
-    }
-
-    /// Writes the new addresses of a member into the roster.
-    async fn update_addresses(&self, member: MemberSpec) -> Result<String, String> {
-        let deadline = runtime::now() + MOVE_TIMEOUT;
-        let (mut roster, _) = self.read_roster(deadline).await?;
-        let seat = roster.nodes.get_mut(&member.node).ok_or("the roster has no such node")?;
-        if uuid_hex(&seat.log_uuid) != member.log_uuid {
-            return Err("the roster has another log for that node".to_owned());
-        }
-        if (&seat.peer_addr, &seat.http_addr) != (&member.peer_addr, &member.http_addr) {
-            seat.peer_addr = member.peer_addr;
-            seat.http_addr = member.http_addr;
-            if !self.set_roster(roster, None, deadline).await.map_err(|why| why.to_string())? {
-                return Err("another change came first".to_owned());
-            }
-        }
-        Ok("moved".to_owned())
-    }
-
-    /// Announces this node's new addresses. Fails if no member can record them.
-    pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
-        // Try locally first: if this node leads shard 0, no other member can reach the leader.
-        let Err(mut last) = self.update_addresses(own.clone()).await else { return Ok(()) };
-        for member in self.router.others() {
-            let deadline = runtime::now() + MOVE_TIMEOUT;
-            let request = MemberRequest::Moved(own.clone());
-            match self.send_request(&member, request, deadline).await {
-                Ok(MemberResponse::Done(Ok(_))) => return Ok(()),
-                Ok(MemberResponse::Done(Err(why))) | Err(why) => last = why,
-                Ok(_) => {}
-            }
-        }
-        Err(last)
     }
 
     /// Returns the reason for this node's removal, if another member knows of one.

@@ -15,8 +15,8 @@ mod preemption;
 mod preflight;
 mod progress;
 mod reconciler;
+mod relocation;
 mod removal;
-mod replication_targets;
 mod report;
 mod roster_news;
 mod token;
@@ -38,6 +38,7 @@ pub use progress::{
     StepView, describe_step, enter_step, next_step, progress, step_status, steps_of,
 };
 pub use reconciler::Reconciler;
+pub use relocation::UnrecordedMove;
 pub use removal::{MemberStatus, member_status, removal_message};
 pub use report::{ClusterView, NodeReport, ReplicaReport, quorum};
 pub(crate) use roster_news::lists;

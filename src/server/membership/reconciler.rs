@@ -5,9 +5,6 @@
 //! nodes' reports. A new leader therefore resumes an operation at any point, even during joint
 //! consensus. A stale decision is harmless: the roster is read from its leader before each change,
 //! and openraft refuses the change if the membership or leadership has changed since.
-//!
-//! The task does track the addresses that a leadership replicates to. A leadership must end when a
-//! member has moved.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +23,6 @@ use super::member_change::{due, hands_over_first};
 use super::member_rpc::member_spec;
 use super::preflight::check_queued;
 use super::progress::{enter_step, leaver, next_step, removes_next, step_status};
-use super::replication_targets::ReplicationTargets;
 use super::report::{ClusterView, quorum};
 use crate::raft::{MemberChange, Membership};
 use crate::runtime::{self, Instant};
@@ -45,10 +41,6 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 /// The delay after a failed change.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// The interval between handover attempts after a member has moved.
-const OFFER_EVERY: Duration = Duration::from_secs(1);
-/// After this time without a successor the leader steps down, which costs an election.
-const OFFER_MAX: Duration = Duration::from_secs(5);
 
 /// Returns whether the operation with this id must wait, because readers of events need the node.
 type ReadersCheck = Box<dyn Fn(u64, NodeId) -> BoxFuture<'static, bool> + Send + Sync>;
@@ -60,7 +52,6 @@ pub struct Reconciler {
     coordinator: Arc<Coordinator>,
     stop: watch::Receiver<bool>,
     driven_at: Option<Instant>,
-    targets: ReplicationTargets,
     readers_need: Option<ReadersCheck>,
     history: HistoryWait,
     /// The last log message, kept to suppress repeats.
@@ -76,13 +67,12 @@ impl Reconciler {
         coordinator: Arc<Coordinator>,
         stop: watch::Receiver<bool>,
     ) -> Reconciler {
-        let (driven_at, targets, last_logged, settled) = Default::default();
+        let (driven_at, last_logged, settled) = Default::default();
         Reconciler {
             shard,
             coordinator,
             stop,
             driven_at,
-            targets,
             readers_need: None,
             history: HistoryWait::default(),
             last_logged,
@@ -98,10 +88,6 @@ impl Reconciler {
     /// Reconciles the shard's membership until the node stops.
     pub async fn run(mut self) {
         while !*self.stop.borrow() {
-            // This runs without a fresh quorum too: the moved member may be the missing vote.
-            if !self.is_settled() {
-                self.resign_if_member_moved().await;
-            }
             if self.shard.leads() {
                 self.reconcile().await;
                 self.drive().await;
@@ -128,34 +114,6 @@ impl Reconciler {
         }
     }
 
-    /// Ends a leadership that replicates to a member's old address.
-    async fn resign_if_member_moved(&mut self) {
-        let group = self.shard.group();
-        let Some(leadership) = group.leadership() else { return };
-        let missed = self.targets.stale_target(leadership.id, &group.membership().members);
-        let Some(missed) = missed else { return };
-        let now = runtime::now();
-        let offered = self.targets.offered;
-        if offered.is_some_and(|(_, last)| now - last < OFFER_EVERY) {
-            return;
-        }
-        let since = offered.map_or(now, |(since, _)| since);
-        self.targets.offered = Some((since, now));
-        let Err(why) = self.shard.hand_over(self.coordinator.router.own(), None).await else {
-            return self.last_logged.clear();
-        };
-        if now - since < OFFER_MAX {
-            return self
-                .log_once(format!("node {missed} has moved, and the handover failed: {why}"));
-        }
-        self.log_once(format!(
-            "node {missed} has moved, and no voter can take over: stepping down"
-        ));
-        if let Err(why) = self.shard.give_up(missed).await {
-            self.log_once(format!("node {missed} has moved, and stepping down failed: {why}"));
-        }
-    }
-
     /// Applies the next membership change that the roster requires.
     async fn reconcile(&mut self) {
         // Check the local roster first: that is cheap, and usually no change is due.
@@ -164,8 +122,7 @@ impl Reconciler {
         }
         let (inputs, membership) = (self.inputs(), self.shard.group().membership());
         if self.coordinator.with_roster(|roster| due(roster, &membership)).is_none() {
-            self.settled =
-                inputs.filter(|it| self.targets.stale_target(it.0, &membership.members).is_none());
+            self.settled = inputs;
             return;
         }
         let Some(leadership) = self.shard.group().leadership() else { return };
@@ -202,8 +159,6 @@ impl Reconciler {
                 runtime::sleep(RETRY_DELAY).await;
             }
         }
-        // Check at once: a moved member receives nothing until the leadership ends.
-        self.resign_if_member_moved().await;
     }
 
     /// Hands leadership to a remaining voter and returns its id.

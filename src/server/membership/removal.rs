@@ -55,8 +55,8 @@ pub(super) fn rejection_message(roster: &Roster, members: &[MemberSpec], peer: &
              new id. Run `holdfast node replace {node}`"
         ),
         MemberStatus::Member => format!(
-            "{peer} is not known here yet. If it joined while this node was down, the two meet \
-             within seconds; otherwise compare `holdfast node list` on both"
+            "{peer} is no member that this node knows of. If it joined while this node was down, \
+             the two meet within seconds; otherwise compare `holdfast node list` on both"
         ),
     }
 }

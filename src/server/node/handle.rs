@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use holdfast_client::api;
 use holdfast_ledger::{
-    CommitPoint, HomeRule, Homes, Ledger, LogIndex, SchemaVersion, ShardId, UnixMs,
+    CommitPoint, HomeRule, Homes, Ledger, LogIndex, NodeId, SchemaVersion, ShardId, UnixMs,
 };
 
 use super::controller::{NodeController, NodePhase};
@@ -20,7 +20,7 @@ use crate::access::{AccessControl, AccessSurvey};
 use crate::backup::BackupSource;
 use crate::feed::EventFeed;
 use crate::membership::{
-    ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
+    ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim, UnrecordedMove,
 };
 use crate::raft::AppliedIndex;
 use crate::routing::{HistoryReader, MemberSpec, uuid_hex};
@@ -311,6 +311,19 @@ impl NodeApi for NodeHandle {
             }
             Ok(outcome)
         })
+    }
+
+    fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {
+        self.service().map(|service| service.coordinator.unrecorded_moves()).unwrap_or_default()
+    }
+
+    fn confirm_address(
+        &self,
+        node: NodeId,
+        peer_addr: String,
+    ) -> BoxFuture<'static, Result<String, ClusterChangeError>> {
+        let service = self.0.require_running().map(|running| Arc::clone(&running.service));
+        Box::pin(async move { service?.coordinator.confirm_address(node, peer_addr).await })
     }
 
     fn admit(

@@ -49,12 +49,13 @@ impl From<FrameError> for DialError {
 
 /// Connects to a peer, sends the hello and checks the welcome.
 pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
-    let network = &link.network;
-    let mut socket = transport::dial(&network.transport, link.to.node, &link.to.addr)
-        .await
-        .map_err(|error| match tls::rejection(&error) {
-            Some(cause) => DialError::Refused(format!("TLS failed: {cause}")),
-            None => DialError::Failed(format!("{}: {error}", link.to.addr)),
+    let (network, addr) = (&link.network, link.addr());
+    let mut socket =
+        transport::dial(&network.transport, link.to.node, &addr).await.map_err(|error| {
+            match tls::rejection(&error) {
+                Some(cause) => DialError::Refused(format!("TLS failed: {cause}")),
+                None => DialError::Failed(format!("{addr}: {error}")),
+            }
         })?;
     let hello = Hello {
         version: HELLO_VERSION,

@@ -52,11 +52,21 @@ impl Drop for LinkHandle {
     }
 }
 
+/// The address that a link dials.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Dialling {
+    /// The member's present address, if the address book has it.
+    FollowsMember,
+    /// The address with which the link was made.
+    Exact,
+}
+
 pub(super) struct LinkShared {
     pub(super) network: Arc<NetworkShared>,
     pub(super) to: Address,
     pub(super) shard: Option<ShardId>,
     pub(super) lane: Lane,
+    dialling: Dialling,
     queue: Mutex<CallQueue>,
     pub(super) waker: AtomicWaker,
 }
@@ -80,9 +90,10 @@ impl Link {
         to: Address,
         shard: Option<ShardId>,
         lane: Lane,
+        dialling: Dialling,
     ) -> Link {
         let (queue, waker) = (Mutex::default(), AtomicWaker::new());
-        let shared = LinkShared { network, to, shard, lane, queue, waker };
+        let shared = LinkShared { network, to, shard, lane, dialling, queue, waker };
         Link { handle: Arc::new(LinkHandle { shared: Arc::new(shared) }) }
     }
 
@@ -154,6 +165,14 @@ impl Link {
 }
 
 impl LinkShared {
+    /// Returns the address of the next dial.
+    pub(super) fn addr(&self) -> String {
+        match self.dialling {
+            Dialling::FollowsMember => self.network.addresses.resolve(&self.to),
+            Dialling::Exact => self.to.addr.clone(),
+        }
+    }
+
     fn close(&self) {
         self.queue.lock().closed = true;
         self.fail_queue(&PeerError::NotSent("the link is closed".to_owned()));
@@ -263,7 +282,7 @@ impl LinkDriver {
                 return;
             };
             let outcome = dialled.unwrap_or_else(|_| {
-                Err(DialError::Failed(format!("{}: no welcome in {limit:?}", shared.to.addr)))
+                Err(DialError::Failed(format!("{}: no welcome in {limit:?}", shared.addr())))
             });
             match outcome {
                 Ok(socket) => self.run_connection(socket).await,

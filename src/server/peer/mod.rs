@@ -10,6 +10,7 @@
 //!
 //! A simulated build runs the same code over the sockets of `SimNetwork`.
 
+mod addresses;
 mod call;
 mod counters;
 mod frame;
@@ -50,7 +51,9 @@ pub use sim::{SimCounters, SimDefaults, SimLink, SimNetwork};
 
 use holdfast_ledger::ShardId;
 
+use addresses::AddressBook;
 use counters::Counters;
+use link::Dialling;
 
 /// One node's network endpoint. Clones share their counters.
 #[derive(Clone)]
@@ -65,6 +68,7 @@ struct NetworkShared {
     local: LocalIdentity,
     limits: PeerLimits,
     counters: Counters,
+    addresses: AddressBook,
 }
 
 impl Network {
@@ -101,7 +105,8 @@ impl Network {
         local: LocalIdentity,
         limits: PeerLimits,
     ) -> Network {
-        let inner = NetworkShared { transport, local, limits, counters: Counters::default() };
+        let (counters, addresses) = Default::default();
+        let inner = NetworkShared { transport, local, limits, counters, addresses };
         Network { inner: Arc::new(inner) }
     }
 
@@ -109,7 +114,17 @@ impl Network {
     ///
     /// `shard` is `None` on the forward lane only.
     pub fn link(&self, to: Address, shard: Option<ShardId>, lane: Lane) -> Link {
-        Link::new(Arc::clone(&self.inner), to, shard, lane)
+        Link::new(Arc::clone(&self.inner), to, shard, lane, Dialling::FollowsMember)
+    }
+
+    /// Returns a link on the forward lane that dials exactly this address, to see who is there.
+    pub(crate) fn probe_link(&self, to: Address) -> Link {
+        Link::new(Arc::clone(&self.inner), to, None, Lane::Forward, Dialling::Exact)
+    }
+
+    /// Returns the addresses at which the other links dial the members.
+    pub(crate) fn addresses(&self) -> &AddressBook {
+        &self.inner.addresses
     }
 
     /// Listens on `addr` (`host:port`, or any string in the simulator) and passes each valid hello

@@ -28,6 +28,6 @@ pub use member::{MemberSpec, uuid_bytes, uuid_hex};
 pub(crate) use replies::{
     Positioned, Routed, ShardGroups, cause_of, is_dry, is_misrouted, is_referred, no_such_shard,
 };
-pub(crate) use router::Router;
+pub(crate) use router::{Router, address_of};
 #[cfg(all(test, not(feature = "sim")))]
 pub(crate) use {directory::Directory, target::shard_of};

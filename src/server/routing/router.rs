@@ -94,6 +94,7 @@ impl Router {
                 members.get(node).is_some_and(|member| link.to() == &address_of(member))
             });
         }
+        self.network.addresses().record(members.values().map(address_of));
         *self.members.write() = members;
         *self.preference.write() = preference;
     }
@@ -209,7 +210,8 @@ impl Router {
     }
 }
 
-fn address_of(member: &MemberSpec) -> Address {
+/// Returns the identity and the recorded peer address of a member.
+pub(crate) fn address_of(member: &MemberSpec) -> Address {
     Address {
         node: member.node,
         log_uuid: uuid_bytes(&member.log_uuid).unwrap_or_default(),

@@ -18,6 +18,7 @@ use crate::backup::BackupSource;
 use crate::feed::EventFeed;
 use crate::membership::{
     Admission, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
+    UnrecordedMove,
 };
 use crate::routing::{HistoryReader, MemberSpec};
 use crate::runtime::{self, Instant};
@@ -177,6 +178,21 @@ pub trait NodeApi: Send + Sync + 'static {
         _rehearsal: bool,
         _deadline: Instant,
     ) -> BoxFuture<'static, Result<ClusterChangeOutcome, ClusterChangeError>> {
+        Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
+    }
+
+    /// Returns the members whose new address waits for an operator's confirmation.
+    fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {
+        Vec::new()
+    }
+
+    /// Makes the members call a node at a new peer address, on an operator's word that its old
+    /// process is gone. Returns a description of the result.
+    fn confirm_address(
+        &self,
+        _node: NodeId,
+        _peer_addr: String,
+    ) -> BoxFuture<'static, Result<String, ClusterChangeError>> {
         Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
     }
 

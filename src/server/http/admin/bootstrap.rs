@@ -23,7 +23,7 @@ use crate::service::Adopt;
 const MEMBERS_MAX: usize = 64;
 
 /// The longest address, region or token, in bytes.
-const TEXT_BYTES_MAX: usize = 255;
+pub(super) const TEXT_BYTES_MAX: usize = 255;
 
 /// `POST /admin/v1/adopt`
 pub(crate) async fn adopt(state: &HttpState, call: &HttpCall) -> HandlerResult {

@@ -1,5 +1,6 @@
 //! The operator routes under `/admin/v1`. This file reports the cluster and its digests.
 
+pub(super) mod addresses;
 pub(super) mod backup;
 pub(super) mod bodies;
 pub(super) mod bootstrap;
@@ -53,6 +54,8 @@ pub(super) fn own_view(state: &HttpState) -> ClusterBody {
     cluster.troubles.extend(health::certificates::alerts(state, &status));
     // A removed node's copy of these records is out of date.
     if status.stopped.is_none() {
+        // The step comes before the pauses that it ends: the sort below is stable.
+        cluster.troubles.splice(0..0, alerts::moved_nodes(&state.node.unrecorded_moves()));
         cluster.troubles.extend(health::tokens::alerts(&state.access));
         cluster.troubles.extend(alerts::stopped_webhooks(&state.gateway.webhook_progress()));
         cluster.history = health::history::survey(state, &state.node.shards());

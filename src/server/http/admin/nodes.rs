@@ -44,7 +44,7 @@ impl From<ClusterChangeError> for HttpError {
 }
 
 /// Returns the number in `/admin/v1/<collection>/{number}`. Anything else there is a 404.
-fn number<T: std::str::FromStr>(call: &HttpCall, noun: &str) -> Result<T, HttpError> {
+pub(super) fn number<T: std::str::FromStr>(call: &HttpCall, noun: &str) -> Result<T, HttpError> {
     call.id_in_path(3, noun)?.parse().map_err(|_| not_found(noun).into())
 }
 

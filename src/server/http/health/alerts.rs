@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 use super::BEHIND_ENTRIES_MAX;
 use crate::http::health;
+use crate::membership::UnrecordedMove;
 use crate::routing::MemberSpec;
 use crate::service::{Abstention, NodeStatus};
 use crate::shard::{Role, ShardStatus};
@@ -96,6 +97,21 @@ pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Ve
     found.extend(pause_alerts(status));
     found.sort_by_key(|one| std::cmp::Reverse(one.severity));
     found
+}
+
+/// Names the one step that lets a majority form with members at new addresses.
+pub(crate) fn moved_nodes(moves: &[UnrecordedMove]) -> Option<NodeAlert> {
+    let symptom = |UnrecordedMove { node, from, to }: &UnrecordedMove| {
+        format!("node {node} runs at {to}, but the cluster knows it at {from}")
+    };
+    let argument = |UnrecordedMove { node, to, .. }: &UnrecordedMove| format!("{node}={to}");
+    let arguments = Vec::from_iter(moves.iter().map(argument)).join(" ");
+    let why = "no majority can record the address, and a copy of the node might still run there";
+    let act = format!(
+        "stop the old process for good, then: holdfast node moved {arguments} --old-process-is-gone"
+    );
+    let what = Vec::from_iter(moves.iter().map(symptom)).join("; ");
+    (!moves.is_empty()).then(|| broken(what, why, act))
 }
 
 /// Reports webhooks that wait for an operator, as all do after a restore.

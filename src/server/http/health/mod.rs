@@ -107,6 +107,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         write_shard_table(&status, &mut text);
         write_disk_and_clock(&status, &mut text);
         let mut found = alerts::alerts(&status, state.node.abstention().as_ref());
+        found.splice(0..0, alerts::moved_nodes(&state.node.unrecorded_moves()));
         found.extend(history::alerts(status.node, &history::survey(state, &state.node.shards())));
         for one in found {
             let mark = match one.severity {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::config;
 use crate::node::health::clocks::CLOCK_FRAME;
-use crate::peer::{Address, Lane, Network};
+use crate::peer::{Address, Network};
 use crate::runtime;
 
 /// Timeout of a probe. A node that moved from a dead machine waits this long once, at startup.
@@ -36,7 +36,7 @@ pub(crate) async fn has_own_address(network: &Network, peer: &config::PeerSectio
 async fn answers_within(network: &Network, addr: &str, within: Duration) -> bool {
     let own = network.local().id;
     let to = Address { node: own.node, log_uuid: own.log_uuid, addr: addr.to_owned() };
-    let link = network.link(to, None, Lane::Forward);
+    let link = network.probe_link(to);
     // A response proves that the other side accepted this node id and log uuid as its own.
     let answer = link.send(CLOCK_FRAME, Bytes::new(), runtime::now() + within).await;
     link.close();

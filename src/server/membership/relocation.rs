@@ -1,0 +1,161 @@
+//! Records the new address of a member.
+//!
+//! A node that starts at a new address announces it, and shard 0 commits it. Shard 0 may need that
+//! very node for its majority. The members still do not trust the announcement: a dead address
+//! looks like a cut one, so the node and a copy of it could each complete a majority. An operator
+//! must confirm that the old process is gone. The members then dial the new address, shard 0 gets
+//! a leader, and the announcement commits as usual.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join;
+use holdfast_ledger::{NodeId, codec};
+
+use super::cluster_change::ClusterChangeError;
+use super::coordinator::{Announcement, Coordinator};
+use super::member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
+use crate::peer::Address;
+use crate::routing::{MemberSpec, address_of, uuid_hex};
+use crate::runtime;
+
+/// The timeout for recording new addresses.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time in which a process must answer at the new address, and none may at the old one.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// A node repeats its announcement well within this time, until it is recorded.
+const ANNOUNCEMENT_LASTS: Duration = Duration::from_secs(10);
+
+/// A member that runs at another peer address than the recorded one, while shard 0 is paused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnrecordedMove {
+    /// The member.
+    pub node: NodeId,
+    /// The address on record.
+    pub from: String,
+    /// The address that the member has announced.
+    pub to: String,
+}
+
+impl Coordinator {
+    /// Announces this node's new addresses. Fails if no member can record them.
+    pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
+        // Try locally first: if this node leads shard 0, no other member can reach the leader.
+        let Err(mut last) = self.update_addresses(own.clone()).await else { return Ok(()) };
+        for member in self.router.others() {
+            let deadline = runtime::now() + MOVE_TIMEOUT;
+            let request = MemberRequest::Moved(own.clone());
+            match self.send_request(&member, request, deadline).await {
+                Ok(MemberResponse::Done(Ok(_))) => return Ok(()),
+                Ok(MemberResponse::Done(Err(why))) | Err(why) => last = why,
+                Ok(_) => {}
+            }
+        }
+        Err(last)
+    }
+
+    /// Writes the new addresses of a member into the roster.
+    pub(super) async fn update_addresses(&self, member: MemberSpec) -> Result<String, String> {
+        let deadline = runtime::now() + MOVE_TIMEOUT;
+        let (mut roster, _) = self.read_roster(deadline).await.inspect_err(|_| {
+            let stuck = Announcement { peer_addr: member.peer_addr.clone(), at: runtime::now() };
+            self.announcements.lock().insert(member.node, stuck);
+        })?;
+        self.announcements.lock().remove(&member.node);
+        let seat = roster.nodes.get_mut(&member.node).ok_or("the roster has no such node")?;
+        if uuid_hex(&seat.log_uuid) != member.log_uuid {
+            return Err("the roster has another log for that node".to_owned());
+        }
+        if (&seat.peer_addr, &seat.http_addr) != (&member.peer_addr, &member.http_addr) {
+            seat.peer_addr = member.peer_addr;
+            seat.http_addr = member.http_addr;
+            if !self.set_roster(roster, None, deadline).await.map_err(|why| why.to_string())? {
+                return Err("another change came first".to_owned());
+            }
+        }
+        Ok("moved".to_owned())
+    }
+
+    /// Returns the announced addresses that wait for an operator.
+    pub(crate) fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {
+        let confirmed = self.router.network().addresses().confirmed();
+        let announcements = self.announcements.lock();
+        let waiting = |member: MemberSpec| {
+            let Announcement { peer_addr, at } = announcements.get(&member.node)?;
+            let is_open = *peer_addr != member.peer_addr
+                && confirmed.get(&member.node) != Some(peer_addr)
+                && runtime::now() < *at + ANNOUNCEMENT_LASTS;
+            let (node, from) = (member.node, member.peer_addr);
+            is_open.then(|| UnrecordedMove { node, from, to: peer_addr.clone() })
+        };
+        self.router.members().into_iter().filter_map(waiting).collect()
+    }
+
+    /// Takes an operator's word that a node's old process is gone, and passes it on to the members.
+    ///
+    /// # Errors
+    ///
+    /// A broken rule: the node is unknown, it does not answer at `peer_addr`, or it still answers
+    /// at its recorded address. Nothing has changed then.
+    pub(crate) async fn confirm_address(
+        &self,
+        node: NodeId,
+        peer_addr: String,
+    ) -> Result<String, ClusterChangeError> {
+        let member = self.router.members().into_iter().find(|member| member.node == node);
+        let unknown = || format!("node {node} is no member: `holdfast status` lists the nodes");
+        let member = member.ok_or_else(|| ClusterChangeError::rule("node-is-known", unknown()))?;
+        let recorded = address_of(&member);
+        self.check_move(&recorded, &peer_addr).await?;
+        let addresses = self.router.network().addresses();
+        crate::warn!(%node, from = recorded.addr, to = peer_addr, "an operator confirms a move");
+        addresses.confirm(recorded, peer_addr.clone());
+        // Earlier confirmations go along: a node that has moved too could not receive them.
+        let request = MemberRequest::ConfirmedAddresses(addresses.confirmed());
+        let informed = self.poll_all(self.router.others(), request, Some).await;
+        let nodes = BTreeSet::from_iter(informed.into_keys().chain([self.router.own()]));
+        let nodes = Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
+        Ok(format!("node {node} is at {peer_addr}; these nodes know it: {nodes}"))
+    }
+
+    /// Takes the addresses that an operator has confirmed to another member.
+    pub(super) fn adopt_addresses(&self, mut confirmed: BTreeMap<NodeId, String>) {
+        for member in self.router.members() {
+            if let Some(peer_addr) = confirmed.remove(&member.node) {
+                self.router.network().addresses().confirm(address_of(&member), peer_addr);
+            }
+        }
+    }
+
+    /// Checks what this node can see of the operator's word.
+    async fn check_move(&self, recorded: &Address, to: &str) -> Result<(), ClusterChangeError> {
+        let (node, from) = (recorded.node, &recorded.addr);
+        let moved = Address { addr: to.to_owned(), ..recorded.clone() };
+        let (at_old, at_new) = join(self.probe(recorded.clone()), self.probe(moved)).await;
+        if let Err(why) = at_new {
+            let message = format!(
+                "node {node} does not answer at {to} ({why}): start it there, and name its peer \
+                 address, which `holdfast status` shows"
+            );
+            return Err(ClusterChangeError::rule("node-answers", message));
+        }
+        if from != to && at_old.is_ok() {
+            let message = format!(
+                "node {node} still answers at {from}. Two processes on copies of its data could \
+                 sell a unit twice: stop one of them for good"
+            );
+            return Err(ClusterChangeError::rule("old-process-is-gone", message));
+        }
+        Ok(())
+    }
+
+    /// Checks that a process with this identity answers at exactly this address.
+    async fn probe(&self, at: Address) -> Result<(), String> {
+        let link = self.router.network().probe_link(at);
+        let body = codec::encode(&MemberRequest::Status);
+        let body = body.expect("a request without values can be encoded");
+        let answer = link.send(MEMBER_RPC_FRAME, body.into(), runtime::now() + PROBE_TIMEOUT);
+        answer.await.map(drop).map_err(|error| error.to_string())
+    }
+}
