@@ -330,7 +330,7 @@ fn passes_have_exactly_their_parts_and_never_exceed_a_day_under_all_faults() {
 
 /// Plays a scene of orders, and checks the floors that apply to any number of shards.
 fn play_orders(name: &str) -> Vec<Verdict> {
-    let runs = play_seeds(name, number("SIM_ORDER_SEEDS").unwrap_or(9));
+    let runs = play_seeds(name, number("SIM_ORDER_SEEDS").unwrap_or(12));
     let again = stage::scene(name, 1, Trace::new(false)).expect("there is such a scene");
     assert_eq!(runs[0].hash, again.hash, "the same seed again");
     assert_reached(&runs, &["sold order", "short line", "paused line", "closed line"]);

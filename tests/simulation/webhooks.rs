@@ -72,6 +72,9 @@ pub(super) fn out_of_step(seed: u64, trace: Trace) -> Verdict {
             ask_until(&world, shard, Ask::post(path, "k", json!({"node": shard + 1})), &[200])
                 .await?;
         }
+        // The third node reaches both, and would otherwise take their shards.
+        ask_until(&world, 2, Ask::new("POST", "/admin/v1/nodes/3/drain"), &[202]).await?;
+        runtime::sleep(Duration::from_secs(1)).await;
         world.cut_link(0, 1, true);
         world.cut_link(1, 0, true);
         hooks[0].until(&world, |view| view["reason"] == "events-unavailable").await?;

@@ -226,7 +226,7 @@ keys! {
         /// from memory. More than two heartbeats, and less than the lease.
         pause_after_ms: u64 = 300, integer(10, MINUTE_MS);
         /// The minimum interval between transfers of a shard's leadership to its preferred node.
-        /// That node must have caught up.
+        /// That node must have caught up, and have been well for a while.
         prefer_every_ms: u64 = MINUTE_MS, integer(100, DAY_MS);
     }
 

@@ -22,6 +22,7 @@ use super::config::MaintenanceConfig;
 use crate::raft::DigestMismatch;
 use crate::routing::Router;
 use crate::runtime::{self, Instant};
+use crate::shard::leadership::HandoverCause;
 use crate::shard::{FenceCause, Reply, ShardHandle};
 
 /// The interval between checks for work.
@@ -247,7 +248,8 @@ impl Comparison {
         self.shard.stand(FenceCause::Digest, false);
         let group = self.shard.group().clone();
         while !*self.stop.borrow() {
-            if let Err(why) = self.shard.hand_over(self.config.own, None).await {
+            let (cause, own) = (HandoverCause::Diverged, self.config.own);
+            if let Err(why) = self.shard.hand_over_for(cause, own, None).await {
                 crate::warn!(%shard, %why, "the diverged leader could not hand over yet");
             }
             match group.rebuild(right).await {

@@ -7,6 +7,7 @@ mod comparison;
 mod config;
 mod draws;
 mod history;
+mod leadership;
 mod maintenance;
 
 pub(crate) use archive::Archiver;

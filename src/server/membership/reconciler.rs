@@ -27,6 +27,7 @@ use super::report::{ClusterView, quorum};
 use crate::raft::{MemberChange, Membership};
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
+use crate::shard::leadership::HandoverCause;
 
 /// The interval between comparisons of the membership with the roster.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -176,7 +177,7 @@ impl Reconciler {
         let mut voters = membership.all_voters().into_iter().filter(stays);
         let next = voters.find(|node| self.shard.could_lead(own, *node));
         let next = next.ok_or("no remaining voter can lead now")?;
-        self.shard.hand_over(own, Some(next)).await?;
+        self.shard.hand_over_for(HandoverCause::Drained, own, Some(next)).await?;
         Ok(next)
     }
 

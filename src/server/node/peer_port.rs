@@ -2,13 +2,18 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdfast_ledger::planted::{Fault, planted};
 
-use super::health::clocks::{Clocks, NodeConversation};
-use crate::peer::{AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, Spawner};
+use super::health::clocks::{CLOCK_FRAME, Clocks};
+use super::health::links::{ECHO_FRAME, FITNESS_FRAME};
+use crate::peer::{
+    AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, ReplyTo, Spawner,
+};
 use crate::raft::{Group, PeerDirectory, RaftConversation, SnapshotConversation};
 use crate::routing::HistoryConversation;
-use crate::service::{ForwardConversation, Lobby, Service};
+use crate::service::{ForwardConversation, Lobby, Service, respond};
+use crate::shard::leadership::Fitness;
 use crate::storage::PageWorker;
 
 /// Admits members and dispatches their connections by lane.
@@ -20,6 +25,7 @@ pub(super) struct PeerService {
     pub(super) main_thread: Spawner,
     pub(super) page_worker: PageWorker,
     pub(super) clocks: Arc<Clocks>,
+    pub(super) fitness: Fitness,
 }
 
 impl ConnectionHandler for PeerService {
@@ -29,17 +35,16 @@ impl ConnectionHandler for PeerService {
             if hello.lane != Lane::Forward {
                 return Err(self.service.coordinator.rejection_message(&hello.from));
             }
-            let (directory, clocks) = (self.directory.clone(), Arc::clone(&self.clocks));
-            let (service, peer) = (Arc::clone(&self.service), hello.from);
-            let let_in =
-                move || directory.knows(&peer).then(|| node_conversation(&clocks, &service));
+            let (directory, inside, peer) =
+                (self.directory.clone(), self.node_conversation(), hello.from);
+            let let_in = move || directory.knows(&peer).then(|| inside.clone().boxed());
             let conversation = Box::new(Lobby::new(Arc::clone(&self.service), peer, let_in));
             return Ok(AcceptedConnection { conversation, spawner: Arc::clone(&self.main_thread) });
         }
         let shard = hello.shard.map(|shard| usize::from(shard.0));
         match (hello.lane, shard) {
             (Lane::Forward, None) => Ok(AcceptedConnection {
-                conversation: node_conversation(&self.clocks, &self.service),
+                conversation: self.node_conversation().boxed(),
                 spawner: Arc::clone(&self.main_thread),
             }),
             (Lane::Vote | Lane::Append | Lane::Snapshot, Some(shard)) => {
@@ -65,7 +70,37 @@ impl ConnectionHandler for PeerService {
     }
 }
 
-fn node_conversation(clocks: &Arc<Clocks>, service: &Arc<Service>) -> Box<dyn Conversation> {
-    let forward = ForwardConversation::new(Arc::clone(service));
-    Box::new(NodeConversation { clocks: Arc::clone(clocks), forward })
+impl PeerService {
+    fn node_conversation(&self) -> NodeConversation {
+        NodeConversation {
+            clocks: Arc::clone(&self.clocks),
+            fitness: self.fitness.clone(),
+            forward: ForwardConversation::new(Arc::clone(&self.service)),
+        }
+    }
+}
+
+/// Serves the lane that belongs to no shard: the members' polls, and forwarded requests.
+#[derive(Clone)]
+struct NodeConversation {
+    clocks: Arc<Clocks>,
+    fitness: Fitness,
+    forward: ForwardConversation,
+}
+
+impl NodeConversation {
+    fn boxed(self) -> Box<dyn Conversation> {
+        Box::new(self)
+    }
+}
+
+impl Conversation for NodeConversation {
+    fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
+        match kind {
+            CLOCK_FRAME => respond(reply, &self.clocks.report()),
+            FITNESS_FRAME => respond(reply, &self.fitness.report()),
+            ECHO_FRAME => reply.send(body),
+            _ => self.forward.frame(kind, body, reply),
+        }
+    }
 }

@@ -18,6 +18,7 @@ use crate::raft::{Group, Member, PeerDirectory};
 use crate::routing::{LeaderPreference, MemberSpec, uuid_bytes};
 use crate::runtime;
 use crate::service::{Abstention, Service};
+use crate::shard::leadership::{Fitness, HandoverCause, successors};
 use crate::shard::{FenceCause, ShardHandle};
 use crate::storage::{Ballast, Identity, NodeLog, PageWorker};
 
@@ -30,6 +31,7 @@ pub(crate) struct RunningNode {
     pub(super) shards: Vec<ShardHandle>,
     pub(super) log: NodeLog,
     pub(super) clocks: Arc<Clocks>,
+    pub(super) fitness: Fitness,
     pub(super) ballast: Arc<Ballast>,
     pub(super) page_worker: PageWorker,
     /// Whether the disk is full and placements are shed.
@@ -138,26 +140,15 @@ impl RunningNode {
         self.stopping.store(true, Ordering::Release);
         self.feed.close();
         self.abstain(None);
-        self.transfer_leaderships().await;
-    }
-
-    /// Transfers every leadership for which another node is eligible.
-    pub(super) async fn transfer_leaderships(&self) {
-        let own = self.identity.node;
-        if self.service.router.members().iter().all(|member| member.node == own) {
+        let (own, router) = (self.identity.node, &self.service.router);
+        if router.others().is_empty() {
             return;
         }
         let handovers = self.shards.iter().map(|shard| async move {
-            let preferred = self.service.router.preferred(shard.shard());
-            match shard.hand_over_rather(own, preferred).await {
-                Ok(()) => {}
+            let successors = successors(&shard.situation(own, router.preferred(shard.shard())));
+            if let Err(why) = shard.give_way(HandoverCause::Stopping, &successors).await {
                 // Expected on the last node of a cluster that is shutting down.
-                Err(why) if self.stopping.load(Ordering::Acquire) => {
-                    crate::info!(shard = %shard.shard(), %why, "leadership was not handed over");
-                }
-                Err(why) => {
-                    crate::warn!(shard = %shard.shard(), %why, "leadership was not handed over");
-                }
+                crate::info!(shard = %shard.shard(), %why, "leadership was not handed over");
             }
         });
         futures_util::future::join_all(handovers).await;

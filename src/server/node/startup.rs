@@ -28,6 +28,7 @@ use crate::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
 use crate::routing::MemberSpec;
 use crate::runtime;
 use crate::service::{SURVEY_TIMEOUT, Service};
+use crate::shard::leadership::Fitness;
 use crate::shard::{Abstaining, AgreedClock, FenceCause, ShardHandle, open_shard};
 use crate::storage::events::{EVENTS_DIR, EventStore, EventStoreOptions};
 use crate::storage::history::HistoryStore;
@@ -57,6 +58,7 @@ struct ShardContext<'a> {
     events: &'a Arc<EventStore>,
     history: &'a HistoryStore,
     abstaining: &'a Abstaining,
+    fitness: &'a Fitness,
 }
 
 impl NodeStartup<'_> {
@@ -77,6 +79,7 @@ impl NodeStartup<'_> {
         let offset_ms_max = config.clock.offset_ms_max;
         let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
         let clocks = Arc::new(clocks);
+        let fitness = Fitness::new(node, ms(config.raft.pause_after_ms));
         let context = ShardContext {
             log: &log,
             network: &network,
@@ -85,6 +88,7 @@ impl NodeStartup<'_> {
             events: &events,
             history: &self.start_history_store()?,
             abstaining: &abstaining,
+            fitness: &fitness,
         };
         let (shards, spawners) = self.open_shards(context).await?;
         let (members, policy) = (self.members.clone(), Arc::new(SalesRatePolicy));
@@ -118,6 +122,7 @@ impl NodeStartup<'_> {
             main_thread: main_thread.clone(),
             page_worker: parts.desk.clone(),
             clocks: Arc::clone(&clocks),
+            fitness: fitness.clone(),
         };
         let addr = config.peer.listen.to_string();
         let listener = network
@@ -136,6 +141,7 @@ impl NodeStartup<'_> {
             shards,
             log,
             clocks,
+            fitness,
             page_worker: parts.desk.clone(),
             disk_full: AtomicBool::new(false),
             ballast_released: AtomicBool::new(false),
@@ -271,7 +277,8 @@ impl NodeStartup<'_> {
         spawner: &Spawner,
         context: ShardContext<'_>,
     ) -> Result<ShardHandle, NodeError> {
-        let ShardContext { log, network, directory, clocks, events, history, abstaining } = context;
+        let ShardContext { log, network, directory, clocks, events, history, abstaining, .. } =
+            context;
         let files = Some((events.shard(shard), history.shard(shard, &self.identity.settings)));
         let dir = self.controller.dir().join(format!("shard-{shard}"));
         let store = (self.controller.parts.pages)(shard, dir)
@@ -295,7 +302,9 @@ impl NodeStartup<'_> {
             Ok::<_, StartError>(service)
         });
         let gone = |error| NodeError::io(format!("the thread of shard {shard}"), error);
-        Ok(Box::pin(opened).await.map_err(gone)??)
+        let mut handle = Box::pin(opened).await.map_err(gone)??;
+        handle.fitness = context.fitness.clone();
+        Ok(handle)
     }
 
     fn start_options(&self, shard: ShardId, peers: PeerDirectory) -> StartOptions {

@@ -2,6 +2,7 @@
 //! simulated build.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_ledger::NodeId;
 use openraft::StorageError;
@@ -9,6 +10,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::entry::TypeConfig;
 use super::fixtures::{self, Site};
+use super::group::candidacy::Candidacy;
 use super::log::store::LogStore;
 use super::replica::state_machine::StateMachine;
 use crate::storage::NodeLog;
@@ -26,7 +28,9 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let site = Site::shipped();
         let opened = site.open().await.expect("a new site opens");
         let machine = opened.machine(opened.empty_replica());
-        let store = LogStore::new(opened.shard_log(), 1 << 20, NodeId(1), Arc::default());
+        let candidacy = Candidacy::new(opened.empty_replica(), Duration::ZERO);
+        let store =
+            LogStore::new(opened.shard_log(), 1 << 20, NodeId(1), Arc::default(), candidacy);
         Ok((Guard { _log: opened.log, _site: site }, store, machine))
     }
 }

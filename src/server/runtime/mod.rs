@@ -6,8 +6,10 @@ use std::time::Duration;
 
 pub use holdfast_client::runtime::*;
 
+pub(crate) use self::stopwatch::Stopwatch;
 pub(crate) use self::ticks::{IDLE_TICK, REST_TICK, keep_next_tick, next_tick, tick};
 
+mod stopwatch;
 pub(crate) mod suspend;
 mod ticks;
 pub(crate) mod vital;

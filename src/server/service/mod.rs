@@ -35,6 +35,7 @@ pub use lobby::Lobby;
 pub use node_api::{Adopt, Adopted, JoinGrant, NodeApi};
 pub(crate) use node_api::{CANNOT_JOIN, NO_NODES};
 pub use peers::ForwardConversation;
+pub(crate) use peers::respond;
 pub(crate) use reads::cluster::ReplicaFigures;
 pub(crate) use reads::draws::DrawView;
 pub(crate) use reads::estimate::{StockEstimate, StockRequest};

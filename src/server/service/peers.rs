@@ -24,6 +24,7 @@ use crate::trace::{Recorder, SpanTimings};
 const STATEMENTS_MAX: usize = 1024;
 
 /// The serving side of a forwarding connection.
+#[derive(Clone)]
 // Released: its public shape is fixed.
 pub struct ForwardConversation {
     service: Arc<Service>,
@@ -155,7 +156,7 @@ fn serve_events(service: &Service, body: &Bytes, reply_to: ReplyTo) {
 }
 
 /// Sends a response, or drops it if encoding fails. A refusal would claim that nothing was done.
-pub(super) fn respond(reply_to: ReplyTo, response: &impl Serialize) {
+pub(crate) fn respond(reply_to: ReplyTo, response: &impl Serialize) {
     match codec::encode_in_one_pass(response) {
         Ok(bytes) => reply_to.send_in_parts(bytes),
         Err(error) => crate::error!(%error, "cannot encode a response to a peer"),

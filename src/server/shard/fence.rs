@@ -116,6 +116,12 @@ impl Fence {
         Some(leadership.id)
     }
 
+    /// Returns the leadership whose gate was closed and not reopened.
+    pub(crate) fn closed_leadership(&self) -> Option<LeaderId> {
+        let closed = self.closed.lock().filter(|closed| closed.opens_after.is_none());
+        closed.map(|closed| closed.leadership)
+    }
+
     /// Reopens the gate after an aborted transfer, once a quorum acknowledges a new message.
     pub(crate) fn reopen(&self, leadership: LeaderId) {
         if let Some(closed) = &mut *self.closed.lock()

@@ -16,6 +16,7 @@ use super::deadline::millis;
 use super::fence::{Fence, FenceCause};
 use super::gate::Gate;
 use super::in_flight::InFlightFilter;
+use super::leadership::Fitness;
 use super::limits::ShardLimits;
 use super::meter::{LaneLimits, Meter};
 use super::pending_calls::ShardSender;
@@ -40,8 +41,11 @@ pub struct ShardHandle {
     pub(crate) admission: Arc<GateAdmission>,
     pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
+    /// The node's figures. A shard that is opened on its own has none.
+    pub(crate) fitness: Fitness,
     digests: Arc<Mutex<DigestStatus>>,
-    pub(super) heartbeat: Duration,
+    pub(crate) limits: ShardLimits,
+    pub(super) handover_turn: Arc<tokio::sync::Mutex<()>>,
     preference: Arc<Preference>,
     /// The time, checkpoint and result of the last measurement of the page databases.
     measured: Arc<Mutex<Option<(Instant, LogIndex, u64)>>>,
@@ -98,8 +102,10 @@ pub(super) fn assemble(
             lanes,
         },
         abstaining,
+        fitness: Fitness::new(NodeId::default(), limits.pause_after),
         digests: Arc::default(),
-        heartbeat: limits.heartbeat,
+        limits,
+        handover_turn: Arc::default(),
         preference: Arc::default(),
         measured: Arc::default(),
     };
@@ -257,6 +263,10 @@ impl Abstaining {
                 nodes.insert(node);
             }
         }
+    }
+
+    pub(super) fn all(&self) -> BTreeSet<NodeId> {
+        self.0.read().clone()
     }
 
     /// Returns whether a member abstains.

@@ -1,16 +1,20 @@
-//! Transfers leadership without pausing sales.
+//! Ends a leadership: by a transfer that does not pause sales, or else by a silence.
 //!
 //! The gate closes before openraft starts the transfer, because the new leader may grant from then
 //! on. The successor must be able to win: it has responded within two heartbeats and has the whole
 //! log. A transfer to any other voter stops heartbeats and proposals for most of a second.
+//!
+//! One handover runs at a time. Otherwise one that fails could reopen the gate of another.
 
 use std::time::Duration;
 
 use holdfast_ledger::{LeaderId, NodeId};
+use tokio::sync::MutexGuard;
 
 use super::fence::Fence;
 use super::handle::ShardHandle;
-use crate::runtime;
+use super::leadership::{HandoverCause, Situation};
+use crate::runtime::{self, IDLE_TICK};
 
 /// The time after which an unfinished transfer makes the leader step down.
 const TRANSFER_MAX: Duration = Duration::from_secs(1);
@@ -23,25 +27,19 @@ const STEP_HEARTBEATS: u32 = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 impl ShardHandle {
-    /// Returns the time for a step that takes at most `usual` between near nodes.
-    fn step_max(&self, usual: Duration) -> Duration {
-        usual.max(self.heartbeat.saturating_mul(STEP_HEARTBEATS))
-    }
-
-    /// Returns the electable voters that responded within two heartbeats, least lag first.
-    /// With `exact`, only voters that have the whole log qualify.
-    fn successors(&self, own: NodeId, exact: bool) -> Vec<NodeId> {
-        let state = self.group.state();
-        let matched = |voter: &NodeId| state.matched.get(voter).copied().unwrap_or_default();
-        let mut voters = state.voters.clone();
-        voters.retain(|voter| {
-            *voter != own
-                && !self.abstaining.has(*voter)
-                && state.has_heard(*voter, self.heartbeat.saturating_mul(2))
-                && (!exact || matched(voter) >= state.last_log)
-        });
-        voters.sort_by_key(|voter| std::cmp::Reverse((matched(voter), *voter)));
-        voters
+    /// Returns what a verdict on this node depends on, apart from a leader's own observations.
+    pub(crate) fn situation(&self, own: NodeId, preferred: Option<NodeId>) -> Situation {
+        Situation {
+            own,
+            voter_sets: self.group.membership().voters,
+            abstaining: self.abstaining.all(),
+            figures: self.fitness.view(),
+            lease: self.limits.lease,
+            pause_after: self.limits.pause_after,
+            stall: None,
+            preferred,
+            is_return_due: false,
+        }
     }
 
     /// Hands leadership to `to`, or to any eligible voter. Does nothing unless this node leads.
@@ -52,73 +50,23 @@ impl ShardHandle {
     /// Fails if no voter is eligible; the gate then reopens. Also fails if the transfer does not
     /// complete; the gate then stays closed, because openraft has ended this leadership.
     pub async fn hand_over(&self, own: NodeId, to: Option<NodeId>) -> Result<(), String> {
-        if self.fence.leadership().is_none() {
+        self.hand_over_for(HandoverCause::Requested, own, to).await
+    }
+
+    /// As [`Self::hand_over`], with the cause for the log.
+    pub(crate) async fn hand_over_for(
+        &self,
+        cause: HandoverCause,
+        own: NodeId,
+        to: Option<NodeId>,
+    ) -> Result<(), String> {
+        if !self.is_leader() {
             return Ok(());
         }
-        if self.successors(own, false).is_empty() {
-            return Err("no eligible voter has answered within two heartbeats".to_owned());
-        }
+        let turn = self.handover_turn.try_lock().map_err(|_| "another handover is in progress")?;
         let _kept = self.group.keep_members().ok_or("a membership change is in progress")?;
-        let Some(closed) = self.fence.close() else { return Ok(()) };
-        let mut gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
-        let Some(to) = self.caught_up(own, to).await else {
-            return Err(match to {
-                Some(to) => format!(
-                    "node {to} cannot take over: it has not answered within two heartbeats, or \
-                     still lacks entries after {} ms",
-                    self.step_max(CATCH_UP_MAX).as_millis()
-                ),
-                None => "no voter has caught up in time".to_owned(),
-            });
-        };
-        let transfer = self.group.transfer_to(to).await;
-        // After a transfer request openraft accepts no more entries from this leadership, whatever
-        // the result. The gate therefore stays closed for it.
-        gate.is_armed = transfer.is_err();
-        let deadline = runtime::now() + self.step_max(TRANSFER_MAX);
-        while transfer.is_ok() && runtime::now() < deadline {
-            if self.fence.leadership().map(|leadership| leadership.id) != Some(closed) {
-                crate::info!(shard = %self.sender.shard, %to, "leadership was handed over");
-                return Ok(());
-            }
-            runtime::sleep(POLL_INTERVAL).await;
-        }
-        transfer?;
-        crate::warn!(shard = %self.sender.shard, %to, "handover timed out: stepping down");
-        self.group.step_down(closed.term, to).await?;
-        Err(format!("node {to} did not take the leadership"))
-    }
-
-    /// Steps down and forces an election, which this node may win again. Use this when a leadership
-    /// must end and has no successor. `vote` receives this node's vote in the next term, whether it
-    /// stands or not.
-    ///
-    /// # Errors
-    ///
-    /// Fails if this node remains the leader. The gate then reopens.
-    pub async fn give_up(&self, vote: NodeId) -> Result<(), String> {
-        let _kept = self.group.keep_members().ok_or("a membership change is in progress")?;
-        let Some(closed) = self.fence.close() else { return Ok(()) };
-        // If an earlier proposal is appended meanwhile, openraft keeps the leadership.
-        let _gate = ReopenGuard { fence: &self.fence, leadership: closed, is_armed: true };
-        self.group.step_down(closed.term, vote).await
-    }
-
-    /// Waits until `to`, or any voter, has the whole log. The gate is closed, so the log does not
-    /// grow.
-    async fn caught_up(&self, own: NodeId, to: Option<NodeId>) -> Option<NodeId> {
-        let deadline = runtime::now() + self.step_max(CATCH_UP_MAX);
-        loop {
-            let exact = self.successors(own, true);
-            let chosen = match to {
-                Some(to) => exact.contains(&to).then_some(to),
-                None => exact.first().copied(),
-            };
-            if chosen.is_some() || runtime::now() >= deadline {
-                return chosen;
-            }
-            runtime::sleep(POLL_INTERVAL).await;
-        }
+        let successors = to.map_or_else(|| self.other_voters(own), |to| vec![to]);
+        self.transfer(&turn, cause, &successors).await
     }
 
     /// Hands leadership to `rather` if possible, which saves a second move, or else to any voter.
@@ -131,18 +79,166 @@ impl ShardHandle {
         own: NodeId,
         rather: Option<NodeId>,
     ) -> Result<(), String> {
-        let able = self.successors(own, false);
-        if let Some(to) = rather.filter(|to| able.contains(to))
-            && self.hand_over(own, Some(to)).await.is_ok()
-        {
+        if rather.is_some() && self.hand_over(own, rather).await.is_ok() {
             return Ok(());
         }
         self.hand_over(own, None).await
     }
 
+    /// Hands leadership to the first of `successors` that can take it.
+    ///
+    /// Unless the cause can wait, this also works during a change of members. If that change
+    /// demotes the successor meanwhile, the transfer fails, and costs an election.
+    pub(crate) async fn give_way(
+        &self,
+        cause: HandoverCause,
+        successors: &[NodeId],
+    ) -> Result<(), String> {
+        let turn = self.handover_turn.lock().await;
+        let kept = self.group.keep_members();
+        if kept.is_none() && matches!(cause, HandoverCause::Preferred | HandoverCause::Drained) {
+            return Err("a membership change is in progress".to_owned());
+        }
+        self.transfer(&turn, cause, successors).await
+    }
+
+    /// Sends nothing for `time`, so that the followers may elect another leader. Ends early when
+    /// the leadership does, or when the quorum whose lack was the `cause` is back.
+    pub(crate) async fn fall_silent(&self, cause: HandoverCause, time: Duration) {
+        let Some(leadership) = self.fence.leadership() else { return };
+        // Without a quorum the fence refuses already, and a stop need not wait for the turn.
+        let lacks_quorum = cause == HandoverCause::NoQuorum;
+        let turn = if lacks_quorum { None } else { Some(self.handover_turn.lock().await) };
+        let _gate = turn.as_ref().and_then(|turn| self.close_gate(turn));
+        let _silence = self.group.fall_silent(leadership.id);
+        let until = runtime::now() + time;
+        while self.still_leads(leadership.id) && runtime::now() < until {
+            if lacks_quorum && !self.fence.is_stale() {
+                return;
+            }
+            runtime::tick(IDLE_TICK).await;
+        }
+    }
+
+    /// Steps down and forces an election, which this node may win again. Use this when a leadership
+    /// must end and has no successor. `vote` receives this node's vote in the next term, whether it
+    /// stands or not.
+    ///
+    /// # Errors
+    ///
+    /// Fails if this node remains the leader. The gate then reopens.
+    pub async fn give_up(&self, vote: NodeId) -> Result<(), String> {
+        let turn = self.handover_turn.lock().await;
+        // If an earlier proposal is appended meanwhile, openraft keeps the leadership.
+        let Some(gate) = self.close_gate(&turn) else { return Ok(()) };
+        self.group.step_down(gate.leadership.term, vote).await
+    }
+
     /// Returns whether `to` is a voter that responded within two heartbeats and has the whole log.
     pub fn could_lead(&self, own: NodeId, to: NodeId) -> bool {
-        self.successors(own, true).contains(&to)
+        to != own && !self.eligible(&[to], true).is_empty()
+    }
+
+    /// Returns whether `leadership` is this node's, with or without a quorum or an open gate.
+    pub(crate) fn still_leads(&self, leadership: LeaderId) -> bool {
+        self.fence.leadership().is_some_and(|present| present.id == leadership)
+    }
+
+    async fn transfer(
+        &self,
+        turn: &MutexGuard<'_, ()>,
+        cause: HandoverCause,
+        successors: &[NodeId],
+    ) -> Result<(), String> {
+        let Some(&best) = self.eligible(successors, false).first() else {
+            return match successors {
+                _ if !self.is_leader() => Ok(()),
+                [to] => Err(self.unable(*to)),
+                _ => Err("no eligible voter has answered within two heartbeats".to_owned()),
+            };
+        };
+        let Some(mut gate) = self.close_gate(turn) else { return Ok(()) };
+        let to = self.caught_up(best, successors).await.ok_or_else(|| self.unable(best))?;
+        let (shard, closed) = (self.sender.shard, gate.leadership);
+        self.group.transfer_to(to).await?;
+        // After a transfer request openraft accepts no more entries from this leadership, whatever
+        // the result. The gate therefore stays closed for it.
+        gate.is_armed = false;
+        let deadline = runtime::now() + self.step_max(TRANSFER_MAX, to);
+        while runtime::now() < deadline {
+            if !self.still_leads(closed) {
+                crate::info!(%shard, %to, %cause, "leadership was handed over");
+                return Ok(());
+            }
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+        crate::warn!(%shard, %to, %cause, "the handover was not confirmed: stepping down");
+        self.group.step_down(closed.term, to).await?;
+        Err(format!("node {to} did not take the leadership"))
+    }
+
+    /// Closes the gate until the guard is dropped. Returns `None` unless this node leads.
+    fn close_gate(&self, _turn: &MutexGuard<'_, ()>) -> Option<ReopenGuard<'_>> {
+        // No other guard exists, so a gate that is closed already was closed by a transfer.
+        let transferred = self.fence.closed_leadership();
+        let leadership = self.fence.close()?;
+        let is_armed = transferred != Some(leadership);
+        Some(ReopenGuard { fence: &self.fence, leadership, is_armed })
+    }
+
+    /// Waits until `best` has the whole log, and then settles for any of `successors` that has.
+    /// The gate is closed, so the log does not grow.
+    async fn caught_up(&self, best: NodeId, successors: &[NodeId]) -> Option<NodeId> {
+        let deadline = runtime::now() + self.step_max(CATCH_UP_MAX, best);
+        loop {
+            let level = self.eligible(successors, true);
+            if level.contains(&best) {
+                return Some(best);
+            }
+            if runtime::now() >= deadline {
+                return level.first().copied();
+            }
+            runtime::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the other voters, least lag first.
+    fn other_voters(&self, own: NodeId) -> Vec<NodeId> {
+        let state = self.group.state();
+        let mut voters = state.voters;
+        voters.retain(|voter| *voter != own);
+        voters.sort_by_key(|voter| std::cmp::Reverse((state.matched.get(voter), *voter)));
+        voters
+    }
+
+    /// Returns those of `nodes` that are electable voters, and responded within two heartbeats
+    /// apart from the way there and back. With `exact`, they must also have the whole log.
+    fn eligible(&self, nodes: &[NodeId], exact: bool) -> Vec<NodeId> {
+        let state = self.group.state();
+        let own = state.leader.map(|leader| leader.node);
+        let is_eligible = |node: &NodeId| {
+            let period = 2 * (self.limits.heartbeat + self.fitness.round_trip(*node));
+            state.voters.contains(node)
+                && Some(*node) != own
+                && !self.abstaining.has(*node)
+                && state.has_heard(*node, period)
+                && (!exact || state.matched.get(node).is_some_and(|at| *at >= state.last_log))
+        };
+        nodes.iter().copied().filter(is_eligible).collect()
+    }
+
+    /// Returns the time for a step with `node` that takes at most `usual` between near nodes.
+    fn step_max(&self, usual: Duration, node: NodeId) -> Duration {
+        let near = usual.max(self.limits.heartbeat.saturating_mul(STEP_HEARTBEATS));
+        near + 2 * self.fitness.round_trip(node)
+    }
+
+    fn unable(&self, to: NodeId) -> String {
+        format!(
+            "node {to} cannot take over: it has not answered within two heartbeats, or still lacks \
+             entries after {} ms",
+            self.step_max(CATCH_UP_MAX, to).as_millis()
+        )
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! A statement waits in the `pending_calls` of its caller's thread and crosses to the shard's
 //! thread. There the `gate` answers it from memory or admits it, and the `batcher` proposes it.
-//! The `fence` decides whether this leader may answer at all.
+//! The `fence` decides whether this leader may answer at all, and `leadership` whether it should
+//! give way to another.
 
 mod admission;
 mod batcher;
@@ -17,6 +18,7 @@ mod handle;
 mod handover;
 mod history;
 mod in_flight;
+pub(crate) mod leadership;
 mod ledger_time;
 mod limits;
 mod meter;

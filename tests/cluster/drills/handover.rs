@@ -29,6 +29,7 @@ async fn transferred_leadership_answers_nothing_from_memory() {
         assert!(report.free > 5 && report.taken > 5, "too few were told anything: {report:?}");
         let output = fleet.stderr_of(old);
         assert!(output.contains("leadership was handed over"), "it just died: {output}");
+        assert!(output.contains("this node is stopping"), "no cause is logged: {output}");
     }
     fleet.settle().await;
     fleet.audit("unit").await;

@@ -9,7 +9,6 @@
 //! The poll also logs once when a member stops responding and once when it returns.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -21,10 +20,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::WallClock;
-use crate::peer::{Address, Conversation, Lane, Link, Network, ReplyTo};
+use crate::peer::{Address, Lane, Link, Network};
 use crate::routing::{MemberSpec, uuid_bytes};
 use crate::runtime::{self, Instant, suspend};
-use crate::service::{ClockStatus, ForwardConversation};
+use crate::service::ClockStatus;
 use crate::shard::Abstaining;
 
 /// The frame kind of a time request. The body is empty.
@@ -159,6 +158,11 @@ impl Clocks {
     /// the clock, and cleared only when a majority agrees.
     pub(crate) fn is_skewed(&self) -> bool {
         self.wild.load(Ordering::Relaxed)
+    }
+
+    /// Returns the answer to a member's time request.
+    pub(crate) fn report(&self) -> impl Serialize {
+        ClockReport { wall: self.wall.now(), electable: self.electable.load(Ordering::Relaxed) }
     }
 
     /// Sets whether this node reports itself as electable.
@@ -309,7 +313,8 @@ impl Clocks {
         samples.push_back(sample);
     }
 
-    fn link(&self, member: &MemberSpec, network: &Network) -> Option<Link> {
+    /// Returns the connection to a member that carries only small calls.
+    pub(super) fn link(&self, member: &MemberSpec, network: &Network) -> Option<Link> {
         let log_uuid = uuid_bytes(&member.log_uuid)?;
         let to = Address { node: member.node, log_uuid, addr: member.peer_addr.clone() };
         let mut links = self.links.lock();
@@ -328,29 +333,10 @@ fn signed(wall: UnixMs) -> i64 {
     i64::try_from(wall.0).unwrap_or(i64::MAX)
 }
 
-/// Serves the node-level lane: forwarded requests and time requests.
-pub(crate) struct NodeConversation {
-    pub(crate) clocks: Arc<Clocks>,
-    pub(crate) forward: ForwardConversation,
-}
-
-impl Conversation for NodeConversation {
-    fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
-        if kind != CLOCK_FRAME {
-            return self.forward.frame(kind, body, reply);
-        }
-        let wall = self.clocks.wall.now();
-        let electable = self.clocks.electable.load(Ordering::Relaxed);
-        match codec::encode(&ClockReport { wall, electable }) {
-            Ok(bytes) => reply.send(Bytes::from(bytes)),
-            Err(error) => reply.refuse(error.to_string()),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::Arc;
     use std::sync::atomic::AtomicI64;
 
     #[test]

@@ -1,7 +1,8 @@
-//! Self-monitoring: a full or hung disk, clock skew and stopped Raft cores.
+//! Self-monitoring: a full or hung disk, clock skew, slow links and stopped Raft cores.
 
 pub(super) mod clocks;
 pub(super) mod full_disk;
+pub(super) mod links;
 pub(super) mod log_status;
 pub(super) mod monitor;
 pub(super) mod supervision;

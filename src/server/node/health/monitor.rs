@@ -1,34 +1,37 @@
-//! Decides every 50 ms whether this node may lead.
+//! Checks every 50 ms whether this node is fit to lead.
 //!
-//! A hung disk, a skewed clock or a log waiting for disk space makes the node transfer its
-//! leaderships and stop standing for election until the condition clears. A log that has failed or
-//! hangs too long ends the process.
+//! A hung disk, a skewed clock or a log waiting for disk space makes the node abstain: it gives way
+//! on every shard, and does not stand for election until the condition clears. A log that has
+//! failed or hangs too long ends the process. A node that is merely a worse leader than another
+//! does not abstain. It leaves the elections to the others, but takes a handover.
 //!
-//! A drained or skewed node still stands for a shard that has long been leaderless, because it may
-//! have the only complete log. It transfers that leadership immediately.
+//! Unless its disk is at fault, such a node still stands for a shard that has long been leaderless,
+//! because it may have the only complete log.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, floor_bytes, watch_space};
+use super::links::watch_links;
 use crate::config::NodeConfig;
-use crate::node::controller::NodeController;
+use crate::node::controller::{NodeController, StopReason};
 use crate::node::limits::ms;
 use crate::node::running::RunningNode;
-use crate::runtime::{self, Instant, vital};
+use crate::runtime::{self, Instant, Stopwatch, vital};
 use crate::service::Abstention;
 use crate::shard::FenceCause;
+use crate::shard::leadership::{HandoverCause, LeadVerdict, verdict};
+use crate::storage::LogHealth;
 
 /// Time between health checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay before a failed leadership transfer is retried.
-const OFFER_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The retry delay on a node with a full disk, which can still lead but sheds placements.
-const OFFER_AGAIN_WHEN_FULL: Duration = Duration::from_secs(10);
 /// Time a disk must stay healthy before the node stands again.
 const HEALTHY_FOR: Duration = Duration::from_secs(2);
+/// An append waits for the sync in progress and for its own. A disk that needs no more than this
+/// many syncs of the quickest other node is as slow as all, and does not count as hung.
+const USUAL_SYNCS: u32 = 3;
 
 /// Consecutive polls (half a second) with an overdue append and no sync, after which the disk is
 /// considered dead. One poll is not enough: a resumed process sees old appends before the disk has
@@ -68,7 +71,44 @@ impl HangDetector {
     }
 }
 
-/// Starts the health, disk and clock tasks, which end when the node stops.
+/// The log's disk as the polls have seen it.
+#[derive(Debug, Clone, Copy, Default)]
+struct DiskWatch {
+    /// The count and the total duration of the syncs at the last poll.
+    syncs: u64,
+    syncs_us: u64,
+    last_sync: Duration,
+    hung_at: Option<Instant>,
+}
+
+impl DiskWatch {
+    /// Records a poll, and returns the disk's fault if it has one.
+    fn poll(
+        &mut self,
+        live: &RunningNode,
+        health: &LogHealth,
+        hung_after: Duration,
+    ) -> Option<HandoverCause> {
+        if health.syncs > self.syncs {
+            let buckets = live.log.sync_buckets();
+            let (syncs, syncs_us) = (buckets.counts.iter().sum::<u64>(), buckets.sum_us);
+            let mean_us = (syncs_us - self.syncs_us) / (syncs - self.syncs);
+            *self =
+                DiskWatch { syncs, syncs_us, last_sync: Duration::from_micros(mean_us), ..*self };
+        }
+        let (now, age) = (runtime::now(), health.oldest_unsynced.unwrap_or_default());
+        live.fitness.note_disk(self.last_sync, age);
+        if health.waits_for_room.is_some() {
+            return Some(HandoverCause::FullDisk);
+        }
+        if age > hung_after && age > live.fitness.quickest_other_sync() * USUAL_SYNCS {
+            self.hung_at = Some(now);
+        }
+        self.hung_at.filter(|at| now - *at < HEALTHY_FOR).map(|_| HandoverCause::HungDisk)
+    }
+}
+
+/// Starts the health, disk, link and clock tasks, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     let (main_thread, config, live) =
         (&running.main_thread, &controller.config, Arc::downgrade(running));
@@ -77,6 +117,8 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
     let space =
         SpaceLimits { floor_bytes: floor_bytes(config), ballast_bytes: config.log.ballast_bytes };
     main_thread(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
+    let links = watch_links(live.clone(), ms(config.raft.lease_ms()));
+    main_thread(Box::pin(vital::task("the link watch", links)));
     main_thread(Box::pin(vital::task("the clock watch", watch_clocks(live))));
 }
 
@@ -98,76 +140,96 @@ async fn watch_health(
     running: Weak<RunningNode>,
     config: NodeConfig,
 ) {
-    let mut hung_at: Option<Instant> = None;
-    let mut offered_at: Option<Instant> = None;
-    let offering = Arc::new(AtomicBool::new(false));
+    let (mut disk, mut hang) = (DiskWatch::default(), HangDetector::default());
     let mut vacancies = Vec::new();
-    let mut hang = HangDetector::default();
+    // The revision of the figures that were judged last, and whether another voter is better.
+    let (mut judged, mut is_worse) = (0, false);
     loop {
+        let stopwatch = Stopwatch::start();
         runtime::tick(POLL_INTERVAL).await;
         let Some(live) = running.upgrade() else { return };
+        let slept = stopwatch.read();
+        live.fitness.note_timer(slept.elapsed.saturating_sub(POLL_INTERVAL), slept.computed);
         let health = live.log.health();
-        let age = health.oldest_unsynced.unwrap_or_default();
-        let too_old = age > ms(config.log.dead_ms) && health.waits_for_room.is_none();
-        let is_dead = hang.is_permanent(too_old, health.syncs);
-        let end = if let Some(why) = health.failed {
-            let message = format!(
-                "the write-ahead log takes nothing any more: {why}. The process exits: repair the \
-                 disk and restart this node; nothing that was acknowledged is lost"
-            );
-            Some((message, false))
-        } else if is_dead {
-            Some((format!("the disk hangs: an append has waited for {} ms", age.as_millis()), true))
-        } else {
-            None
-        };
-        if let Some((why, is_fatal)) = end {
+        if let Some(StopReason { why, is_fatal }) = log_failure(&health, &mut hang, &config) {
             drop(live);
             if let Some(controller) = controller.upgrade() {
                 controller.fail(why, is_fatal).await;
             }
             return;
         }
-        let now = runtime::now();
-        if age > ms(config.log.hung_ms) && health.waits_for_room.is_none() {
-            hung_at = Some(now);
+        let disk_fault = disk.poll(&live, &health, ms(config.log.hung_ms));
+        publish_condition(&live, disk_fault, &config);
+        if std::mem::replace(&mut judged, live.fitness.revision()) != judged {
+            is_worse = judge(&live);
         }
-        let is_hung = hung_at.is_some_and(|at| now - at < HEALTHY_FOR);
-        let is_able = health.waits_for_room.is_none() && !is_hung;
-        let fault = if health.waits_for_room.is_some() {
-            Some("its disk is full: the write-ahead log waits for room".to_owned())
-        } else if is_hung {
-            Some("the disk hangs: it takes too long to sync the log".to_owned())
-        } else if live.clocks.is_skewed() {
-            let max = config.clock.offset_ms_max;
-            Some(format!("its clock is more than {max} ms from a majority of the members"))
-        } else {
-            None
-        };
-        let reason = fault.map(Abstention::Unfit).or_else(|| live.drained.lock().clone());
-        let (abstains, full) = (reason.is_some(), live.disk_full.load(Ordering::Relaxed));
-        live.abstain(reason);
-        live.publish_electability();
+        let defers = is_worse || live.fitness.has_just_given_way();
+        let (now, lease) = (runtime::now(), ms(config.raft.lease_ms()));
         vacancies.resize(live.shards.len(), Vacancy::default());
         for (shard, vacancy) in live.shards.iter().zip(&mut vacancies) {
-            let is_long = vacancy.is_long(shard.is_leaderless(), now, ms(config.raft.lease_ms()));
-            live.stand_as_last_resort(shard, is_long && is_able);
-        }
-        let rest = if abstains { OFFER_AGAIN_AFTER } else { OFFER_AGAIN_WHEN_FULL };
-        let rested = offered_at.is_none_or(|at| now - at >= rest);
-        if (abstains || full)
-            && rested
-            && live.shards.iter().any(|shard| shard.is_leader())
-            && !offering.swap(true, Ordering::AcqRel)
-        {
-            offered_at = Some(now);
-            let (live, offering) = (Arc::clone(&live), Arc::clone(&offering));
-            drop(runtime::spawn(async move {
-                live.transfer_leaderships().await;
-                offering.store(false, Ordering::Release);
-            }));
+            let is_long = vacancy.is_long(shard.is_leaderless(), now, lease);
+            live.stand_as_last_resort(shard, is_long && disk_fault.is_none());
+            shard.group().candidacy.defer(defers && !is_long);
         }
     }
+}
+
+/// Returns the reason to end the process, if the log has failed or its disk is dead.
+fn log_failure(
+    health: &LogHealth,
+    hang: &mut HangDetector,
+    config: &NodeConfig,
+) -> Option<StopReason> {
+    let age = health.oldest_unsynced.unwrap_or_default();
+    let too_old = age > ms(config.log.dead_ms) && health.waits_for_room.is_none();
+    let is_dead = hang.is_permanent(too_old, health.syncs);
+    if let Some(why) = &health.failed {
+        let why = format!(
+            "the write-ahead log takes nothing any more: {why}. The process exits: repair the \
+             disk and restart this node; nothing that was acknowledged is lost"
+        );
+        return Some(StopReason { why, is_fatal: false });
+    }
+    let why = || format!("the disk hangs: an append has waited for {} ms", age.as_millis());
+    is_dead.then(|| StopReason { why: why(), is_fatal: true })
+}
+
+/// Tells the shards, the members and the status whether this node has a reason not to lead.
+fn publish_condition(live: &RunningNode, disk_fault: Option<HandoverCause>, config: &NodeConfig) {
+    let is_skewed = live.clocks.is_skewed();
+    let message = if disk_fault == Some(HandoverCause::FullDisk) {
+        Some("its disk is full: the write-ahead log waits for room".to_owned())
+    } else if disk_fault.is_some() {
+        Some("the disk hangs: it takes too long to sync the log".to_owned())
+    } else if is_skewed {
+        let max = config.clock.offset_ms_max;
+        Some(format!("its clock is more than {max} ms from a majority of the members"))
+    } else {
+        None
+    };
+    let ban = live.drained.lock().clone();
+    let sheds = live.disk_full.load(Ordering::Relaxed);
+    let cause = disk_fault
+        .or(sheds.then_some(HandoverCause::FullDisk))
+        .or(is_skewed.then_some(HandoverCause::WrongClock))
+        .or(ban.is_some().then_some(HandoverCause::Drained));
+    live.fitness.note_unfit(cause);
+    live.abstain(message.map(Abstention::Unfit).or(ban));
+    live.publish_electability();
+}
+
+/// Returns whether this node would give way by a fault if it led, and then prolongs its probation.
+/// The shards have the same voters, except for moments of a change.
+fn judge(live: &RunningNode) -> bool {
+    let Some(shard) = live.shards.first() else { return false };
+    let is_worse = match verdict(&shard.situation(live.identity.node, None)) {
+        LeadVerdict::GiveWay(way_out) => way_out.cause.is_fault() && !way_out.successors.is_empty(),
+        LeadVerdict::Lead => false,
+    };
+    if is_worse {
+        live.fitness.note_fault();
+    }
+    is_worse
 }
 
 /// Fences every shard, so that no request is answered from its memory.

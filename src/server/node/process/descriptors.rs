@@ -106,8 +106,8 @@ impl DescriptorBudget {
 
     fn reserve(&self) -> usize {
         let files = FIXED + self.threads * PER_THREAD + self.shards * PER_SHARD + self.segments;
-        // Each thread and the clock poll have a forwarding connection, in both directions.
-        let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 1);
+        // Each thread and both polls have a forwarding connection, in both directions.
+        let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 2);
         let unadmitted = PeerLimits::default().handshakes_max + TURNED_AWAY_MAX;
         files + (self.peers + JOINING_PEERS) * per_peer + unadmitted + self.webhooks * PER_WEBHOOK
     }
@@ -146,10 +146,10 @@ mod tests {
             segments: 0,
             webhooks: 0,
         };
-        assert_eq!(usual.clients(), 580);
-        assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 480);
+        assert_eq!(usual.clients(), 572);
+        assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 472);
         assert_eq!(DescriptorBudget { webhooks: 50, ..usual }.clients(), usual.clients() - 100);
-        assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 496);
+        assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 484);
         assert_eq!(DescriptorBudget { shards: 64, ..usual }.clients(), 128);
         assert_eq!(DescriptorBudget { limit: usize::MAX, ..usual }.clients(), 10_000);
     }

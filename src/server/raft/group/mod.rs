@@ -1,5 +1,6 @@
 //! The interface of a Raft group to the rest of the node.
 
+pub(super) mod candidacy;
 pub(super) mod membership;
 pub(super) mod start;
 mod succession;
@@ -25,12 +26,14 @@ use openraft::{Instant as _, ReadPolicy, ServerState};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use self::candidacy::Candidacy;
 use self::start::StartOptions;
 use super::Payload;
 use super::checkpoint::throttle::Throttle;
 use super::checkpoint::{CheckpointPace, make_checkpoint};
 use super::entry::{Applied, Member, TypeConfig, index_of, leader_of, raft_leader};
 use super::network::pacing::Pacing;
+use super::network::silence::Silence;
 use super::replica::Replica;
 use super::replica::state_machine::StateMachine;
 use crate::peer::{Link, Network};
@@ -49,6 +52,8 @@ pub struct Group {
     pub(super) context: Arc<GroupContext>,
     pub(super) throttle: Throttle,
     pub(crate) pacing: Pacing,
+    pub(crate) candidacy: Candidacy,
+    pub(super) silence: Silence,
     /// Serialises membership changes and leadership transfers.
     pub(super) membership_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -210,6 +215,11 @@ impl Group {
         self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
     }
 
+    /// Returns the last index in the log.
+    pub(crate) fn last_log(&self) -> LogIndex {
+        LogIndex(self.raft.metrics().borrow_watched().last_log_index.unwrap_or_default())
+    }
+
     /// Returns whether this node had all of a leader's committed entries within an election
     /// timeout.
     pub(crate) fn follows_leader(&self) -> bool {
@@ -311,7 +321,7 @@ impl Group {
         let mut every = self.context.options.heartbeat;
         while every < self.context.options.election_max {
             runtime::sleep(every).await;
-            let was_led = self.leader().is_some() || self.state().last_log > LogIndex(0);
+            let was_led = self.leader().is_some() || self.last_log() > LogIndex(0);
             if was_led || self.raft.trigger().elect(true).await.is_err() {
                 return;
             }

@@ -13,7 +13,8 @@ use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::{LogState, OptionalSend, RaftLogReader};
 
 use super::end::LogEnd;
-use crate::raft::entry::{TypeConfig, from_log, log_id_of, position_of, to_log};
+use crate::raft::entry::{TypeConfig, from_log, leader_of, log_id_of, position_of, to_log};
+use crate::raft::group::candidacy::Candidacy;
 use crate::raft::replica::leader_contact::LeaderContact;
 use crate::runtime;
 use crate::storage::{LogEntry, LogPosition, ShardLog};
@@ -25,19 +26,28 @@ pub(crate) struct LogStore {
     pub(crate) appended: LogEnd,
     node: NodeId,
     leader_contact: Arc<LeaderContact>,
+    candidacy: Candidacy,
     /// The most bytes of entries that one read for replication returns.
     read_bytes_max: usize,
 }
 
 impl LogStore {
-    /// Creates the store. Arrival times are recorded in `leader_contact`.
+    /// Creates the store. Arrival times are recorded in `leader_contact`, and votes in `candidacy`.
     pub(crate) fn new(
         log: ShardLog,
         read_bytes_max: usize,
         node: NodeId,
         leader_contact: Arc<LeaderContact>,
+        candidacy: Candidacy,
     ) -> LogStore {
-        LogStore { log, appended: LogEnd::default(), node, leader_contact, read_bytes_max }
+        LogStore {
+            log,
+            appended: LogEnd::default(),
+            node,
+            leader_contact,
+            candidacy,
+            read_bytes_max,
+        }
     }
 
     /// Records the arrival of entries. Entries of earlier leaders are excluded, because they were
@@ -105,7 +115,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let bytes = codec::encode(vote).map_err(io::Error::other)?;
         let began = runtime::now();
         let saved = self.log.save_vote(bytes.into()).await;
-        if planted(Fault::FullDiskWedge) && (runtime::now() - began).as_secs() >= 10 {
+        let took = runtime::now() - began;
+        self.candidacy.voted(leader_of(vote.leader_id()), took);
+        if planted(Fault::FullDiskWedge) && took.as_secs() >= 10 {
             std::future::pending::<()>().await;
         }
         saved

@@ -4,6 +4,7 @@ pub(super) mod client;
 pub(super) mod directory;
 pub(super) mod pacing;
 pub(super) mod server;
+pub(super) mod silence;
 pub(super) mod wire;
 
 use std::time::Duration;

@@ -7,6 +7,7 @@ use openraft::type_config::alias::EntryOf;
 
 use super::*;
 use crate::raft::fixtures::{Opened, Site, apply, entry, run, settings};
+use crate::raft::group::candidacy::Candidacy;
 use crate::raft::log::store::LogStore;
 use crate::storage::SimDisk;
 use crate::storage::pages::SimPages;
@@ -21,8 +22,9 @@ impl Follower {
     fn new(opened: &Opened, node: NodeId) -> Follower {
         let replica = opened.empty_replica();
         let leader_contact = Arc::clone(&replica.leader_contact);
+        let candidacy = Candidacy::new(Arc::clone(&replica), std::time::Duration::ZERO);
         Follower {
-            store: LogStore::new(opened.shard_log(), 1 << 20, node, leader_contact),
+            store: LogStore::new(opened.shard_log(), 1 << 20, node, leader_contact, candidacy),
             replica,
         }
     }

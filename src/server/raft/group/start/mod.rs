@@ -18,6 +18,7 @@ use openraft::type_config::alias::StoredMembershipOf;
 use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 
+use super::candidacy::Candidacy;
 use super::{Group, GroupContext};
 use crate::peer::Network;
 use crate::raft::checkpoint::fetch::fetch;
@@ -186,17 +187,34 @@ pub(crate) async fn start_group_with(
     };
     let throttle = Throttle::new(Arc::clone(&replica), log.clone());
     let leader_contact = Arc::clone(&replica.leader_contact);
-    let store = LogStore::new(log, options.append_bytes_max, options.node, leader_contact);
-    let appended = store.appended.clone();
-    let peers = RaftClientFactory::new(network, shard, appended, replica.clone(), throttle.clone());
+    let candidacy = Candidacy::new(Arc::clone(&replica), options.election_max);
+    let (bytes_max, node) = (options.append_bytes_max, options.node);
+    let store = LogStore::new(log, bytes_max, node, leader_contact, candidacy.clone());
+    let peers = RaftClientFactory::new(
+        network,
+        store.appended.clone(),
+        Arc::clone(&replica),
+        throttle.clone(),
+        candidacy.clone(),
+    );
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
-    let pacing = peers.pacing.clone();
+    let (pacing, silence) = (peers.pacing.clone(), peers.silence.clone());
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine);
     let raft =
         Box::pin(raft).await.map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
     let raft = Arc::new(raft);
     let (context, membership_lock) = (Arc::new(context), Arc::default());
-    let group = Group { raft, replica, checkpoints, context, throttle, pacing, membership_lock };
+    let group = Group {
+        raft,
+        replica,
+        checkpoints,
+        context,
+        throttle,
+        pacing,
+        candidacy,
+        silence,
+        membership_lock,
+    };
     group.set_electable(options.electable);
     Ok(group)
 }

@@ -8,18 +8,21 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use openraft::errors::RPCError;
 use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use super::{
     APPEND_ENTRIES_MAX, APPEND_TIMEOUT_MIN, RaftClient, RpcResult, decode, encode, rpc_error,
+    withheld,
 };
 use crate::peer::{Link, PeerError, Pending, transmission_time};
 use crate::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
-use crate::raft::entry::TypeConfig;
+use crate::raft::entry::{TypeConfig, leader_of};
 use crate::raft::log::end::LogEnd;
 use crate::raft::network::kind;
 use crate::raft::network::pacing::StreamPacer;
+use crate::raft::network::silence::Silence;
 use crate::raft::network::wire::WireAppendResult;
 use crate::raft::replica::Replica;
 use crate::runtime;
@@ -43,6 +46,7 @@ pub(super) struct AppendStream<S> {
     replica: Arc<Replica>,
     throttle: Throttle,
     pacer: StreamPacer,
+    silence: Silence,
     /// The last index of the latest request.
     last_sent: u64,
     /// The full request in flight to a learner, and its last index.
@@ -84,6 +88,7 @@ impl<S> AppendStream<S> {
             replica: Arc::clone(&client.replica),
             throttle: client.throttle.clone(),
             pacer: client.pacing.stream(client.appends.to().node.0),
+            silence: client.silence.clone(),
             last_sent: 0,
             step: None,
             catch_up: CatchUpProgress::default(),
@@ -96,6 +101,9 @@ impl<S> AppendStream<S> {
     }
 
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
+        if self.silence.covers(leader_of(request.vote.leader_id())) {
+            return Err(withheld("this leader is silent"));
+        }
         let body = encode(request)?;
         let bytes = body.len();
         // Acknowledgements are dated by their requests, so a late one cannot extend a lease.
@@ -189,6 +197,9 @@ where
         let Poll::Ready(result) = poll_sent(&mut this.sent, cx) else { return Poll::Pending };
         if let Ok(Ok(Some(matching))) = &result {
             this.pacer.acknowledged(matching.index());
+        }
+        if matches!(result, Err(RPCError::Network(_))) {
+            this.silence.note_unanswered();
         }
         this.ended = !matches!(result, Ok(Ok(_)));
         Poll::Ready(Some(result))

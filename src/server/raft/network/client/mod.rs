@@ -27,6 +27,7 @@ use serde::de::DeserializeOwned;
 use self::appends::AppendStream;
 use super::directory::address;
 use super::pacing::Pacing;
+use super::silence::Silence;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use super::{kind, probe};
 use crate::peer::{Address, Lane, Link, Network, PeerError, transmission_time};
@@ -34,7 +35,8 @@ use crate::raft::checkpoint::snapshot::{
     DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
 };
 use crate::raft::checkpoint::throttle::Throttle;
-use crate::raft::entry::{Member, TypeConfig};
+use crate::raft::entry::{Member, TypeConfig, leader_of};
+use crate::raft::group::candidacy::Candidacy;
 use crate::raft::log::end::LogEnd;
 use crate::raft::replica::Replica;
 use crate::runtime;
@@ -67,7 +69,9 @@ pub(crate) struct RaftClientFactory {
     appended: LogEnd,
     replica: Arc<Replica>,
     throttle: Throttle,
+    candidacy: Candidacy,
     pub(crate) pacing: Pacing,
+    pub(crate) silence: Silence,
     /// Recent vote links, each with the end of its reuse.
     vote_links: Arc<Mutex<Vec<(Link, runtime::Instant)>>>,
 }
@@ -75,13 +79,22 @@ pub(crate) struct RaftClientFactory {
 impl RaftClientFactory {
     pub(crate) fn new(
         network: Network,
-        shard: ShardId,
         appended: LogEnd,
         replica: Arc<Replica>,
         throttle: Throttle,
+        candidacy: Candidacy,
     ) -> RaftClientFactory {
-        let (pacing, vote_links) = (Pacing::default(), Arc::default());
-        RaftClientFactory { network, shard, appended, replica, throttle, pacing, vote_links }
+        RaftClientFactory {
+            network,
+            shard: replica.shard(),
+            appended,
+            replica,
+            throttle,
+            candidacy,
+            pacing: Pacing::default(),
+            silence: Silence::default(),
+            vote_links: Arc::default(),
+        }
     }
 
     /// openraft makes a client for each vote and drops it at the vote's timeout. If that cancelled
@@ -115,7 +128,9 @@ impl RaftClientFactory {
             snapshots: link(Lane::Snapshot),
             chunk_bytes: chunk_bytes(self.network.limits()),
             in_flight: None,
+            candidacy: self.candidacy.clone(),
             pacing: self.pacing.clone(),
+            silence: self.silence.clone(),
             appended: self.appended.clone(),
             replica: Arc::clone(&self.replica),
             throttle: self.throttle.clone(),
@@ -147,7 +162,9 @@ pub(crate) struct RaftClient {
     chunk_bytes: usize,
     /// The checkpoint being sent. Holding it keeps its private copy for the next attempt.
     in_flight: Option<PinnedCheckpoint>,
+    candidacy: Candidacy,
     pacing: Pacing,
+    silence: Silence,
     appended: LogEnd,
     replica: Arc<Replica>,
     throttle: Throttle,
@@ -164,6 +181,11 @@ fn rpc_error(error: PeerError) -> RPCError<TypeConfig> {
             RPCError::Network(NetworkError::from_string(error))
         }
     }
+}
+
+/// Fails a message that was not sent on purpose. openraft tries again later.
+fn withheld(why: &'static str) -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::from_string(why))
 }
 
 fn invalid(error: impl std::fmt::Display) -> RPCError<TypeConfig> {
@@ -238,6 +260,9 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
+        if !self.candidacy.may_stand() {
+            return Err(withheld("this node does not stand yet"));
+        }
         self.request_vote(kind::PRE_VOTE, rpc, option.hard_ttl()).await
     }
 
@@ -323,6 +348,8 @@ impl RaftClient {
             step = self.throttle.begin();
             pages = pinned.read_chunk(after, self.chunk_bytes).await.map_err(unread)?;
         }
+        // Only the last message renews the receiver's lease.
+        self.silence.end_of(leader_of(vote.leader_id())).await;
         // The receiver loads, closes and installs the checkpoint before it responds.
         call(link, kind::SNAPSHOT_END, &(), long_limit).await.map_err(streaming)
     }

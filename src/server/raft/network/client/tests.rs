@@ -97,9 +97,7 @@ mod over_the_wire {
     };
     use crate::raft::Payload;
     use crate::raft::checkpoint::snapshot_of;
-    use crate::raft::fixtures::{
-        self, CLUSTER, SHARD, Site, apply, checkpoint, entry, member, run,
-    };
+    use crate::raft::fixtures::{self, CLUSTER, Site, apply, checkpoint, entry, member, run};
     use crate::raft::network::pacing::tests::Woken;
     use crate::storage::SimDisk;
     use crate::storage::pages::SimPages;
@@ -153,8 +151,9 @@ mod over_the_wire {
             let id = PeerId { node: NodeId(1), log_uuid: fixtures::uuid(NodeId(1)) };
             let network = Network::tcp(LocalIdentity { cluster_id: CLUSTER, id }, limits);
             let throttle = Throttle::new(Arc::clone(&replica), opened.shard_log());
+            let candidacy = Candidacy::new(Arc::clone(&replica), TTL);
             let peers =
-                RaftClientFactory::new(network, SHARD, LogEnd::default(), replica, throttle);
+                RaftClientFactory::new(network, LogEnd::default(), replica, throttle, candidacy);
             let (sender, seen) = mpsc::channel(1024);
             let other = fixtures::network(NodeId(2));
             let listening = other.listen("127.0.0.1:0", Arc::new(Recorder(sender)));

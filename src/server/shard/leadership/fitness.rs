@@ -1,0 +1,362 @@
+//! A node's measurements of itself and its links, and the members' reports of theirs.
+//!
+//! A node judges itself by the best of its last samples, and reports the worst. Noise therefore
+//! favours the present leader: it gives way only if it was worse in every sample.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_client::collect::CollectTree;
+use holdfast_ledger::NodeId;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::cause::HandoverCause;
+use super::probation::Probation;
+use crate::runtime;
+
+/// The samples that count, one for each poll.
+const SAMPLES_KEPT: usize = 3;
+/// The failed calls in a row after which a node tells a member that it cannot call it.
+const FAILURES_TO_COMPLAIN: usize = 2;
+
+/// A node's figures as the members get them. The order of the fields is part of the wire format.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FitnessReport {
+    /// The members with a link that a leader could use, each with its longest recent round trip.
+    pub(super) good_links: BTreeMap<NodeId, Duration>,
+    /// The members that this node cannot call.
+    pub(super) failed_calls: BTreeSet<NodeId>,
+    /// The duration of the log's last sync.
+    pub(super) sync: Duration,
+    /// The age of the oldest append that waits for its sync.
+    pub(super) unsynced_for: Duration,
+    /// Whether the node has not been well for long enough to get its shards back.
+    pub(super) is_on_probation: bool,
+}
+
+/// A member's answer to the last request for its report.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) enum PeerReport {
+    Given(FitnessReport),
+    /// The member's release has no reports.
+    Unsupported,
+    #[default]
+    Missing,
+}
+
+impl PeerReport {
+    pub(super) fn given(&self) -> Option<&FitnessReport> {
+        match self {
+            PeerReport::Given(report) => Some(report),
+            PeerReport::Unsupported | PeerReport::Missing => None,
+        }
+    }
+}
+
+/// The result of one poll of a member.
+#[derive(Debug, Clone)]
+pub(crate) struct LinkSample {
+    /// The round trip of a call that needs full packets, without the time that this node computed.
+    /// `None` if the call failed.
+    pub(crate) round_trip: Option<Duration>,
+    pub(crate) report: PeerReport,
+}
+
+/// A member as this node sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct PeerFigures {
+    /// Whether the calls of one direction keep failing.
+    pub(super) is_cut: bool,
+    /// The shortest recent round trip, with this node's own stalls.
+    pub(super) round_trip: Option<Duration>,
+    pub(super) report: PeerReport,
+}
+
+/// A node's figures at one moment.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FitnessView {
+    /// The node's own reason not to lead.
+    pub(super) unfit: Option<HandoverCause>,
+    /// The members that have been polled.
+    pub(super) peers: BTreeMap<NodeId, PeerFigures>,
+}
+
+/// One node's figures, shared by its shards.
+#[derive(Debug, Clone)]
+pub(crate) struct Fitness(Arc<Mutex<Measurements>>);
+
+#[derive(Debug)]
+struct Measurements {
+    own: NodeId,
+    /// A good link has no failed call, and its best round trip is no longer than this.
+    round_trip_max: Duration,
+    /// Grows whenever a verdict may have changed.
+    revision: u64,
+    unfit: Option<HandoverCause>,
+    sync: Duration,
+    unsynced_for: Duration,
+    /// The longest delays of this node's timers: since the last poll, and before each of the last.
+    delay: TimerDelay,
+    delays: VecDeque<TimerDelay>,
+    links: BTreeMap<NodeId, LinkHistory>,
+    probation: Probation,
+}
+
+/// How late a timer was.
+#[derive(Debug, Clone, Copy, Default)]
+struct TimerDelay {
+    total: Duration,
+    /// The part in which the thread did not compute either. The rest is load.
+    stood_still: Duration,
+}
+
+#[derive(Debug, Default)]
+struct LinkHistory {
+    round_trips: VecDeque<Option<Duration>>,
+    report: PeerReport,
+}
+
+impl LinkHistory {
+    fn has_failed(&self, times: usize) -> bool {
+        self.round_trips.iter().rev().take_while(|sample| sample.is_none()).count() >= times
+    }
+
+    /// Returns the longest round trip, if every call succeeded.
+    fn worst(&self) -> Option<Duration> {
+        self.round_trips.iter().try_fold(Duration::ZERO, |worst, it| Some(worst.max((*it)?)))
+    }
+
+    /// Returns whether the member reports that it cannot call `node`.
+    fn complains_of(&self, node: NodeId) -> bool {
+        self.report.given().is_some_and(|report| report.failed_calls.contains(&node))
+    }
+}
+
+fn keep<T>(samples: &mut VecDeque<T>, sample: T) {
+    if samples.len() == SAMPLES_KEPT {
+        samples.pop_front();
+    }
+    samples.push_back(sample);
+}
+
+impl Fitness {
+    /// Creates the figures of a node whose shards pause when their quorum is `pause_after` old.
+    pub(crate) fn new(own: NodeId, pause_after: Duration) -> Fitness {
+        Fitness(Arc::new(Mutex::new(Measurements {
+            own,
+            // One heartbeat is in flight, so an acknowledgement gets two round trips old.
+            round_trip_max: pause_after / 2,
+            revision: 0,
+            unfit: None,
+            sync: Duration::ZERO,
+            unsynced_for: Duration::ZERO,
+            delay: TimerDelay::default(),
+            delays: VecDeque::new(),
+            links: BTreeMap::new(),
+            probation: Probation::new(runtime::now()),
+        })))
+    }
+
+    /// Records the node's own reason not to lead, or that it has none.
+    pub(crate) fn note_unfit(&self, unfit: Option<HandoverCause>) {
+        let mut all = self.0.lock();
+        all.revision += u64::from(all.unfit != unfit);
+        all.unfit = unfit;
+    }
+
+    /// Records the duration of the log's last sync, and the age of its oldest unsynced append.
+    pub(crate) fn note_disk(&self, sync: Duration, unsynced_for: Duration) {
+        let mut all = self.0.lock();
+        (all.sync, all.unsynced_for) = (sync, unsynced_for);
+    }
+
+    /// Records that a timer was `late`, while its thread computed for `computed`.
+    pub(crate) fn note_timer(&self, late: Duration, computed: Duration) {
+        let delay = &mut self.0.lock().delay;
+        delay.total = delay.total.max(late);
+        delay.stood_still = delay.stood_still.max(late.saturating_sub(computed));
+    }
+
+    /// Begins a poll of these members, and forgets all others.
+    pub(crate) fn begin_poll(&self, members: &BTreeSet<NodeId>) {
+        let all = &mut *self.0.lock();
+        keep(&mut all.delays, std::mem::take(&mut all.delay));
+        all.links.retain(|node, _| members.contains(node));
+    }
+
+    pub(crate) fn note_sample(&self, node: NodeId, sample: LinkSample) {
+        let mut all = self.0.lock();
+        all.revision += 1;
+        let link = all.links.entry(node).or_default();
+        keep(&mut link.round_trips, sample.round_trip);
+        link.report = sample.report;
+    }
+
+    /// Records that this node would give way if it led.
+    pub(crate) fn note_fault(&self) {
+        self.0.lock().probation.note_fault(runtime::now());
+    }
+
+    /// Records that this node gives up a leadership for a fault.
+    pub(crate) fn note_giving_way(&self) {
+        self.0.lock().probation.note_giving_way(runtime::now());
+    }
+
+    pub(crate) fn has_just_given_way(&self) -> bool {
+        self.0.lock().probation.has_just_given_way(runtime::now())
+    }
+
+    pub(crate) fn revision(&self) -> u64 {
+        self.0.lock().revision
+    }
+
+    /// Returns the shortest recent round trip to a member, or zero if none is known.
+    pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
+        let all = self.0.lock();
+        all.links.get(&node).and_then(|link| all.best_round_trip(link)).unwrap_or_default()
+    }
+
+    /// Returns the quickest last sync among the members that could lead in this node's place. A
+    /// member without a report counts as quick, and so does the lack of any member.
+    pub(crate) fn quickest_other_sync(&self) -> Duration {
+        let all = self.0.lock();
+        let sync = |link: &LinkHistory| match &link.report {
+            PeerReport::Given(report) => {
+                let could_lead =
+                    !report.is_on_probation && report.good_links.contains_key(&all.own);
+                could_lead.then_some(report.sync)
+            }
+            PeerReport::Unsupported => Some(Duration::ZERO),
+            PeerReport::Missing => None,
+        };
+        let reached = all.links.values().filter(|link| link.worst().is_some());
+        reached.filter_map(sync).min().unwrap_or_default()
+    }
+
+    /// Returns the figures for this node's own verdicts.
+    pub(crate) fn view(&self) -> FitnessView {
+        let all = self.0.lock();
+        let figures = |link: &LinkHistory| PeerFigures {
+            is_cut: all.is_cut(link),
+            round_trip: all.best_round_trip(link),
+            report: link.report.clone(),
+        };
+        let peers = all.links.iter().map(|(node, link)| (*node, figures(link))).collect_tree();
+        FitnessView { unfit: all.unfit, peers }
+    }
+
+    /// Returns the figures for the members.
+    pub(crate) fn report(&self) -> FitnessReport {
+        let all = self.0.lock();
+        let stalls = all.delays.iter().chain([&all.delay]).map(|delay| delay.stood_still);
+        let stall = stalls.max().unwrap_or_default();
+        let good = |(node, link): (&NodeId, &LinkHistory)| {
+            let is_near = all.best_round_trip(link)? <= all.round_trip_max;
+            let worst = link.worst()? + stall;
+            (is_near && !link.complains_of(all.own)).then_some((*node, worst))
+        };
+        let failed = all.links.iter().filter(|(_, link)| link.has_failed(FAILURES_TO_COMPLAIN));
+        FitnessReport {
+            good_links: all.links.iter().filter_map(good).collect_tree(),
+            failed_calls: failed.map(|(node, _)| *node).collect_tree(),
+            sync: all.sync,
+            unsynced_for: all.unsynced_for,
+            is_on_probation: all.probation.lasts(runtime::now()),
+        }
+    }
+}
+
+impl Measurements {
+    fn best_round_trip(&self, link: &LinkHistory) -> Option<Duration> {
+        let stall = self.delays.iter().map(|delay| delay.stood_still).min().unwrap_or_default();
+        Some(*link.round_trips.iter().flatten().min()? + stall)
+    }
+
+    /// A complaint does not count if this node's own load can explain the failed calls.
+    fn is_cut(&self, link: &LinkHistory) -> bool {
+        let is_loaded = |delay: &TimerDelay| delay.total - delay.stood_still > self.round_trip_max;
+        let was_loaded = self.delays.iter().chain([&self.delay]).any(is_loaded);
+        link.has_failed(SAMPLES_KEPT) || (link.complains_of(self.own) && !was_loaded)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::fixtures::run;
+
+    const OWN: NodeId = NodeId(1);
+    const PEER: NodeId = NodeId(2);
+
+    fn ms(ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+
+    fn poll(fitness: &Fitness, round_trip_ms: Option<u64>, report: &PeerReport) {
+        fitness.begin_poll(&[PEER].into());
+        let sample = LinkSample { round_trip: round_trip_ms.map(ms), report: report.clone() };
+        fitness.note_sample(PEER, sample);
+    }
+
+    #[test]
+    fn node_judges_itself_by_its_best_sample_and_reports_its_worst() {
+        run(async {
+            let fitness = Fitness::new(OWN, ms(300));
+            [90, 1, 80].into_iter().for_each(|it| poll(&fitness, Some(it), &PeerReport::Missing));
+            assert_eq!(fitness.round_trip(PEER), ms(1));
+            assert_eq!(fitness.report().good_links, [(PEER, ms(90))].into());
+        });
+    }
+
+    #[test]
+    fn link_is_not_good_after_one_failure_and_cut_after_three() {
+        run(async {
+            let fitness = Fitness::new(OWN, ms(300));
+            poll(&fitness, Some(1), &PeerReport::Missing);
+            for (complains, is_cut) in [(false, false), (true, false), (true, true)] {
+                poll(&fitness, None, &PeerReport::Missing);
+                assert!(fitness.report().good_links.is_empty());
+                assert_eq!(fitness.report().failed_calls.contains(&PEER), complains);
+                assert_eq!(fitness.view().peers[&PEER].is_cut, is_cut);
+            }
+        });
+    }
+
+    /// Slow nodes counted as hung beside a quick one whose link flapped, and gave it their shards.
+    #[test]
+    fn quick_disk_behind_a_failing_link_is_no_measure() {
+        run(async {
+            let (fitness, flapping) = (Fitness::new(OWN, ms(300)), NodeId(3));
+            let sample = |sync, round_trip| {
+                let good_links = [(OWN, ms(1))].into();
+                let report = FitnessReport { good_links, sync, ..FitnessReport::default() };
+                LinkSample { round_trip, report: PeerReport::Given(report) }
+            };
+            fitness.note_sample(PEER, sample(ms(300), Some(ms(1))));
+            fitness.note_sample(flapping, sample(ms(1), Some(ms(1))));
+            assert_eq!(fitness.quickest_other_sync(), ms(1));
+            fitness.note_sample(flapping, sample(ms(1), None));
+            fitness.note_sample(flapping, sample(ms(1), Some(ms(1))));
+            assert_eq!(fitness.quickest_other_sync(), ms(300));
+        });
+    }
+
+    #[test]
+    fn standing_still_counts_against_a_node_and_computing_does_not() {
+        run(async {
+            let failed_calls = [OWN].into();
+            let complaint = PeerReport::Given(FitnessReport { failed_calls, ..Default::default() });
+            for (computed, round_trip, is_cut) in [(450, 1, false), (0, 451, true)] {
+                let fitness = Fitness::new(OWN, ms(300));
+                for _ in 0..SAMPLES_KEPT {
+                    fitness.note_timer(ms(450), ms(computed));
+                    poll(&fitness, Some(1), &complaint);
+                }
+                assert_eq!(fitness.round_trip(PEER), ms(round_trip));
+                assert_eq!(fitness.view().peers[&PEER].is_cut, is_cut);
+            }
+        });
+    }
+}
