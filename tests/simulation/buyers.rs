@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::call::{Answer, Ask, CallResult};
 use super::judge::parsed;
-use super::plan::{ItemPlan, NODES, decision_stream, stream};
+use super::plan::{ItemPlan, decision_stream, stream};
 use super::records::{HoldRecord, SaleRecords, hold_of, moment};
 use super::world::World;
 
@@ -111,7 +111,7 @@ impl Client {
     }
 
     pub(super) fn any_node(&mut self) -> usize {
-        self.rng.random_range(0..NODES)
+        self.rng.random_range(0..self.world.plan.nodes)
     }
 
     pub(super) fn fresh_key(&mut self) -> String {

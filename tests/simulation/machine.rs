@@ -4,17 +4,18 @@
 //! own disk mount, network endpoint and tasks, which end with it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast::server::clock::WallClock;
 use holdfast::server::config::NodeConfig;
 use holdfast::server::http::{self, HttpState};
-use holdfast::server::ledger::{NodeId, Turn};
+use holdfast::server::ledger::{Ledger, NodeId, Roster, ShardId, Turn};
 use holdfast::server::node::{NodeController, NodeError, NodeHandle, Parts};
 use holdfast::server::peer::{Network, PeerLimits, Spawner};
 use holdfast::server::runtime;
 use holdfast::server::runtime::life::{self, Life};
+use holdfast::server::service::{NodeApi as _, NodeStatus};
 use holdfast::server::shard::Role;
 use holdfast::server::storage::pages::sim_store::{SimDamage, SimPages};
 use holdfast::server::storage::{LogError, PageWorker, SimDisk};
@@ -32,6 +33,7 @@ pub(crate) struct Machine {
     pub(crate) id: u64,
     /// The id of the current or last node. It equals the machine's number until a replacement.
     node_id: AtomicU64,
+    peer_port: AtomicU16,
     pub(crate) disk: SimDisk,
     pub(crate) pages: Vec<SimPages>,
     pub(crate) offset_ms: Arc<AtomicI64>,
@@ -47,16 +49,17 @@ impl Machine {
     pub(super) fn new(at: usize, plan: &Plan, seed: u64) -> Machine {
         let disk = SimDisk::new();
         disk.set_sync_delay(plan.sync);
-        let at = at as u64;
+        let (is_spare, at) = (at >= plan.nodes, at as u64);
         let shards = 0..u64::from(plan.shards);
         Machine {
             id: at + 1,
             node_id: AtomicU64::new(at + 1),
+            peer_port: AtomicU16::new(7_201 + u16::try_from(at).expect("a few nodes")),
             disk,
             pages: shards.map(|shard| SimPages::new(seed ^ at ^ shard << 8)).collect(),
             offset_ms: Arc::default(),
             node: Mutex::default(),
-            lost: AtomicBool::new(false),
+            lost: AtomicBool::new(is_spare),
             token: Mutex::default(),
         }
     }
@@ -95,7 +98,7 @@ impl World {
         let mut config = NodeConfig::for_test(format!("/n{}", machine.id));
         let id = u16::try_from(machine.id).expect("a few nodes");
         config.http.listen.set_port(7_100 + id);
-        config.peer.listen.set_port(7_200 + id);
+        config.peer.listen.set_port(machine.peer_port.load(Ordering::Relaxed));
         config.log.segment_bytes = self.plan.segment_bytes;
         if self.plan.segment_bytes < 1 << 20 {
             // A segment must hold four of the largest appends.
@@ -255,6 +258,21 @@ impl World {
         self.kill(at)
     }
 
+    /// Restarts a node at another peer address, and returns that address.
+    pub(crate) fn relocate(self: &Arc<World>, at: usize) -> String {
+        self.kill(at);
+        self.machines[at].peer_port.fetch_add(100, Ordering::Relaxed);
+        self.start(at);
+        self.config(&self.machines[at]).peer.listen.to_string()
+    }
+
+    /// Ends a node that is no longer a member, for good.
+    pub(crate) fn retire(&self, at: usize) {
+        self.kill(at);
+        self.machines[at].lost.store(true, Ordering::Relaxed);
+        self.machines[at].node.lock().kept_down = true;
+    }
+
     /// Flips a bit in a stopped member's log or other files. Returns whether a bit was flipped.
     pub(crate) fn flip_a_bit(&self, at: usize) -> bool {
         let machine = &self.machines[at];
@@ -319,8 +337,10 @@ impl World {
         let CallResult::Answer(answer) = self.call(at, adopt).await else { return };
         let Some(log_uuid) = answer.body.get("log_uuid").cloned() else { return };
         let mut members = self.members.lock().clone();
-        members[at]["log_uuid"] = log_uuid;
-        members[at]["node"] = self.machines[at].node_id().0.into();
+        // A spare takes the place of the first founder.
+        let place = if at < members.len() { at } else { 0 };
+        members[place]["log_uuid"] = log_uuid;
+        members[place]["node"] = self.machines[at].node_id().0.into();
         let begin = Ask::post("/admin/v1/begin", "begin", serde_json::json!({"members": members}));
         self.call(at, begin).await;
     }
@@ -438,19 +458,27 @@ impl World {
 
     /// Ends every node.
     pub(crate) fn end(&self) {
-        for at in 0..self.plan.nodes {
+        for at in 0..self.machines.len() {
             self.kill(at);
         }
     }
 
+    fn handle(&self, at: usize) -> Option<NodeHandle> {
+        let node = self.machines[at].node.lock();
+        node.open.as_ref().map(|(controller, _)| NodeHandle(Arc::clone(controller)))
+    }
+
     /// Returns a node's status, if the node is open.
-    pub(crate) fn status(&self, at: usize) -> Option<holdfast::server::service::NodeStatus> {
-        use holdfast::server::service::NodeApi as _;
-        let controller = {
-            let node = self.machines[at].node.lock();
-            node.open.as_ref().map(|(controller, _)| Arc::clone(controller))?
-        };
-        Some(NodeHandle(controller).status())
+    pub(crate) fn status(&self, at: usize) -> Option<NodeStatus> {
+        Some(self.handle(at)?.status())
+    }
+
+    /// Returns the roster that a node has applied, if the node is open.
+    pub(crate) fn roster(&self, at: usize) -> Option<Roster> {
+        let mut roster = None;
+        let mut read = |ledger: &Ledger, _| roster = Some(ledger.roster().clone());
+        self.handle(at)?.read_replica(ShardId(0), &mut read);
+        roster
     }
 
     /// Returns the number of shards that a node believes it leads.

@@ -1,4 +1,4 @@
-//! The simulator's tests: three nodes in one thread of virtual time, driven by a seed. They need
+//! The simulator's tests: a cluster in one thread of virtual time, driven by a seed. They need
 //! `--features sim`. `tests/tools/simulate` runs the same code over more seeds.
 //!
 //! `SIM_SEEDS` sets the number of seeds and `SIM_FIRST` the first one. A failing seed prints the
@@ -21,7 +21,7 @@ use simulation::cut::{Cut, Keep};
 use simulation::shrink::shrink;
 use simulation::trace::Trace;
 use simulation::verdict::Verdict;
-use simulation::{long_faults, plan, run, scale, senders, stage};
+use simulation::{long_faults, majority, plan, run, scale, senders, stage};
 
 /// The default number of seeds.
 const SEEDS: u64 = 260;
@@ -83,6 +83,8 @@ fn every_seed_keeps_the_laws_and_leaves_the_same_trace_in_any_process() {
     );
     let failed = failed.into_inner();
     assert!(failed.is_empty(), "{}", failed.join("\n"));
+    let watched = sum(|one| u64::from(one.majority_gap_ms > 0));
+    assert!(2 * watched >= seeds, "a healthy majority was watched in only {watched} seeds");
 }
 
 /// Runs a seed in a process of its own and returns its trace hash.
@@ -207,6 +209,31 @@ fn machine_that_takes_the_place_of_a_lost_node_serves_and_votes() {
 #[test]
 fn next_grant_comes_within_two_seconds_of_the_leaders_death() {
     play("failover");
+}
+
+#[test]
+fn healthy_majority_sells_beside_a_slow_deaf_or_unreachable_leader() {
+    play_seeds("majority", majority::trials::SEEDS);
+}
+
+#[test]
+fn voter_catches_up_over_two_megabits() {
+    play_seeds("narrow-link", 1);
+}
+
+#[test]
+fn voter_that_slept_through_a_replacement_sells_with_the_new_node() {
+    play_seeds("sleeper", 6);
+}
+
+#[test]
+fn wiped_or_removed_newcomer_completes_no_majority_with_a_sleeper() {
+    play_seeds("stranger", 6);
+}
+
+#[test]
+fn new_address_completes_a_majority_only_after_the_operators_step() {
+    play_seeds("moved", 6);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Three nodes in one thread of virtual time, with HTTP clients and faults drawn from a seed. Every
+//! A cluster in one thread of virtual time, with HTTP clients and faults drawn from a seed. Every
 //! response and every applied entry is checked against the laws.
 //!
 //! The tests (`main.rs`) and the command (`tests/tools/simulate`) both include this module, so
@@ -28,6 +28,7 @@ pub(crate) mod lifecycle;
 pub(crate) mod list_model;
 pub(crate) mod long_faults;
 pub(crate) mod machine;
+pub(crate) mod majority;
 pub(crate) mod nemesis;
 pub(crate) mod operators;
 pub(crate) mod orders;
@@ -79,7 +80,7 @@ const RUN_MAX: Duration = Duration::from_secs(1_800);
 
 /// Runs the parts of a seed that `cut` keeps.
 pub(crate) fn run(seed: u64, cut: &Cut, trace: Trace) -> Verdict {
-    run_with(Plan::draw(seed, cut), cut, trace, |world, stop| async move {
+    run_with(Plan::random_run(seed, cut), cut, trace, |world, stop| async move {
         Nemesis::new(&world, &stop).run().await;
         Ok(())
     })
@@ -156,6 +157,9 @@ async fn play(
     nemesis.await.map_err(|error| format!("the nemesis: {error}"))?;
     if world.judge.is_broken() {
         return Ok(());
+    }
+    if world.plan.has_lasting_faults {
+        majority::sell_beside_lasting_faults(world).await?;
     }
     phases::heal(world);
     phases::commit_everywhere(world).await?;

@@ -11,7 +11,7 @@ use holdfast::server::runtime::{self, life};
 use holdfast::server::service::LogStatus;
 use holdfast::server::storage::DiskFault;
 
-use super::plan::{FaultPlan, Kind, NODES};
+use super::plan::{FaultPlan, Kind};
 use super::world::World;
 
 /// Injects faults until `stop` is set.
@@ -103,7 +103,8 @@ impl Inflicted {
     /// Returns the node that claims the most leaderships.
     fn leader(&self) -> usize {
         let at = self.plan.at;
-        let leader = (0..NODES).max_by_key(|one| (self.world.leads(*one), *one == at));
+        let leader =
+            (0..self.world.plan.nodes).max_by_key(|one| (self.world.leads(*one), *one == at));
         let leader = leader.unwrap_or(at);
         self.world.trace.say("nemesis", format!("the leader is n{}", leader + 1));
         leader
@@ -119,7 +120,9 @@ impl Inflicted {
                 let at = self.leader();
                 if hard < 500 { world.kill(at) } else { world.power_cut(at) }
             }
-            Kind::PowerCutAll => (0..NODES).filter(|at| world.power_cut(*at)).count() > 0,
+            Kind::PowerCutAll => {
+                (0..self.world.plan.nodes).filter(|at| world.power_cut(*at)).count() > 0
+            }
             Kind::PowerCutMidway => {
                 world.machines[at].disk.power_off_after(hard % 40);
                 runtime::sleep(self.plan.length / 4).await;
@@ -134,7 +137,7 @@ impl Inflicted {
             _ => world.kill(at),
         };
         runtime::sleep(self.plan.length).await;
-        (0..NODES).for_each(|at| world.start(at));
+        (0..self.world.plan.nodes).for_each(|at| world.start(at));
         ended
     }
 
@@ -188,11 +191,11 @@ impl Inflicted {
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "it is given the kinds of its family only")]
     async fn disturb_network(&self) -> bool {
-        let node = |at: usize| self.world.machines[at % NODES].node_id();
+        let node = |at: usize| self.world.machines[at % self.world.plan.nodes].node_id();
         let wire = &self.world.wire;
         let before = wire.counters();
         let (own, other) = (node(self.plan.at), node(self.plan.at + self.plan.other));
-        let peers = || (1..NODES).map(|step| node(self.plan.at + step));
+        let peers = || (1..self.world.plan.nodes).map(|step| node(self.plan.at + step));
         let is_deaf = self.plan.hard < 500;
         let cuts: Vec<(NodeId, NodeId)> = match self.plan.kind {
             Kind::Isolate | Kind::Flap => {

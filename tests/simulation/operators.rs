@@ -11,7 +11,7 @@ use serde_json::json;
 use super::buyers::{Client, Outcome};
 use super::call::{Ask, CallResult};
 use super::judge::parsed;
-use super::plan::{Kind, NODES, RegionPlan};
+use super::plan::{Kind, RegionPlan};
 use super::records::{Adjustment, Pause, moment};
 
 fn was_taken(result: &CallResult) -> bool {
@@ -38,7 +38,7 @@ impl Client {
     /// Orders a handover, checkpoint, drain, undrain, demotion, promotion or replacement. The
     /// cluster may refuse the order.
     async fn change_nodes(&mut self) {
-        let machine = self.rng.random_range(0..NODES);
+        let machine = self.rng.random_range(0..self.world.plan.nodes);
         let node = self.world.machines[machine].node_id().0;
         let shard = self.rng.random_range(0..self.world.plan.shards);
         let victim = self.world.plan.victim;

@@ -144,21 +144,25 @@ pub(crate) fn heal(world: &Arc<World>) {
     world.note_healing();
     world.wire.heal();
     world.wire.behave(world.plan.wire.clone());
-    for (at, machine) in world.machines.iter().enumerate() {
-        machine.disk.set_sync_delay(world.plan.sync);
-        machine.disk.set_hung(false);
-        machine.disk.set_capacity(None);
-        machine.pages.iter().for_each(|pages| pages.heal());
-        machine.offset_ms.store(0, Ordering::Relaxed);
-        if let Some(life) = world.life(at) {
-            life.go_on();
-        }
-        if let Some(why) = world.failure(at) {
-            world.trace.say_of(machine.id, format!("has failed: {why}"));
-            world.kill(at);
-        }
-        world.start(at);
+    (0..world.machines.len()).for_each(|at| heal_machine(world, at));
+}
+
+/// Ends the faults of a machine's disk, clock and process.
+pub(super) fn heal_machine(world: &Arc<World>, at: usize) {
+    let machine = &world.machines[at];
+    machine.disk.set_sync_delay(world.plan.sync);
+    machine.disk.set_hung(false);
+    machine.disk.set_capacity(None);
+    machine.pages.iter().for_each(|pages| pages.heal());
+    machine.offset_ms.store(0, Ordering::Relaxed);
+    if let Some(life) = world.life(at) {
+        life.go_on();
     }
+    if let Some(why) = world.failure(at) {
+        world.trace.say_of(machine.id, format!("has failed: {why}"));
+        world.kill(at);
+    }
+    world.start(at);
 }
 
 /// Checks that every shard commits again soon, whatever the operators ordered.

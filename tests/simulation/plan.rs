@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::cut::{Cut, Unease};
 
-/// Nodes of the cluster.
+/// The nodes of a cluster, unless its plan has more.
 pub(crate) const NODES: usize = 3;
 /// The default of 90 days.
 const SOLD_RETENTION_MS: u64 = 7_776_000_000;
@@ -150,8 +150,12 @@ pub(crate) struct FaultPlan {
 pub(crate) struct Plan {
     pub(crate) seed: u64,
     pub(crate) salt: u64,
-    /// The number of machines. Random clients and faults use only the first [`NODES`].
+    /// The number of founding members.
     pub(crate) nodes: usize,
+    /// Further machines, which are empty until a scene brings them in.
+    pub(crate) spares: usize,
+    /// Whether a majority must sell beside lasting faults, before everything is healed.
+    pub(crate) has_lasting_faults: bool,
     /// Changes every node's configuration, after all other settings.
     pub(crate) tune: fn(&mut NodeConfig),
     pub(crate) shards: u16,
@@ -236,6 +240,8 @@ impl Plan {
             seed,
             salt: cut.salt,
             nodes: NODES,
+            spares: 0,
+            has_lasting_faults: false,
             tune: |_| {},
             shards,
             is_shop: false,
@@ -271,6 +277,12 @@ impl Plan {
         plan
     }
 
+    /// Draws the plan of a run without a scene. One seed in three has five nodes.
+    pub(crate) fn random_run(seed: u64, cut: &Cut) -> Plan {
+        let nodes = if stream(seed, 97).random_ratio(1, 3) { 5 } else { NODES };
+        Plan { nodes, has_lasting_faults: true, ..Plan::draw(seed, cut) }
+    }
+
     /// Draws a plan for a scene that brings its own faults. The clients work until these end.
     pub(crate) fn scripted(seed: u64) -> Plan {
         Plan { kinds: Vec::new(), faults: 1, ..Plan::draw(seed, &Cut::default()) }
@@ -282,6 +294,8 @@ impl Plan {
             seed,
             salt: 0,
             nodes: NODES,
+            spares: 0,
+            has_lasting_faults: false,
             tune: |_| {},
             shards,
             is_shop: false,
@@ -335,8 +349,8 @@ impl Plan {
         Some(FaultPlan {
             kind: self.kinds.choose(&mut rng).copied()?,
             pause: Duration::from_millis(rng.random_range(30..=millis(self.fault_gap))),
-            at: rng.random_range(0..NODES),
-            other: rng.random_range(1..NODES),
+            at: rng.random_range(0..self.nodes),
+            other: rng.random_range(1..self.nodes),
             hard: rng.random_range(0..1_000),
             length: Duration::from_millis(rng.random_range(20..=millis(self.fault_length))),
             overlaps: rng.random_ratio(1, 4),
@@ -347,9 +361,10 @@ impl Plan {
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = vec![
             format!(
-                "seed {}: {} shards, {} clients, {} buyers, ≥ {} calls, thinking ≤ {:?}, {} % of \
-                 them operators",
+                "seed {}: {} nodes, {} shards, {} clients, {} buyers, ≥ {} calls, thinking ≤ \
+                 {:?}, {} % of them operators",
                 self.seed,
+                self.nodes,
                 self.shards,
                 self.clients,
                 self.buyers,

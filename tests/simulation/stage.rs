@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 43] = [
+pub(crate) const SCENES: [(&str, Scene); 48] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -71,6 +71,11 @@ pub(crate) const SCENES: [(&str, Scene); 43] = [
     ("orders-collapse", super::orders::with_collapse),
     ("collapse", super::collapse::scene),
     ("history", super::history::scene),
+    ("majority", super::majority::trials::scene),
+    ("narrow-link", super::majority::trials::narrow_link),
+    ("sleeper", super::majority::members::sleeper),
+    ("stranger", super::majority::members::stranger),
+    ("moved", super::majority::members::moved),
 ];
 
 /// Plays a scene by its name.

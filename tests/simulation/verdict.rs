@@ -36,6 +36,8 @@ pub(crate) struct Verdict {
     pub(crate) operations: Vec<String>,
     /// Empty machines that replaced a lost node.
     pub(crate) joins: u32,
+    /// The longest gap in the sales of a healthy majority, or 0 if none was watched.
+    pub(crate) majority_gap_ms: u64,
     /// Leaderships that wrote entries, over all shards.
     pub(crate) leaderships: usize,
     /// Distinct entries. Conservation was checked at each.
@@ -71,6 +73,7 @@ impl Verdict {
             orders: orders.iter().map(|(label, count)| ((*label).to_owned(), *count)).collect(),
             operations: world.tally.operations.lock().iter().map(|it| (*it).to_owned()).collect(),
             joins: world.tally.joins.load(Ordering::Relaxed),
+            majority_gap_ms: world.tally.majority_gap_ms.load(Ordering::Relaxed),
             leaderships: world.judge.leaderships(),
             entries: stocks.entries,
             moved: stocks.moved(),

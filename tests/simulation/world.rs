@@ -57,6 +57,8 @@ pub(crate) struct Tally {
     pub(crate) refused_starts: AtomicU32,
     /// Empty machines that joined as a new node.
     pub(crate) joins: AtomicU32,
+    /// The longest gap in the sales of a healthy majority.
+    pub(crate) majority_gap_ms: AtomicU64,
 }
 
 /// The maximum number of decisions in a run.
@@ -66,7 +68,7 @@ impl World {
     pub(crate) fn new(plan: Plan, cut: Cut, trace: Trace) -> Arc<World> {
         let seed = plan.seed ^ plan.salt << 40;
         let wire = SimNetwork::new(seed ^ 0x5157, plan.wire.clone());
-        let machines = (0..plan.nodes).map(|at| Machine::new(at, &plan, seed));
+        let machines = (0..plan.nodes + plan.spares).map(|at| Machine::new(at, &plan, seed));
         Arc::new(World {
             machines: machines.collect(),
             stocks: Mutex::new(Stocks::of(&plan.items)),
@@ -209,6 +211,6 @@ impl World {
 
     /// Returns the machines whose nodes are members.
     pub(crate) fn members_at(&self) -> Vec<usize> {
-        (0..self.plan.nodes).filter(|at| !self.is_lost(*at)).collect()
+        (0..self.machines.len()).filter(|at| !self.is_lost(*at)).collect()
     }
 }

@@ -106,6 +106,9 @@ struct Scene {
     name: String,
     /// The seed.
     seed: u64,
+    /// Print the nodes' logs on standard error: `info`, `debug`, or a filter.
+    #[arg(long, value_name = "FILTER")]
+    log: Option<String>,
 }
 
 #[derive(Args)]
@@ -131,13 +134,18 @@ fn to_json<T: serde::Serialize>(value: &T) -> String {
     serde_json::to_string_pretty(value).expect("figures and texts are JSON")
 }
 
+/// Prints the nodes' logs that pass `filter`, if there is one.
+fn print_logs(filter: Option<&str>) {
+    if let Some(filter) = filter {
+        // Timestamps would show real time, not the nodes' virtual time.
+        let format = tracing_subscriber::fmt().without_time().with_writer(std::io::stderr);
+        format.with_env_filter(filter).with_ansi(false).init();
+    }
+}
+
 impl Replay {
     fn run(self) -> bool {
-        if let Some(filter) = &self.log {
-            // Timestamps would show real time, not the nodes' virtual time.
-            let format = tracing_subscriber::fmt().without_time().with_writer(std::io::stderr);
-            format.with_env_filter(filter).with_ansi(false).init();
-        }
+        print_logs(self.log.as_deref());
         let all = |keep: Option<Keep>| keep.unwrap_or_default();
         let cut = Cut {
             faults: all(self.faults),
@@ -187,6 +195,7 @@ impl Shrink {
 
 impl Scene {
     fn run(self) -> bool {
+        print_logs(self.log.as_deref());
         let verdict = stage::scene(&self.name, self.seed, Trace::new(true));
         let verdict = verdict.expect("the name was checked where it was read");
         summary::tell_one(&verdict);

@@ -20,6 +20,8 @@ pub(crate) struct Summary {
     kinds: BTreeMap<String, Coverage>,
     orders: BTreeMap<String, Coverage>,
     joins: u64,
+    /// The longest gap of each seed that watched a healthy majority.
+    majority_gaps_ms: Vec<u64>,
     entries: u64,
     leaderships: u64,
     moved: u64,
@@ -61,6 +63,7 @@ pub(crate) struct Figures {
     faults_by_kind: BTreeMap<String, Coverage>,
     orders_of_operators: BTreeMap<String, Coverage>,
     nodes_replaced: u64,
+    majority_gaps_ms: Spread,
     entries: u64,
     leaderships: u64,
     units_moved_between_buckets: u64,
@@ -68,11 +71,12 @@ pub(crate) struct Figures {
     virtual_seconds: u64,
 }
 
-/// The minimum, median and sum of a figure over all seeds.
+/// The minimum, median, maximum and sum of a figure over all seeds.
 #[derive(serde::Serialize, Default)]
 struct Spread {
     least: u64,
     median: u64,
+    most: u64,
     sum: u64,
 }
 
@@ -82,6 +86,7 @@ impl Spread {
         Spread {
             least: numbers.first().copied().unwrap_or_default(),
             median: numbers.get(numbers.len() / 2).copied().unwrap_or_default(),
+            most: numbers.last().copied().unwrap_or_default(),
             sum: numbers.iter().sum(),
         }
     }
@@ -107,6 +112,7 @@ impl Summary {
             self.orders.entry(label.clone()).or_default().add(*sent, *taken);
         }
         self.joins += u64::from(verdict.joins);
+        self.majority_gaps_ms.extend(Some(verdict.majority_gap_ms).filter(|ms| *ms > 0));
         self.entries += verdict.entries;
         self.leaderships += verdict.leaderships as u64;
         self.moved += verdict.moved;
@@ -153,6 +159,7 @@ impl Summary {
             faults_by_kind: self.kinds,
             orders_of_operators: self.orders,
             nodes_replaced: self.joins,
+            majority_gaps_ms: Spread::of(self.majority_gaps_ms),
             entries: self.entries,
             leaderships: self.leaderships,
             units_moved_between_buckets: self.moved,
@@ -165,6 +172,7 @@ impl Summary {
     pub(crate) fn report(&self, from: u64, processes: usize, took: Duration) -> String {
         let hurt = self.faults.iter().filter(|one| **one > 0).map(|one| u64::from(*one));
         let (calls, faults) = (Spread::of(self.calls.clone()), Spread::of(hurt.collect()));
+        let gaps = Spread::of(self.majority_gaps_ms.clone());
         let mut message = String::new();
         // One failure is printed in full. The sweep has printed a line for each.
         if let Some(verdict) = self.failed.iter().min_by_key(|one| one.seed) {
@@ -177,6 +185,7 @@ impl Summary {
              {} failed; {} were run in a second process too and left the same trace\n\
              calls: {} in all, {} at least, {} in the median\n\
              faults: {} in all, {} at least, {} in the median; {} seeds have none\n\
+             a healthy majority's longest gap: {} ms in the median, {} ms at most\n\
              {kinds}{orders}\
              {} nodes replaced; {} entries checked for conservation; {} leaderships; {} units \
              moved between buckets; {} starts on a damaged log refused; {} s of virtual time",
@@ -192,6 +201,8 @@ impl Summary {
             faults.least,
             faults.median,
             self.faults.iter().filter(|one| **one == 0).count(),
+            gaps.median,
+            gaps.most,
             self.joins,
             self.entries,
             self.leaderships,
