@@ -80,7 +80,13 @@ impl Coverage {
             let got = report.properties[&Property::ShardPausesAlone].checked;
             Minimum::at_least("probes while one shard is paused", 2 * shards, got)
         });
-        minimums.chain(probes).chain([Minimum::none("workloads without a hold", &idle)]).collect()
+        let sales = Minimum::at_least(
+            "checks of a healthy majority",
+            wanted.majority_checks * self.shards,
+            report.properties[&Property::HealthyMajoritySells].checked,
+        );
+        let idle = Minimum::none("workloads without a hold", &idle);
+        minimums.chain(probes).chain([sales, idle]).collect()
     }
 
     /// Within one shard, stock moves in a single entry and is never in transit.

@@ -7,7 +7,7 @@
 //! schedule, nemesis/, operator, delay   faults and their proofs
 //! workload/, group, worker              the clients
 //! client, wire, tenants                 HTTP
-//! observer, prober, starvation          measurements
+//! observer, prober, sales, starvation   measurements
 //! recorder, history, export             the history
 //! check/, model                         the checkers
 //! verdict, coverage, timeline/          the reports
@@ -39,6 +39,7 @@ mod recorder;
 mod rng;
 mod roster;
 mod run;
+mod sales;
 mod sandbox;
 mod schedule;
 mod security;

@@ -161,7 +161,7 @@ impl Prober {
             let probe = Value { buyer: Some(format!("b-probe-{number}")), ..on_item(&item) };
             let node = self.worker.any_node();
             if let Completion { kind: Kind::Ok, commit: Some(commit), .. } =
-                Box::pin(self.place(node, &probe)).await
+                Box::pin(place(&mut self.worker, node, &probe)).await
             {
                 self.buckets.insert(commit.shard, Value { shard: Some(commit.shard), ..probe });
             }
@@ -176,13 +176,24 @@ impl Prober {
         let began = Instant::now();
         while !open.is_empty() && began.elapsed() < GRANT_TIMEOUT {
             for probe in std::mem::take(&mut open) {
-                let is_granted = Box::pin(self.place(node, &probe)).await.kind == Kind::Ok;
+                let is_granted =
+                    Box::pin(place(&mut self.worker, node, &probe)).await.kind == Kind::Ok;
                 if !is_granted && probe.shard != Some(paused) {
                     open.push(probe);
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
             }
         }
+    }
+
+    /// Returns a request for each shard's item. [`Prober::count_uses`] must follow.
+    pub(crate) fn probes(&mut self) -> Vec<Value> {
+        (0..self.shards).filter_map(|shard| self.next_probe(shard)).collect()
+    }
+
+    /// Counts placements that another client made on each shard's item.
+    pub(crate) fn count_uses(&mut self, placements: u64) {
+        self.items.values_mut().for_each(|(_, used)| *used += placements);
     }
 
     /// Counts a use of a shard's item, and returns a request that names both.
@@ -194,18 +205,7 @@ impl Prober {
 
     async fn commits(&mut self, shard: u64, node: u64) -> bool {
         let Some(probe) = self.next_probe(shard) else { return false };
-        Box::pin(self.place(node, &probe)).await.kind == Kind::Ok
-    }
-
-    async fn place(&mut self, node: u64, probe: &Value) -> Completion {
-        let key = self.worker.fresh_key();
-        let buyer = probe.buyer.clone().or_else(|| Some(format!("b-{key}")));
-        let input = Value { buyer, key: Some(key), quantity: Some(1), ..probe.clone() };
-        let completion = self.worker.call_at(node, Action::Place, input.clone()).await;
-        if completion.kind == Kind::Info {
-            self.worker.leave_unsettled(&input);
-        }
-        completion
+        Box::pin(place(&mut self.worker, node, &probe)).await.kind == Kind::Ok
     }
 
     /// Replaces heavily used items, so that their histories stay small.
@@ -217,4 +217,16 @@ impl Prober {
             }
         }
     }
+}
+
+/// Asks a node once for a hold under a new key. The final phase settles an unknown outcome.
+pub(crate) async fn place(worker: &mut Worker, node: u64, probe: &Value) -> Completion {
+    let key = worker.fresh_key();
+    let buyer = probe.buyer.clone().or_else(|| Some(format!("b-{key}")));
+    let input = Value { buyer, key: Some(key), quantity: Some(1), ..probe.clone() };
+    let completion = worker.call_at(node, Action::Place, input.clone()).await;
+    if completion.kind == Kind::Info {
+        worker.leave_unsettled(&input);
+    }
+    completion
 }

@@ -22,6 +22,8 @@ pub(crate) struct Minimums {
     pub(crate) leader_changes: u64,
     /// Proven membership changes.
     pub(crate) member_changes: u64,
+    /// Checks of a healthy majority's sales, for each shard. A fault gives one for each node.
+    pub(crate) majority_checks: u64,
     /// Holds that got their units after waiting, if the workload `waiting` runs.
     pub(crate) offers: u64,
     /// Checks of each property of stock keeping, changes or old orders whose workload runs.
@@ -75,6 +77,7 @@ const MINIMUMS: Minimums = Minimums {
     kinds: 8,
     leader_changes: 5,
     member_changes: 4,
+    majority_checks: 16,
     offers: 20,
     stock_checks: 20,
     spread_checks: 10,
@@ -118,6 +121,7 @@ pub(crate) fn all() -> Vec<Profile> {
             kinds: 2,
             leader_changes: 1,
             member_changes: 0,
+            majority_checks: 0,
             offers: 1,
             stock_checks: 1,
             spread_checks: 1,
@@ -142,6 +146,7 @@ pub(crate) fn all() -> Vec<Profile> {
             kinds: 12,
             leader_changes: 30,
             member_changes: 20,
+            majority_checks: 200,
             spread_checks: 50,
             collapses: 10,
             order_uses: 10,

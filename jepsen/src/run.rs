@@ -27,6 +27,7 @@ use crate::progress;
 use crate::race::{self, RUNNERS};
 use crate::recorder::Recorder;
 use crate::rng::Rng;
+use crate::sales::{PROBES_MAX, SalesProber};
 use crate::schedule::Schedule;
 use crate::starvation::Monitor;
 use crate::timeline;
@@ -208,7 +209,7 @@ async fn work(
         roster: cluster.roster.clone(),
         recorder: Arc::clone(recorder),
         unsettled: Arc::new(Unsettled::default()),
-        processes: Worker::processes(clients),
+        processes: Worker::processes(clients + PROBES_MAX),
     };
     let worker = |number: u64, ms: u64| {
         let rng = Rng::new(run_plan.seed, &format!("client {number}"));
@@ -247,6 +248,7 @@ async fn work(
     };
     let mut consumer = Consumer::new(&cluster.roster);
     consumer.catch_up().await;
+    nemesis.sales = Some(SalesProber::new(&context, clients));
     // The steps of the retention count from here, so the faults must follow at once.
     spawn_clients(run_plan, &groups, coverage.orders, &mut running, worker);
     tokio::select! {

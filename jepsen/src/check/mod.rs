@@ -10,6 +10,7 @@ mod freshness;
 mod holds;
 pub(crate) mod index;
 mod keys;
+pub(crate) mod majority;
 mod members;
 mod old_orders;
 mod order;
@@ -100,6 +101,8 @@ pub(crate) struct Report {
     pub(crate) offers: u64,
     /// The spread items that were collapsed between two of their grants.
     pub(crate) collapses: u64,
+    /// One entry for each round of faults that left a healthy majority.
+    pub(crate) sales_gaps: Vec<majority::SalesGap>,
 }
 
 impl Report {
@@ -149,6 +152,7 @@ pub(crate) fn judge(history: &History) -> Report {
     replicas::check(&indexed, &mut report);
     members::check(&indexed, &mut report);
     pauses::check(&indexed, &mut report);
+    majority::check(&indexed, &mut report);
     search::check(&indexed, &times, &mut report);
     report.unread.extend(indexed.unread());
     report.unresolved = indexed.unresolved();

@@ -92,6 +92,7 @@ properties! {
     OldUnitReturnsOnce: "each return or change of an old order acts once";
     OldStockAddsUp: "filing and recalling change no item's figures";
     ShardPausesAlone: "a shard pauses only its own tenants and buckets";
+    HealthyMajoritySells: "each node of a healthy majority sells on every shard every 10 s";
     FloorIsKept: "no other region takes a floor that has arrived";
     ClosedRegionRefuses: "a closed region grants nothing once every shard knows";
     TransitIsBounded: "a bucket has at most 5 %, or one request, in transit";
@@ -101,7 +102,8 @@ properties! {
 
 impl Property {
     /// Properties that only certain faults exercise.
-    pub(crate) const OF_FAULTS: [Property; 6] = [
+    pub(crate) const OF_FAULTS: [Property; 7] = [
+        Property::HealthyMajoritySells,
         Property::ShardPausesAlone,
         Property::DamageStaysOut,
         Property::OperationsEnd,

@@ -143,6 +143,7 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::FaultStart
         | Action::FaultStop
         | Action::Recovered
+        | Action::Majority
         | Action::Ended
         | Action::Operation
         | Action::Members
@@ -251,6 +252,7 @@ impl<'a> FinalState<'a> {
             | Action::FaultStart
             | Action::FaultStop
             | Action::Recovered
+            | Action::Majority
             | Action::Ended
             | Action::Operation
             | Action::Members

@@ -105,6 +105,8 @@ pub(crate) enum Action {
     FaultStop,
     /// The nemesis measured how long after healing a shard committed, or a node was ready.
     Recovered,
+    /// These nodes were a healthy majority for the last `span_ms`.
+    Majority,
     /// A node exited, and neither a signal nor a disk fault explains it.
     Ended,
     /// A membership operation finished or timed out.
@@ -168,6 +170,7 @@ impl Action {
             | Action::FaultStart
             | Action::FaultStop
             | Action::Recovered
+            | Action::Majority
             | Action::Ended
             | Action::Operation
             | Action::Members
@@ -348,6 +351,8 @@ value! {
     home_shard: u64;
     /// The shard of a reading, a probe or a fault.
     shard: u64;
+    /// The number of shards on which a healthy majority must sell.
+    shards: u64;
     /// The retention of sales: the new one, or the longest of any shard.
     retention_ms: u64;
     /// The rows that are filed and not recalled, and their volumes, summed over the shards.

@@ -9,6 +9,7 @@ mod disk;
 mod full_disk;
 mod kinds;
 mod long;
+mod majority;
 mod members;
 mod partition;
 mod process;
@@ -30,6 +31,7 @@ use crate::net::Link;
 use crate::prober::Prober;
 use crate::recorder::Recorder;
 use crate::rng::Rng;
+use crate::sales::{self, SalesDemand, SalesProber};
 
 /// A node paused for longer may conclude that its disk hangs, and exit: `log.dead_ms` minus 1 s.
 const PAUSE_MAX: Duration = Duration::from_secs(9);
@@ -86,12 +88,15 @@ pub(crate) struct Injection {
     pub(crate) stayed_out: Option<bool>,
     /// The only shard that the fault leaves without a majority.
     pub(crate) shard: Option<u64>,
+    /// The moment from which the whole fault was certainly in place.
+    pub(crate) began: Instant,
     pub(crate) undo: Undo,
 }
 
 impl Injection {
     fn new(nodes: Vec<u64>, proof: String, effective: bool, undo: Undo) -> Injection {
-        Injection { nodes, proof, effective, stayed_out: None, shard: None, undo }
+        let began = Instant::now();
+        Injection { nodes, proof, effective, stayed_out: None, shard: None, began, undo }
     }
 
     fn proven(nodes: Vec<u64>, proof: String, undo: Undo) -> Injection {
@@ -137,6 +142,8 @@ pub(crate) struct Nemesis {
     pub(crate) halted: bool,
     /// Set during handovers, when the freshness workload runs at full speed.
     pub(crate) handing_over: Arc<AtomicBool>,
+    /// The probes of a healthy majority. The opening race has none.
+    pub(crate) sales: Option<SalesProber>,
 }
 
 impl Nemesis {
@@ -153,6 +160,7 @@ impl Nemesis {
             broken: None,
             halted: false,
             handing_over: Arc::default(),
+            sales: None,
         }
     }
 
@@ -199,8 +207,11 @@ impl Nemesis {
                 active_faults.push(injection);
             }
         }
+        // A fault that failed may have left any state behind.
+        let is_known = active_faults.len() == faults.len();
+        let demand = self.demand(cluster, prober, &active_faults).filter(|_| is_known);
         if let Some(active) = active_faults.iter_mut().find(|active| active.injection.effective) {
-            active.meanwhile = self.sustain(cluster, prober, active, lasts).await;
+            Box::pin(self.sustain_and_watch(cluster, prober, active, lasts, demand)).await;
         }
         self.handing_over.store(false, Ordering::Relaxed);
         self.set_activity("healing");
@@ -209,7 +220,54 @@ impl Nemesis {
         }
         self.set_activity("waiting for the cluster");
         self.recover(cluster, prober).await;
+        if let Some(sales) = &mut self.sales {
+            sales.finish().await;
+        }
         self.set_activity("calm");
+    }
+
+    /// Returns the demand on the healthy majority, if the faults certainly leave one.
+    fn demand(
+        &self,
+        cluster: &Cluster,
+        prober: &mut Prober,
+        faults: &[ActiveFault],
+    ) -> Option<SalesDemand> {
+        let (voters, broken) = (cluster.ids(), self.all_cuts());
+        let mut health = majority::Health { voters, broken, ..majority::Health::default() };
+        faults.iter().for_each(|active| health.add(active));
+        let nodes = health.majority();
+        if nodes.is_empty() || !faults.iter().all(|active| active.injection.effective) {
+            return None;
+        }
+        let since = faults.iter().map(|active| active.injection.began).max()?;
+        // An older build may pause until the healing, so a mixed cluster's faults end on time.
+        let steady_for = (cluster.plan.binaries.len() == 1).then_some(Duration::ZERO);
+        let interval = sales::BUSY_INTERVAL;
+        Some(SalesDemand { nodes, probes: prober.probes(), since, interval, steady_for })
+    }
+
+    /// Lets a fault last, and then go on until the demand is decided.
+    async fn sustain_and_watch(
+        &mut self,
+        cluster: &mut Cluster,
+        prober: &mut Prober,
+        active: &mut ActiveFault,
+        lasts: Duration,
+        demand: Option<SalesDemand>,
+    ) {
+        let (mut sales, is_due) = (self.sales.take(), AtomicBool::new(false));
+        let sustain = async {
+            active.meanwhile = Box::pin(self.sustain(cluster, prober, active, lasts)).await;
+            is_due.store(true, Ordering::Relaxed);
+        };
+        let watch = async {
+            let Some((sales, demand)) = sales.as_mut().zip(demand.as_ref()) else { return 0 };
+            sales.watch(demand, &is_due).await
+        };
+        let ((), placements) = tokio::join!(sustain, watch);
+        prober.count_uses(placements);
+        self.sales = sales;
     }
 
     /// Lets a fault last. Returns a summary if the nemesis does more than wait.

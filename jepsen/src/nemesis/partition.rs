@@ -1,7 +1,7 @@
 //! Partitions and packet loss.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::{Fault, Injection, Nemesis, Undo};
 use crate::cluster::Cluster;
@@ -35,11 +35,12 @@ impl Nemesis {
         }
         self.cuts.insert(id, links.clone());
         net.cut(&self.all_cuts()).await?;
-        let proof = prove(net, &links).await;
-        Ok(Injection::new(nodes, proof.0, proof.1, Undo::Cuts))
+        let began = Instant::now();
+        let (proof, effective) = prove(net, &links).await;
+        Ok(Injection { began, ..Injection::new(nodes, proof, effective, Undo::Cuts) })
     }
 
-    fn all_cuts(&self) -> BTreeSet<Link> {
+    pub(super) fn all_cuts(&self) -> BTreeSet<Link> {
         self.cuts.values().flatten().copied().collect()
     }
 

@@ -25,7 +25,7 @@ const HANDOVER_ATTEMPTS: u32 = 5;
 /// A slowed direction between two nodes. A node sends on at most one.
 #[derive(Debug)]
 pub(crate) struct SlowLink {
-    pair: Link,
+    pub(super) pair: Link,
     program: Child,
     output: Lines<BufReader<ChildStdout>>,
 }
@@ -59,6 +59,7 @@ impl Nemesis {
                 Err(why) => return restore(links).await.and(Err(why)),
             }
         }
+        let began = Instant::now();
         let mut proven = Vec::new();
         for link in &mut links {
             if link.next_line().await.is_some() {
@@ -72,7 +73,8 @@ impl Nemesis {
         } else {
             format!("packets waited {range}{longest} ms: {}", proven.join(", "))
         };
-        Ok(Injection::new(vec![leader], proof, !proven.is_empty(), Undo::Slow(links)))
+        let injection = Injection::new(vec![leader], proof, !proven.is_empty(), Undo::Slow(links));
+        Ok(Injection { began, ..injection })
     }
 
     /// Hands over each shard that `old` leads, writes at the successor and reads at `old` at once.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    OPERATIONS, changes, collapse, orders, pauses, regions, stock_keeping, waiting, world,
+    OPERATIONS, changes, collapse, majority, orders, pauses, regions, stock_keeping, waiting, world,
 };
 use crate::coverage::{self, Coverage};
 use crate::history::{Action, History};
@@ -82,6 +82,17 @@ fn pause_of_one_shard_counts_as_tested_only_after_a_proven_fault_with_every_prob
     unproven.events.iter_mut().for_each(|event| event.value.effective = Some(false));
     partial.events.retain(|event| event.value.proof.as_deref() != Some("other bucket"));
     assert_eq!([whole, unproven, partial].map(is_met), [true, false, false]);
+}
+
+#[test]
+fn sales_of_a_healthy_majority_have_a_minimum_for_each_shard() {
+    let (history, coverage) = (majority::history(), Coverage { shards: 2, ..Coverage::default() });
+    let mut wanted = profile::named("thin").expect("a profile").minimums;
+    for (majority_checks, expected) in [(2, true), (3, false)] {
+        wanted.majority_checks = majority_checks;
+        let minimums = coverage.minimums(&history, &check::judge(&history), &wanted);
+        assert_eq!(minimums.iter().all(|minimum| minimum.met), expected);
+    }
 }
 
 #[test]

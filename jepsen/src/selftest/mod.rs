@@ -5,6 +5,7 @@ mod changes;
 mod collapse;
 mod coverage;
 mod detection;
+mod majority;
 mod mutations;
 mod old_orders;
 mod orders;
@@ -48,6 +49,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             orders::history(),
             changes::history(),
             pauses::history(),
+            majority::history(),
             regions::history(),
             collapse::history(),
             old_orders::history(),
@@ -168,6 +170,7 @@ mutation_tests! {
     second_return_of_an_old_unit_is_found OldUnitReturnsOnce;
     wrong_stock_of_old_orders_is_found OldStockAddsUp;
     pause_of_the_wrong_shard_is_found ShardPausesAlone;
+    healthy_node_without_sales_is_found HealthyMajoritySells;
     lent_floor_is_found FloorIsKept;
     grant_of_a_closed_region_is_found ClosedRegionRefuses;
     transfer_above_its_bound_is_found TransitIsBounded;

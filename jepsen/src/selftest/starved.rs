@@ -1,6 +1,6 @@
 //! Time limits. Starvation excuses a missed one that it explains, and nothing else.
 
-use super::{OPERATIONS, SEEDS_MAX, mutations, pauses, verbs, world};
+use super::{OPERATIONS, SEEDS_MAX, majority, mutations, pauses, verbs, world};
 use crate::check::{self, Property};
 use crate::history::{Action, Event, History, Kind, MS, Process, Value};
 use crate::rng::Rng;
@@ -65,6 +65,20 @@ fn pause_of_another_shard_is_excused_only_by_enough_starvation() {
 }
 
 #[test]
+fn gap_in_sales_is_excused_only_by_enough_starvation_during_it() {
+    for (starved, expected) in [
+        (110..115, Verdict::Insufficient),
+        (110..113, Verdict::Invalid),
+        (98..107, Verdict::Invalid),
+    ] {
+        let mut history = majority::history();
+        verbs::edit(&mut history, "second", |event| event.kind = Kind::Fail);
+        history.events.push(sample(starved, 1_000, 1));
+        assert_eq!(verdict_of(history.events), expected);
+    }
+}
+
+#[test]
 fn starvation_excuses_a_watchdog_exit_but_no_panic() {
     let exit = |log: &str| {
         event(100, Action::Ended, Value { note: Some(log.to_owned()), ..Value::default() })
@@ -79,6 +93,7 @@ fn starvation_excuses_a_watchdog_exit_but_no_panic() {
 fn safety_violation_is_invalid_however_starved() {
     let timed = [
         Property::Recovers,
+        Property::HealthyMajoritySells,
         Property::OperationsEnd,
         Property::MembersAgree,
         Property::DrainedLeadsNothing,

@@ -134,6 +134,7 @@ fn route(action: Action, input: &Value) -> Request {
         | Action::FaultStart
         | Action::FaultStop
         | Action::Recovered
+        | Action::Majority
         | Action::Ended
         | Action::Operation
         | Action::Members
@@ -415,6 +416,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         | Action::FaultStart
         | Action::FaultStop
         | Action::Recovered
+        | Action::Majority
         | Action::Ended
         | Action::Operation
         | Action::Members

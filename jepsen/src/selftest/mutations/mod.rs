@@ -53,6 +53,10 @@ const ANSWER_MUTATIONS: &[Mutation] = &[
     ("a hold was refused", denied),
     ("a hold is unknown to its leader", unknown),
 ];
+const OVERSELL_MUTATIONS: &[Mutation] = &[
+    ("more is sold than there is", oversold),
+    ("more is held than there is, and released", oversold_for_a_moment),
+];
 
 /// Returns the mutations that break a property.
 pub(super) fn about(property: Property) -> Vec<Mutation> {
@@ -95,6 +99,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::OldUnitReturnsOnce => super::old_orders::RETURN_MUTATIONS.to_vec(),
         Property::OldStockAddsUp => super::old_orders::STOCK_MUTATIONS.to_vec(),
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
+        Property::HealthyMajoritySells => super::majority::SALE_MUTATIONS.to_vec(),
         Property::FloorIsKept => [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS].concat(),
         Property::ClosedRegionRefuses => regions::CLOSING_MUTATIONS.to_vec(),
         Property::TransitIsBounded => regions::TRANSIT_MUTATIONS.to_vec(),
@@ -110,10 +115,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::NoConfirmAfterExpiry => {
             vec![("the deadline was long ago", late), ("an expired hold is sold", revived)]
         }
-        Property::NeverOversold => vec![
-            ("more is sold than there is", oversold),
-            ("more is held than there is, and released", oversold_for_a_moment),
-        ],
+        Property::NeverOversold => OVERSELL_MUTATIONS.to_vec(),
         Property::Conservation => {
             vec![("a unit too many", one_more), ("the audit complains", complaint)]
         }
