@@ -302,6 +302,10 @@ fn judge(check: &options::Check) -> ExitCode {
                 println!("    {example}");
             }
         }
+        for gap in &report.sales_gaps {
+            let faults = Vec::from_iter(gap.faults.values().map(String::as_str)).join(" + ");
+            println!("longest gap in sales {:>6} ms  {faults}", gap.gap_ms);
+        }
         println!("undecided: {:?}; unreplayed: {:?}", report.undecided, report.unreplayed);
     }
     if report.inconclusive() > 0 {

@@ -142,7 +142,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
         skipped: coverage.skipped,
         figures,
         minimums,
-        faults: fault_counts(&nemesis),
+        faults: fault_counts(&nemesis, &report),
         report,
     };
     let text = serde_json::to_string_pretty(&run_report).map_err(|e| e.to_string())?;
@@ -172,12 +172,13 @@ fn describe_isolation(isolation: Isolation, cluster: &Cluster) -> String {
     }
 }
 
-fn fault_counts(nemesis: &Nemesis) -> BTreeMap<String, FaultCount> {
+fn fault_counts(nemesis: &Nemesis, report: &check::Report) -> BTreeMap<String, FaultCount> {
     let count = |(fault, score): (&Fault, &crate::nemesis::FaultTally)| {
         let count = FaultCount {
             effective: score.effective,
             skipped: score.skipped,
             why_skipped: nemesis.reasons.get(fault).cloned(),
+            longest_gap_ms: report.longest_gap_ms(fault.name()),
         };
         (fault.name().to_owned(), count)
     };

@@ -79,6 +79,9 @@ pub(crate) struct FaultCount {
     pub(crate) skipped: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) why_skipped: Option<String>,
+    /// The longest gap in sales, if the fault ever left a healthy majority.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) longest_gap_ms: Option<u64>,
 }
 
 /// Figures of a history.
@@ -345,12 +348,14 @@ impl RunReport {
             let Minimum { name, wanted, got, .. } = minimum;
             let _ = writeln!(out, "{name:<34} {wanted:>10} {got:>10}{mark}");
         }
-        let _ = writeln!(out, "\n{:<20} {:>5} {:>8}", "fault", "done", "skipped");
+        let _ =
+            writeln!(out, "\n{:<20} {:>5} {:>8} {:>12}", "fault", "done", "skipped", "longest gap");
         for (name, count) in &self.faults {
             let why = count.why_skipped.as_deref().unwrap_or_default();
             let why = why.chars().take(90).collect::<String>();
             let (done, skipped) = (count.effective, count.skipped);
-            let _ = writeln!(out, "{name:<20} {done:>5} {skipped:>8}  {why}");
+            let gap = count.longest_gap_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms} ms"));
+            let _ = writeln!(out, "{name:<20} {done:>5} {skipped:>8} {gap:>12}  {why}");
         }
         for skipped in &self.skipped {
             let _ = writeln!(out, "SKIPPED: {skipped}");

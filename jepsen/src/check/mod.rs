@@ -111,6 +111,12 @@ impl Report {
         self.properties.values().map(|outcome| outcome.inconclusive).sum()
     }
 
+    /// Returns the longest gap in a healthy majority's sales during one kind of fault, in ms.
+    pub(crate) fn longest_gap_ms(&self, fault: &str) -> Option<u64> {
+        let gaps = self.sales_gaps.iter().filter(|gap| gap.faults.values().any(|it| it == fault));
+        gaps.map(|gap| gap.gap_ms).max()
+    }
+
     pub(crate) fn of(&mut self, property: Property) -> &mut Outcome {
         self.properties.entry(property).or_default()
     }

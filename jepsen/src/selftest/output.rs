@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::{OPERATIONS, world};
+use super::{OPERATIONS, majority, world};
 use crate::history::{Action, Kind};
 use crate::{check, export, timeline};
 
@@ -46,4 +46,15 @@ fn timeline_opens_with_faults_and_outcome_and_escapes_quoted_text() {
         assert!(top.contains(text), "{text}");
     }
     assert!(!top.contains("Some(") && !top.contains("&quot;") && !page.contains("<script"));
+}
+
+#[test]
+fn timeline_shows_the_longest_gap_of_a_fault() {
+    let history = majority::history();
+    let report = check::judge(&history);
+    let page = timeline::draw(&history, &report, None);
+    assert!(
+        page.contains("gap in sales: 7.0 s, kill-one") && page.contains("<b>7.0 s</b> at node")
+    );
+    assert_eq!(["kill-one", "pause"].map(|it| report.longest_gap_ms(it)), [Some(7_007), None]);
 }

@@ -8,7 +8,8 @@ mod summary;
 use std::fmt::Write;
 
 use crate::check::Report;
-use crate::history::{Action, Event, History};
+use crate::check::majority::{GAP_MS_MAX, SalesGap};
+use crate::history::{Action, Event, History, MS};
 use crate::nemesis::Fault;
 use crate::verdict::RunReport;
 use series::Series;
@@ -31,7 +32,7 @@ pub(crate) fn draw(history: &History, report: &Report, run_report: Option<&RunRe
     summary::draw(&mut page, history, report, run_report);
     charts::draw(&mut page, &series);
     properties(&mut page, report);
-    faults(&mut page, history);
+    faults(&mut page, history, report);
     page.push_str("</body></html>\n");
     page
 }
@@ -67,11 +68,11 @@ fn properties(page: &mut String, report: &Report) {
     page.push_str("</table>\n");
 }
 
-fn faults(page: &mut String, history: &History) {
+fn faults(page: &mut String, history: &History, report: &Report) {
     page.push_str(
         "<h2>Faults and their proofs</h2>\n\
-         <table class=\"log\"><tr><th>at<th>lasted<th>fault<th>nodes<th>proof of effect\
-         <th>on healing\n",
+         <table class=\"log\"><tr><th>at<th>lasted<th>fault<th>nodes\
+         <th>longest gap in sales<th>proof of effect<th>on healing\n",
     );
     let ends: Vec<&Event> = history.seen(Action::FaultStop).collect();
     for begun in history.seen(Action::FaultStart) {
@@ -86,16 +87,32 @@ fn faults(page: &mut String, history: &History) {
         let name = value.fault.as_deref().unwrap_or_default();
         let _ = writeln!(
             page,
-            "<tr{class}><td>{}<td>{lasted}<td><b>{}</b><br>{}<td>{}<td>{}<td>{}",
+            "<tr{class}><td>{}<td>{lasted}<td><b>{}</b><br>{}<td>{}{}<td>{}<td>{}",
             seconds(begun.time),
             escape(name),
             Fault::named(name).map_or("", Fault::description),
             nodes.join(", "),
+            gap_cell(report, value.fault_id),
             cell(proof),
             cell(&healed.join("; "))
         );
     }
     page.push_str("</table>\n");
+}
+
+/// Renders the longest gap in the sales of a fault's healthy majority.
+fn gap_cell(report: &Report, fault_id: Option<u64>) -> String {
+    let is_of_fault = |gap: &&SalesGap| fault_id.is_some_and(|id| gap.faults.contains_key(&id));
+    let Some(gap) = report.sales_gaps.iter().find(is_of_fault) else {
+        return "<td class=\"skip\">not judged".to_owned();
+    };
+    let SalesGap { gap_ms, node, shard, nodes, .. } = gap;
+    let class = if *gap_ms > GAP_MS_MAX { "bad" } else { "good" };
+    let nodes = Vec::from_iter(nodes.iter().map(u64::to_string)).join(", ");
+    let length = seconds(gap_ms * MS);
+    format!(
+        "<td class=\"{class}\"><b>{length}</b> at node {node}, shard {shard}<br>healthy: {nodes}"
+    )
 }
 
 /// Renders a proof. Text that quotes a node's log or status is folded away.

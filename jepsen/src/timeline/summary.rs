@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::charts::FAMILIES;
 use super::{escape, seconds};
 use crate::check::Report;
-use crate::history::{Action, History};
+use crate::history::{Action, History, MS};
 use crate::nemesis::Fault;
 use crate::verdict::{self, Figures, RunReport, Verdict};
 
@@ -118,7 +118,14 @@ fn outcome(figures: &Figures, report: &Report) -> Vec<(String, String)> {
         ("Recovery", format!("shards sold again after {median} ms (median), {worst} ms (slowest)")),
         ("Test machine", format!("starved of processor or disk for {} s", figures.starved_seconds)),
     ];
-    rows.map(|(label, text)| (label.to_owned(), text)).into()
+    let gap = report.sales_gaps.iter().max_by_key(|gap| gap.gap_ms).map(|gap| {
+        let faults = Vec::from_iter(gap.faults.values().map(String::as_str)).join(" + ");
+        (
+            "Healthy majority",
+            format!("longest gap in sales: {}, {faults}", seconds(gap.gap_ms * MS)),
+        )
+    });
+    rows.into_iter().chain(gap).map(|(label, text)| (label.to_owned(), text)).collect()
 }
 
 /// Formats a count with thousands separators.
