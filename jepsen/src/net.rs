@@ -15,6 +15,8 @@ use crate::tool;
 pub(crate) const HTTP_PORT: u16 = 7101;
 /// The port for peer connections.
 pub(crate) const PEER_PORT: u16 = 7201;
+/// The peer port of a node that has moved.
+pub(crate) const SPARE_PEER_PORT: u16 = 7202;
 /// The connection timeout of a probe.
 const PROBE: Duration = Duration::from_millis(350);
 /// An unused MAC address.
@@ -43,6 +45,11 @@ pub(crate) struct Net {
 pub(crate) fn address(node: u64) -> Ipv4Addr {
     let last = u8::try_from(node).expect("a few nodes");
     Ipv4Addr::new(10, 77, 0, last)
+}
+
+/// Returns both peer ports as a set of nftables.
+pub(crate) fn peer_ports() -> String {
+    format!("{{ {PEER_PORT}, {SPARE_PEER_PORT} }}")
 }
 
 fn mac(node: u64) -> String {
@@ -196,10 +203,15 @@ impl Net {
 
     /// Whether one node can open a connection to another.
     pub(crate) async fn reaches(&self, from: u64, to: u64) -> bool {
+        self.connects(from, Net::http(to)).await
+    }
+
+    /// Whether a node can open a connection to this port of another.
+    pub(crate) async fn connects(&self, from: u64, target: SocketAddr) -> bool {
         let suite = std::env::current_exe().expect("this program has a path");
         let suite = suite.to_string_lossy().into_owned();
         let place = enter(from);
-        let target = Net::http(to).to_string();
+        let target = target.to_string();
         let within = PROBE.as_millis().to_string();
         tool::run("nsenter", &[&place, &suite, "connect", &target, "--within-ms", &within])
             .await

@@ -92,7 +92,8 @@ pub(crate) struct Run {
     /// How long faults are injected (default: set by the profile)
     #[arg(long, value_name = "SECONDS")]
     pub(crate) seconds: Option<u64>,
-    /// Only these faults, by name (see `list`), separated by commas; `none` for none
+    /// Only these faults, by name (see `list`), separated by commas; `gray` for all gray faults,
+    /// `none` for none
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) faults: Vec<String>,
     /// Only these workloads, by name, separated by commas

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::sync::RwLock;
 use tokio::task::JoinHandle;
 
 use crate::check;
@@ -76,6 +77,7 @@ struct Clients {
     clients: Vec<JoinHandle<()>>,
     stop: Arc<AtomicBool>,
     handing_over: Arc<AtomicBool>,
+    turns: Arc<RwLock<()>>,
     created: Arc<Mutex<Vec<Value>>>,
     old_orders: Arc<OldOrders>,
 }
@@ -244,6 +246,7 @@ async fn work(
         clients: Vec::new(),
         stop: Arc::default(),
         handing_over: Arc::clone(&nemesis.handing_over),
+        turns: Arc::clone(&nemesis.turns),
         created: Arc::default(),
         old_orders: Arc::clone(&old_orders),
     };
@@ -406,12 +409,15 @@ fn spawn_clients(
                 Arc::new(ClientGroup::new(*workload, own, &run_plan.profile, orders, old, created))
             });
             let handing_over = Arc::clone(&running.handing_over);
+            let turns = Arc::clone(&running.turns);
             let (group, stop) = (Arc::clone(group), Arc::clone(&running.stop));
             let mut worker = worker(number, DEADLINE_MS);
             number += 1;
             running.clients.push(tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
+                    let turn = turns.read().await;
                     Box::pin(group.workload.turn(&group, &mut worker, client)).await;
+                    drop(turn);
                     let hurry = group.workload == Workload::Freshness
                         && handing_over.load(Ordering::Relaxed);
                     worker.idle(if hurry { HANDOVER_IDLE } else { group.pace.idle }).await;
@@ -432,6 +438,10 @@ pub(crate) fn named_faults(run: &Run) -> Result<(Vec<Fault>, bool), String> {
     }
     let mut faults = Vec::new();
     for name in &run.faults {
+        if name == "gray" {
+            faults.extend(Fault::ALL.iter().filter(|fault| fault.is_gray()));
+            continue;
+        }
         let known: Vec<&str> = Fault::ALL.iter().map(|fault| fault.name()).collect();
         let fault = Fault::named(name);
         faults.push(fault.ok_or(format!("no fault `{name}`; there are {}", known.join(", ")))?);

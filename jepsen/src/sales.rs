@@ -24,6 +24,8 @@ pub(crate) const PROBES_MAX: u64 = 1_600;
 const DEADLINE_MS: u64 = 4_000;
 /// The interval between two rounds beside the workloads.
 pub(crate) const BUSY_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval in a quiet shop, and during a long fault, whose holds must fit one final read.
+pub(crate) const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 /// A gap that has clearly passed the limit, also after a little starved time is deducted.
 const GAP_MAX: Duration = Duration::from_millis(GAP_MS_MAX * 3 / 2);
 /// The longest interval between two sales that count as steady.

@@ -1,7 +1,7 @@
 //! A healthy majority sells: each of its nodes grants a new hold on every shard, again and again.
 //!
 //! The nemesis records the majority and the period at its end. A period within the time limit
-//! counts as a check only where it has a sale.
+//! counts as a check only where it has a sale. A voter behind a slow link must also catch up.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,6 +14,8 @@ use crate::history::{Action, Event, HoldState, MS, Op};
 
 /// The longest time without a sale, in ms.
 pub(crate) const GAP_MS_MAX: u64 = 10_000;
+/// The time limit for 1.6 MB of log over 2 Mbit/s, in ms: four times the bare transfer.
+pub(crate) const CATCH_UP_MS_MAX: u64 = 30_000;
 
 /// The longest time without a sale on a healthy majority, during one round of faults.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -39,8 +41,18 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
             faults.remove(&id);
         } else if event.f == Action::Majority {
             check_period(indexed, event, &faults, report);
+        } else if event.f == Action::CaughtUp {
+            check_catch_up(indexed, event, report);
         }
     }
+}
+
+fn check_catch_up(indexed: &HistoryIndex<'_>, event: &Event, report: &mut Report) {
+    let in_time = event.value.recovery_ms.is_some_and(|ms| ms <= CATCH_UP_MS_MAX);
+    let waited = event.value.span_ms.unwrap_or(0);
+    let starved = indexed.starvation.explains(event.time, waited, CATCH_UP_MS_MAX);
+    let outcome = report.of(Property::SlowVoterCatchesUp);
+    outcome.expect_in_time(in_time, starved, || serde_json::to_string(event).expect("plain data"));
 }
 
 fn check_period(

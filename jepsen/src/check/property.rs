@@ -93,6 +93,7 @@ properties! {
     OldStockAddsUp: "filing and recalling change no item's figures";
     ShardPausesAlone: "a shard pauses only its own tenants and buckets";
     HealthyMajoritySells: "each node of a healthy majority sells on every shard every 10 s";
+    SlowVoterCatchesUp: "a voter catches up over 2 Mbit/s within 30 s";
     FloorIsKept: "no other region takes a floor that has arrived";
     ClosedRegionRefuses: "a closed region grants nothing once every shard knows";
     TransitIsBounded: "a bucket has at most 5 %, or one request, in transit";
@@ -102,8 +103,9 @@ properties! {
 
 impl Property {
     /// Properties that only certain faults exercise.
-    pub(crate) const OF_FAULTS: [Property; 7] = [
+    pub(crate) const OF_FAULTS: [Property; 8] = [
         Property::HealthyMajoritySells,
+        Property::SlowVoterCatchesUp,
         Property::ShardPausesAlone,
         Property::DamageStaysOut,
         Property::OperationsEnd,

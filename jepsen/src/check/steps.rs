@@ -144,6 +144,7 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::FaultStop
         | Action::Recovered
         | Action::Majority
+        | Action::CaughtUp
         | Action::Ended
         | Action::Operation
         | Action::Members
@@ -253,6 +254,7 @@ impl<'a> FinalState<'a> {
             | Action::FaultStop
             | Action::Recovered
             | Action::Majority
+            | Action::CaughtUp
             | Action::Ended
             | Action::Operation
             | Action::Members

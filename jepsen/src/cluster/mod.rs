@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod fake;
 mod past;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
 use tokio::process::{Child, Command};
 
+pub(crate) use self::settings::CHECKPOINT_MS;
 use crate::client::{HttpClient, Request, Timeouts};
 use crate::disk::{Disk, DiskKind};
 use crate::net::{self, HTTP_PORT, Net, PEER_PORT};
@@ -67,6 +69,7 @@ pub(crate) struct ClusterPlan {
 pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) http: SocketAddr,
+    pub(crate) peer: SocketAddr,
     pub(crate) disk: Disk,
     /// The index in [`ClusterPlan::binaries`] of the build that the node starts with.
     pub(crate) build: usize,
@@ -156,12 +159,25 @@ impl Cluster {
         if let Some(security) = &self.roster.security {
             security.certify(id, http.ip()).await?;
         }
-        write(&config, &configuration(id, http, &disk.data()))?;
+        let peer = SocketAddr::new(http.ip(), PEER_PORT);
         let (child, pid, exit_expected) = (None, None, false);
         // With every build among the founders, the cluster picks a schema version that all read.
         let build = usize::try_from(id - 1).expect("a few nodes") % self.plan.binaries.len();
-        let node =
-            Node { id, http, disk, build, config, log, clock, join, child, pid, exit_expected };
+        let node = Node {
+            id,
+            http,
+            peer,
+            disk,
+            build,
+            config,
+            log,
+            clock,
+            join,
+            child,
+            pid,
+            exit_expected,
+        };
+        node.configure(CHECKPOINT_MS)?;
         self.nodes.insert(id, node);
         self.roster.register(id, http);
         Ok(())
@@ -523,15 +539,15 @@ impl Clock {
 
 /// Uses small segments, the shortest log queue and frequent checkpoints, so that a short run
 /// reaches states that take days in production.
-fn configuration(id: u64, http: SocketAddr, data: &Path) -> String {
-    let ip = http.ip();
+fn configuration(node: &Node, checkpoint_ms: u64) -> String {
+    let (Node { id, http, peer, .. }, data) = (node, node.disk.data());
     let data = data.display();
     format!(
         "[node]\nname = \"n{id}\"\ndata_dir = \"{data}\"\n\n\
          [http]\nlisten = \"{http}\"\n\n\
-         [peer]\nlisten = \"{ip}:{PEER_PORT}\"\n\n\
+         [peer]\nlisten = \"{peer}\"\n\n\
          [log]\nsegment_bytes = 4194304\nballast_bytes = 8388608\nqueue_max = 16\n\n\
-         [checkpoint]\ninterval_ms = 4000\n"
+         [checkpoint]\ninterval_ms = {checkpoint_ms}\n"
     )
 }
 

@@ -107,6 +107,8 @@ pub(crate) enum Action {
     Recovered,
     /// These nodes were a healthy majority for the last `span_ms`.
     Majority,
+    /// A voter behind a slow link caught up after `recovery_ms`, or did not within `span_ms`.
+    CaughtUp,
     /// A node exited, and neither a signal nor a disk fault explains it.
     Ended,
     /// A membership operation finished or timed out.
@@ -171,6 +173,7 @@ impl Action {
             | Action::FaultStop
             | Action::Recovered
             | Action::Majority
+            | Action::CaughtUp
             | Action::Ended
             | Action::Operation
             | Action::Members

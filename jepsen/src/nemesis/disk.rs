@@ -20,6 +20,14 @@ pub(crate) struct Tracer {
     file: PathBuf,
 }
 
+impl Tracer {
+    /// Counts the system calls that were delayed or made to fail.
+    pub(super) fn hits(&self) -> usize {
+        let text = std::fs::read_to_string(&self.file).unwrap_or_default();
+        text.matches("INJECTED").count() + text.matches("DELAYED").count()
+    }
+}
+
 impl Nemesis {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the caller chose by the family")]
     pub(super) async fn disk(
@@ -58,7 +66,12 @@ impl Nemesis {
 }
 
 /// Attaches strace to a node and injects a delay or an error into `calls`.
-fn attach(cluster: &mut Cluster, node: u64, calls: &str, inject: &str) -> Result<Tracer, String> {
+pub(super) fn attach(
+    cluster: &mut Cluster,
+    node: u64,
+    calls: &str,
+    inject: &str,
+) -> Result<Tracer, String> {
     let target = cluster.node_mut(node);
     let pid = target.pid().filter(|_| target.is_running());
     let pid = pid.ok_or(format!("node {node} does not run"))?;
@@ -106,8 +119,7 @@ async fn trace(
     let tracer = attach(cluster, node, calls, inject)?;
     let began = Instant::now();
     let injected = loop {
-        let text = std::fs::read_to_string(&tracer.file).unwrap_or_default();
-        let count = text.matches("INJECTED").count() + text.matches("DELAYED").count();
+        let count = tracer.hits();
         if count > 0 || began.elapsed() > PROOF_TIMEOUT {
             break count;
         }
@@ -137,8 +149,7 @@ pub(super) async fn untrace(
         let _ = tracer.child.start_kill();
         let _ = tracer.child.wait().await;
     }
-    let text = std::fs::read_to_string(&tracer.file).unwrap_or_default();
-    let hits = text.matches("INJECTED").count() + text.matches("DELAYED").count();
+    let hits = tracer.hits();
     let message = cluster.ready(node).await.err().unwrap_or_else(|| "ready".to_owned());
     if restart {
         cluster.node_mut(node).kill().await;

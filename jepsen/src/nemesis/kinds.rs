@@ -96,6 +96,18 @@ faults! {
     PauseLong "pause-long" Process "the leader is paused for 10 to 60 s";
     KillLong "kill-long" Process "the leader is killed and stays down for 10 to 60 s";
     DiskHungLong "disk-hung-long" Disk "the syncs of a node hang for 10 to 60 s";
+    RoundTrip55 "round-trip-55" Network "the leader's round trips take 55 ms in a quiet shop";
+    RoundTrip200 "round-trip-200" Network "the leader's round trips take 200 ms in a quiet shop";
+    RoundTrip600 "round-trip-600" Network "the leader's round trips take 600 ms in a quiet shop";
+    LargePackets "large-packets" Network "the leader's link drops packets above 1,400 bytes";
+    Firewall "firewall" Network "no connection reaches the leader's peer port";
+    OneFollower "one-follower" Network "one node is down, and the leader reaches one (5 nodes)";
+    SlowCatchUp "slow-catch-up" Network "a voter catches up over a link of 2 Mbit/s";
+    Standstill "standstill" Process "the leader is paused for 450 of every 500 ms";
+    NewAddress "new-address" Process "a node is down, and another returns at a new peer address";
+    SlowSuccessor "slow-successor" Disk "a follower syncs in 300 ms, and the leader is killed";
+    SlowDisks "slow-disks" Disk "every node syncs in 250 ms";
+    Sleeper "sleeper" Members "a voter sleeps through a replacement, then needs the new node";
     Upgrade "upgrade" Process "one node restarts with the next --binary";
     Downgrade "downgrade" Process "one node restarts with the previous --binary";
 }
@@ -111,7 +123,7 @@ impl Fault {
         let images = cluster.nodes.values().all(|node| node.disk.medium == DiskKind::Image);
         let plain = cluster.nodes.values().any(|node| node.disk.medium == DiskKind::Plain);
         match self {
-            Fault::Loss | Fault::PartShard
+            Fault::Loss | Fault::PartShard | Fault::LargePackets | Fault::Firewall
                 if cluster.net.as_ref().is_some_and(|n| n.cutter != Cutter::Nft) =>
             {
                 no("needs nft, which is missing")
@@ -136,6 +148,7 @@ impl Fault {
             _ if self.is_slow_network() && !tool::is_installed("iptables") => {
                 no("needs iptables, which is missing")
             }
+            Fault::SlowCatchUp if !tool::is_installed("tc") => no("needs tc, which is missing"),
             _ if self.changes_build() && cluster.plan.binaries.len() < 2 => {
                 no("needs a second --binary")
             }
@@ -148,7 +161,8 @@ impl Fault {
         if self == Fault::PartShard && !(plan.is_shop && plan.shards > 1) {
             return Some("needs --shop and several shards");
         }
-        (self == Fault::Ring && plan.nodes < 5).then_some("needs 5 nodes")
+        (matches!(self, Fault::Ring | Fault::OneFollower) && plan.nodes < 5)
+            .then_some("needs 5 nodes")
     }
 
     /// Returns the tool that the fault needs, if it can be installed and still be unable to work.
@@ -171,6 +185,8 @@ impl Fault {
                 | Fault::SyncError
                 | Fault::WriteError
                 | Fault::DiskHungLong
+                | Fault::SlowSuccessor
+                | Fault::SlowDisks
         )
     }
 
@@ -186,8 +202,28 @@ impl Fault {
         )
     }
 
+    /// Returns whether the fault lasts until its healthy majority sells steadily.
+    pub(crate) fn is_gray(self) -> bool {
+        self.is_quiet()
+            || matches!(self, Fault::Firewall | Fault::OneFollower | Fault::Standstill)
+            || matches!(self, Fault::NewAddress | Fault::Sleeper)
+    }
+
+    /// Returns whether the workloads pause meanwhile. Steady writes would replace the heartbeats
+    /// that a slow link loses, and on slow disks most of them would miss their deadline.
+    pub(crate) fn is_quiet(self) -> bool {
+        self.delays_round_trips()
+            || matches!(self, Fault::LargePackets | Fault::SlowCatchUp)
+            || matches!(self, Fault::SlowSuccessor | Fault::SlowDisks)
+    }
+
+    fn delays_round_trips(self) -> bool {
+        matches!(self, Fault::RoundTrip55 | Fault::RoundTrip200 | Fault::RoundTrip600)
+    }
+
     pub(crate) fn is_slow_network(self) -> bool {
         matches!(self, Fault::Delay | Fault::Reorder | Fault::DelaySpike | Fault::SlowHandOver)
+            || self.delays_round_trips()
     }
 
     pub(crate) fn changes_build(self) -> bool {
@@ -208,7 +244,9 @@ impl Fault {
 
     /// Returns whether an affected node may exit, because its disk fails, hangs or is damaged.
     pub(crate) fn may_end_nodes(self) -> bool {
-        matches!(self.family(), Family::Disk | Family::Corruption) && self != Fault::DiskFullLong
+        matches!(self.family(), Family::Disk | Family::Corruption)
+            && self != Fault::DiskFullLong
+            && !self.is_gray()
     }
 
     /// Returns whether the two faults may overlap.
@@ -220,6 +258,7 @@ impl Fault {
                 || matches!(fault, Fault::PowerCut | Fault::PowerCutAll | Fault::KillAll)
                 || matches!(fault, Fault::RollingRestart | Fault::SlowHandOver | Fault::PartShard)
                 || fault.is_long()
+                || fault.is_gray()
         };
         // A tracer and a signal on one process would wait for each other.
         let entangled =

@@ -58,21 +58,22 @@ pub(super) fn flood(cluster: &Cluster, nodes: &[u64], lasts: Duration) -> JoinSe
     let until = Instant::now() + lasts;
     let writer = |(item, node): (u64, &u64)| {
         let tenant = cluster.roster.tenants.of_shard(item % cluster.plan.shards);
-        write(HttpClient::new(&cluster.roster), *node, tenant, item, until)
+        write(HttpClient::new(&cluster.roster), *node, tenant, item, WRITES, until)
     };
     (0..WRITERS).zip(nodes.iter().cycle()).map(writer).collect()
 }
 
 /// Returns the number of acknowledged writes.
-async fn write(
+pub(super) async fn write(
     mut http: HttpClient,
     node: u64,
     tenant: Option<String>,
     item: u64,
+    writes: u64,
     until: Instant,
 ) -> u64 {
     let (began, mut written) = (Instant::now(), 0);
-    while written < WRITES && Instant::now() < until {
+    while written < writes && Instant::now() < until {
         let request = filler(tenant.clone(), item, began.elapsed().as_nanos());
         match http.send(node, &request, Timeouts::of_ms(500)).await {
             Ok(response) if response.status < 300 => written += 1,

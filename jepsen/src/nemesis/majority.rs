@@ -31,6 +31,9 @@ impl Health {
             Undo::Filter if matches!(fault, Fault::Loss | Fault::PartShard) => {
                 self.unwell.extend(&self.voters);
             }
+            Undo::Several(steps) => steps.iter().for_each(|step| self.add_undo(active, step)),
+            // The majority needs these slow disks, and they are fast enough to sell.
+            Undo::Trace(..) if fault.is_gray() => {}
             Undo::Nothing if fault == Fault::HandOver => {}
             Undo::Filter | Undo::Hang(_) | Undo::Nothing => self.unwell.extend(hit),
             Undo::Slow(links) => self.broken.extend(links.iter().map(|link| link.pair)),
@@ -41,11 +44,13 @@ impl Health {
             | Undo::Clock(node, _)
             | Undo::Trace(_, node, _)
             | Undo::Full(node)
+            | Undo::Throttle(node)
             | Undo::Damage(node, _)
             | Undo::Drained(node) => self.unwell.extend([node]),
             Undo::Demoted(node) => self.voters.retain(|voter| voter != node),
             // A change of members is complete before its fault counts as injected.
-            Undo::Cuts | Undo::Flaps(_) | Undo::Grown(_) | Undo::Decommission(_) => {}
+            Undo::Grown(_) | Undo::Decommission(_) => {}
+            Undo::Cuts | Undo::Flaps(_) | Undo::Restart(_) => {}
         }
     }
 

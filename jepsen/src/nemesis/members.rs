@@ -52,7 +52,7 @@ impl Nemesis {
         }
     }
 
-    fn record_info(&self, action: Action, node: Option<u64>, value: Value) {
+    pub(super) fn record_info(&self, action: Action, node: Option<u64>, value: Value) {
         let details = EventDetails { node, ..EventDetails::default() };
         self.recorder.note(Kind::Info, Process::nemesis(), action, value, details);
     }
@@ -96,7 +96,7 @@ impl Nemesis {
     }
 
     /// Joins a new node, and sometimes kills the leader meanwhile. Returns the node's id.
-    async fn join_node(
+    pub(super) async fn join_node(
         &mut self,
         cluster: &mut Cluster,
         change: MemberChange,
@@ -156,7 +156,11 @@ impl Nemesis {
     }
 
     /// Marks a node as removed and waits until it reports its removal. Some clients keep using it.
-    async fn await_removal(&mut self, cluster: &mut Cluster, node: u64) -> Result<String, String> {
+    pub(super) async fn await_removal(
+        &mut self,
+        cluster: &mut Cluster,
+        node: u64,
+    ) -> Result<String, String> {
         if !cluster.node_mut(node).is_running() {
             cluster.start(node)?;
         }

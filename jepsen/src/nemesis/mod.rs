@@ -7,6 +7,7 @@ mod clock;
 mod corruption;
 mod disk;
 mod full_disk;
+mod gray;
 mod kinds;
 mod long;
 mod majority;
@@ -23,6 +24,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use tokio::sync::RwLock;
+
 pub(crate) use kinds::{Family, Fault};
 
 use crate::cluster::Cluster;
@@ -35,6 +38,9 @@ use crate::sales::{self, SalesDemand, SalesProber};
 
 /// A node paused for longer may conclude that its disk hangs, and exit: `log.dead_ms` minus 1 s.
 const PAUSE_MAX: Duration = Duration::from_secs(9);
+
+/// How long the clients may take to end their turns before a quiet fault.
+const QUIET_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How to undo a fault.
 #[derive(Debug)]
@@ -73,6 +79,12 @@ pub(crate) enum Undo {
     Grown(usize),
     /// Delete these removed nodes.
     Decommission(Vec<u64>),
+    /// Return this node's link to its full bandwidth.
+    Throttle(u64),
+    /// Restart these nodes in turn, which run well but with other settings.
+    Restart(Vec<u64>),
+    /// Undo the steps of one fault.
+    Several(Vec<Undo>),
     /// The fault has already ended.
     Nothing,
 }
@@ -142,6 +154,8 @@ pub(crate) struct Nemesis {
     pub(crate) halted: bool,
     /// Set during handovers, when the freshness workload runs at full speed.
     pub(crate) handing_over: Arc<AtomicBool>,
+    /// Each turn of a client holds this lock for reading, and a quiet fault for writing.
+    pub(crate) turns: Arc<RwLock<()>>,
     /// The probes of a healthy majority. The opening race has none.
     pub(crate) sales: Option<SalesProber>,
 }
@@ -160,6 +174,7 @@ impl Nemesis {
             broken: None,
             halted: false,
             handing_over: Arc::default(),
+            turns: Arc::default(),
             sales: None,
         }
     }
@@ -201,6 +216,14 @@ impl Nemesis {
         if faults.contains(&Fault::PartShard) {
             Box::pin(prober.find_buckets()).await;
         }
+        let mut quiet = None;
+        if let Some(fault) = faults.iter().find(|fault| fault.is_quiet()) {
+            let pause = Arc::clone(&self.turns).write_owned();
+            quiet = tokio::time::timeout(QUIET_TIMEOUT, pause).await.ok();
+            if quiet.is_none() {
+                return self.skip(*fault, "the clients did not end their turns");
+            }
+        }
         let mut active_faults = Vec::new();
         for fault in faults {
             if let Some(injection) = self.inject(cluster, *fault).await {
@@ -218,6 +241,7 @@ impl Nemesis {
         for fault in active_faults.into_iter().rev() {
             self.heal(cluster, fault).await;
         }
+        drop(quiet);
         self.set_activity("waiting for the cluster");
         self.recover(cluster, prober).await;
         if let Some(sales) = &mut self.sales {
@@ -241,9 +265,15 @@ impl Nemesis {
             return None;
         }
         let since = faults.iter().map(|active| active.injection.began).max()?;
-        // An older build may pause until the healing, so a mixed cluster's faults end on time.
-        let steady_for = (cluster.plan.binaries.len() == 1).then_some(Duration::ZERO);
-        let interval = sales::BUSY_INTERVAL;
+        let fault = faults[0].fault;
+        let steady_for = if fault.is_gray() {
+            Some(gray::steady_for(fault))
+        } else {
+            // An older build may pause until the healing, so a mixed cluster's faults end on time.
+            (cluster.plan.binaries.len() == 1).then_some(Duration::ZERO)
+        };
+        let is_sparse = fault.is_quiet() || fault.is_long();
+        let interval = if is_sparse { sales::QUIET_INTERVAL } else { sales::BUSY_INTERVAL };
         Some(SalesDemand { nodes, probes: prober.probes(), since, interval, steady_for })
     }
 
@@ -286,6 +316,9 @@ impl Nemesis {
             return Some(format!("meanwhile {handovers} handovers"));
         }
         self.handing_over.store(false, Ordering::Relaxed);
+        if fault == Fault::SlowCatchUp {
+            return Some(self.await_catch_up(cluster, nodes[0]).await);
+        }
         if fault == Fault::DiskFullLong {
             tokio::time::sleep(lasts.max(full_disk::FULL_FOR)).await;
         } else if fault.is_long() {
@@ -349,6 +382,9 @@ impl Nemesis {
         fault: Fault,
         id: u64,
     ) -> Result<Injection, String> {
+        if fault.is_gray() {
+            return Box::pin(self.gray(cluster, fault, id)).await;
+        }
         match fault.family() {
             Family::Network if fault.is_slow_network() => self.slow_network(cluster, fault).await,
             Family::Network if fault == Fault::PartShard => self.part_shard(cluster).await,
@@ -366,7 +402,29 @@ impl Nemesis {
         if matches!(injection.undo, Undo::Continue(_)) && since.elapsed() > PAUSE_MAX {
             self.excused.extend(&injection.nodes);
         }
-        let healed = match injection.undo {
+        let healed = self.undo(cluster, id, injection.undo).await;
+        let value = Value {
+            fault: Some(fault.name().to_owned()),
+            fault_id: Some(id),
+            nodes: Some(injection.nodes),
+            ..Value::default()
+        };
+        let value = match healed {
+            Ok(text) => {
+                Value { proof: (!text.is_empty()).then_some(text), note: meanwhile, ..value }
+            }
+            // The history already records the unfinished operation as a violation.
+            Err(why) if self.halted => Value { note: Some(why), ..value },
+            Err(why) => {
+                self.broken.get_or_insert(format!("{} could not be undone: {why}", fault.name()));
+                Value { note: Some(why), ..value }
+            }
+        };
+        self.recorder.record_info(Process::nemesis(), Action::FaultStop, value);
+    }
+
+    async fn undo(&mut self, cluster: &mut Cluster, id: u64, undo: Undo) -> Result<String, String> {
+        match undo {
             Undo::Cuts => self.repair(cluster, id).await,
             Undo::Flaps(task) => {
                 task.abort();
@@ -406,26 +464,20 @@ impl Nemesis {
             Undo::Demoted(node) => self.promote(cluster, node).await,
             Undo::Grown(count) => self.shrink(cluster, count).await,
             Undo::Decommission(nodes) => members::decommission(cluster, &nodes).await,
+            Undo::Throttle(node) => gray::unthrottle(node).await,
+            Undo::Restart(nodes) => {
+                process::rolling_restart(cluster, nodes).await.map(|_| String::new())
+            }
+            Undo::Several(steps) => {
+                let mut reports = Vec::new();
+                for step in steps {
+                    reports.push(Box::pin(self.undo(cluster, id, step)).await?);
+                }
+                reports.retain(|report| !report.is_empty());
+                Ok(reports.join("; "))
+            }
             Undo::Nothing => Ok(String::new()),
-        };
-        let value = Value {
-            fault: Some(fault.name().to_owned()),
-            fault_id: Some(id),
-            nodes: Some(injection.nodes),
-            ..Value::default()
-        };
-        let value = match healed {
-            Ok(text) => {
-                Value { proof: (!text.is_empty()).then_some(text), note: meanwhile, ..value }
-            }
-            // The history already records the unfinished operation as a violation.
-            Err(why) if self.halted => Value { note: Some(why), ..value },
-            Err(why) => {
-                self.broken.get_or_insert(format!("{} could not be undone: {why}", fault.name()));
-                Value { note: Some(why), ..value }
-            }
-        };
-        self.recorder.record_info(Process::nemesis(), Action::FaultStop, value);
+        }
     }
 
     /// Restarts exited nodes. An exit is recorded as a violation unless a fault requires it (see

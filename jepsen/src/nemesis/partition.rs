@@ -11,7 +11,7 @@ use crate::net::{Link, Net, address};
 const FLAP_MS: (u64, u64) = (80, 350);
 
 /// Returns all links between two groups, in both directions.
-fn between(left: &[u64], right: &[u64]) -> BTreeSet<Link> {
+pub(super) fn between(left: &[u64], right: &[u64]) -> BTreeSet<Link> {
     let both = |a: &u64, b: &u64| [(*a, *b), (*b, *a)];
     left.iter().flat_map(|a| right.iter().flat_map(move |b| both(a, b))).collect()
 }
@@ -33,6 +33,17 @@ impl Nemesis {
         if fault == Fault::Flapping {
             return self.flap(net, id, nodes, links).await;
         }
+        self.cut(net, id, nodes, links).await
+    }
+
+    /// Cuts these links beside those of other faults.
+    pub(super) async fn cut(
+        &mut self,
+        net: &Net,
+        id: u64,
+        nodes: Vec<u64>,
+        links: BTreeSet<Link>,
+    ) -> Result<Injection, String> {
         self.cuts.insert(id, links.clone());
         net.cut(&self.all_cuts()).await?;
         let began = Instant::now();

@@ -7,9 +7,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::{Fault, Injection, Nemesis, Undo};
 use crate::cluster::{Cluster, POLL_INTERVAL};
 
-/// How long a stuttering process is paused, and how long it runs.
-const PAUSED_MS: (u64, u64) = (60, 260);
-const RUNS_MS: (u64, u64) = (10, 60);
+/// The shortest and longest time that a stuttering process is paused, and that it runs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rhythm {
+    pub(super) paused_ms: (u64, u64),
+    pub(super) runs_ms: (u64, u64),
+}
+
+const STUTTER: Rhythm = Rhythm { paused_ms: (60, 260), runs_ms: (10, 60) };
 
 impl Nemesis {
     /// Returns the leader, or a random node if none reports leading.
@@ -39,14 +44,14 @@ impl Nemesis {
             }
             Fault::Stutter => {
                 let leader = self.leader_or_any(cluster).await;
-                self.stutter(cluster, leader).await
+                self.stutter(cluster, leader, STUTTER).await
             }
             Fault::Transfer => {
                 let leader = self.leader_or_any(cluster).await;
                 transfer(cluster, leader).await
             }
             Fault::Upgrade | Fault::Downgrade => self.change_build(cluster, fault).await,
-            Fault::RollingRestart => rolling_restart(cluster).await,
+            Fault::RollingRestart => rolling_restart(cluster, cluster.ids()).await,
             other => Err(format!("{} is not a process fault", other.name())),
         }
     }
@@ -75,7 +80,12 @@ impl Nemesis {
         Ok(Injection::new(vec![id], proof, running == cluster.plan.binaries[build], Undo::Nothing))
     }
 
-    async fn stutter(&mut self, cluster: &mut Cluster, node: u64) -> Result<Injection, String> {
+    pub(super) async fn stutter(
+        &mut self,
+        cluster: &mut Cluster,
+        node: u64,
+        rhythm: Rhythm,
+    ) -> Result<Injection, String> {
         let pause = pause(cluster, node).await?;
         let pid = cluster.node(node).pid().and_then(|pid| i32::try_from(pid).ok());
         let pid = pid.and_then(Pid::from_raw).ok_or("it has no process")?;
@@ -83,7 +93,8 @@ impl Nemesis {
         let _ = self.rng.next_u64();
         let task = tokio::spawn(async move {
             loop {
-                for (signal, (least, most)) in [(Signal::CONT, RUNS_MS), (Signal::STOP, PAUSED_MS)]
+                for (signal, (least, most)) in
+                    [(Signal::CONT, rhythm.runs_ms), (Signal::STOP, rhythm.paused_ms)]
                 {
                     if kill_process(pid, signal).is_err() {
                         return;
@@ -96,7 +107,7 @@ impl Nemesis {
     }
 }
 
-async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Injection, String> {
+pub(super) async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Injection, String> {
     // A node that has already exited must not count as killed.
     if let Some(dead) = nodes.iter().find(|node| !cluster.node_mut(**node).is_running()) {
         return Err(format!("node {dead} does not run"));
@@ -146,8 +157,10 @@ async fn transfer(cluster: &mut Cluster, node: u64) -> Result<Injection, String>
 }
 
 /// Restarts the nodes in turn, waiting for each to become ready.
-async fn rolling_restart(cluster: &mut Cluster) -> Result<Injection, String> {
-    let nodes = cluster.ids();
+pub(super) async fn rolling_restart(
+    cluster: &mut Cluster,
+    nodes: Vec<u64>,
+) -> Result<Injection, String> {
     let mut text = Vec::new();
     for node in &nodes {
         let stopped = cluster.node_mut(*node).stop().await?;

@@ -17,7 +17,7 @@ use super::long::filler;
 use super::{Fault, Injection, Nemesis, Undo};
 use crate::client::Timeouts;
 use crate::cluster::{Cluster, POLL_INTERVAL};
-use crate::net::{Net, PEER_PORT, address};
+use crate::net::{Net, address, peer_ports};
 use crate::operator;
 
 /// How long each step may take.
@@ -64,13 +64,14 @@ impl ShardCut {
     /// Runs steps 2 and 3, and returns the proof.
     async fn drop_calls(self, cluster: &mut Cluster, net: &Net, id: u64) -> Result<String, String> {
         let ShardCut { target, hub, leader } = self;
-        net.filter(Some(&format!("ip daddr {} tcp dport {PEER_PORT}", address(hub)))).await?;
+        let ports = peer_ports();
+        net.filter(Some(&format!("ip daddr {} tcp dport {ports}", address(hub)))).await?;
         let write = filler(cluster.roster.tenants.of_shard(target), target, id.into());
         let (began, timeouts) = (Instant::now(), Timeouts::of_ms(1_000));
         while !cluster.http.send(leader, &write, timeouts).await.is_ok_and(|it| it.status < 300) {
             pause(began, format!("shard {target} commits nothing without node {hub}")).await?;
         }
-        net.filter(Some(&format!("ip saddr != {} tcp dport {PEER_PORT}", address(hub)))).await?;
+        net.filter(Some(&format!("ip saddr != {} tcp dport {ports}", address(hub)))).await?;
         let began = Instant::now();
         tokio::time::sleep(LEASE).await;
         while let Some(shard) = self.misplaced(cluster, None).await {

@@ -52,29 +52,7 @@ impl Nemesis {
             other => return Err(format!("{} is not a slow network", other.name())),
         };
         let shape = Shape { delay_ms, jitter_ms, reorder: fault == Fault::Reorder };
-        let mut links = Vec::new();
-        for pair in pairs {
-            match SlowLink::open(pair, shape).await {
-                Ok(link) => links.push(link),
-                Err(why) => return restore(links).await.and(Err(why)),
-            }
-        }
-        let began = Instant::now();
-        let mut proven = Vec::new();
-        for link in &mut links {
-            if link.next_line().await.is_some() {
-                proven.push(link.name());
-            }
-        }
-        let longest = delay_ms + jitter_ms;
-        let range = if jitter_ms == 0 { String::new() } else { format!("{delay_ms} to ") };
-        let proof = if proven.is_empty() {
-            "no packet was affected".to_owned()
-        } else {
-            format!("packets waited {range}{longest} ms: {}", proven.join(", "))
-        };
-        let injection = Injection::new(vec![leader], proof, !proven.is_empty(), Undo::Slow(links));
-        Ok(Injection { began, ..injection })
+        delay(leader, pairs, shape).await
     }
 
     /// Hands over each shard that `old` leads, writes at the successor and reads at `old` at once.
@@ -124,6 +102,38 @@ impl Nemesis {
         }
         handovers
     }
+}
+
+/// Slows these links of the leader, and waits until each has delayed a packet.
+pub(super) async fn delay(
+    leader: u64,
+    pairs: Vec<Link>,
+    shape: Shape,
+) -> Result<Injection, String> {
+    let Shape { delay_ms, jitter_ms, .. } = shape;
+    let mut links = Vec::new();
+    for pair in pairs {
+        match SlowLink::open(pair, shape).await {
+            Ok(link) => links.push(link),
+            Err(why) => return restore(links).await.and(Err(why)),
+        }
+    }
+    let began = Instant::now();
+    let mut proven = Vec::new();
+    for link in &mut links {
+        if link.next_line().await.is_some() {
+            proven.push(link.name());
+        }
+    }
+    let longest = delay_ms + jitter_ms;
+    let range = if jitter_ms == 0 { String::new() } else { format!("{delay_ms} to ") };
+    let proof = if proven.is_empty() {
+        "no packet was affected".to_owned()
+    } else {
+        format!("packets waited {range}{longest} ms: {}", proven.join(", "))
+    };
+    let injection = Injection::new(vec![leader], proof, !proven.is_empty(), Undo::Slow(links));
+    Ok(Injection { began, ..injection })
 }
 
 /// Returns a node's term for a shard, and whether it serves as that shard's leader.

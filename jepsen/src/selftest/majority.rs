@@ -20,9 +20,24 @@ pub(super) const SALE_MUTATIONS: &[Mutation] = lies! {
     });
 };
 
+pub(super) const CATCH_UP_MUTATIONS: &[Mutation] = lies! {
+    "the voter is late": catch_up(31_000, true);
+    "the voter stays behind": catch_up(45_000, false);
+};
+
 /// Node 1 is down from 100 s to 128 s. Nodes 2 and 3 sell on two shards every 7 s.
 pub(super) fn history() -> History {
-    script(&[(99, "calm"), (107, "first"), (114, "second"), (121, "third"), (129, "calm")], 128)
+    let rounds = [(99, "calm"), (107, "first"), (114, "second"), (121, "third"), (129, "calm")];
+    let mut history = script(&rounds, 128);
+    catch_up(&mut history, 9_000, true);
+    history
+}
+
+fn catch_up(history: &mut History, ms: u64, is_level: bool) -> Option<()> {
+    let value =
+        Value { span_ms: Some(ms), recovery_ms: is_level.then_some(ms), ..Value::default() };
+    mark(history, 200, Action::CaughtUp, value);
+    Some(())
 }
 
 fn script(rounds: &[(u64, &str)], end_s: u64) -> History {

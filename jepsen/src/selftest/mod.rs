@@ -171,6 +171,7 @@ mutation_tests! {
     wrong_stock_of_old_orders_is_found OldStockAddsUp;
     pause_of_the_wrong_shard_is_found ShardPausesAlone;
     healthy_node_without_sales_is_found HealthyMajoritySells;
+    voter_that_stays_behind_is_found SlowVoterCatchesUp;
     lent_floor_is_found FloorIsKept;
     grant_of_a_closed_region_is_found ClosedRegionRefuses;
     transfer_above_its_bound_is_found TransitIsBounded;

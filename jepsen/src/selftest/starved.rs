@@ -94,6 +94,7 @@ fn safety_violation_is_invalid_however_starved() {
     let timed = [
         Property::Recovers,
         Property::HealthyMajoritySells,
+        Property::SlowVoterCatchesUp,
         Property::OperationsEnd,
         Property::MembersAgree,
         Property::DrainedLeadsNothing,

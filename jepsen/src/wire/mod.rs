@@ -135,6 +135,7 @@ fn route(action: Action, input: &Value) -> Request {
         | Action::FaultStop
         | Action::Recovered
         | Action::Majority
+        | Action::CaughtUp
         | Action::Ended
         | Action::Operation
         | Action::Members
@@ -417,6 +418,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         | Action::FaultStop
         | Action::Recovered
         | Action::Majority
+        | Action::CaughtUp
         | Action::Ended
         | Action::Operation
         | Action::Members

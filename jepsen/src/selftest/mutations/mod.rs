@@ -100,6 +100,7 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::OldStockAddsUp => super::old_orders::STOCK_MUTATIONS.to_vec(),
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::HealthyMajoritySells => super::majority::SALE_MUTATIONS.to_vec(),
+        Property::SlowVoterCatchesUp => super::majority::CATCH_UP_MUTATIONS.to_vec(),
         Property::FloorIsKept => [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS].concat(),
         Property::ClosedRegionRefuses => regions::CLOSING_MUTATIONS.to_vec(),
         Property::TransitIsBounded => regions::TRANSIT_MUTATIONS.to_vec(),
