@@ -1,7 +1,7 @@
 //! The schedule: which faults a run injects, and when.
 //!
-//! Short faults come in shuffled passes over all kinds. Long faults are spaced evenly over the run.
-//! With several builds, one node changes its build after every round.
+//! Short faults come in shuffled passes over all kinds. Long faults and gray faults are spaced
+//! evenly over the run. With several builds, one node changes its build after every round.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -23,6 +23,11 @@ const ALL_LONG_FROM: Duration = Duration::from_secs(600);
 /// The longest interval between two long faults.
 const LONG_INTERVAL_MAX: Duration = Duration::from_secs(300);
 
+/// The gray faults of a run too short for all of them. Half of them must be proven.
+const GRAY_DRAWN: usize = 4;
+/// The longest interval between two gray faults.
+const GRAY_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
 /// The attempts at `part-shard` before the first pass. A run needs one, and a pass may not finish.
 const PART_SHARD_ATTEMPTS: u64 = 4;
 
@@ -36,6 +41,11 @@ pub(crate) struct Schedule {
     /// The long faults in their order, and how many kinds of them the run must prove.
     long: VecDeque<Fault>,
     long_wanted: u32,
+    /// The gray faults in their order, and how many kinds of them the run must prove.
+    gray: VecDeque<Fault>,
+    gray_wanted: u64,
+    /// The rounds that the run injects even after its time: one for each named fault.
+    rounds_owed: usize,
     /// The direction in which builds change. `None` if they do not.
     rolling: Option<Fault>,
     /// How often all nodes have reached the newest or the oldest build.
@@ -56,7 +66,10 @@ impl Schedule {
             let wanted = if named {
                 run_plan.faults.contains(&fault)
             } else {
-                fits(fault, run_plan.profile.faults_for) && fault.misfit(&cluster.plan).is_none()
+                // An older build may not know how to sell through a gray fault.
+                fits(fault, run_plan.profile.faults_for)
+                    && fault.misfit(&cluster.plan).is_none()
+                    && !(fault.is_gray() && run_plan.binaries.len() > 1)
             };
             if !wanted || run_plan.no_faults {
                 continue;
@@ -76,16 +89,23 @@ impl Schedule {
         }
     }
 
-    /// Long faults that were `named` on the command line stay in the passes.
+    /// Long and gray faults that were `named` on the command line stay in the passes.
     fn new(seed: u64, faults: Vec<Fault>, named: bool, length: Duration) -> Schedule {
         let mut rng = Rng::new(seed, "schedule");
-        let (mut long, pool): (Vec<_>, _) =
+        let (mut long, pool): (Vec<_>, Vec<_>) =
             faults.into_iter().partition(|fault| fault.is_long() && !named);
         rng.shuffle(&mut long);
         let kinds = u32::try_from(long.len()).expect("a few kinds");
         let long_wanted = if length >= ALL_LONG_FROM { kinds } else { kinds.min(1) };
+        let (gray, pool): (_, Vec<_>) =
+            pool.into_iter().partition(|fault| fault.is_gray() && !named);
+        let gray = order_gray(gray, seed, length);
+        let gray_wanted = if length >= ALL_LONG_FROM { gray.len() } else { gray.len() / 2 };
         Schedule {
             rng,
+            gray: gray.into(),
+            gray_wanted: gray_wanted as u64,
+            rounds_owed: if named { pool.len() } else { 0 },
             pool,
             pass: Vec::new(),
             long: long.into(),
@@ -119,11 +139,22 @@ impl Schedule {
                 nemesis.round(cluster, prober, &[fault], profile.fault_lasts.0).await;
             }
         }
-        while began.elapsed() < self.length(profile, |it| effective(nemesis, *it))
+        let gray_kinds = u32::try_from(self.gray.len()).expect("a few kinds");
+        let gray_interval = (profile.faults_for / (gray_kinds + 1)).min(GRAY_INTERVAL_MAX);
+        let mut gray_due = gray_interval / 2;
+        while (self.rounds_owed > 0
+            || began.elapsed() < self.length(profile, |it| effective(nemesis, *it)))
             && !nemesis.halted
         {
+            if began.elapsed() > gray_due
+                && let Some(fault) = self.next_gray(profile.faults_for)
+            {
+                gray_due += gray_interval;
+                nemesis.round(cluster, prober, &[fault], profile.fault_lasts.0).await;
+            }
             let proven: u64 = self.long.iter().map(|fault| effective(nemesis, *fault)).sum();
-            if millis(began.elapsed()) > millis(interval) * (proven + 1)
+            if !nemesis.halted
+                && millis(began.elapsed()) > millis(interval) * (proven + 1)
                 && let Some(fault) = self.long.pop_front()
             {
                 self.long.push_back(fault);
@@ -157,6 +188,16 @@ impl Schedule {
         if is_short { profile.faults_for * 3 / 2 } else { profile.faults_for }
     }
 
+    /// Returns the next gray fault. Only a long run repeats them.
+    fn next_gray(&mut self, length: Duration) -> Option<Fault> {
+        let fault = self.gray.pop_front()?;
+        // Later in a run, the voter may need a checkpoint of any size.
+        if length >= ALL_LONG_FROM && fault != Fault::SlowCatchUp {
+            self.gray.push_back(fault);
+        }
+        Some(fault)
+    }
+
     /// Draws the one or two faults of the next round.
     fn draw(&mut self) -> Option<Vec<Fault>> {
         if self.pass.is_empty() {
@@ -164,6 +205,7 @@ impl Schedule {
             self.rng.shuffle(&mut self.pass);
         }
         let first = self.pass.pop()?;
+        self.rounds_owed = self.rounds_owed.saturating_sub(1);
         let mut round = vec![first];
         if self.rng.percent(PAIRS_PERCENT) {
             let partners: Vec<Fault> =
@@ -192,7 +234,7 @@ impl Schedule {
         }
     }
 
-    /// Returns the minimums for the long faults and rollouts that were planned.
+    /// Returns the minimums for the long faults, gray faults and rollouts that were planned.
     pub(crate) fn minimums(&self, nemesis: &Nemesis) -> Vec<Minimum> {
         let proven =
             Fault::ALL.iter().filter(|fault| fault.is_long() && effective(nemesis, **fault) > 0);
@@ -202,15 +244,33 @@ impl Schedule {
             proven.count() as u64,
         );
         let rollouts = Minimum::at_least("complete upgrades and downgrades", 2, self.rollouts);
-        [long].into_iter().chain(self.rolling.map(|_| rollouts)).collect()
+        let proven =
+            Fault::ALL.iter().filter(|fault| fault.is_gray() && effective(nemesis, **fault) > 0);
+        let gray =
+            Minimum::at_least("kinds of gray faults", self.gray_wanted, proven.count() as u64);
+        [long, gray].into_iter().chain(self.rolling.map(|_| rollouts)).collect()
     }
 }
 
 /// Returns whether a run of this length draws the fault without being asked to.
 fn fits(fault: Fault, length: Duration) -> bool {
-    // Filling the disks and keeping them full would crowd out the short faults.
-    let from = if fault == Fault::DiskFullLong { ALL_LONG_FROM } else { ONE_LONG_FROM };
-    !fault.changes_build() && (!fault.is_long() || length >= from)
+    // Keeping the disks full, or feeding a slow voter, would crowd out the short faults.
+    let is_slowest = matches!(fault, Fault::DiskFullLong | Fault::SlowCatchUp);
+    let from = if is_slowest { ALL_LONG_FROM } else { ONE_LONG_FROM };
+    !fault.changes_build() && (!(fault.is_long() || fault.is_gray()) || length >= from)
+}
+
+/// Draws the gray faults of a run. It begins with one in a quiet shop: `slow-catch-up` if it may.
+fn order_gray(mut faults: Vec<Fault>, seed: u64, length: Duration) -> Vec<Fault> {
+    Rng::new(seed, "gray").shuffle(&mut faults);
+    let catch_up = faults.iter().position(|fault| *fault == Fault::SlowCatchUp);
+    if let Some(first) = catch_up.or(faults.iter().position(|fault| fault.is_quiet())) {
+        faults.swap(0, first);
+    }
+    if length < ALL_LONG_FROM {
+        faults.truncate(GRAY_DRAWN);
+    }
+    faults
 }
 
 fn effective(nemesis: &Nemesis, fault: Fault) -> u64 {
@@ -233,6 +293,24 @@ mod tests {
             let schedule = Schedule::new(7, faults, false, length);
             assert_eq!(schedule.long_wanted, wanted, "{name}");
             assert!(!schedule.pool.iter().any(|fault| fault.is_long() || fault.changes_build()));
+        }
+    }
+
+    #[test]
+    fn seed_draws_the_gray_faults_of_fast_and_full_has_all() {
+        for (name, drawn, wanted, kinds) in [("fast", 4, 2, 11), ("full", 12, 12, 12)] {
+            let length = crate::profile::named(name).expect("a profile").faults_for;
+            let faults = Vec::from_iter(Fault::ALL.iter().copied().filter(|it| fits(*it, length)));
+            let mut seen = std::collections::BTreeSet::new();
+            for seed in 0..40 {
+                let schedule = Schedule::new(seed, faults.clone(), false, length);
+                assert_eq!((schedule.gray.len(), schedule.gray_wanted), (drawn, wanted), "{name}");
+                assert!(
+                    schedule.gray[0].is_quiet() && !schedule.pool.iter().any(|it| it.is_gray())
+                );
+                seen.extend(schedule.gray);
+            }
+            assert_eq!(seen.len(), kinds, "{name}");
         }
     }
 
