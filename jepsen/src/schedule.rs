@@ -161,6 +161,9 @@ impl Schedule {
                 let lasts = span(&mut long_rng, profile.long_fault_lasts);
                 nemesis.round(cluster, prober, &[fault], lasts).await;
             }
+            if began.elapsed() > profile.faults_for * 3 / 4 {
+                self.favour_member_change(profile, |it| effective(nemesis, *it));
+            }
             if !nemesis.halted
                 && let Some(round) = self.draw()
             {
@@ -186,6 +189,16 @@ impl Schedule {
         let is_short = lacks(Fault::ALL.iter().map(count).sum(), profile.minimums.faults)
             || lacks(of_members.map(count).sum(), profile.minimums.member_changes);
         if is_short { profile.faults_for * 3 / 2 } else { profile.faults_for }
+    }
+
+    /// Makes a quick change of members the next fault, if the passes have drawn too few changes.
+    fn favour_member_change(&mut self, profile: &Profile, count: impl Fn(&Fault) -> u64) {
+        let of_members = self.pool.iter().filter(|fault| fault.family() == Family::Members);
+        if of_members.map(&count).sum::<u64>() < profile.minimums.member_changes {
+            let quick = [Fault::Drain, Fault::Demote, Fault::HandOver].into_iter();
+            let rarest = quick.filter(|fault| self.has(*fault)).min_by_key(count);
+            self.pass.extend(rarest.filter(|_| self.rounds_owed == 0));
+        }
     }
 
     /// Returns the next gray fault. Only a long run repeats them.
@@ -311,6 +324,16 @@ mod tests {
                 seen.extend(schedule.gray);
             }
             assert_eq!(seen.len(), kinds, "{name}");
+        }
+    }
+
+    #[test]
+    fn run_that_is_short_of_member_changes_draws_the_rarest_quick_one() {
+        let profile = crate::profile::named("fast").expect("a profile");
+        for (drains, expected) in [(3, &[Fault::Demote][..]), (4, &[])] {
+            let mut schedule = Schedule::new(7, Fault::ALL.to_vec(), false, profile.faults_for);
+            schedule.favour_member_change(&profile, |it| u64::from(*it == Fault::Drain) * drains);
+            assert_eq!(schedule.pass, expected);
         }
     }
 
