@@ -54,8 +54,8 @@ impl Health {
         }
     }
 
-    /// Returns the nodes that must sell, which may be none. If several majorities overlap and do
-    /// not reach each other, as across a bridge, only their common nodes must.
+    /// Returns the nodes that must sell, which may be none. Across a bridge several majorities
+    /// overlap. All their nodes must sell if one node reaches them all, and so can lead them.
     pub(super) fn majority(&self) -> Vec<u64> {
         let mut groups = vec![Vec::new()];
         for node in self.voters.iter().filter(|node| !self.unwell.contains(node)) {
@@ -67,7 +67,8 @@ impl Health {
         let mut nodes = groups.concat();
         nodes.sort_unstable();
         nodes.dedup();
-        nodes.iter().copied().filter(|node| self.reaches_all(*node, &nodes)).collect()
+        let has_leader = nodes.iter().any(|node| self.reaches_all(*node, &nodes));
+        if has_leader { nodes } else { Vec::new() }
     }
 
     fn reaches_all(&self, node: u64, others: &[u64]) -> bool {
@@ -100,9 +101,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_middle_of_a_bridge_must_sell_and_no_node_of_a_ring() {
-        assert_eq!(majority(3, &[], &[(1, 3)]), [2]);
-        assert_eq!(majority(5, &[], &[(1, 4), (1, 5), (2, 4), (2, 5)]), [3]);
+    fn both_ends_of_a_bridge_must_sell_and_no_node_of_a_ring() {
+        assert_eq!(majority(3, &[], &[(1, 3)]), [1, 2, 3]);
+        assert_eq!(majority(5, &[], &[(1, 4), (1, 5), (2, 4), (2, 5)]), [1, 2, 3, 4, 5]);
         assert!(majority(5, &[], &[(1, 3), (1, 4), (2, 4), (2, 5), (3, 5)]).is_empty());
     }
 
