@@ -27,6 +27,7 @@ mod leadership;
 mod lifecycle;
 mod links;
 mod loading;
+mod majority;
 mod membership;
 mod orders;
 mod payments;
