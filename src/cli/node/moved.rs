@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use clap::Args;
 use holdfast_client::Client;
-use holdfast_client::api::{NodeDone, NodeList};
-use holdfast_server::runtime::{now, sleep};
+use holdfast_client::api::NodeList;
+use holdfast_server::runtime::{sleep, timeout};
 use http::Method;
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::CliError;
 use crate::output::Console;
+use crate::output::format::listed;
 use crate::request::send;
 use crate::response::decode;
 
@@ -35,12 +37,21 @@ struct NodeMove {
     peer_addr: String,
 }
 
+/// A node's answer to a confirmation.
+#[derive(Debug, Deserialize)]
+struct Confirmation {
+    peer_addr: String,
+    informed: Vec<u64>,
+}
+
 fn parse_move(text: &str) -> Result<NodeMove, String> {
     let shape = "give the node's id and its peer address, as in 3=10.0.0.9:7201";
     let (node, peer_addr) = text.split_once('=').ok_or(shape)?;
     if peer_addr.contains("://") {
         return Err(format!("this is a URL: {shape}"));
     }
+    let port = peer_addr.trim().rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+    port.ok_or(shape)?;
     let node = node.trim().parse().map_err(|_| shape)?;
     Ok(NodeMove { node, peer_addr: peer_addr.trim().to_owned() })
 }
@@ -55,35 +66,42 @@ impl MovedArgs {
                     .to_owned(),
             ));
         }
-        for NodeMove { node, peer_addr } in &self.moves {
+        let mut advertised = Vec::new();
+        for NodeMove { node, peer_addr } in self.moves {
             let path = format!("/admin/v1/nodes/{node}/address");
             let body = json!({"peer_addr": peer_addr, "old_process_is_gone": true});
-            let answer: NodeDone = decode(&send(client, Method::POST, &path, Some(&body)).await?)?;
-            console.message(&answer.done);
+            let Confirmation { peer_addr, informed } =
+                decode(&send(client, Method::POST, &path, Some(&body)).await?)?;
+            let informed = listed(informed);
+            console
+                .message(&format!("node {node} is at {peer_addr}; these nodes know: {informed}"));
+            advertised.push(NodeMove { node, peer_addr });
         }
-        let deadline = now() + Duration::from_millis(self.wait_ms);
-        while !self.are_recorded(client).await {
-            if now() >= deadline {
-                return Err(CliError::Unavailable(
-                    "the cluster has not recorded the addresses yet. That needs a majority, and \
-                     each address as the node's `peer.advertise` spells it: see `holdfast status`"
-                        .to_owned(),
-                ));
+        let recorded = async {
+            while !are_recorded(client, &advertised).await {
+                sleep(POLL_INTERVAL).await;
             }
-            sleep(POLL_INTERVAL).await;
-        }
+        };
+        timeout(Duration::from_millis(self.wait_ms), recorded).await.map_err(|_| {
+            CliError::Unavailable(
+                "no majority has recorded the addresses yet. Start the nodes that are down. If \
+                 further nodes have moved, repeat the command with all of them, as in 1=HOST:PORT \
+                 2=HOST:PORT"
+                    .to_owned(),
+            )
+        })?;
         console.object(&json!({"done": "the cluster has recorded the addresses"}));
         Ok(())
     }
+}
 
-    /// Returns whether the roster has every address. It cannot be read without a majority.
-    async fn are_recorded(&self, client: &Client) -> bool {
-        let Ok(answer) = client.get("/admin/v1/nodes").await else { return false };
-        let Ok(list) = decode::<NodeList>(&answer.body) else { return false };
-        self.moves.iter().all(|NodeMove { node, peer_addr }| {
-            list.nodes.iter().any(|seat| seat.id == *node && seat.peer_addr == *peer_addr)
-        })
-    }
+/// Returns whether the roster has every address. It cannot be read without a majority.
+async fn are_recorded(client: &Client, moves: &[NodeMove]) -> bool {
+    let Ok(answer) = client.get("/admin/v1/nodes").await else { return false };
+    let Ok(list) = decode::<NodeList>(&answer.body) else { return false };
+    moves.iter().all(|NodeMove { node, peer_addr }| {
+        list.nodes.iter().any(|seat| seat.id == *node && seat.peer_addr == *peer_addr)
+    })
 }
 
 #[cfg(test)]
@@ -94,7 +112,7 @@ mod tests {
     fn move_is_an_id_and_a_peer_address() {
         let expected = NodeMove { node: 3, peer_addr: "[::1]:7201".to_owned() };
         assert_eq!(parse_move("3=[::1]:7201"), Ok(expected));
-        for wrong in ["3", "n3=host:7201", "3=http://host:7101"] {
+        for wrong in ["3", "3=host", "n3=host:7201", "3=http://host:7101"] {
             assert!(parse_move(wrong).is_err_and(|why| why.contains("3=10.0.0.9:7201")), "{wrong}");
         }
     }

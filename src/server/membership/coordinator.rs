@@ -1,7 +1,7 @@
 //! Reads and writes the roster, which shard 0 stores.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_ledger::{
@@ -9,6 +9,7 @@ use holdfast_ledger::{
     SchemaVersion, SetRoster, UnixMs,
 };
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::cluster_change::ClusterChangeError;
@@ -32,6 +33,17 @@ pub(crate) struct Coordinator {
     pub(super) learned: Mutex<Roster>,
     /// The new addresses that shard 0 could not commit, by member.
     pub(super) announcements: Mutex<BTreeMap<NodeId, Announcement>>,
+    /// Set at the node's start.
+    pub(crate) process: OnceLock<RunningProcess>,
+}
+
+/// Tells two processes of one node apart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RunningProcess {
+    /// Drawn at each start.
+    pub(crate) id: [u8; 16],
+    /// The peer address that the process advertises.
+    pub(crate) peer_addr: String,
 }
 
 /// An announced peer address that shard 0 could not commit.
@@ -43,8 +55,8 @@ pub(super) struct Announcement {
 
 impl Coordinator {
     pub(crate) fn new(router: Arc<Router>) -> Coordinator {
-        let (learned, announcements) = Default::default();
-        Coordinator { router, dismissed: watch::Sender::new(None), learned, announcements }
+        let (learned, announcements, process) = Default::default();
+        Coordinator { router, dismissed: watch::Sender::new(None), learned, announcements, process }
     }
 
     /// Records that the roster lists this node as removed.

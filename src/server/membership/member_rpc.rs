@@ -7,10 +7,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::codec;
-use holdfast_ledger::{NodeId, Roster, RosterNode, SchemaRange, ShardId};
+use holdfast_ledger::{LogIndex, NodeId, Roster, RosterNode, SchemaRange, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::coordinator::Coordinator;
+use super::coordinator::{Coordinator, RunningProcess};
 use super::removal::{MemberStatus, removal_message};
 use super::report::{ClusterView, NodeReport, ReplicaReport};
 use crate::routing::{MemberSpec, uuid_hex};
@@ -43,6 +43,10 @@ pub(crate) enum MemberRequest {
     Offer(Box<Roster>),
     /// Passes on the peer addresses that an operator has confirmed. Older nodes refuse it.
     ConfirmedAddresses(BTreeMap<NodeId, String>),
+    /// Asks which process answers. Older nodes refuse it.
+    Process,
+    /// Asks how far a node has acknowledged the shards that the receiver leads. Older nodes refuse.
+    Acknowledged(NodeId),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +56,8 @@ pub(crate) enum MemberResponse {
     Status(MemberStatus),
     Schema(SchemaRange),
     Roster(Box<Roster>),
+    Process(Option<RunningProcess>),
+    Acknowledged(Vec<(ShardId, LogIndex)>),
 }
 
 impl Coordinator {
@@ -79,6 +85,10 @@ impl Coordinator {
             MemberRequest::ConfirmedAddresses(confirmed) => {
                 self.adopt_addresses(confirmed);
                 MemberResponse::Done(Ok("confirmed".to_owned()))
+            }
+            MemberRequest::Process => MemberResponse::Process(self.process.get().cloned()),
+            MemberRequest::Acknowledged(node) => {
+                MemberResponse::Acknowledged(self.acknowledged_by(node))
             }
             MemberRequest::Offer(roster) => {
                 self.learn_roster(*roster);

@@ -10,6 +10,7 @@ mod execution;
 mod history;
 mod member_change;
 mod member_rpc;
+mod move_check;
 mod operation;
 mod preemption;
 mod preflight;
@@ -28,7 +29,7 @@ pub use cluster_change::{
     ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterChangePlan, RuleViolation,
     StartedOperation,
 };
-pub(crate) use coordinator::Coordinator;
+pub(crate) use coordinator::{Coordinator, RunningProcess};
 pub use member_rpc::member_spec;
 pub(crate) use member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
 pub(crate) use operation::voter_seat;
@@ -38,7 +39,7 @@ pub use progress::{
     StepView, describe_step, enter_step, next_step, progress, step_status, steps_of,
 };
 pub use reconciler::Reconciler;
-pub use relocation::UnrecordedMove;
+pub use relocation::{ConfirmedMove, UnrecordedMove};
 pub use removal::{MemberStatus, member_status, removal_message};
 pub use report::{ClusterView, NodeReport, ReplicaReport, quorum};
 pub(crate) use roster_news::lists;

@@ -2,27 +2,24 @@
 //!
 //! A node that starts at a new address announces it, and shard 0 commits it. Shard 0 may need that
 //! very node for its majority. The members still do not trust the announcement: a dead address
-//! looks like a cut one, so the node and a copy of it could each complete a majority. An operator
-//! must confirm that the old process is gone. The members then dial the new address, shard 0 gets
-//! a leader, and the announcement commits as usual.
+//! looks like a cut one, so the node and a copy of it could each complete a majority. For the same
+//! reason the node does not stand for election, which it could win by its own calls alone. An
+//! operator must confirm that the old process is gone. The members then dial the new address, shard
+//! 0 gets a leader, and the announcement commits as usual.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join;
-use holdfast_ledger::{NodeId, codec};
+use holdfast_ledger::NodeId;
 
 use super::cluster_change::ClusterChangeError;
 use super::coordinator::{Announcement, Coordinator};
-use super::member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
-use crate::peer::Address;
+use super::member_rpc::{MemberRequest, MemberResponse};
 use crate::routing::{MemberSpec, address_of, uuid_hex};
 use crate::runtime;
 
 /// The timeout for recording new addresses.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The time in which a process must answer at the new address, and none may at the old one.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A node repeats its announcement well within this time, until it is recorded.
 const ANNOUNCEMENT_LASTS: Duration = Duration::from_secs(10);
 
@@ -38,7 +35,32 @@ pub struct UnrecordedMove {
     pub to: String,
 }
 
+/// The result of an operator's confirmation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfirmedMove {
+    /// The new peer address as the node spells it, which is how the roster will have it.
+    pub peer_addr: String,
+    /// The members that call the new address from now on.
+    pub informed: BTreeSet<NodeId>,
+}
+
 impl Coordinator {
+    /// Returns whether the members know this node at `peer_addr`, or an operator has confirmed it.
+    pub(crate) fn is_known_at(&self, peer_addr: &str) -> bool {
+        let own = self.router.own();
+        let is_here = |member: &MemberSpec| member.node == own && member.peer_addr == peer_addr;
+        self.router.members().iter().any(is_here)
+            || self.router.network().addresses().confirmed().contains_key(&own)
+    }
+
+    /// Confirms this node's address if the recorded one is only another name for it.
+    pub(crate) async fn confirm_alias(&self, recorded: &MemberSpec, peer_addr: &str) {
+        if self.is_own_process(address_of(recorded)).await {
+            self.router.network().addresses().confirm(address_of(recorded), peer_addr.to_owned());
+        }
+    }
+
     /// Announces this node's new addresses. Fails if no member can record them.
     pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
         // Try locally first: if this node leads shard 0, no other member can reach the leader.
@@ -77,15 +99,13 @@ impl Coordinator {
         Ok("moved".to_owned())
     }
 
-    /// Returns the announced addresses that wait for an operator.
+    /// Returns the announced addresses that shard 0 cannot commit.
     pub(crate) fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {
-        let confirmed = self.router.network().addresses().confirmed();
         let announcements = self.announcements.lock();
         let waiting = |member: MemberSpec| {
             let Announcement { peer_addr, at } = announcements.get(&member.node)?;
-            let is_open = *peer_addr != member.peer_addr
-                && confirmed.get(&member.node) != Some(peer_addr)
-                && runtime::now() < *at + ANNOUNCEMENT_LASTS;
+            let is_open =
+                *peer_addr != member.peer_addr && runtime::now() < *at + ANNOUNCEMENT_LASTS;
             let (node, from) = (member.node, member.peer_addr);
             is_open.then(|| UnrecordedMove { node, from, to: peer_addr.clone() })
         };
@@ -96,27 +116,28 @@ impl Coordinator {
     ///
     /// # Errors
     ///
-    /// A broken rule: the node is unknown, it does not answer at `peer_addr`, or it still answers
-    /// at its recorded address. Nothing has changed then.
+    /// A broken rule: the node is unknown, or [`Coordinator::check_move`] contradicts the operator.
+    /// Nothing has changed then.
     pub(crate) async fn confirm_address(
         &self,
         node: NodeId,
         peer_addr: String,
-    ) -> Result<String, ClusterChangeError> {
+    ) -> Result<ConfirmedMove, ClusterChangeError> {
         let member = self.router.members().into_iter().find(|member| member.node == node);
         let unknown = || format!("node {node} is no member: `holdfast status` lists the nodes");
         let member = member.ok_or_else(|| ClusterChangeError::rule("node-is-known", unknown()))?;
         let recorded = address_of(&member);
-        self.check_move(&recorded, &peer_addr).await?;
+        let advertised = self.check_move(&recorded, &peer_addr).await?;
         let addresses = self.router.network().addresses();
-        crate::warn!(%node, from = recorded.addr, to = peer_addr, "an operator confirms a move");
-        addresses.confirm(recorded, peer_addr.clone());
+        if recorded.addr != peer_addr {
+            crate::warn!(%node, from = recorded.addr, to = peer_addr, "a move is confirmed");
+        }
+        addresses.confirm(recorded, peer_addr);
         // Earlier confirmations go along: a node that has moved too could not receive them.
         let request = MemberRequest::ConfirmedAddresses(addresses.confirmed());
         let informed = self.poll_all(self.router.others(), request, Some).await;
-        let nodes = BTreeSet::from_iter(informed.into_keys().chain([self.router.own()]));
-        let nodes = Vec::from_iter(nodes.iter().map(NodeId::to_string)).join(", ");
-        Ok(format!("node {node} is at {peer_addr}; these nodes know it: {nodes}"))
+        let informed = BTreeSet::from_iter(informed.into_keys().chain([self.router.own()]));
+        Ok(ConfirmedMove { peer_addr: advertised, informed })
     }
 
     /// Takes the addresses that an operator has confirmed to another member.
@@ -126,36 +147,5 @@ impl Coordinator {
                 self.router.network().addresses().confirm(address_of(&member), peer_addr);
             }
         }
-    }
-
-    /// Checks what this node can see of the operator's word.
-    async fn check_move(&self, recorded: &Address, to: &str) -> Result<(), ClusterChangeError> {
-        let (node, from) = (recorded.node, &recorded.addr);
-        let moved = Address { addr: to.to_owned(), ..recorded.clone() };
-        let (at_old, at_new) = join(self.probe(recorded.clone()), self.probe(moved)).await;
-        if let Err(why) = at_new {
-            let message = format!(
-                "node {node} does not answer at {to} ({why}): start it there, and name its peer \
-                 address, which `holdfast status` shows"
-            );
-            return Err(ClusterChangeError::rule("node-answers", message));
-        }
-        if from != to && at_old.is_ok() {
-            let message = format!(
-                "node {node} still answers at {from}. Two processes on copies of its data could \
-                 sell a unit twice: stop one of them for good"
-            );
-            return Err(ClusterChangeError::rule("old-process-is-gone", message));
-        }
-        Ok(())
-    }
-
-    /// Checks that a process with this identity answers at exactly this address.
-    async fn probe(&self, at: Address) -> Result<(), String> {
-        let link = self.router.network().probe_link(at);
-        let body = codec::encode(&MemberRequest::Status);
-        let body = body.expect("a request without values can be encoded");
-        let answer = link.send(MEMBER_RPC_FRAME, body.into(), runtime::now() + PROBE_TIMEOUT);
-        answer.await.map(drop).map_err(|error| error.to_string())
     }
 }

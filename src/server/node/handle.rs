@@ -20,7 +20,8 @@ use crate::access::{AccessControl, AccessSurvey};
 use crate::backup::BackupSource;
 use crate::feed::EventFeed;
 use crate::membership::{
-    ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim, UnrecordedMove,
+    ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, ConfirmedMove, JoinClaim,
+    UnrecordedMove,
 };
 use crate::raft::AppliedIndex;
 use crate::routing::{HistoryReader, MemberSpec, uuid_hex};
@@ -321,7 +322,7 @@ impl NodeApi for NodeHandle {
         &self,
         node: NodeId,
         peer_addr: String,
-    ) -> BoxFuture<'static, Result<String, ClusterChangeError>> {
+    ) -> BoxFuture<'static, Result<ConfirmedMove, ClusterChangeError>> {
         let service = self.0.require_running().map(|running| Arc::clone(&running.service));
         Box::pin(async move { service?.coordinator.confirm_address(node, peer_addr).await })
     }

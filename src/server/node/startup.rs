@@ -22,7 +22,7 @@ use super::running::{RunningNode, member_of, run_on};
 use crate::backup::{BackupParts, BackupSource};
 use crate::feed::EventFeed;
 use crate::http::encode_event;
-use crate::membership::lists;
+use crate::membership::{RunningProcess, lists};
 use crate::peer::{LocalIdentity, Network, PeerId, Spawner};
 use crate::raft::{PeerDirectory, StartError, StartOptions, start_group_with};
 use crate::routing::MemberSpec;
@@ -95,6 +95,8 @@ impl NodeStartup<'_> {
         let transfer = limits::transfer(config);
         let service = Service::open(node, &shards, members, network.clone(), transfer, policy);
         self.recall_roster(&service, local.id);
+        let process = RunningProcess { id: (parts.random)(), peer_addr: config.peer.advertised() };
+        service.coordinator.process.get_or_init(|| process);
         service.attach_access(access);
         service.reports.get_or_init(|| self.controller.reports.clone());
         let (router, readers_max) = (Arc::clone(&service.router), config.events.readers_max);
@@ -130,6 +132,8 @@ impl NodeStartup<'_> {
             .await
             .map_err(|error| NodeError::io(format!("listening for peers on {addr}"), error))?;
         for shard in &shards {
+            // The health watch ends this, unless the node is at an address that nobody knows.
+            shard.group().candidacy.defer(true);
             shard.stand(FenceCause::Node, true);
         }
         Ok(RunningNode {

@@ -17,8 +17,8 @@ use crate::access::{AccessControl, AccessSurvey};
 use crate::backup::BackupSource;
 use crate::feed::EventFeed;
 use crate::membership::{
-    Admission, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, JoinClaim,
-    UnrecordedMove,
+    Admission, ClusterChange, ClusterChangeError, ClusterChangeOutcome, ClusterView, ConfirmedMove,
+    JoinClaim, UnrecordedMove,
 };
 use crate::routing::{HistoryReader, MemberSpec};
 use crate::runtime::{self, Instant};
@@ -181,18 +181,18 @@ pub trait NodeApi: Send + Sync + 'static {
         Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
     }
 
-    /// Returns the members whose new address waits for an operator's confirmation.
+    /// Returns the members whose new address shard 0 cannot commit.
     fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {
         Vec::new()
     }
 
     /// Makes the members call a node at a new peer address, on an operator's word that its old
-    /// process is gone. Returns a description of the result.
+    /// process is gone.
     fn confirm_address(
         &self,
         _node: NodeId,
         _peer_addr: String,
-    ) -> BoxFuture<'static, Result<String, ClusterChangeError>> {
+    ) -> BoxFuture<'static, Result<ConfirmedMove, ClusterChangeError>> {
         Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
     }
 

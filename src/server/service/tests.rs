@@ -21,6 +21,7 @@ use crate::raft::fixtures::{
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime;
 use crate::runtime::suspend::tests::suspend_for_an_hour;
+use crate::shard::leadership::HandoverCause;
 use crate::shard::{
     Addressed, Consistency, Hop, Outcome, Reply, Request, ShardHandle, ShardLimits, Statement,
     open_shard,
@@ -252,6 +253,27 @@ fn many_requests_during_a_handover_go_to_the_next_leader() {
         let second = Arc::clone(&cluster.services[old]).serve_all(requests()).await;
         let holds = |replies: Vec<Reply>| replies.into_iter().map(held).collect::<Vec<_>>();
         assert_eq!(holds(first), holds(second));
+    });
+}
+
+/// The change may be stuck because of this very leader.
+#[test]
+fn leader_that_serves_badly_gives_way_during_a_change_of_members() {
+    run(async {
+        let cluster = Cluster::open(5).await;
+        let old = cluster.leader().await;
+        let (shard, seats) = (&cluster.shards[old], &cluster.three.seats);
+        let (own, heir) = (seats[old].node, seats[(old + 1) % 3].node);
+        let _change = eventually("the members' lock", async || shard.group.keep_members()).await;
+        for can_wait in [HandoverCause::Preferred, HandoverCause::Drained] {
+            assert!(shard.give_way(can_wait, &[heir]).await.is_err(), "{can_wait}");
+        }
+        assert!(shard.hand_over(own, None).await.is_err());
+        eventually("the handover", async || {
+            shard.give_way(HandoverCause::Slow, &[heir]).await.ok()
+        })
+        .await;
+        assert_eq!(seats[cluster.leader().await].node, heir);
     });
 }
 

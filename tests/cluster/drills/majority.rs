@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Fleet, Plan, SOON, holdfast, wait_for};
+use crate::harness::{Fleet, Plan, SOON, copy_dir, holdfast, wait_for};
 
 /// Checks that each of these nodes sells a unit.
 async fn assert_sales(fleet: &Fleet, nodes: &[usize], round: &str) {
@@ -72,4 +72,49 @@ async fn status_names_the_step_that_lets_a_moved_follower_complete_the_majority(
         fleet.wait_up(node).await;
     }
     assert_sales(&fleet, &[1, 3], "restarted").await;
+}
+
+/// The leader ended itself when the copy denied entries that the node had acknowledged.
+#[tokio::test]
+async fn old_copy_of_a_moved_node_is_not_confirmed() {
+    let mut fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    fleet.put_units("ticket", 100).await;
+    let leader = fleet.leader_of("ticket").await;
+    let [moved, down] = fleet.others(leader)[..] else { panic!("three nodes") };
+    let copy = fleet.dir().join("copy");
+    fleet.kill(moved);
+    copy_dir(&fleet.data_dir(moved), &copy);
+    fleet.start_node(moved);
+    fleet.wait_up(moved).await;
+    fleet.kill(down);
+    assert_sales(&fleet, &[leader], "after-the-copy").await;
+    fleet.kill(moved);
+    std::fs::remove_dir_all(fleet.data_dir(moved)).expect("it is removed");
+    copy_dir(&copy, &fleet.data_dir(moved));
+    fleet.move_node(moved);
+    fleet.start_node(moved);
+    fleet.wait_up(moved).await;
+
+    let (url, address) = (fleet.url(leader), format!("{moved}={}", fleet.peer(moved)));
+    wait_for("the refusal", SOON, async || {
+        let refused =
+            holdfast(&["node", "moved", &address, "--old-process-is-gone", "--url", &url]);
+        assert_eq!(refused.code, Some(1), "{refused:?}");
+        if refused.stderr.contains("old copy") { Ok(()) } else { Err(refused.output()) }
+    })
+    .await;
+}
+
+/// The recorded addresses still reach the same processes, so no operator is needed.
+#[tokio::test]
+async fn nodes_that_only_spell_their_addresses_anew_sell_without_a_confirmation() {
+    let mut fleet = Fleet::start(Plan::new(3, 1)).await;
+    fleet.put_units("ticket", 100).await;
+    fleet.kill_all(&[1, 2, 3]);
+    for node in 1..=3 {
+        fleet.set_on(node, "peer.advertise", format!("localhost:{}", fleet.peer(node).port()));
+        fleet.start_node(node);
+    }
+    fleet.wait_ready().await;
+    assert_sales(&fleet, &[1, 2, 3], "renamed").await;
 }

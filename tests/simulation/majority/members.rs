@@ -136,14 +136,17 @@ async fn demand_pause(world: &Arc<World>, machines: &[usize]) -> Result<(), Stri
     Ok(())
 }
 
-/// Nodes return at new addresses: a stale follower while another node is down, or all of them.
+/// Nodes return at new addresses: one while another node is down, or all of them.
 pub(crate) fn moved(seed: u64, trace: Trace) -> Verdict {
     play_plan(Plan::bare(seed, 2, Vec::new()), trace, async move |world: Arc<World>| {
         let Cast { witness, replaced: down, sleeper: follower } = Cast::of(seed);
-        world.kill(follower);
-        // The follower misses entries, so only a node that must call it can lead.
-        probes::demand_sales(&world, &[witness], Load::Quiet).await?;
+        // A node that misses entries must be called. One with the whole log could win an election
+        // by its own calls.
+        let behind = if seed.is_multiple_of(4) { witness } else { follower };
+        world.kill(behind);
+        probes::demand_sales(&world, &[down], Load::Quiet).await?;
         world.kill(down);
+        world.start(witness);
         let (moved, majority) = if seed.is_multiple_of(2) {
             (vec![follower], vec![witness, follower])
         } else {

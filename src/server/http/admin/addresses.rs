@@ -1,7 +1,8 @@
 //! The operator's confirmation of a member's new peer address.
 
-use holdfast_client::api::{self, ProblemKind};
+use holdfast_client::api::ProblemKind;
 use holdfast_ledger::NodeId;
+use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
@@ -24,6 +25,15 @@ struct ConfirmedAddress {
     old_process_is_gone: bool,
 }
 
+/// The effect of a confirmed address.
+#[derive(Debug, Serialize, ToSchema)]
+struct AddressInUse {
+    /// The address as the node advertises it. `GET /admin/v1/nodes` shows it once it is recorded.
+    peer_addr: String,
+    /// The nodes that were reached, and call the new address from now on.
+    informed: Vec<u64>,
+}
+
 fn read(fields: &mut Fields<'_>) -> Option<ConfirmedAddress> {
     let peer_addr = fields.required().address("peer_addr", TEXT_BYTES_MAX);
     let old_process_is_gone = fields.required().boolean("old_process_is_gone");
@@ -42,18 +52,22 @@ pub(crate) async fn confirm(state: &HttpState, call: &HttpCall) -> HandlerResult
         return Err(refusal.with_reason("old-process-is-gone"));
     }
     let confirmed = state.node.confirm_address(node, peer_addr);
-    let done =
+    let moved =
         runtime::timeout_at(call.deadline()?, confirmed).await.map_err(|runtime::Elapsed| {
             let detail =
                 "Some nodes may have the address. Repeat the call, with a deadline of 2 s.";
             HttpError::new(ProblemKind::OutcomeUnknown, detail)
         })??;
-    response::ok(&api::NodeDone { done })
+    let informed = moved.informed.iter().map(|node| node.0).collect();
+    response::ok(&AddressInUse { peer_addr: moved.peer_addr, informed })
 }
 
 pub(crate) fn confirm_doc() -> RouteDoc {
     RouteDoc::change("nodes", "Confirms the new address of a node that a majority needs")
         .body::<ConfirmedAddress>(Required::True)
-        .returns::<api::NodeDone>(200, "The nodes that were reached call the new address.")
+        .returns::<AddressInUse>(
+            200,
+            "Confirmed. The address is recorded once a majority has formed.",
+        )
         .or(&[ProblemKind::NotFound])
 }

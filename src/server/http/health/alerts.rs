@@ -108,7 +108,8 @@ pub(crate) fn moved_nodes(moves: &[UnrecordedMove]) -> Option<NodeAlert> {
     let arguments = Vec::from_iter(moves.iter().map(argument)).join(" ");
     let why = "no majority can record the address, and a copy of the node might still run there";
     let act = format!(
-        "stop the old process for good, then: holdfast node moved {arguments} --old-process-is-gone"
+        "stop the old process for good, and start the other nodes. Name every node that has moved \
+         in one command: holdfast node moved {arguments} --old-process-is-gone"
     );
     let what = Vec::from_iter(moves.iter().map(symptom)).join("; ");
     (!moves.is_empty()).then(|| broken(what, why, act))

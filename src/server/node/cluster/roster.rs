@@ -84,6 +84,7 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
 /// duplicate responds, this node stops.
 async fn publish_addresses(controller: Weak<NodeController>, running: Weak<RunningNode>) {
     let mut vacated_addr = running.upgrade().and_then(|live| live.vacated_addr.clone());
+    let mut has_warned = false;
     while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
         let members = live.service.router.members();
         let (peer_addr, http_addr) =
@@ -103,11 +104,19 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
             if is_here {
                 vacated_addr = None;
             }
+            if !live.service.coordinator.is_known_at(&peer_addr) {
+                live.service.coordinator.confirm_alias(&own, &peer_addr).await;
+            }
             if !is_here || own.http_addr != http_addr {
                 let moved = MemberSpec { peer_addr, http_addr, ..own };
                 match live.service.coordinator.announce_move(moved).await {
                     Ok(()) => crate::info!("reported this node's new addresses"),
-                    Err(why) => crate::warn!(why, "could not report this node's new addresses"),
+                    Err(why) if !std::mem::replace(&mut has_warned, true) => crate::warn!(
+                        why,
+                        "could not report this node's new addresses yet; if sales stay paused, \
+                         `holdfast status` names the step"
+                    ),
+                    Err(why) => crate::debug!(why, "the new addresses are still not reported"),
                 }
             }
         }

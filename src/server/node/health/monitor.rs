@@ -6,7 +6,8 @@
 //! does not abstain. It leaves the elections to the others, but takes a handover.
 //!
 //! Unless its disk is at fault, such a node still stands for a shard that has long been leaderless,
-//! because it may have the only complete log.
+//! because it may have the only complete log. A node at a new address never does, until that
+//! address is recorded or confirmed (`membership/relocation.rs`).
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -144,6 +145,7 @@ async fn watch_health(
     let mut vacancies = Vec::new();
     // The revision of the figures that were judged last, and whether another voter is better.
     let (mut judged, mut is_worse) = (0, false);
+    let (peer_addr, mut is_known_here) = (config.peer.advertised(), false);
     loop {
         let stopwatch = Stopwatch::start();
         runtime::tick(POLL_INTERVAL).await;
@@ -163,13 +165,14 @@ async fn watch_health(
         if std::mem::replace(&mut judged, live.fitness.revision()) != judged {
             is_worse = judge(&live);
         }
+        is_known_here = is_known_here || live.service.coordinator.is_known_at(&peer_addr);
         let defers = is_worse || live.fitness.has_just_given_way();
         let (now, lease) = (runtime::now(), ms(config.raft.lease_ms()));
         vacancies.resize(live.shards.len(), Vacancy::default());
         for (shard, vacancy) in live.shards.iter().zip(&mut vacancies) {
             let is_long = vacancy.is_long(shard.is_leaderless(), now, lease);
             live.stand_as_last_resort(shard, is_long && disk_fault.is_none());
-            shard.group().candidacy.defer(defers && !is_long);
+            shard.group().candidacy.defer(!is_known_here || (defers && !is_long));
         }
     }
 }

@@ -35,7 +35,7 @@ struct CandidacyState {
     last_vote: Option<SavedVote>,
     /// The elections in a row, before that of the last vote, that led to no applied entry.
     failures: u32,
-    /// Whether another voter would be the better leader.
+    /// Whether the node leaves the elections to the other voters.
     is_deferred: bool,
 }
 

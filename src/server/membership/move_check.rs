@@ -1,0 +1,114 @@
+//! Compares an operator's word about a moved node with everything that the members can see.
+
+use std::time::Duration;
+
+use futures_util::future::join3;
+use holdfast_ledger::{LogIndex, NodeId, ShardId, codec};
+
+use super::cluster_change::ClusterChangeError;
+use super::coordinator::{Coordinator, RunningProcess};
+use super::member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
+use super::report::NodeReport;
+use crate::peer::Address;
+use crate::runtime;
+use crate::shard::ShardHandle;
+
+/// The time in which a process must answer at the new address, and none may at the old one.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A process that has answered with a member's identity.
+struct Sighting {
+    report: NodeReport,
+    /// `None` for an older release.
+    process: Option<RunningProcess>,
+}
+
+impl Coordinator {
+    /// Checks a node's move from its `recorded` address `to` another. Returns the address as the
+    /// node spells it.
+    ///
+    /// # Errors
+    ///
+    /// The node does not answer there, another process of it answers at the old address, or its log
+    /// lacks entries that it has acknowledged to a present leader.
+    pub(super) async fn check_move(
+        &self,
+        recorded: &Address,
+        to: &str,
+    ) -> Result<String, ClusterChangeError> {
+        let (node, from) = (recorded.node, &recorded.addr);
+        let moved = Address { addr: to.to_owned(), ..recorded.clone() };
+        let (at_old, at_new, acknowledged) =
+            join3(self.sight(recorded.clone()), self.sight(moved), self.poll_acknowledged(node))
+                .await;
+        let new = at_new.map_err(|why| {
+            let message = format!(
+                "node {node} does not answer at {to} ({why}): start it there, and name its \
+                 `peer.advertise`, not its HTTP address"
+            );
+            ClusterChangeError::rule("node-answers", message)
+        })?;
+        let is_same = |old: &Sighting| old.process.is_some() && old.process == new.process;
+        if from != to && at_old.is_ok_and(|old| !is_same(&old)) {
+            let message = format!(
+                "node {node} still answers at {from}, and two processes could sell a unit twice. \
+                 Only the old one has all its data: stop both, and move its directory again"
+            );
+            return Err(ClusterChangeError::rule("old-process-is-gone", message));
+        }
+        let last_log = |shard| new.report.replica(shard).map(|replica| replica.last_log);
+        if let Some((shard, _)) =
+            acknowledged.iter().find(|(shard, at)| last_log(*shard) < Some(*at))
+        {
+            let message = format!(
+                "the node at {to} runs on an old copy: its log of shard {shard} lacks entries that \
+                 node {node} has acknowledged. Stop it, and move the directory that the old \
+                 process left. If that is lost, start the other nodes: holdfast node replace {node}"
+            );
+            return Err(ClusterChangeError::rule("log-is-whole", message));
+        }
+        Ok(new.process.map_or_else(|| to.to_owned(), |process| process.peer_addr))
+    }
+
+    /// Returns whether this very process answers at an address.
+    pub(super) async fn is_own_process(&self, at: Address) -> bool {
+        let seen = self.sight(at).await.ok().and_then(|sighting| sighting.process);
+        seen.is_some() && seen.as_ref() == self.process.get()
+    }
+
+    /// Returns how far `node` has acknowledged the log of each shard that this node leads.
+    pub(super) fn acknowledged_by(&self, node: NodeId) -> Vec<(ShardId, LogIndex)> {
+        let matched =
+            |shard: &ShardHandle| Some((shard.shard(), *shard.group.state().matched.get(&node)?));
+        self.router.shards().iter().filter_map(matched).collect()
+    }
+
+    /// Collects [`Coordinator::acknowledged_by`] from every member except `node`.
+    async fn poll_acknowledged(&self, node: NodeId) -> Vec<(ShardId, LogIndex)> {
+        let members = self.router.members().into_iter().filter(|member| member.node != node);
+        let indexes = |response| {
+            if let MemberResponse::Acknowledged(indexes) = response { Some(indexes) } else { None }
+        };
+        let answers = self.poll_all(members, MemberRequest::Acknowledged(node), indexes).await;
+        answers.into_values().flatten().collect()
+    }
+
+    /// Asks the process with this identity at exactly this address.
+    async fn sight(&self, at: Address) -> Result<Sighting, String> {
+        let (link, deadline) =
+            (self.router.network().probe_link(at), runtime::now() + PROBE_TIMEOUT);
+        let ask = async |request: MemberRequest| -> Result<MemberResponse, String> {
+            let body = codec::encode(&request).map_err(|error| error.to_string())?;
+            let answer = link.send(MEMBER_RPC_FRAME, body.into(), deadline).await;
+            codec::decode(&answer.map_err(|error| error.to_string())?).map_err(|it| it.to_string())
+        };
+        let MemberResponse::Report(report) = ask(MemberRequest::Report).await? else {
+            return Err("an unexpected answer".to_owned());
+        };
+        let process = match ask(MemberRequest::Process).await {
+            Ok(MemberResponse::Process(process)) => process,
+            Ok(_) | Err(_) => None,
+        };
+        Ok(Sighting { report, process })
+    }
+}
