@@ -111,10 +111,17 @@ async fn nodes_that_only_spell_their_addresses_anew_sell_without_a_confirmation(
     let mut fleet = Fleet::start(Plan::new(3, 1)).await;
     fleet.put_units("ticket", 100).await;
     fleet.kill_all(&[1, 2, 3]);
-    for node in 1..=3 {
-        fleet.set_on(node, "peer.advertise", format!("localhost:{}", fleet.peer(node).port()));
+    // A fleet's loopback address has no name, so the port gets a leading zero.
+    let aliases = [1, 2, 3].map(|node| fleet.peer(node).to_string().replace(':', ":0"));
+    for (node, alias) in (1..).zip(&aliases) {
+        fleet.set_on(node, "peer.advertise", alias.clone());
         fleet.start_node(node);
     }
     fleet.wait_ready().await;
+    wait_for("the recorded aliases", SOON, async || {
+        let listed = holdfast(&["node", "list", "--json", "--url", &fleet.url(1)]).output();
+        if aliases.iter().all(|alias| listed.contains(alias)) { Ok(()) } else { Err(listed) }
+    })
+    .await;
     assert_sales(&fleet, &[1, 2, 3], "renamed").await;
 }
