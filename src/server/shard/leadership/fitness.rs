@@ -219,7 +219,7 @@ impl Fitness {
     }
 
     /// Returns the quickest last sync among the members that could lead in this node's place. A
-    /// member without a report counts as quick, and so does the lack of any member.
+    /// member without a report counts as quick. If none could lead, the slowest report counts.
     pub(crate) fn quickest_other_sync(&self) -> Duration {
         let all = self.0.lock();
         let sync = |link: &LinkHistory| match &link.report {
@@ -232,7 +232,9 @@ impl Fitness {
             PeerReport::Missing => None,
         };
         let reached = all.links.values().filter(|link| link.worst().is_some());
-        reached.filter_map(sync).min().unwrap_or_default()
+        let reports = all.links.values().filter_map(|link| link.report.given());
+        let slowest = || reports.map(|report| report.sync).max();
+        reached.filter_map(sync).min().or_else(slowest).unwrap_or_default()
     }
 
     /// Returns the figures for this node's own verdicts.
@@ -339,6 +341,20 @@ mod tests {
             assert_eq!(fitness.quickest_other_sync(), ms(1));
             fitness.note_sample(flapping, sample(ms(1), None));
             fitness.note_sample(flapping, sample(ms(1), Some(ms(1))));
+            assert_eq!(fitness.quickest_other_sync(), ms(300));
+        });
+    }
+
+    /// Two slow nodes kept each other on probation, as each counted as hung without the other.
+    #[test]
+    fn slow_disk_on_probation_is_the_measure_if_nobody_could_lead() {
+        run(async {
+            let fitness = Fitness::new(OWN, ms(300));
+            for (node, sync) in [(PEER, ms(300)), (NodeId(3), ms(1))] {
+                let report = FitnessReport { sync, is_on_probation: true, ..Default::default() };
+                let report = PeerReport::Given(report);
+                fitness.note_sample(node, LinkSample { round_trip: Some(ms(1)), report });
+            }
             assert_eq!(fitness.quickest_other_sync(), ms(300));
         });
     }
