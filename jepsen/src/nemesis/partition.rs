@@ -119,9 +119,8 @@ impl Nemesis {
         nodes: Vec<u64>,
         links: BTreeSet<Link>,
     ) -> Result<Injection, String> {
-        self.cuts.insert(id, links.clone());
-        net.cut(&self.all_cuts()).await?;
-        let (proof, effective) = prove(net, &links).await;
+        let Injection { nodes, proof, effective, .. } =
+            self.cut(net, id, nodes, links.clone()).await?;
         let (net, mut rng) = (net.clone(), self.rng.clone());
         let _ = self.rng.next_u64();
         let task = tokio::spawn(async move {
