@@ -303,8 +303,7 @@ fn judge(check: &options::Check) -> ExitCode {
             }
         }
         for gap in &report.sales_gaps {
-            let faults = Vec::from_iter(gap.faults.values().map(String::as_str)).join(" + ");
-            println!("longest gap in sales {:>6} ms  {faults}", gap.gap_ms);
+            println!("longest gap in sales {:>6} ms  {}", gap.gap_ms, gap.fault_names());
         }
         println!("undecided: {:?}; unreplayed: {:?}", report.undecided, report.unreplayed);
     }

@@ -31,6 +31,13 @@ pub(crate) struct SalesGap {
     pub(crate) shard: u64,
 }
 
+impl SalesGap {
+    /// Names the round's faults, as in `kill-one + clock-jump`.
+    pub(crate) fn fault_names(&self) -> String {
+        Vec::from_iter(self.faults.values().map(String::as_str)).join(" + ")
+    }
+}
+
 pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
     let mut faults = BTreeMap::new();
     for event in indexed.events {
@@ -67,7 +74,7 @@ fn check_period(
     let sales = sales_within(indexed, &period);
     let mut longest =
         SalesGap { faults: faults.clone(), nodes: nodes.clone(), watched_ms, ..Default::default() };
-    let names = Vec::from_iter(faults.values().map(String::as_str)).join(" + ");
+    let names = longest.fault_names();
     for node in nodes {
         for shard in 0..event.value.shards.unwrap_or(0) {
             let sales = sales.get(&(node, shard)).map_or(&[][..], Vec::as_slice);

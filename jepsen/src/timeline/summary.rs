@@ -119,11 +119,8 @@ fn outcome(figures: &Figures, report: &Report) -> Vec<(String, String)> {
         ("Test machine", format!("starved of processor or disk for {} s", figures.starved_seconds)),
     ];
     let gap = report.sales_gaps.iter().max_by_key(|gap| gap.gap_ms).map(|gap| {
-        let faults = Vec::from_iter(gap.faults.values().map(String::as_str)).join(" + ");
-        (
-            "Healthy majority",
-            format!("longest gap in sales: {}, {faults}", seconds(gap.gap_ms * MS)),
-        )
+        let (length, faults) = (seconds(gap.gap_ms * MS), gap.fault_names());
+        ("Healthy majority", format!("longest gap in sales: {length}, {faults}"))
     });
     rows.into_iter().chain(gap).map(|(label, text)| (label.to_owned(), text)).collect()
 }
