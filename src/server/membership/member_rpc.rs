@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::coordinator::{Coordinator, RunningProcess};
 use super::removal::{MemberStatus, removal_message};
 use super::report::{ClusterView, NodeReport, ReplicaReport};
+use crate::peer::Link;
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
@@ -129,10 +130,7 @@ impl Coordinator {
         if to.node == self.router.own() {
             return Ok(self.handle(request).await);
         }
-        let body = codec::encode(&request).map_err(|error| error.to_string())?;
-        let sent = self.router.link(to).send(MEMBER_RPC_FRAME, Bytes::from(body), deadline);
-        let answer = sent.await.map_err(|error| error.to_string())?;
-        codec::decode(&answer).map_err(|error| error.to_string())
+        send_over(&self.router.link(to), request, deadline).await
     }
 
     /// Sends a request to several nodes concurrently. Returns the responses that `take` accepts.
@@ -199,6 +197,18 @@ impl Coordinator {
         let reasons = self.poll_all(self.router.others(), MemberRequest::Status, ended).await;
         reasons.into_values().next()
     }
+}
+
+/// Sends a request over a link, and waits for the response.
+pub(super) async fn send_over(
+    link: &Link,
+    request: MemberRequest,
+    deadline: Instant,
+) -> Result<MemberResponse, String> {
+    let body = codec::encode(&request).map_err(|error| error.to_string())?;
+    let sent = link.send(MEMBER_RPC_FRAME, Bytes::from(body), deadline);
+    let answer = sent.await.map_err(|error| error.to_string())?;
+    codec::decode(&answer).map_err(|error| error.to_string())
 }
 
 /// Returns the current members of a roster.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::join3;
-use holdfast_ledger::{LogIndex, NodeId, ShardId, codec};
+use holdfast_ledger::{LogIndex, NodeId, ShardId};
 
 use super::cluster_change::ClusterChangeError;
 use super::coordinator::{Coordinator, RunningProcess};
-use super::member_rpc::{MEMBER_RPC_FRAME, MemberRequest, MemberResponse};
+use super::member_rpc::{MemberRequest, MemberResponse, send_over};
 use super::report::NodeReport;
 use crate::peer::Address;
 use crate::runtime;
@@ -97,11 +97,7 @@ impl Coordinator {
     async fn sight(&self, at: Address) -> Result<Sighting, String> {
         let (link, deadline) =
             (self.router.network().probe_link(at), runtime::now() + PROBE_TIMEOUT);
-        let ask = async |request: MemberRequest| -> Result<MemberResponse, String> {
-            let body = codec::encode(&request).map_err(|error| error.to_string())?;
-            let answer = link.send(MEMBER_RPC_FRAME, body.into(), deadline).await;
-            codec::decode(&answer.map_err(|error| error.to_string())?).map_err(|it| it.to_string())
-        };
+        let ask = |request| send_over(&link, request, deadline);
         let MemberResponse::Report(report) = ask(MemberRequest::Report).await? else {
             return Err("an unexpected answer".to_owned());
         };
