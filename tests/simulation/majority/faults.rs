@@ -203,7 +203,7 @@ fn cut(world: &World, directions: &[Direction], is_on: bool) {
     }
 }
 
-fn degrade(world: &World, directions: &[Direction], change: impl Fn(&mut SimLink)) {
+pub(super) fn degrade(world: &World, directions: &[Direction], change: impl Fn(&mut SimLink)) {
     for (from, to) in directions {
         world.wire.degrade(*from, *to, &change);
     }

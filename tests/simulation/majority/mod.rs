@@ -89,8 +89,7 @@ fn slow_down_a_little(world: &World, majority: &[usize], rng: &mut SmallRng) {
     if rng.random_ratio(1, 4) {
         let delay = between(rng, 1, HEALTHY_DELAY_MS_MAX);
         world.trace.say("world", format!("the majority's packets take {delay:?}"));
-        for (from, to) in faults::directions_within(world, majority) {
-            world.wire.degrade(from, to, |link| link.delay = delay);
-        }
+        let directions = faults::directions_within(world, majority);
+        faults::degrade(world, &directions, |link| link.delay = delay);
     }
 }
