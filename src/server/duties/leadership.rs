@@ -66,6 +66,15 @@ impl Tenure {
         }
     }
 
+    /// Returns the tenure of the leadership `led`. Every change of leadership begins a new one.
+    fn of(led: Option<LeaderId>, before: Option<Tenure>, now: Instant) -> Option<Tenure> {
+        led.map(|id| before.filter(|it| it.id == id).unwrap_or_else(|| Tenure::new(id, now)))
+    }
+
+    fn has_rested(&self, time: Duration, now: Instant) -> bool {
+        now - self.rests_since > time
+    }
+
     /// Records what the leader waits for at this poll.
     fn note_stall(&mut self, kind: Option<StallKind>, now: Instant) {
         let step = (now - std::mem::replace(&mut self.polled_at, now)).min(STALL_STEP_MAX);
@@ -90,9 +99,7 @@ impl LeadershipWatch {
             let preferred = self.router.preferred(self.shard.shard());
             preferred.into_iter().for_each(|node| self.shard.prefer(node));
             let led = self.shard.group().leadership().map(|leadership| leadership.id);
-            if tenure.map(|tenure| tenure.id) != led {
-                tenure = led.map(|id| Tenure::new(id, runtime::now()));
-            }
+            tenure = Tenure::of(led, tenure, runtime::now());
             if let Some(tenure) = &mut tenure
                 && let LeadVerdict::GiveWay(way_out) = self.judge(tenure, preferred)
             {
@@ -147,7 +154,7 @@ impl LeadershipWatch {
             // Another leader would send the learner a new checkpoint, even just after this one's.
             tenure.rests_since = runtime::now();
         }
-        runtime::now() - tenure.rests_since > self.config.prefer_every
+        tenure.has_rested(self.config.prefer_every, runtime::now())
             && self.shard.could_lead(own, preferred)
     }
 
@@ -235,6 +242,30 @@ mod tests {
         assert!(!stays(4, 5_000, Some(50)), "it has caught up");
         assert!(!stays(4, 0, Some(60_000)) && !stays(4, 0, None), "it is down");
         assert!(!stays(3, 0, Some(50)), "it votes");
+    }
+
+    /// An operator's handover must not be undone at once just because the task has long been idle.
+    #[test]
+    fn leadership_that_has_just_come_stays_as_long_as_one_that_was_moved() {
+        crate::raft::fixtures::run(async {
+            let (at, minute) = (runtime::now(), Duration::from_secs(60));
+            let led = |term| Some(LeaderId { term, node: NodeId(1) });
+            let mut tenure = None;
+            for (after_s, led, over) in [
+                (70, None, true),
+                (71, led(2), false),
+                (131, led(2), false),
+                (132, led(2), true),
+                (133, led(4), false),
+                (193, led(4), false),
+                (194, led(4), true),
+            ] {
+                let now = at + Duration::from_secs(after_s);
+                tenure = Tenure::of(led, tenure, now);
+                let judged = tenure.is_none_or(|tenure| tenure.has_rested(minute, now));
+                assert_eq!(judged, over, "after {after_s} s");
+            }
+        });
     }
 
     #[test]
