@@ -132,8 +132,8 @@ impl SalesProber {
             for (shard, probe) in (0..).zip(&demand.probes) {
                 let (mut worker, probe) = (self.take_worker(), Box::new(probe.clone()));
                 self.in_flight.spawn(async move {
-                    let is_sale = Box::pin(sells(&mut worker, node, &probe)).await;
-                    Answer { worker, node, shard, is_sale }
+                    let kind = Box::pin(prober::place(&mut worker, node, &probe)).await.kind;
+                    Answer { worker, node, shard, is_sale: kind == Kind::Ok }
                 });
             }
         }
@@ -146,16 +146,6 @@ impl SalesProber {
             Worker::new(&self.context, number, rng, Timeouts::of_ms(DEADLINE_MS))
         })
     }
-}
-
-/// Asks for a hold, and like a client asks again after `overloaded`. Where a commit outlasts
-/// `batch.queue_age_ms_max`, a leader sheds the last probe of a round, which is always one node's.
-async fn sells(worker: &mut Worker, node: u64, probe: &Value) -> bool {
-    let first = prober::place(worker, node, probe).await;
-    if first.is("overloaded") {
-        return prober::place(worker, node, probe).await.kind == Kind::Ok;
-    }
-    first.kind == Kind::Ok
 }
 
 impl SalesDemand {

@@ -242,7 +242,8 @@ keys! {
         /// The most commands that wait for the batcher. Further ones get `overloaded` and have no
         /// effect.
         queue_max: usize = 65_536, integer(16, 10_000_000);
-        /// How long a command may wait for the batcher before it gets `overloaded`.
+        /// How long a command may wait for the batcher before it gets `overloaded`. Up to a second
+        /// in which the batcher itself waits for a slow commit does not count.
         queue_age_ms_max: u64 = 500, integer(1, MINUTE_MS);
         /// The share of the queue reserved for confirm, release and extend, so that a rush of
         /// placements cannot block the confirmation of a paid hold.

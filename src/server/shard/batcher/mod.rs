@@ -16,8 +16,8 @@ use tokio::sync::mpsc;
 
 use self::linger::Linger;
 use self::load::SustainedLoad;
+use self::queue_age::QueueClock;
 use super::call::{CallBatch, GateLane, QueuedStatement};
-use super::deadline::time_between;
 use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
 use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
@@ -64,6 +64,7 @@ pub(crate) struct Batcher {
     next_ticket: u64,
     linger: Linger,
     load: SustainedLoad,
+    queue_clock: QueueClock,
     gate_turn: Duration,
 }
 
@@ -96,6 +97,7 @@ impl Batcher {
             next_ticket: 0,
             linger: Linger::default(),
             load: SustainedLoad::default(),
+            queue_clock: QueueClock::default(),
             gate_turn: GATE_TURN_MAX,
         }
     }
@@ -140,7 +142,7 @@ impl Batcher {
         }
         self.reject_if_paused();
         let (now, age_max) = (runtime::now(), self.limits.queue_age_max);
-        self.gate.shed_old(|queued| time_between(queued.sent_at(), now) > age_max);
+        self.gate.shed_old(|queued| self.queue_clock.age(queued.sent_at(), now) > age_max);
         loop {
             let retries = self.gate.take_retries();
             self.receive(retries).await;
@@ -150,6 +152,9 @@ impl Batcher {
                 None if self.gate.has_released => {}
                 None => break,
             }
+        }
+        if self.under_way().0 == 0 && self.linger.remaining(now).is_zero() {
+            self.queue_clock.resume();
         }
         self.gate.meter.depth(self.gate.in_flight.len(), self.gate.parked.len());
         self.gate.flush_replies();
@@ -248,6 +253,7 @@ impl Batcher {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         let proposed_at = runtime::now();
+        self.queue_clock.stop(proposed_at);
         self.group.pacing.set_busy(self.load.is_busy(proposed_at));
         self.gate.meter.proposed(builder.count());
         self.proposed.push_back(ProposedEntry {
@@ -405,5 +411,6 @@ impl Batcher {
 pub(crate) mod backlog;
 mod linger;
 mod load;
+mod queue_age;
 #[cfg(test)]
 mod tests;

@@ -173,6 +173,32 @@ fn old_statements_are_shed_without_effect() {
     });
 }
 
+/// With commits of 600 ms, the last of three simultaneous calls was shed every time.
+#[test]
+fn statement_that_only_waits_for_a_commit_is_not_shed() {
+    run(async {
+        let mut harness =
+            Harness::open(ShardLimits { entries_in_flight_max: 1, ..limits() }, 2).await;
+        let first = harness.take(place("a", 1)).await;
+        let entry = harness.gather();
+        let (second, parked) =
+            (harness.take(place("b", 1)).await, harness.take(place("c", 1)).await);
+        harness.batcher.limits.queue_age_max = Duration::ZERO;
+        let sent = runtime::now();
+        until("time", || runtime::now() > sent).await;
+        harness.work().await;
+        assert_eq!(harness.handle.meter.traffic().shed, 0);
+
+        harness.batcher.limits.queue_age_max = LONG;
+        let proposal = harness.alone.group.submit(entry.payload, entry.leader).await;
+        harness.batcher.decided(entry.ticket, proposal.expect("it leads").await);
+        harness.commit().await;
+        held(one(first).await);
+        held(one(second).await);
+        assert!(is_sold_out(&one(parked).await));
+    });
+}
+
 #[test]
 fn one_event_loop_turn_sends_one_message() {
     run(async {
