@@ -68,8 +68,19 @@ impl Nemesis {
         cluster: &mut Cluster,
         voter: u64,
     ) -> String {
-        let began = Instant::now();
-        let is_level = becomes_level(cluster, voter).await;
+        let (began, mut wanted) = (Instant::now(), BTreeMap::new());
+        for node in cluster.ids() {
+            for (shard, index) in applied(cluster, node).await {
+                wanted.entry(shard).and_modify(|it| *it = index.max(*it)).or_insert(index);
+            }
+        }
+        let mut is_level = false;
+        while !is_level && began.elapsed() < CATCH_UP_TIMEOUT {
+            tokio::time::sleep(10 * POLL_INTERVAL).await;
+            let own = applied(cluster, voter).await;
+            is_level = !own.is_empty()
+                && wanted.iter().all(|(shard, index)| own.get(shard) >= Some(index));
+        }
         let ms = millis(began.elapsed());
         let value =
             Value { span_ms: Some(ms), recovery_ms: is_level.then_some(ms), ..Value::default() };
@@ -176,24 +187,6 @@ async fn start_and_await(cluster: &mut Cluster, nodes: &[u64]) -> Result<(), Str
         cluster.wait_until(*node, "it answers", |view| view.is_some()).await?;
     }
     Ok(())
-}
-
-/// Returns whether a voter applies in time all that the nodes have applied by now.
-pub(super) async fn becomes_level(cluster: &mut Cluster, voter: u64) -> bool {
-    let (began, mut wanted) = (Instant::now(), BTreeMap::new());
-    for node in cluster.ids() {
-        for (shard, index) in applied(cluster, node).await {
-            wanted.entry(shard).and_modify(|it| *it = index.max(*it)).or_insert(index);
-        }
-    }
-    while began.elapsed() < CATCH_UP_TIMEOUT {
-        let own = applied(cluster, voter).await;
-        if !own.is_empty() && wanted.iter().all(|(shard, index)| own.get(shard) >= Some(index)) {
-            return true;
-        }
-        tokio::time::sleep(10 * POLL_INTERVAL).await;
-    }
-    false
 }
 
 /// Returns a node's applied index for each shard, or nothing if the node does not answer.

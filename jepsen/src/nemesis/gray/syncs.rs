@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Roles, absence, write_briefly};
+use super::{Roles, write_briefly};
 use crate::cluster::{Cluster, POLL_INTERVAL};
 use crate::nemesis::members::list;
 use crate::nemesis::{Injection, Undo, disk, process};
@@ -26,12 +26,6 @@ pub(super) async fn slow_down(
     nodes: &[u64],
     delay_ms: u64,
 ) -> Result<Injection, String> {
-    // A node that still lacks a checkpoint is not well yet, and needs many syncs to install it.
-    for node in nodes {
-        if !absence::becomes_level(cluster, *node).await {
-            return Err(format!("node {node} has not caught up"));
-        }
-    }
     let delay = format!("delay_enter={}", delay_ms * 1_000);
     let mut tracers = Vec::new();
     for node in nodes {

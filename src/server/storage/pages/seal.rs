@@ -206,15 +206,33 @@ fn share_blocks(_: &File, _: &File) -> bool {
 ///
 /// [`PageError::Io`]; [`PageError::Damaged`] when `blobs/` holds anything.
 pub fn sync_all(dir: &Path) -> Result<(), PageError> {
+    sync_together(&open_all(dir)?)
+}
+
+/// Opens every file of a database, its directories and their parent.
+pub(super) fn open_all(dir: &Path) -> Result<Vec<File>, PageError> {
+    let mut files = vec![File::open(dir)?, File::open(dir.join(".."))?];
+    files.extend(if_exists(File::open(dir.join("blobs")))?);
     for (name, _) in list(dir)? {
-        File::open(dir.join(name))?.sync_data()?;
+        files.push(File::open(dir.join(name))?);
     }
-    let blobs = dir.join("blobs");
-    if blobs.is_dir() {
-        File::open(blobs)?.sync_all()?;
-    }
-    File::open(dir)?.sync_all()?;
-    sync_parent(dir)
+    Ok(files)
+}
+
+/// Syncs the files concurrently, so that a slow disk delays the caller once and not for each file.
+/// A shard's sales can depend on the node that installs a checkpoint.
+pub(super) fn sync_together(files: &[File]) -> Result<(), PageError> {
+    std::thread::scope(|scope| {
+        let mut syncs = Vec::new();
+        for file in files {
+            let thread = std::thread::Builder::new().name("pages-sync".into());
+            syncs.push(thread.spawn_scoped(scope, || file.sync_all())?);
+        }
+        for sync in syncs {
+            sync.join().expect("a sync does not panic")?;
+        }
+        Ok(())
+    })
 }
 
 /// Syncs the directory that `path` is in.

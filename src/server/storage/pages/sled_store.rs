@@ -30,7 +30,7 @@ use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{PageKey, Turn};
 
 use super::removal::remove_database;
-use super::seal::{Seal, sync_all, sync_parent};
+use super::seal::{Seal, open_all, sync_parent, sync_together};
 use super::{
     AtRest, HEADER_BYTES_MAX, NOT_CLOSED, PageChange, PageError, PageReader, PageStore, PageWriter,
     StepSum, StoredPage, check_changes, count_change,
@@ -206,9 +206,8 @@ impl PageStore for SledPages {
         // Remove the seal first, so that a partly removed database never looks closed.
         self.unseal(turn)?;
         let gone = self.temporary_path("gone");
-        if if_exists(fs::rename(self.database(turn), &gone))?.is_some() {
-            sync_parent(&gone)?;
-        }
+        // The rename needs no sync: if a crash undoes it, the database still has no seal.
+        if_exists(fs::rename(self.database(turn), &gone))?;
         remove_all(&gone)
     }
 
@@ -416,8 +415,9 @@ impl PageWriter for SledWriter {
         self.open.close()?;
         let database = self.store.database(self.turn);
         if !planted(Fault::CheckpointNotSynced) {
-            self.file.sync_all()?;
-            sync_all(&database)?;
+            let mut files = open_all(&database)?;
+            files.push(self.file);
+            sync_together(&files)?;
         }
         Seal::take(&database, header)?.write(&self.store.seal(self.turn))
     }
