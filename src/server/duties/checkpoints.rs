@@ -9,9 +9,11 @@
 //!
 //! A checkpoint writes only the changed pages, but it hashes its whole database twice: before sled
 //! may open it, and for the new seal (`storage/pages/seal.rs`). A timed checkpoint of a large shard
-//! therefore waits in proportion to the duration of the last one. Volume, which bounds the replay,
-//! never waits, nor does a shard that keeps old segments.
+//! therefore waits in proportion to the duration of the last one. It also waits while the node
+//! receives a checkpoint: both need the same thread, and a shard's sales may wait for the receiver.
+//! Volume, which bounds the replay, never waits, nor does a shard that keeps old segments.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::{NodeId, ShardId};
@@ -20,6 +22,7 @@ use tokio::sync::watch;
 use super::config::MaintenanceConfig;
 use crate::raft::Group;
 use crate::runtime::{self, Instant};
+use crate::storage::Checkpoints;
 
 /// Interval between checks for a due checkpoint.
 const POLL_INTERVAL: Duration = runtime::IDLE_TICK;
@@ -50,6 +53,8 @@ fn first_part(node: NodeId, shard: ShardId) -> u32 {
 
 pub(crate) struct CheckpointSchedule {
     group: Group,
+    /// The checkpoints of all of the node's shards.
+    of_node: Vec<Arc<Checkpoints>>,
     config: MaintenanceConfig,
     stop: watch::Receiver<bool>,
     /// The volume applied, in commands and bytes, at which the next checkpoint is due.
@@ -66,6 +71,7 @@ pub(crate) struct CheckpointSchedule {
 impl CheckpointSchedule {
     pub(crate) fn new(
         group: Group,
+        of_node: Vec<Arc<Checkpoints>>,
         config: MaintenanceConfig,
         stop: watch::Receiver<bool>,
     ) -> CheckpointSchedule {
@@ -79,6 +85,7 @@ impl CheckpointSchedule {
         let due_at = now + config.checkpoint_every / PARTS * part;
         CheckpointSchedule {
             group,
+            of_node,
             config,
             stop,
             due,
@@ -110,7 +117,7 @@ impl CheckpointSchedule {
         if !has_grown && !self.group.gains_from_checkpoint() {
             self.purge().await;
         } else if has_grown
-            || now >= self.rested_at
+            || (now >= self.rested_at && !self.is_node_receiving())
             || self.group.segments_kept() > SEGMENTS_KEPT_MAX
         {
             self.checkpoint((commands, bytes)).await;
@@ -138,6 +145,10 @@ impl CheckpointSchedule {
                 crate::warn!(shard = %self.group.shard(), %error, "checkpoint failed");
             }
         }
+    }
+
+    fn is_node_receiving(&self) -> bool {
+        self.of_node.iter().any(|shard| shard.progress().is_some_and(|it| it.received))
     }
 
     fn is_large(&self) -> bool {
@@ -236,7 +247,7 @@ mod tests {
                 own: node,
             };
             let (_stop, stopped) = watch::channel(false);
-            let mut schedule = CheckpointSchedule::new(group.clone(), config, stopped);
+            let mut schedule = CheckpointSchedule::new(group.clone(), Vec::new(), config, stopped);
             let newest = || group.checkpoints().current().map(|(_, header)| header.sequence);
             schedule.poll(runtime::now()).await;
             assert_eq!(newest(), None, "it is not due yet");
@@ -275,7 +286,8 @@ mod tests {
                 own: NodeId(1),
             };
             let (_stop, stopped) = watch::channel(false);
-            let mut schedule = CheckpointSchedule::new(alone.group.clone(), config, stopped);
+            let mut schedule =
+                CheckpointSchedule::new(alone.group.clone(), Vec::new(), config, stopped);
             let mut items = 0;
             let mut checkpoints_at = async |schedule: &mut CheckpointSchedule, now| {
                 items += 1;
@@ -306,6 +318,33 @@ mod tests {
         });
     }
 
+    /// On a slow disk, the checkpoints of three shards doubled the pause of the fourth.
+    #[test]
+    fn timed_checkpoint_waits_while_another_shard_receives_one() {
+        run(async {
+            let (alone, other) = (Alone::start().await, Alone::start().await);
+            let config = MaintenanceConfig {
+                checkpoint_log_bytes: u64::MAX,
+                checkpoint_commands: u64::MAX,
+                checkpoint_every: Duration::ZERO,
+                compare_every: Duration::ZERO,
+                prefer_every: Duration::ZERO,
+                own: NodeId(1),
+            };
+            let (_stop, stopped) = watch::channel(false);
+            let of_node = vec![Arc::clone(other.group.checkpoints())];
+            let mut schedule =
+                CheckpointSchedule::new(alone.group.clone(), of_node, config, stopped);
+            alone.apply(&[define(item(1), 10)]).await;
+            let receiver = other.group.checkpoints().begin_receive().await.expect("it is free");
+            schedule.poll(runtime::now()).await;
+            assert!(alone.group.checkpoints().current().is_none());
+            drop(receiver);
+            schedule.poll(runtime::now()).await;
+            assert!(alone.group.checkpoints().current().is_some());
+        });
+    }
+
     #[test]
     fn passing_time_causes_no_checkpoint_until_it_pins_a_segment() {
         run(async {
@@ -320,7 +359,8 @@ mod tests {
                 own: NodeId(1),
             };
             let (_stop, stopped) = watch::channel(false);
-            let mut schedule = CheckpointSchedule::new(alone.group.clone(), config, stopped);
+            let mut schedule =
+                CheckpointSchedule::new(alone.group.clone(), Vec::new(), config, stopped);
             let mut checkpoints_after_idling = async || {
                 for _ in 0..5 {
                     alone.apply(&[Command::Advance]).await;

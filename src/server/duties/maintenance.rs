@@ -51,7 +51,10 @@ impl Maintenance {
     /// Maintains the shard until the node stops.
     pub async fn run(self) {
         let group = self.shard.group().clone();
-        let schedule = CheckpointSchedule::new(group.clone(), self.config, self.stop.clone());
+        let shards = self.router.shards().iter();
+        let of_node = shards.map(|shard| Arc::clone(shard.group().checkpoints())).collect();
+        let schedule =
+            CheckpointSchedule::new(group.clone(), of_node, self.config, self.stop.clone());
         let watch = LeadershipWatch::new(self.shard.clone(), Arc::clone(&self.router), self.config);
         tokio::select! {
             biased;
