@@ -26,13 +26,14 @@ enum Trial {
     StutteringLeader { stands_still_ms: u64 },
     SlowFollowerAndKilledLeader,
     SlowDisks,
+    SlowDisksAndKilledLeader,
     LargePacketsVanish { bytes_max: usize },
     LeaderReachesOneOfFour,
     LeaderMissesOneFollower,
     FirewalledLeader,
 }
 
-const TRIALS: [Trial; 12] = [
+const TRIALS: [Trial; 13] = [
     Trial::SlowLeader { round_trip_ms: 55 },
     Trial::SlowLeader { round_trip_ms: 200 },
     Trial::SlowLeader { round_trip_ms: 600 },
@@ -45,6 +46,7 @@ const TRIALS: [Trial; 12] = [
     Trial::LeaderReachesOneOfFour,
     Trial::LeaderMissesOneFollower,
     Trial::FirewalledLeader,
+    Trial::SlowDisksAndKilledLeader,
 ];
 
 /// The number of seeds that play each trial in a quiet and in a busy shop.
@@ -56,7 +58,8 @@ pub(crate) fn scene(seed: u64, trace: Trace) -> Verdict {
     let count = TRIALS.len() as u64;
     let trial = TRIALS[usize::try_from(seed % count).expect("a small number")];
     let load = if (seed / count).is_multiple_of(2) { Load::Quiet } else { Load::Busy };
-    let nodes = if matches!(trial, Trial::LeaderReachesOneOfFour) { 5 } else { 3 };
+    let has_five = matches!(trial, Trial::LeaderReachesOneOfFour | Trial::SlowDisksAndKilledLeader);
+    let nodes = if has_five { 5 } else { 3 };
     let plan = Plan { nodes, ..Plan::bare(seed, 1, Vec::new()) };
     play_plan(plan, trace, async move |world: Arc<World>| {
         world.trace.say("plan", format!("{trial:?} in a {load:?} shop"));
@@ -82,7 +85,9 @@ impl Trial {
             Trial::SlowDisks if world.judge.leaderships() > leaderships => {
                 Err("a leader moved although all nodes are slow".to_owned())
             }
-            Trial::SlowDisks | Trial::SlowFollowerAndKilledLeader => Ok(()),
+            Trial::SlowDisks
+            | Trial::SlowDisksAndKilledLeader
+            | Trial::SlowFollowerAndKilledLeader => Ok(()),
             Trial::SlowLeader { .. }
             | Trial::StutteringLeader { .. }
             | Trial::LargePacketsVanish { .. }
@@ -121,6 +126,10 @@ impl Trial {
                 majority.iter().for_each(|at| faults.inflict(*at, LastingFault::SlowDisk(ms(250))));
                 majority.push(leader);
                 LastingFault::SlowDisk(ms(250))
+            }
+            Trial::SlowDisksAndKilledLeader => {
+                majority.iter().for_each(|at| faults.inflict(*at, LastingFault::SlowDisk(ms(300))));
+                LastingFault::Killed
             }
             Trial::LargePacketsVanish { bytes_max } => {
                 LastingFault::LosesLargePackets { directions, bytes_max }
