@@ -27,8 +27,8 @@ use crate::raft::AppliedIndex;
 use crate::routing::{HistoryReader, MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::service::{
-    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeStatus, ReportWriter, SchemaStatus,
-    Service, Timers, ask_members,
+    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeProgress, NodeStatus, ReportWriter,
+    SchemaStatus, Service, ShardProgress, Timers, ask_members,
 };
 use crate::shard::{Histogram, Reply, Request};
 
@@ -312,6 +312,12 @@ impl NodeApi for NodeHandle {
             }
             Ok(outcome)
         })
+    }
+
+    fn progress(&self) -> NodeProgress {
+        let Some(running) = self.0.running() else { return NodeProgress::default() };
+        let shards = running.shards.iter().map(ShardProgress::of).collect();
+        NodeProgress { shards, links: running.fitness.survey() }
     }
 
     fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {

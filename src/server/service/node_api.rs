@@ -11,6 +11,7 @@ use holdfast_ledger::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::progress::NodeProgress;
 use super::reports::ReportWriter;
 use super::status::{Abstention, NodeStatus};
 use crate::access::{AccessControl, AccessSurvey};
@@ -179,6 +180,11 @@ pub trait NodeApi: Send + Sync + 'static {
         _deadline: Instant,
     ) -> BoxFuture<'static, Result<ClusterChangeOutcome, ClusterChangeError>> {
         Box::pin(async { Err(ClusterChangeError::Unavailable(NO_NODES.to_owned())) })
+    }
+
+    /// Returns whether the node keeps pace with its leaders, its proposals and its links.
+    fn progress(&self) -> NodeProgress {
+        NodeProgress::default()
     }
 
     /// Returns the members whose new address shard 0 cannot commit.

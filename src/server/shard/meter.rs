@@ -4,10 +4,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::{Answer, Refusal};
+use parking_lot::Mutex;
 
 use super::call::GateLane;
+use super::deadline::time_between;
 use super::request::Outcome;
 use super::status::{Histogram, Traffic};
+use crate::runtime::{self, Instant};
 
 /// Histogram bounds for durations, in seconds.
 const SECONDS: [f64; 14] = [
@@ -136,6 +139,8 @@ pub(crate) struct Meter {
     queued_finishes: AtomicU64,
     in_flight: AtomicU64,
     parked: AtomicU64,
+    /// When the oldest undecided entry was proposed.
+    oldest_proposal: Mutex<Option<Instant>>,
     commit_seconds: AtomicHistogram<{ SECONDS.len() + 1 }>,
     apply_seconds: AtomicHistogram<{ SECONDS.len() + 1 }>,
     batch_commands: AtomicHistogram<{ COMMANDS.len() + 1 }>,
@@ -257,6 +262,16 @@ impl Meter {
     pub(crate) fn depth(&self, in_flight: usize, parked: usize) {
         self.in_flight.store(in_flight as u64, Ordering::Relaxed);
         self.parked.store(parked as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn note_oldest_proposal(&self, proposed_at: Option<Instant>) {
+        *self.oldest_proposal.lock() = proposed_at;
+    }
+
+    /// Returns how long the oldest undecided entry has waited.
+    pub(crate) fn commit_wait(&self) -> Duration {
+        let proposed_at = *self.oldest_proposal.lock();
+        proposed_at.map_or(Duration::ZERO, |at| time_between(at, runtime::now()))
     }
 
     pub(crate) fn traffic(&self) -> Traffic {

@@ -110,7 +110,7 @@ fn view(state: &HttpState, status: &NodeStatus) -> ClusterBody {
             election_max_ms: status.timers.election_max,
             pause_after_ms: status.timers.pause_after,
         },
-        troubles: alerts::alerts(status, state.node.abstention().as_ref()),
+        troubles: alerts::alerts(status, &state.node.progress(), state.node.abstention().as_ref()),
         wall_clock: response::time(status.wall_clock),
         uptime_ms: status.uptime_ms,
         backup_age_ms: backup_age.map(|age| age.as_millis() as u64),

@@ -8,11 +8,11 @@ use holdfast_ledger::webhooks::WebhookProgress;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::BEHIND_ENTRIES_MAX;
+use super::{BEHIND_ENTRIES_MAX, progress};
 use crate::http::health;
 use crate::membership::UnrecordedMove;
 use crate::routing::MemberSpec;
-use crate::service::{Abstention, NodeStatus};
+use crate::service::{Abstention, NodeProgress, NodeStatus};
 use crate::shard::{Role, ShardStatus};
 use crate::webhook::WebhookState;
 
@@ -31,7 +31,8 @@ pub(crate) struct NodeAlert {
     pub why: String,
     /// The remedy, with a command where possible.
     pub act: String,
-    /// `no-quorum`, `silent-node`, `history` or `other`. Older nodes omit it; kinds may be added.
+    /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `history` or `other`. Older nodes omit
+    /// it; kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -46,13 +47,17 @@ pub(crate) struct NodeAlert {
 pub enum AlertKind {
     /// Shards have no quorum or no leader.
     NoQuorum,
+    /// A leader's entry does not commit.
+    NoCommit,
     SilentNode,
+    /// The reporting node is catching up.
+    Behind,
     History,
     #[serde(other)]
     Other,
 }
 
-fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> NodeAlert {
+pub(super) fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> NodeAlert {
     let (severity, kind) = (Severity::Broken, AlertKind::Other);
     NodeAlert { severity, what, why: why.into(), act: act.into(), kind, silent_node: None }
 }
@@ -62,7 +67,11 @@ pub(super) fn warning(what: String, why: impl Into<String>, act: impl Into<Strin
 }
 
 /// Returns all current alerts, the most severe first.
-pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Vec<NodeAlert> {
+pub(crate) fn alerts(
+    status: &NodeStatus,
+    progress: &NodeProgress,
+    abstention: Option<&Abstention>,
+) -> Vec<NodeAlert> {
     let mut found = Vec::new();
     let own = status.node;
     if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
@@ -89,7 +98,8 @@ pub(crate) fn alerts(status: &NodeStatus, abstention: Option<&Abstention>) -> Ve
     }
     found.extend(disk_alerts(status));
     found.extend(clock_alerts(status));
-    found.extend(abstention.and_then(|it| abstention_alert(status, it)));
+    found.extend(abstention.and_then(|it| abstention_alert(status, progress, it)));
+    found.extend(progress::alerts(status, progress));
     found.extend(peer_alerts(status));
     for shard in &status.shards {
         found.extend(replica_alerts(status, shard));
@@ -188,8 +198,13 @@ fn clock_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     far.collect()
 }
 
-/// Reports why the node does not lead, unless the finding about its clock or full disk does.
-fn abstention_alert(status: &NodeStatus, abstention: &Abstention) -> Option<NodeAlert> {
+/// Reports why the node does not lead, unless the finding about its clock or full disk does. A
+/// starved process finds its appends old, which says nothing about its disk.
+fn abstention_alert(
+    status: &NodeStatus,
+    progress: &NodeProgress,
+    abstention: &Abstention,
+) -> Option<NodeAlert> {
     if status.clocks.wild {
         return None;
     }
@@ -207,6 +222,7 @@ fn abstention_alert(status: &NodeStatus, abstention: &Abstention) -> Option<Node
             "no action is needed; to see the progress: holdfast node list",
         ),
         Abstention::Unfit(_) if status.log.waits_for_room_ms.is_some() => return None,
+        Abstention::Unfit(_) if progress.links.is_starved() => return None,
         Abstention::Unfit(_) => warning(
             symptom,
             "leadership was handed over wherever another node could take it",

@@ -1,12 +1,14 @@
 //! Liveness and readiness. A node is alive if it responds. It is ready if every shard has a known
-//! leader, is not paused, and has a running local replica. With `?shards=any` one such shard is
-//! enough, so that a balancer does not stop the items of every shard when one pauses.
+//! leader, is not paused, and has a local replica that runs and has caught up. With `?shards=any`
+//! one serving shard is enough, so that a balancer does not stop the items of every shard when one
+//! pauses. A replica that is behind still serves, because it forwards.
 
 pub(super) mod alerts;
 pub(super) mod certificates;
 pub(super) mod history;
 pub(super) mod lifecycle;
 pub(super) mod memory;
+mod progress;
 pub(super) mod restore;
 pub(super) mod tenants;
 pub(super) mod tokens;
@@ -23,7 +25,7 @@ use super::request::{HttpCall, explain};
 use super::response::{self, HandlerResult};
 use super::schema_gate::UNFOUNDED;
 use super::state::HttpState;
-use crate::service::NodeStatus;
+use crate::service::{NodeProgress, NodeStatus};
 use crate::shard::{Role, ShardStatus};
 
 /// Explains why a node serves no shards: it has stopped, or it has not joined a cluster.
@@ -83,8 +85,8 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
             return Err(explain::wrong("verbose", rule, other.as_bytes()));
         }
     };
-    let status = state.node.status();
-    let mut reasons = reasons(&status);
+    let (status, progress) = (state.node.status(), state.node.progress());
+    let mut reasons = reasons(&status, &progress);
     let mut is_ready = if needs_all { reasons.is_empty() } else { serves_any_shard(&status) };
     if is_ready && state.is_unfounded() {
         is_ready = false;
@@ -106,7 +108,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         text.push('\n');
         write_shard_table(&status, &mut text);
         write_disk_and_clock(&status, &mut text);
-        let mut found = alerts::alerts(&status, state.node.abstention().as_ref());
+        let mut found = alerts::alerts(&status, &progress, state.node.abstention().as_ref());
         found.splice(0..0, alerts::moved_nodes(&state.node.unrecorded_moves()));
         found.extend(history::alerts(status.node, &history::survey(state, &state.node.shards())));
         for one in found {
@@ -138,9 +140,10 @@ pub(crate) fn readyz_doc() -> RouteDoc {
 }
 
 /// Returns the reasons why a node is not ready; empty if it is ready.
-pub(crate) fn reasons(status: &NodeStatus) -> Vec<String> {
+pub(crate) fn reasons(status: &NodeStatus, progress: &NodeProgress) -> Vec<String> {
     let mut reasons = node_reasons(status);
     reasons.extend(status.shards.iter().flat_map(shard_reasons));
+    reasons.extend(progress::reasons(progress));
     reasons
 }
 

@@ -7,6 +7,7 @@ pub(super) mod counters;
 mod events;
 mod families;
 mod history;
+mod progress;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -27,7 +28,7 @@ use super::response::{self, HandlerResult};
 use super::route::Route;
 use super::state::HttpState;
 use crate::access::AccessControl;
-use crate::service::{LogStatus, NodeStatus, ReplicaFigures};
+use crate::service::{LogStatus, NodeProgress, NodeStatus, ReplicaFigures};
 use crate::shard::{Histogram, Role, ShardStatus};
 use crate::trace::TraceCounters;
 use crate::transfer::StockTraffic;
@@ -40,7 +41,9 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let mut scrape = Scrape::default();
     access_metrics(&mut scrape, &state.access);
     http_metrics(&mut scrape, &state.counts);
-    node_metrics(&mut scrape, &status);
+    let progress = state.node.progress();
+    node_metrics(&mut scrape, &status, &progress);
+    progress::progress_metrics(&mut scrape, &progress);
     scrape.each(MemoryUse::read().as_slice(), |m, memory| {
         m.gauge("memory_resident_bytes", "Resident memory of the process", memory.resident_bytes);
         let help = "The least of the machine's memory and the limits of the control group";
@@ -143,13 +146,13 @@ fn access_metrics(m: &mut Scrape, access: &AccessControl) {
     m.counter("access_actions_dropped", help, access.audit.dropped());
 }
 
-fn node_metrics(m: &mut Scrape, status: &NodeStatus) {
+fn node_metrics(m: &mut Scrape, status: &NodeStatus, progress: &NodeProgress) {
     let (node, version) = (status.node.to_string(), env!("CARGO_PKG_VERSION"));
     let (name, region) = (status.name.as_deref().unwrap_or(&node), status.region.as_str());
     m.labelled(&[("node", &node), ("name", name), ("region", region), ("version", version)], |m| {
         m.gauge("node_info", "Always 1; the labels identify the node", 1);
     });
-    m.flag("ready", "Whether /readyz reports ready", health::reasons(status).is_empty());
+    m.flag("ready", "Whether /readyz reports ready", health::reasons(status, progress).is_empty());
     let help = "Nodes that may still fail before a shard loses its quorum";
     m.gauge("failures_tolerated", help, failures_tolerated(status));
     m.millis("uptime_seconds", "Time since the node started", status.uptime_ms);

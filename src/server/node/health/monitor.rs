@@ -202,6 +202,8 @@ fn publish_condition(live: &RunningNode, disk_fault: Option<HandoverCause>, conf
     let is_skewed = live.clocks.is_skewed();
     let message = if disk_fault == Some(HandoverCause::FullDisk) {
         Some("its disk is full: the write-ahead log waits for room".to_owned())
+    } else if disk_fault.is_some() && live.fitness.survey().is_starved() {
+        Some("its process is starved: it stands still too long to sync the log".to_owned())
     } else if disk_fault.is_some() {
         Some("the disk hangs: it takes too long to sync the log".to_owned())
     } else if is_skewed {

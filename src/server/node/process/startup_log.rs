@@ -15,7 +15,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Logs the node's identity whenever it changes, until the node is first ready.
 pub(crate) async fn log_startup(controller: Weak<NodeController>) {
     let mut logged = None;
-    while let Some(status) = controller.upgrade().map(|node| NodeHandle(node).status()) {
+    let read = |node: NodeHandle| (node.status(), node.progress());
+    while let Some((status, progress)) = controller.upgrade().map(NodeHandle).map(read) {
         let line = match (&status.cluster_id, &status.stopped) {
             (Some(cluster), None) => Some(format!("node {} of cluster {cluster}", status.node)),
             (None, None) => {
@@ -32,7 +33,7 @@ pub(crate) async fn log_startup(controller: Weak<NodeController>) {
             crate::info!("{message}");
             logged = line;
         }
-        if http::unready(&status).is_empty() {
+        if http::unready(&status, &progress).is_empty() {
             crate::info!("ready");
             return;
         }

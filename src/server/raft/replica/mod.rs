@@ -6,6 +6,7 @@
 
 pub(super) mod active_schema;
 pub(super) mod applied;
+mod apply_lag;
 pub(super) mod digest;
 mod history;
 pub(super) mod leader_contact;
@@ -32,6 +33,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 
 use self::active_schema::ActiveSchema;
+use self::apply_lag::ApplyLag;
 use self::leader_contact::LeaderContact;
 pub use self::state::AppliedState;
 use self::state::DigestMarks;
@@ -77,6 +79,7 @@ pub struct Replica {
     bytes: AtomicU64,
     /// The timing of messages from the leader.
     pub(super) leader_contact: Arc<LeaderContact>,
+    apply_lag: Mutex<ApplyLag>,
     timer: OnceLock<EntryTimer>,
     /// Receives the events of each entry, if this node records them.
     pub(super) events: OnceLock<ShardEvents>,
@@ -134,6 +137,7 @@ impl Replica {
             commands: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             leader_contact: Arc::default(),
+            apply_lag: Mutex::default(),
             timer: OnceLock::new(),
             events: OnceLock::new(),
             history: OnceLock::new(),
@@ -274,6 +278,18 @@ impl Replica {
     /// Returns whether this is a follower that receives entries as they are committed.
     pub(crate) fn is_caught_up(&self) -> bool {
         self.leader_contact.is_caught_up()
+    }
+
+    /// Records that the leader has committed up to `committed`.
+    pub(super) fn note_commit(&self, committed: LogIndex) {
+        let applied = self.read().applied.map(|at| at.index).unwrap_or_default();
+        self.apply_lag.lock().note(committed, applied, runtime::now());
+    }
+
+    /// Returns the committed entries that this follower lacks, unless that is its usual lag.
+    pub(crate) fn entries_behind(&self) -> Option<u64> {
+        let applied = self.read().applied.map(|at| at.index).unwrap_or_default();
+        self.apply_lag.lock().entries_behind(applied)
     }
 
     /// Locks the state for reading if that does not block.

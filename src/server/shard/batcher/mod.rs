@@ -157,6 +157,7 @@ impl Batcher {
             self.queue_clock.resume();
         }
         self.gate.meter.depth(self.gate.in_flight.len(), self.gate.parked.len());
+        self.gate.meter.note_oldest_proposal(self.proposed.front().map(|entry| entry.proposed_at));
         self.gate.flush_replies();
     }
 

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::HandoverCause;
 use super::probation::Probation;
+use super::survey::{FitnessSurvey, SurveyedLink};
 use crate::runtime;
 
 /// The samples that count, one for each poll.
@@ -249,6 +250,22 @@ impl Fitness {
         FitnessView { unfit: all.unfit, peers }
     }
 
+    /// Returns the figures for operators. A link appears once it has all its samples.
+    pub(crate) fn survey(&self) -> FitnessSurvey {
+        let all = self.0.lock();
+        let surveyed = |(peer, link): (&NodeId, &LinkHistory)| {
+            let report = link.report.given();
+            SurveyedLink {
+                peer: *peer,
+                round_trip: link.round_trips.iter().flatten().min().copied(),
+                loses_calls: report.is_some() && all.is_cut(link),
+                best_of_peer: report.and_then(|report| report.good_links.values().min().copied()),
+            }
+        };
+        let sampled = all.links.iter().filter(|(_, link)| link.round_trips.len() == SAMPLES_KEPT);
+        FitnessSurvey { stands_still: all.usual_stall(), links: sampled.map(surveyed).collect() }
+    }
+
     /// Returns the figures for the members.
     pub(crate) fn report(&self) -> FitnessReport {
         let all = self.0.lock();
@@ -272,8 +289,12 @@ impl Fitness {
 
 impl Measurements {
     fn best_round_trip(&self, link: &LinkHistory) -> Option<Duration> {
-        let stall = self.delays.iter().map(|delay| delay.stood_still).min().unwrap_or_default();
-        Some(*link.round_trips.iter().flatten().min()? + stall)
+        Some(*link.round_trips.iter().flatten().min()? + self.usual_stall())
+    }
+
+    /// Returns the time for which the process has stood still before each of the last polls.
+    fn usual_stall(&self) -> Duration {
+        self.delays.iter().map(|delay| delay.stood_still).min().unwrap_or_default()
     }
 
     /// A complaint does not count if this node's own load can explain the failed calls.

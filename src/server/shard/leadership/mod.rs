@@ -13,8 +13,10 @@ mod cause;
 mod fitness;
 mod probation;
 mod reach;
+mod survey;
 mod verdict;
 
 pub(crate) use cause::HandoverCause;
 pub(crate) use fitness::{Fitness, LinkSample, PeerReport};
+pub(crate) use survey::{FitnessSurvey, SurveyedLink};
 pub(crate) use verdict::{LeadVerdict, Situation, Stall, StallKind, WayOut, successors, verdict};

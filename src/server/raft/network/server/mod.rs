@@ -110,6 +110,7 @@ async fn append(
     // A message from a deposed leader does not count as contact.
     if !matches!(response, Err(AppendError::HigherVote(_))) {
         group.replica.leader_contact.note(arrived_at, index_of(last), index_of(committed));
+        group.replica.note_commit(index_of(committed));
     }
     if is_heartbeat && response.is_ok() && is_log_stuck(group) {
         return Err("its log has not been synced for a whole lease".to_owned());

@@ -1,0 +1,151 @@
+//! Findings about a node that runs, but does not keep pace: a replica that is behind, a leader
+//! whose entries do not commit, a starved process, and slow links.
+
+use std::time::Duration;
+
+use holdfast_ledger::NodeId;
+
+use super::alerts::{AlertKind, NodeAlert, broken, warning};
+use crate::service::{NodeProgress, NodeStatus, ShardProgress};
+use crate::shard::leadership::SurveyedLink;
+
+/// A commit that takes longer is an outage. It outlasts the slowest disk that still sells.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// Returns a reason against readiness for each replica that is behind.
+pub(super) fn reasons(progress: &NodeProgress) -> impl Iterator<Item = String> {
+    progress.shards.iter().filter_map(|ShardProgress { shard, entries_behind, .. }| {
+        let entries = (*entries_behind)?;
+        Some(format!("shard {shard}: catching up, {entries} entries behind its leader"))
+    })
+}
+
+pub(super) fn alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
+    let own = status.node;
+    let mut found = Vec::from_iter(progress.shards.iter().filter_map(|it| stall_alert(own, it)));
+    found.extend(lag_alert(own, &progress.shards));
+    if progress.links.is_starved() {
+        found.push(starvation_alert(own, progress.links.stands_still));
+    } else {
+        let heartbeat = Duration::from_millis(status.timers.heartbeat);
+        found.extend(link_alerts(own, &progress.links.links, heartbeat));
+    }
+    found
+}
+
+fn stall_alert(own: NodeId, progress: &ShardProgress) -> Option<NodeAlert> {
+    let ShardProgress { shard, commit_wait, .. } = *progress;
+    if commit_wait <= COMMIT_WAIT_MAX {
+        return None;
+    }
+    let alert = broken(
+        format!("shard {shard}: an entry of node {own} does not commit"),
+        format!("it has waited for {} s, and the shard's sales fail", commit_wait.as_secs()),
+        "check the other nodes' disks, and the MTU and bandwidth between the peer ports",
+    );
+    Some(NodeAlert { kind: AlertKind::NoCommit, ..alert })
+}
+
+fn lag_alert(own: NodeId, shards: &[ShardProgress]) -> Option<NodeAlert> {
+    let entries =
+        shards.iter().filter_map(|shard| shard.entries_behind).reduce(u64::saturating_add)?;
+    let alert = warning(
+        format!("node {own} is catching up"),
+        format!(
+            "it lacks {entries} log entries; if another node stops now, sales wait for this one"
+        ),
+        "restart no other node yet. If the number does not fall, check its disk and network",
+    );
+    Some(NodeAlert { kind: AlertKind::Behind, ..alert })
+}
+
+fn starvation_alert(own: NodeId, stands_still: Duration) -> NodeAlert {
+    warning(
+        format!("node {own}: its process is starved"),
+        format!(
+            "it stands still for {} ms at a time, and delays every request that it takes",
+            stands_still.as_millis()
+        ),
+        "on its machine, check the CPU limit, steal time and swapping: vmstat 1",
+    )
+}
+
+/// The fault of a link. A round trip counts as slow if it outlasts a heartbeat's interval.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum LinkFault {
+    LosesCalls,
+    Slow(Duration),
+}
+
+impl LinkFault {
+    fn of(link: &SurveyedLink, heartbeat: Duration) -> Option<LinkFault> {
+        if link.loses_calls {
+            return Some(LinkFault::LosesCalls);
+        }
+        link.round_trip.filter(|time| *time > heartbeat).map(LinkFault::Slow)
+    }
+
+    fn alert(self, own: NodeId, peers: &str) -> NodeAlert {
+        match self {
+            LinkFault::LosesCalls => warning(
+                format!("node {own}: calls between it and {peers} fail"),
+                "small messages pass, but large ones or those of one direction do not",
+                "check the MTU, a firewall on the peer port, and round trips above 400 ms",
+            ),
+            LinkFault::Slow(time) => warning(
+                format!("node {own}: its network to {peers} is slow"),
+                format!("a round trip takes {} ms, and so does a commit over it", time.as_millis()),
+                "check the route with ping and mtr. For a distant site, raise the [raft] timers",
+            ),
+        }
+    }
+}
+
+/// Names this node if all its links are bad. Otherwise names each bad link whose other end has a
+/// good one: without any, that member names itself.
+fn link_alerts(own: NodeId, links: &[SurveyedLink], heartbeat: Duration) -> Vec<NodeAlert> {
+    let fault = |link: &SurveyedLink| LinkFault::of(link, heartbeat);
+    let has_good_link = links.iter().any(|link| link.round_trip.is_some() && fault(link).is_none());
+    if !has_good_link {
+        let worst = links.iter().filter_map(fault).min();
+        return Vec::from_iter(worst.map(|fault| fault.alert(own, "the other nodes")));
+    }
+    let is_peer_well = |link: &&SurveyedLink| link.best_of_peer.is_some_and(|it| it <= heartbeat);
+    let alert = |link: &SurveyedLink| Some(fault(link)?.alert(own, &format!("node {}", link.peer)));
+    links.iter().filter(is_peer_well).filter_map(alert).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn link(peer: u64, round_trip_ms: Option<u64>, best_of_peer_ms: u64) -> SurveyedLink {
+        SurveyedLink {
+            peer: NodeId(peer),
+            round_trip: round_trip_ms.map(Duration::from_millis),
+            loses_calls: false,
+            best_of_peer: Some(Duration::from_millis(best_of_peer_ms)),
+        }
+    }
+
+    fn symptoms(links: &[SurveyedLink]) -> Vec<String> {
+        let found = link_alerts(NodeId(1), links, Duration::from_millis(50));
+        found.into_iter().map(|alert| alert.what).collect()
+    }
+
+    #[test]
+    fn slow_network_is_reported_by_the_node_that_has_it() {
+        let all = ["node 1: its network to the other nodes is slow"];
+        assert_eq!(symptoms(&[link(2, Some(55), 1), link(3, Some(56), 1)]), all);
+        assert_eq!(symptoms(&[link(2, Some(55), 1), link(3, None, 1)]), all);
+        assert!(symptoms(&[link(2, Some(55), 55), link(3, Some(1), 1)]).is_empty());
+        let one = ["node 1: its network to node 2 is slow"];
+        assert_eq!(symptoms(&[link(2, Some(55), 1), link(3, Some(1), 1)]), one);
+    }
+
+    #[test]
+    fn distant_site_and_stopped_members_are_no_fault_of_a_link() {
+        assert!(symptoms(&[link(2, Some(40), 1), link(3, Some(40), 1)]).is_empty());
+        assert!(symptoms(&[link(2, None, 1), link(3, None, 1)]).is_empty());
+    }
+}

@@ -1,0 +1,38 @@
+//! Whether a node keeps pace: its replicas, its commits, its links and its process.
+//!
+//! These facts complete the released `NodeStatus`, which cannot grow.
+
+use std::time::Duration;
+
+use holdfast_ledger::ShardId;
+
+use crate::shard::ShardHandle;
+use crate::shard::leadership::FitnessSurvey;
+
+/// One node's progress, as it sees it.
+#[derive(Debug, Clone, Default)]
+pub struct NodeProgress {
+    pub(crate) shards: Vec<ShardProgress>,
+    pub(crate) links: FitnessSurvey,
+}
+
+/// One replica's progress.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ShardProgress {
+    pub(crate) shard: ShardId,
+    /// The committed entries that a follower lacks, unless that is its usual lag.
+    pub(crate) entries_behind: Option<u64>,
+    /// How long the oldest proposal of a leader has waited for its commit. Zero on a follower.
+    pub(crate) commit_wait: Duration,
+}
+
+impl ShardProgress {
+    pub(crate) fn of(shard: &ShardHandle) -> ShardProgress {
+        let idle = ShardProgress { shard: shard.shard(), ..ShardProgress::default() };
+        if shard.is_leader() {
+            ShardProgress { commit_wait: shard.meter.commit_wait(), ..idle }
+        } else {
+            ShardProgress { entries_behind: shard.replica().entries_behind(), ..idle }
+        }
+    }
+}
