@@ -56,6 +56,26 @@ groups:
           summary: Shard {{ $labels.shard }} has no leader or is paused.
           runbook_url: docs/reference/alerts.md#shard-paused
 
+      # The symptom, whatever its cause: more calls fail than get a verdict, or an entry is stuck.
+      # A refusal is a verdict. `for` exceeds the window, so that one failover does not fire.
+      - alert: HoldfastSalesFailing
+        expr: |
+          sum by (job, shard) (
+            rate(holdfast_unknown_outcomes_total[40s])
+            + rate(holdfast_paused_refusals_total[40s])
+            + rate(holdfast_shed_total[40s])
+          ) > sum by (job, shard) (
+            rate(holdfast_grants_total[40s])
+            + rate(holdfast_replays_total[40s])
+            + sum without (reason) (rate(holdfast_refusals_total[40s]))
+          )
+          or max by (job, shard) (holdfast_shard_commit_wait_seconds) > 10
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Most calls to shard {{ $labels.shard }} fail, or its entries do not commit.
+          runbook_url: docs/reference/alerts.md#sales-failing
+
       # `max`, because an isolated node reports 0 even when four of five nodes are healthy.
       - alert: HoldfastNoFailureTolerated
         expr: max by (job) (holdfast_failures_tolerated) == 0

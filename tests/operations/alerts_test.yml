@@ -582,3 +582,67 @@ tests:
     alert_rule_test:
       - {alertname: HoldfastBackupStale, eval_time: 2h, exp_alerts: *stale}
       - {alertname: HoldfastBackupMissing, eval_time: 2h, exp_alerts: []}
+
+  - name: failing calls page, but neither a sell-out nor one failover does
+    interval: 15s
+    input_series:
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="0"}
+        values: 0x8 100+100x15
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="0"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="0"}
+        values: 0x24
+      - series: holdfast_grants_total{job="holdfast",instance="a",shard="0"}
+        values: 0+100x8 800x15
+      - series: holdfast_replays_total{job="holdfast",instance="a",shard="0"}
+        values: 0x24
+      - series: holdfast_refusals_total{job="holdfast",instance="a",shard="0",reason="sold-out"}
+        values: 0x24
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="1"}
+        values: 0+1x24
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="1"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="1"}
+        values: 0x24
+      - series: holdfast_grants_total{job="holdfast",instance="a",shard="1"}
+        values: 0x24
+      - series: holdfast_replays_total{job="holdfast",instance="a",shard="1"}
+        values: 0x24
+      - series: holdfast_refusals_total{job="holdfast",instance="a",shard="1",reason="sold-out"}
+        values: 0+9000x24
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="2"}
+        values: 0x8 5x15
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="2"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="2"}
+        values: 0x24
+      - series: holdfast_grants_total{job="holdfast",instance="a",shard="2"}
+        values: 0x24
+      - series: holdfast_replays_total{job="holdfast",instance="a",shard="2"}
+        values: 0x24
+      - series: holdfast_refusals_total{job="holdfast",instance="a",shard="2",reason="sold-out"}
+        values: 0x24
+    alert_rule_test:
+      - {alertname: HoldfastSalesFailing, eval_time: 2m, exp_alerts: []}
+      - alertname: HoldfastSalesFailing
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: "0"}
+            exp_annotations:
+              summary: Most calls to shard 0 fail, or its entries do not commit.
+              runbook_url: docs/reference/alerts.md#sales-failing
+
+  - name: an entry that does not commit pages in a quiet shop
+    interval: 1m
+    input_series:
+      - series: holdfast_shard_commit_wait_seconds{job="holdfast",instance="a",shard="0"}
+        values: 0 20 80
+    alert_rule_test:
+      - {alertname: HoldfastSalesFailing, eval_time: 1m, exp_alerts: []}
+      - alertname: HoldfastSalesFailing
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: "0"}
+            exp_annotations:
+              summary: Most calls to shard 0 fail, or its entries do not commit.
+              runbook_url: docs/reference/alerts.md#sales-failing
