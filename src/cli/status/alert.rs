@@ -61,7 +61,7 @@ impl StatusAlert {
 
     pub(super) fn is_about_quorum(&self) -> bool {
         match self.kind {
-            Some(kind) => kind == AlertKind::NoQuorum,
+            Some(kind) => matches!(kind, AlertKind::NoQuorum | AlertKind::NoCommit),
             None => {
                 self.what.ends_with("paused (quorum-lost)")
                     || self.what.contains("no leader is known")

@@ -6,6 +6,7 @@
 
 mod alert;
 mod backup;
+mod best_report;
 pub(super) mod discovery;
 #[cfg(test)]
 mod fixtures;
@@ -25,10 +26,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use holdfast_client::CallError;
 use holdfast_client::api::{Node, NodeDisk, Shard};
+use holdfast_server::http::AlertKind;
 use holdfast_server::offline::recover::members_in;
-use holdfast_server::runtime::sleep;
+use holdfast_server::runtime::{now, sleep_until};
 use serde_json::{Value, json};
 
 use super::json::without_nulls;
@@ -37,7 +38,7 @@ use super::output::format::{listed, span};
 use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
 use alert::{AlertLevel, StatusAlert, silence, warning};
-use poll::{ClusterPoll, is_stale, stale_alert};
+use poll::{ClusterPoll, Failures, is_stale, stale_alert};
 use unknown_nodes::address_of;
 use view::{NodeView, UnknownNode};
 
@@ -48,12 +49,13 @@ use view::{NodeView, UnknownNode};
   holdfast status --data-dir /var/lib/holdfast
   watch -n 2 holdfast status
 
-Exits 3 if a shard has no leader or is paused, or if no node of --url is serving.
-Exits 4 if all shards are serving but something needs attention, such as a suspended or expiring
-token, or a tenant whose items are all paused. A finding marked · may be intended, and exits 0.
+Exits 3 if a shard has no leader, is paused or commits nothing, or if no node of --url is serving.
+Exits 4 if all shards are serving but something needs attention, such as a node that is catching up,
+a suspended or expiring token, or a tenant whose items are all paused. A finding marked · may be
+intended, and exits 0.
 
-Node states: DOWN does not respond to this command, STALE has lost contact with leaders, EMPTY has
-lost its data, OTHER belongs to another cluster.")]
+Node states: DOWN does not respond to this command, STALE has lost contact with leaders, BEHIND is
+catching up, EMPTY has lost its data, OTHER belongs to another cluster.")]
 pub(super) struct Status {
     /// Ask the members that this data directory lists, instead of --url. Its node may be down.
     #[arg(long, value_name = "DIR")]
@@ -63,7 +65,7 @@ pub(super) struct Status {
 /// How long each other node may take to return its view.
 const VIEW_TIMEOUT_MS: u64 = 1_500;
 const VIEW_TIMEOUT: Duration = Duration::from_millis(VIEW_TIMEOUT_MS);
-/// The delay before the second poll: long enough for all nodes to exchange reports.
+/// The time between the starts of both polls: long enough for all nodes to exchange reports.
 const SECOND_POLL_DELAY: Duration = Duration::from_millis(1_200);
 
 impl Status {
@@ -76,13 +78,14 @@ impl Status {
         let console = global.console();
         // Polls omit the nodes that fail, so report invalid flags first.
         global.client()?;
-        let mut seen = ClusterPoll::fetch(&global).await?;
+        let (began, mut failures) = (now(), Failures::new());
+        let mut seen = ClusterPoll::fetch(&global, &mut failures).await?;
         if seen.needs_second_poll() {
-            sleep(SECOND_POLL_DELAY).await;
+            sleep_until(began + SECOND_POLL_DELAY).await;
             // If the second poll fails, keep the first result.
-            seen = ClusterPoll::fetch(&global).await.unwrap_or(seen);
+            seen = ClusterPoll::fetch(&global, &mut failures).await.unwrap_or(seen);
         }
-        let ClusterPoll { mut cluster, views, mut alerts, from_other_member } = seen;
+        let ClusterPoll { mut cluster, views, mut alerts, from_other_member, serving } = seen;
         if !cluster.takes_part() {
             commands::direct_to("MEMBER_URL".to_owned());
         } else if from_other_member || self.data_dir.is_some() {
@@ -95,7 +98,7 @@ impl Status {
         if cluster.takes_part() && cluster.unavailable_shards().is_empty() {
             let (mut of_shops, mut of_retention) = (Vec::new(), Vec::new());
             if !cluster.nodes.is_empty() {
-                let serving = shops::serving_nodes(&global, &cluster, from_other_member).await;
+                let serving = shops::serving_nodes(&global, &cluster, &serving, from_other_member);
                 of_shops = shops::findings(&serving, &cluster).await;
                 of_retention = Box::pin(retention::notes(&serving, &cluster)).await;
             }
@@ -125,7 +128,11 @@ impl Status {
             let message = format!("{addresses} is not serving: the above is from other members");
             return Err(CliError::Unavailable(message));
         }
-        let outage = cluster.unavailable_shards();
+        let mut outage = cluster.unavailable_shards();
+        if outage.is_empty() {
+            let stalls = alerts.iter().filter(|one| one.kind == Some(AlertKind::NoCommit));
+            outage.extend(stalls.map(|one| one.what.clone()));
+        }
         if !outage.is_empty() {
             return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
         }
@@ -144,11 +151,7 @@ impl Status {
 
 /// Merges the alerts of all nodes, without duplicates and worst first. Adds one for each member
 /// that does not respond, with its entry in `failures`: a refused certificate or token looks alike.
-fn all_alerts(
-    cluster: &NodeView,
-    views: &[NodeView],
-    failures: &BTreeMap<String, CallError>,
-) -> Vec<StatusAlert> {
+fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Vec<StatusAlert> {
     let (mut found, mut down) = (unknown_nodes::alerts(cluster), Vec::new());
     let recovery = ", once a majority is back. If a majority is lost: holdfast recover --help";
     let recovery = if lacks_majority(cluster, views) { recovery } else { "" };
@@ -290,11 +293,12 @@ fn lacks_majority(cluster: &NodeView, views: &[NodeView]) -> bool {
 }
 
 /// Returns how many more nodes may fail while every shard still grants. A shard needs a majority
-/// with writable logs, including one node with enough disk space to lead.
+/// with writable logs that have caught up, including one node with enough disk space to lead.
 fn may_fail(cluster: &NodeView, views: &[NodeView]) -> usize {
     let writes = |view: &&NodeView| {
         let is_blocked = |it: &NodeDisk| it.log_failed.is_some() || it.waits_for_room_ms.is_some();
-        view.takes_part() && !is_stale(cluster, view) && !view.disk.iter().any(is_blocked)
+        let is_current = !is_stale(cluster, view) && !view.reports(AlertKind::Behind);
+        view.takes_part() && is_current && !view.disk.iter().any(is_blocked)
     };
     let more = |shard: &Shard| {
         let voters = &shard.voters;

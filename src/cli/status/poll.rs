@@ -1,8 +1,12 @@
 //! One poll of a cluster: finds a node that answers, asks all members, and picks the view to show.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use holdfast_client::CallError;
+
 use super::alert::{StatusAlert, warning};
+use super::best_report::{adopt_best_reports, recency};
 use super::discovery::{local_siblings, members_of, poll_members};
 use super::unknown_nodes::{self, NodeReply, address_of, other_known_urls};
 use super::view::NodeView;
@@ -12,6 +16,9 @@ use crate::{CliError, GlobalArgs};
 /// How long to retry when none of the given nodes accepts a connection.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Why each node gave no view, by `host:port`. A silent node is waited for only once.
+pub(super) type Failures = BTreeMap<String, CallError>;
+
 pub(super) struct ClusterPoll {
     /// The view to show: a named node's, unless another member sees more shards serve.
     pub(super) cluster: NodeView,
@@ -20,14 +27,21 @@ pub(super) struct ClusterPoll {
     pub(super) alerts: Vec<StatusAlert>,
     /// The view is not from a named node: each of them is down, empty or stale.
     pub(super) from_other_member: bool,
+    /// The addresses of `--url` at which a node takes part in a cluster.
+    pub(super) serving: Vec<String>,
 }
 
 impl ClusterPoll {
-    pub(super) async fn fetch(global: &GlobalArgs) -> Result<ClusterPoll, CliError> {
-        let (first, named) = first_contact(global).await?;
+    pub(super) async fn fetch(
+        global: &GlobalArgs,
+        failures: &mut Failures,
+    ) -> Result<ClusterPoll, CliError> {
+        let (first, named) = first_contact(global, failures).await?;
         let (id, own) = (first.cluster_id.as_deref(), first.http_addr.as_str());
         let urls = members_of(&global.credentials, &first);
-        let replies = poll_members(global, id, urls, &[own], VIEW_TIMEOUT).await;
+        let skipped = Vec::from_iter(failures.keys().map(String::as_str).chain([own]));
+        let replies = poll_members(global, id, urls, &skipped, VIEW_TIMEOUT).await;
+        failures.extend(replies.failures);
         let (others, unknown) = unknown_nodes::partition(&first, replies.answers, &named);
         let mut views: Vec<NodeView> = std::iter::once(first).chain(others).collect();
         let is_named = |view: &NodeView| {
@@ -40,12 +54,15 @@ impl ClusterPoll {
             .filter(|at| views[*at].takes_part() && !views[*at].shards.is_empty())
             .min_by_key(|at| (views[*at].unavailable_shards().len(), !is_named(&views[*at])));
         views.swap(0, best.unwrap_or(0));
-        let cluster = NodeView { unknown_nodes: unknown, ..views[0].clone() };
-        let mut alerts = all_alerts(&cluster, &views, &replies.failures);
+        let mut cluster = NodeView { unknown_nodes: unknown, ..views[0].clone() };
+        adopt_best_reports(&mut cluster, &views);
+        let mut alerts = all_alerts(&cluster, &views, failures);
         for alert in &mut alerts {
             alert.act = global.credentials.secure_advice(&alert.act);
         }
-        Ok(ClusterPoll { from_other_member: !is_named(&cluster), cluster, views, alerts })
+        let from_other_member = !is_named(&cluster);
+        let serving = named.into_iter().filter(|one| one.view.takes_part()).map(|one| one.at);
+        Ok(ClusterPoll { from_other_member, serving: serving.collect(), cluster, views, alerts })
     }
 
     pub(super) fn needs_second_poll(&self) -> bool {
@@ -55,11 +72,22 @@ impl ClusterPoll {
 }
 
 /// Returns a view to begin with, and the answers of the nodes that `--url` names.
-async fn first_contact(global: &GlobalArgs) -> Result<(NodeView, Vec<NodeReply>), CliError> {
-    let mut named = match global.url.as_slice() {
-        [_] => Vec::new(),
-        several => NodeReply::fetch_all(global, several, VIEW_TIMEOUT).await,
-    };
+async fn first_contact(
+    global: &GlobalArgs,
+    failures: &mut Failures,
+) -> Result<(NodeView, Vec<NodeReply>), CliError> {
+    let mut named = Vec::new();
+    if global.url.len() > 1 {
+        let mut urls = global.url.clone();
+        urls.retain(|url| !failures.contains_key(address_of(url)));
+        for (url, result) in urls.iter().zip(NodeReply::try_all(global, &urls, VIEW_TIMEOUT).await)
+        {
+            match result {
+                Ok(reply) => named.push(reply),
+                Err(error) => drop(failures.insert(address_of(url).to_owned(), error)),
+            }
+        }
+    }
     if named.is_empty() {
         let client = global.impatient_client(&global.url, UNREACHABLE_TIMEOUT)?;
         match NodeView::fetch(&client).await {
@@ -75,8 +103,19 @@ async fn first_contact(global: &GlobalArgs) -> Result<(NodeView, Vec<NodeReply>)
             }
         }
     }
-    let best = named.iter().find(|one| one.view.takes_part()).or(named.first());
-    let mut view = best.map(|one| one.view.clone()).unwrap_or_default();
+    let first = named.iter().find(|one| one.view.takes_part()).or(named.first());
+    let mut view = first.map(|one| one.view.clone()).unwrap_or_default();
+    for other in named.iter().map(|one| &one.view) {
+        // A stale node may list none of the present members.
+        let has_other_members =
+            !other.nodes.iter().map(|it| it.id).eq(view.nodes.iter().map(|it| it.id));
+        if other.cluster_id == view.cluster_id
+            && has_other_members
+            && recency(other) > recency(&view)
+        {
+            view = other.clone();
+        }
+    }
     if view.cluster_id.is_none() {
         let others = other_known_urls(global, &global.url);
         view = cluster_of(global, &named, &others).await.unwrap_or(view);

@@ -12,10 +12,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::alert::{StatusAlert, as_note, warning};
+use super::unknown_nodes::address_of;
 use super::view::{NodeView, TenantView};
 use super::{SECOND_POLL_DELAY, VIEW_TIMEOUT, VIEW_TIMEOUT_MS};
 use crate::item::outline::ListedName;
-use crate::members::serving_only;
 use crate::output::advice::shell_quote;
 use crate::output::escape_controls;
 use crate::output::format::{counted, listed};
@@ -60,16 +60,18 @@ struct TenantSale {
 }
 
 /// Returns the flags for further reads. `is_url_down` says that no node of `--url` serves.
-pub(super) async fn serving_nodes(
+pub(super) fn serving_nodes(
     global: &GlobalArgs,
     cluster: &NodeView,
+    serving: &[String],
     is_url_down: bool,
 ) -> GlobalArgs {
-    let mut global = serving_only(global).await.with_timeout_ms(VIEW_TIMEOUT_MS);
-    if is_url_down {
+    let mut global = global.with_timeout_ms(VIEW_TIMEOUT_MS);
+    global.url.retain(|url| serving.iter().any(|at| at == address_of(url)));
+    if is_url_down || global.url.is_empty() {
         global.url = vec![global.credentials.url_of(cluster.http_addr.as_str())];
     }
-    // A silent node must not use up the time, so the one whose view is shown comes first.
+    // A stale node must not use up the time, so the one whose view is shown comes first.
     global.url.sort_by_key(|url| !url.trim_end_matches('/').ends_with(cluster.http_addr.as_str()));
     global
 }

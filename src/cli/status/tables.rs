@@ -2,6 +2,7 @@
 
 use comfy_table::Table;
 use holdfast_client::api::{Node, NodeDisk};
+use holdfast_server::http::AlertKind;
 
 use super::poll::is_stale;
 use super::view::{NodeView, outage};
@@ -33,6 +34,7 @@ pub(super) fn nodes(cluster: &NodeView, views: &[NodeView]) -> Table {
         let state = match (view, unknown_node_at(cluster, node)) {
             (Some(view), _) if view.stopped.is_some() => "STOPPED",
             (Some(view), _) if is_stale(cluster, view) => "STALE",
+            (Some(view), _) if view.reports(AlertKind::Behind) => "BEHIND",
             (Some(_), _) => "up",
             (None, Some(unknown_node)) if unknown_node.cluster_id.is_some() => "OTHER",
             (None, Some(_)) => "EMPTY",
@@ -98,11 +100,17 @@ pub(super) fn shards(cluster: &NodeView, views: &[NodeView]) -> Table {
         let id = shard.shard;
         let leader = shard.leader;
         // Prefer the leader's own view of its quorum.
-        let seen = views
-            .iter()
-            .find(|view| Some(view.node) == leader)
+        let leader_view = views.iter().find(|view| Some(view.node) == leader);
+        let seen = leader_view
             .and_then(|view| view.shards.iter().find(|own| own.shard == id))
             .unwrap_or(shard);
+        let is_stalled = |view: &NodeView| view.reports(AlertKind::NoCommit);
+        let has_backlog = seen.last_log > seen.applied;
+        let state = if has_backlog && leader_view.is_some_and(is_stalled) {
+            "COMMITS NOTHING"
+        } else {
+            "grants"
+        };
         let age = seen.quorum_age_ms;
         let age = age.map(|ms| format!("{} {}", bar(ms, 300, BAR_WIDTH / 2), span(ms)));
         let checkpoint = seen.checkpoint_age_ms.map(|ms| format!("{} ago", span(ms)));
@@ -113,7 +121,7 @@ pub(super) fn shards(cluster: &NodeView, views: &[NodeView]) -> Table {
             age.unwrap_or_default(),
             seen.applied.to_string(),
             checkpoint.unwrap_or_default(),
-            outage(shard).unwrap_or_else(|| "grants".to_owned()),
+            outage(shard).unwrap_or_else(|| state.to_owned()),
         ]);
     }
     rows

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use holdfast_client::api::{Node, NodeClock, NodeDisk, Schema, Shard};
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::HomeRule;
-use holdfast_server::http::HistoryReport;
+use holdfast_server::http::{AlertKind, HistoryReport};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -74,6 +74,10 @@ impl NodeView {
 
     pub(crate) fn takes_part(&self) -> bool {
         self.cluster_id.is_some() && self.stopped.is_none()
+    }
+
+    pub(super) fn reports(&self, kind: AlertKind) -> bool {
+        self.troubles.iter().any(|alert| alert.kind == Some(kind))
     }
 
     /// Describes each shard that cannot grant.
