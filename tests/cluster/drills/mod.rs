@@ -21,6 +21,7 @@ mod draw;
 mod events;
 mod expiry;
 mod features;
+mod findings;
 mod handover;
 mod history;
 mod leadership;

@@ -326,14 +326,17 @@ impl Fleet {
         }
     }
 
+    pub(crate) fn pid(&self, id: usize) -> Pid {
+        Pid::from_child(&self.places[id - 1].child.as_ref().expect("it runs").0)
+    }
+
     /// Freezes a node with SIGSTOP, like a long pause of its machine, and waits until it has
     /// stopped. On a busy machine its threads go on for tens of milliseconds after the signal.
     pub(crate) fn freeze(&self, id: usize) {
         self.signal(id, Signal::STOP);
-        let child = self.places[id - 1].child.as_ref().expect("it runs");
         // `NOWAIT` leaves an exit for the child's owner to collect.
         let changes = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(Pid::from_child(&child.0)), changes).expect("a child of ours");
+        waitid(WaitId::Pid(self.pid(id)), changes).expect("a child of ours");
     }
 
     /// Resumes a frozen node.

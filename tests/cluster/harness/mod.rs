@@ -36,7 +36,7 @@ pub(crate) use metrics::Metrics;
 pub(crate) use plan::Plan;
 pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};
 pub(crate) use shop::{hold_path, place_line, place_path, verb_path};
-pub(crate) use sluice::Sluices;
+pub(crate) use sluice::{LinkFault, Sluices};
 pub(crate) use view::{NodeView, ShardView};
 pub(crate) use wire::{Answer, Caller, Lost, Sent};
 pub(crate) use witness::Witness;

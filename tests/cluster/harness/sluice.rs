@@ -1,18 +1,20 @@
 //! A proxy (sluice) in front of each peer port. It can cut the connections of one shard while the
-//! other shards continue.
+//! other shards continue, or impair all connections of one node.
 //!
 //! The nodes advertise the proxies' addresses. A connection's first frame names its shard.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use holdfast::server::peer::Hello;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::{Fleet, Plan};
+use super::{Fleet, Plan, pass};
 
 /// The size of a frame's header, and the offset of the body length in it.
 const HEADER_BYTES: usize = 24;
@@ -20,15 +22,37 @@ const LENGTH_AT: std::ops::Range<usize> = 16..20;
 /// The bytes after a frame's body.
 const TRAILER_BYTES: usize = 4;
 
-/// The shards that are cut, each for one node or for all.
-type Cuts = BTreeSet<(u16, Option<u64>)>;
+/// The most bytes that pass at once with [`LinkFault::LosesLargePackets`].
+const PACKET_BYTES_MAX: usize = 1_400;
+
+/// A fault of every connection from and to one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LinkFault {
+    /// The time that each direction takes.
+    Delay(Duration),
+    /// A large message blocks its connection until the fault ends.
+    LosesLargePackets,
+}
+
+#[derive(Debug, Default)]
+struct Faults {
+    /// The shards that are cut, each for one node or for all.
+    cuts: BTreeSet<(u16, Option<u64>)>,
+    links: BTreeMap<u64, LinkFault>,
+}
+
+impl Faults {
+    fn between(&self, ends: [u64; 2]) -> Option<LinkFault> {
+        ends.iter().find_map(|end| self.links.get(end).copied())
+    }
+}
 
 /// The proxies of a cluster. Dropping them cuts every connection.
 ///
 /// They run on their own thread, because a test blocks its thread while a command runs.
 #[derive(Debug)]
 pub(crate) struct Sluices {
-    shut: watch::Sender<Cuts>,
+    faults: watch::Sender<Faults>,
 }
 
 impl Sluices {
@@ -39,7 +63,7 @@ impl Sluices {
 
     /// Like [`Sluices::start`], for prepared nodes.
     pub(crate) async fn unite(mut fleet: Fleet) -> (Fleet, Sluices) {
-        let (shut, seen) = watch::channel(BTreeSet::new());
+        let (faults, seen) = watch::channel(Faults::default());
         let mut ports = Vec::new();
         for id in fleet.ids() {
             let peer = fleet.peer(id);
@@ -51,57 +75,69 @@ impl Sluices {
         }
         std::thread::spawn(move || serve_all(ports, seen));
         fleet.unite().await;
-        (fleet, Sluices { shut })
+        (fleet, Sluices { faults })
     }
 
     /// Cuts a shard's current and future connections.
     pub(crate) fn shut(&self, shard: u16) {
-        self.shut.send_modify(|shut| {
-            shut.insert((shard, None));
+        self.faults.send_modify(|faults| {
+            faults.cuts.insert((shard, None));
         });
     }
 
     /// Cuts a shard's current and future connections from and to one node.
     pub(crate) fn isolate(&self, node: usize, shard: u16) {
-        self.shut.send_modify(|shut| {
-            shut.insert((shard, Some(node as u64)));
+        self.faults.send_modify(|faults| {
+            faults.cuts.insert((shard, Some(node as u64)));
         });
+    }
+
+    /// Impairs a node's current and future connections.
+    pub(crate) fn impair(&self, node: usize, fault: LinkFault) {
+        self.faults.send_modify(|faults| {
+            faults.links.insert(node as u64, fault);
+        });
+    }
+
+    /// Ends every fault of [`Sluices::impair`].
+    pub(crate) fn mend_links(&self) {
+        self.faults.send_modify(|faults| faults.links.clear());
     }
 
     /// Ends every cut.
     pub(crate) fn open_all(&self) {
-        self.shut.send_modify(Cuts::clear);
+        self.faults.send_modify(|faults| faults.cuts.clear());
     }
 
     /// Lets a shard's connections through again.
     pub(crate) fn open(&self, shard: u16) {
-        self.shut.send_modify(|shut| {
-            shut.remove(&(shard, None));
+        self.faults.send_modify(|faults| {
+            faults.cuts.remove(&(shard, None));
         });
     }
 }
 
 /// Serves until the test has ended.
-fn serve_all(ports: Vec<(std::net::TcpListener, SocketAddr)>, mut shut: watch::Receiver<Cuts>) {
+fn serve_all(ports: Vec<(std::net::TcpListener, SocketAddr)>, mut faults: watch::Receiver<Faults>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("an event loop").block_on(async {
         let mut serving = JoinSet::new();
         for (listener, peer) in ports {
             let listener = TcpListener::from_std(listener).expect("it does not block");
-            serving.spawn(serve(listener, peer, shut.clone()));
+            serving.spawn(serve(listener, peer, faults.clone()));
         }
         // The condition is never true, so the wait ends when the proxies are dropped.
-        let _ = shut.wait_for(|_| false).await;
+        let _ = faults.wait_for(|_| false).await;
     });
 }
 
-async fn serve(listener: TcpListener, node: SocketAddr, shut: watch::Receiver<Cuts>) {
+async fn serve(listener: TcpListener, node: SocketAddr, faults: watch::Receiver<Faults>) {
     let mut connections = JoinSet::new();
     while let Ok((caller, _)) = listener.accept().await {
-        let shut = shut.clone();
+        let faults = faults.clone();
         connections.spawn(async move {
             // On any error the proxy just closes both ends.
-            let _ = carry(caller, node, shut).await;
+            let _ = carry(caller, node, faults).await;
         });
         while connections.try_join_next().is_some() {}
     }
@@ -110,7 +146,7 @@ async fn serve(listener: TcpListener, node: SocketAddr, shut: watch::Receiver<Cu
 async fn carry(
     mut caller: TcpStream,
     node: SocketAddr,
-    mut shut: watch::Receiver<Cuts>,
+    mut faults: watch::Receiver<Faults>,
 ) -> std::io::Result<()> {
     let mut hello = vec![0; HEADER_BYTES];
     caller.read_exact(&mut hello).await?;
@@ -122,20 +158,54 @@ async fn carry(
     let mut callee = TcpStream::connect(node).await?;
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;
+    let ends = [decoded.from.node.0, decoded.to.0];
+    let (forth, back) = (faults.clone(), faults.clone());
     let cut = async {
         let ends = [None, Some(decoded.from.node.0), Some(decoded.to.0)];
-        let is_shut = |shut: &Cuts| {
-            decoded.shard.is_some_and(|one| ends.iter().any(|end| shut.contains(&(one.0, *end))))
+        let is_shut = |faults: &Faults| {
+            decoded
+                .shard
+                .is_some_and(|one| ends.iter().any(|end| faults.cuts.contains(&(one.0, *end))))
         };
         // An error means that the proxies were dropped, which also ends the connection.
-        let _ = shut.wait_for(is_shut).await;
+        let _ = faults.wait_for(is_shut).await;
     };
     tokio::select! {
         biased;
         () = cut => Ok(()),
         done = async {
             callee.write_all(&hello).await?;
-            tokio::io::copy_bidirectional(&mut caller, &mut callee).await.map(|_| ())
+            let ((from_caller, to_caller), (from_callee, to_callee)) =
+                (caller.split(), callee.split());
+            let forth = pump(from_caller, to_callee, ends, forth);
+            let back = pump(from_callee, to_caller, ends, back);
+            tokio::try_join!(forth, back).map(|_| ())
         } => done,
+    }
+}
+
+/// Carries one direction of a connection between the nodes `ends`.
+async fn pump(
+    mut from: ReadHalf<'_>,
+    mut to: WriteHalf<'_>,
+    ends: [u64; 2],
+    mut faults: watch::Receiver<Faults>,
+) -> std::io::Result<()> {
+    let mut buffer = vec![0; 8 << 10];
+    loop {
+        let length = from.read(&mut buffer).await?;
+        if length == 0 {
+            return to.shutdown().await;
+        }
+        let fault = faults.borrow().between(ends);
+        match fault {
+            Some(LinkFault::Delay(delay)) => pass(delay).await,
+            Some(LinkFault::LosesLargePackets) if length > PACKET_BYTES_MAX => {
+                let ended = faults.wait_for(|faults| faults.between(ends) != fault).await;
+                ended.map_err(std::io::Error::other)?;
+            }
+            Some(LinkFault::LosesLargePackets) | None => {}
+        }
+        to.write_all(&buffer[..length]).await?;
     }
 }
