@@ -158,7 +158,8 @@ async fn tokens_end_on_every_node_and_leave_no_secret_in_any_file_or_response() 
         if is_complete && own.body["reason"] == "expired" { Ok(log) } else { Err(log) }
     })
     .await;
-    assert!(!seen.contains("\"status\":403") && fleet.stderr_of(1).contains("\"status\":403"));
+    assert!(!seen.contains("\"status\":403"));
+    fleet.wait_logged(1, "\"status\":403", 1).await;
     call(OPERATOR, "POST /admin/v1/shards/0/checkpoint").gets(200, &fleet, 1).await;
     for path in ["/admin/v1/tokens", "/admin/v1/access", "/admin/v1/cluster", "/metrics"] {
         seen += &call(OPERATOR, &format!("GET {path}")).gets(200, &fleet, 1).await.text;
@@ -194,6 +195,7 @@ async fn every_call_that_configures_or_operates_is_audited_as_the_manual_says() 
         if log.contains("/items/last") { Ok(log) } else { Err(log) }
     })
     .await;
+    fleet.wait_logged(1, "/items/last", 1).await;
     let logs = [fleet.stderr_of(1), stored];
     assert_eq!(logs.each_ref().map(|log| log.contains("holds:batch")), [true, false]);
     for line in lines {

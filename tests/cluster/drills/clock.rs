@@ -62,7 +62,7 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     assert_eq!(metrics.sum("holdfast_clock_wild", &[]), 1.0);
     assert_eq!(metrics.sum("holdfast_abstains", &[]), 1.0);
     assert!(metrics.sum("holdfast_clock_offset_seconds", &["peer="]) > 3_600.0);
-    assert!(fleet.stderr_of(leader).contains("set the clock right"), "{}", fleet.stderr_of(leader));
+    fleet.wait_logged(leader, "set the clock right", 1).await;
     buying.wait_grants(30).await;
 
     // Another node reports the offset too.

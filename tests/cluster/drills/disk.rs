@@ -207,8 +207,11 @@ async fn node_with_a_full_disk_hands_over_and_returns_with_room() {
     // Once space is freed, the node rejoins without a restart.
     disks[0].free();
     fleet.wait_ready().await;
-    let output = fleet.stderr_of(3)[pid..].to_owned();
-    assert!(output.contains("the write-ahead log goes on"), "{output}");
+    let output = wait_for("the log reports its recovery", SOON, async || {
+        let output = fleet.stderr_of(3)[pid..].to_owned();
+        if output.contains("the write-ahead log goes on") { Ok(output) } else { Err(output) }
+    })
+    .await;
     assert!(!output.contains("holdfast::cli::serve"), "it was started anew: {output}");
     buying.wait_grants(50).await;
     let records = buying.finish().await;
