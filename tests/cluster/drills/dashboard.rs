@@ -112,6 +112,41 @@ async fn dashboard_shows_a_sale_and_explains_a_killed_leader() {
     check_view(&browser).await;
 }
 
+/// Under the red "Sales are paused", an item used to be a green "On sale".
+#[tokio::test]
+async fn no_item_is_on_sale_while_the_banner_says_that_sales_are_paused() {
+    let mut fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    let Some(browser) = Browser::start().await else { return };
+    for item in ["idle", "busy", "gone"] {
+        fleet.put_units(item, 5).await;
+    }
+    sell(&fleet, "busy", json!({"quantity": 1})).await;
+    sell(&fleet, "gone", json!({"quantity": 5})).await;
+    open(&browser, &fleet, "sale").await;
+    browser.sees("4 available").await;
+    browser.sees("Sold out 1").await;
+    assert!(!browser.sees("On sale").await.contains("Cannot sell now"));
+
+    fleet.kill_all(&[2, 3]);
+    let text = browser.sees("Sales are paused.").await;
+    assert!(!text.contains("On sale") && !text.contains("May not be selling"), "{text}");
+    assert_eq!(text.matches("Cannot sell now").count(), 2, "all but the sold-out item: {text}");
+    check_view(&browser).await;
+    open(&browser, &fleet, "item/idle").await;
+    let text = browser.sees("Recent adjustments").await;
+    assert!(text.contains("Cannot sell now") && !text.contains("On sale"), "{text}");
+    check_view(&browser).await;
+
+    fleet.start_node(2);
+    let text = browser.sees("On sale").await;
+    assert!(!text.contains("are paused") && !text.contains("Cannot sell now"), "{text}");
+
+    fleet.kill_all(&[1, 2]);
+    let text = browser.sees("The figures are not live.").await;
+    assert!(text.contains("May not be selling") && !text.contains("On sale"), "{text}");
+    check_view(&browser).await;
+}
+
 #[tokio::test]
 async fn token_decides_what_the_dashboard_shows() {
     let fleet = secured(Plan::new(1, 1)).await;

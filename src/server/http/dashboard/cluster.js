@@ -5,7 +5,9 @@ import { isSelling } from "./members.js";
 
 /**
  * @typedef {import("./members.js").Cluster} Cluster
- * @typedef {{tone: "good" | "warn" | "bad", headline: string, detail: string}} Verdict
+ * @typedef {"paused" | "uncertain"} Interruption Whether every sale is paused, or any may be.
+ * @typedef {{tone: "good" | "warn" | "bad", headline: string, detail: string,
+ *   interruption?: Interruption}} Verdict
  */
 
 const EVENTS_MAX = 8;
@@ -34,9 +36,7 @@ export class ClusterWatch {
     const cluster = await read("admin/v1/cluster");
     if (cluster instanceof ReadError) {
       this.isForbidden = cluster.status === 403;
-      this.verdict = this.isForbidden
-        ? await readiness()
-        : { tone: "warn", headline: "The cluster’s state is unknown.", detail: cluster.message };
+      this.verdict = this.isForbidden ? await readiness() : unknownState(cluster);
       return;
     }
     this.#noteOutages(cluster);
@@ -88,9 +88,11 @@ export class ClusterWatch {
         voters.filter((id) => down.includes(id)).length * 2 >= voters.length);
       const isElection = stopped.every((shard) => !shard.failed && shard.paused !== "invariant");
       const cause = isElection ? "The nodes are choosing a new leader." : "See the cluster view.";
-      const extent = stopped.length === shards.length ? "Sales are" : "Some sales are";
+      const isTotal = stopped.length === shards.length;
+      const extent = isTotal ? "Sales are" : "Some sales are";
       return {
         tone: "bad",
+        interruption: isTotal ? "paused" : "uncertain",
         headline: `${absence}${extent} paused.`,
         detail: lacksMajority
           ? `Node ${node} reaches no majority, so it pauses rather than sell a unit twice. If `
@@ -115,12 +117,20 @@ export class ClusterWatch {
   }
 }
 
+/** @param {ReadError} failure @returns {Verdict} */
+function unknownState({ message }) {
+  const headline = "The cluster’s state is unknown.";
+  return { tone: "warn", interruption: "uncertain", headline, detail: message };
+}
+
 /**
  * Judges the node without access to the cluster.
  * @returns {Promise<Verdict>}
  */
 async function readiness() {
-  return await read("readyz") instanceof ReadError
-    ? { tone: "bad", headline: "Sales may be paused.", detail: "This node is not ready." }
-    : { tone: "good", headline: "Holdfast is ready to sell.", detail: "" };
+  if (await read("readyz") instanceof ReadError) {
+    const headline = "Sales may be paused.";
+    return { tone: "bad", interruption: "uncertain", headline, detail: "This node is not ready." };
+  }
+  return { tone: "good", headline: "Holdfast is ready to sell.", detail: "" };
 }

@@ -89,8 +89,8 @@ export class ItemView {
     if (this.#isClosed) return undefined;
     const { sold, held } = stock;
     this.#pace.add({ at: Date.now(), sold, held });
-    const notes = [soldShare(stock), outlook(stock, this.#pace)].filter(Boolean);
-    show("item-state", stateBadge(stock), el("span.quiet", notes.join(" · ")));
+    const next = outlook(stock, this.#pace, " · ") ?? "";
+    show("item-state", stateBadge(stock), el("span.quiet", soldShare(stock), next));
     show("item-bar", ...stockBar(stock));
     show("scope", "This item");
     this.#units = { sold, held, available: unitsLeft(stock) };

@@ -94,7 +94,8 @@ function verdictOf({ status, message }) {
   }
   if (isLockedOut) return { tone: "bad", headline: "Access was refused.", detail: message };
   const hint = status === 0 ? " The other nodes may still be selling." : "";
-  return { tone: "bad", headline: "The figures are not live.", detail: message + hint };
+  const headline = "The figures are not live.";
+  return { tone: "bad", interruption: "uncertain", headline, detail: message + hint };
 }
 
 /** @param {ReadError | undefined} failure */
@@ -106,6 +107,9 @@ function showBanner(failure) {
   const parts = [verdict.tone !== "good" && verdict.headline, itemView?.item, "Holdfast"];
   document.title = parts.filter(Boolean).join(" · ");
   document.body.classList.toggle("stale", Boolean(failure));
+  // The views are drawn at other moments. The style sheet switches them together with the banner.
+  document.body.classList.toggle("interrupted", Boolean(verdict.interruption));
+  document.body.classList.toggle("all-paused", verdict.interruption === "paused");
   const { node, nodes = [] } = (isLockedOut ? undefined : clusterWatch.cluster) ?? {};
   show("chips", ...nodes.flatMap(({ id, answers, http_addr }) => {
     const [tone, state] = answers ? ["good", "up"] : ["bad", "down"];

@@ -2,7 +2,8 @@
 import { ReadError, read } from "./api.js";
 import { byId, count, duration, el, field, linkTo, plural, show } from "./dom.js";
 import { Pace } from "./pace.js";
-import { outlook, showTotals, soldShare, stateBadge, stockBar } from "./stock.js";
+import { interruptionBadge, outlook, showTotals, soldShare } from "./stock.js";
+import { stateBadge, stockBar } from "./stock.js";
 
 /**
  * @typedef {{stock: import("./stock.js").Stock, sold_last_minute: number,
@@ -142,7 +143,8 @@ function itemRow({ stock, sold_last_minute, sold_last_hour }, pace) {
     sold_last_minute ? [sold_last_minute, "minute"] : [sold_last_hour, "hour"];
   const rate = el("p", el("b", count(units)), ` in the last ${period}`);
   const [isOnSale, next] = [stock.state === "on-sale", outlook(stock, pace)];
-  const lines = isOnSale && units ? [rate] : [el("p", stateBadge(stock))];
+  const lines = isOnSale && units
+    ? [el("p.if-interrupted", interruptionBadge()), rate] : [el("p", stateBadge(stock))];
   if (next) lines.push(el("p.quiet", next));
   else if (units && !isOnSale) lines.push(el("p.quiet", rate.textContent ?? ""));
   return el("li.item",

@@ -14,9 +14,11 @@ const DAY_MS = 86_400_000;
 /** The mark at which a draw admits every buyer. */
 const FULL_MARK = 2 ** 52;
 
-/** @type {Record<string, ["good" | "warn" | "bad" | "plain", string]>} */
+/**
+ * The states in which an item does not sell, whatever the state of the cluster.
+ * @type {Record<string, ["warn" | "plain", string]>}
+ */
 const SALE_STATES = {
-  "on-sale": ["good", "On sale"],
   "sold-out": ["plain", "Sold out"],
   scheduled: ["plain", "Not on sale yet"],
   over: ["plain", "Sale over"],
@@ -36,8 +38,16 @@ export function shortfall({ short = 0, allowance = 0 }) {
   return { preordered, deficit: short - preordered };
 }
 
+/** Returns the badge of an open item during an interruption. The banner decides which shows. */
+export const interruptionBadge = () => el("span.if-interrupted",
+  el("span.badge.bad.if-all-paused", "Cannot sell now"),
+  el("span.badge.warn.if-uncertain", "May not be selling"));
+
 /** @param {Stock} stock */
-export const stateBadge = ({ state }) => badge(...SALE_STATES[state] ?? ["plain", state]);
+export function stateBadge({ state }) {
+  if (state !== "on-sale") return badge(...SALE_STATES[state] ?? ["plain", state]);
+  return el("span", el("span.badge.good.if-selling", "On sale"), interruptionBadge());
+}
 
 /** @param {number} mark */
 export const admittedShare = (mark) =>
@@ -90,8 +100,18 @@ function stockBadges(stock) {
   ].flat();
 }
 
-/** Says what happens next, if that is known. @param {Stock} stock @param {Pace} pace */
-export function outlook(stock, pace) {
+/**
+ * Says what happens next, if that is known. An interruption hides the outlook of an open item.
+ * @param {Stock} stock @param {Pace} pace @param {string} [separator] Precedes the text.
+ */
+export function outlook(stock, pace, separator = "") {
+  const text = outlookText(stock, pace);
+  if (!text) return undefined;
+  return el(stock.state === "on-sale" ? "span.if-selling" : "span", separator + text);
+}
+
+/** @param {Stock} stock @param {Pace} pace */
+function outlookText(stock, pace) {
   const { state, paused_reason, held, mark, waiting } = stock;
   if (paused_reason === "invariant") return "Its counters do not balance: run holdfast audit";
   if (state === "paused") return "No new holds until it is resumed";
