@@ -295,6 +295,7 @@ enum CliVerb {
 /// `commit` is the source's commit for `--version`, or empty.
 pub fn run(arguments: Vec<OsString>, commit: &str) -> ExitCode {
     VERSION.get_or_init(|| version_of(commit));
+    let _finish = output::stderr::FinishOnDrop;
     let matches = command().try_get_matches_from(&arguments).inspect(output::commands::remember);
     match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
         Ok(line) => run_verb(line),

@@ -1,7 +1,12 @@
-//! The macros that write log lines.
+//! The macros that write log lines, and the count of the lines that were lost.
 //!
 //! Users filter by a line's target, such as `holdfast::server::node`. The macros of `tracing` would
 //! name the crate instead, as in `holdfast_server::node`.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Like stderr itself, the count belongs to the process and not to a node.
+static LOST_LINES: AtomicU64 = AtomicU64::new(0);
 
 /// As `tracing::error!`, with the released target.
 #[macro_export]
@@ -35,6 +40,16 @@ macro_rules! log_event {
         const TARGET: &str = $crate::logging::text_of(&BYTES);
         tracing::event!(target: TARGET, tracing::Level::$level, $($event)+)
     }};
+}
+
+/// Counts lines that the process's logger has dropped or failed to write.
+pub fn count_lost_lines(lines: u64) {
+    LOST_LINES.fetch_add(lines, Ordering::Relaxed);
+}
+
+/// Returns the number of lines lost since the process started.
+pub(crate) fn lost_lines() -> u64 {
+    LOST_LINES.load(Ordering::Relaxed)
 }
 
 /// Replaces the `_` after `holdfast` by `::`. `N` is the length of the result.

@@ -26,6 +26,7 @@ mod scripted;
 mod shop_advice;
 mod shop_files;
 mod shop_numbers;
+mod stalled_log;
 mod stock;
 mod verbs;
 mod with_ledger;

@@ -7,6 +7,7 @@ pub(super) mod commands;
 pub(super) mod format;
 pub(super) mod progress;
 pub(super) mod prompt;
+pub(super) mod stderr;
 pub(super) mod stdout;
 pub(super) mod width;
 
@@ -108,7 +109,7 @@ impl Console {
     /// Prints a message on stderr, and completes the commands that it advises.
     pub(super) fn message(self, message: &str) {
         let message = commands::complete(message);
-        let _ = writeln!(std::io::stderr().lock(), "{message}");
+        stderr::write_line(format!("{message}\n").into_bytes());
     }
 
     /// Reports a failure on stderr and, with `--json`, on stdout.

@@ -21,19 +21,23 @@ const THP_SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
 
 /// Re-executes the process with the configured allocator options, unless the environment already
 /// sets them. Must run before any thread is started or file is opened.
-pub(super) fn configure(config: &NodeConfig) {
+///
+/// # Errors
+///
+/// If the process cannot re-execute itself. It can continue with the defaults.
+pub(super) fn configure(config: &NodeConfig) -> std::io::Result<()> {
     let system = std::fs::read_to_string(THP_SETTING).unwrap_or_default();
     let huge = config.memory.huge_pages == Switch::On && gives_huge_pages(&system);
     let mut options = options(huge, config.memory.warm_bytes > 0);
     options.retain(|(option, _)| std::env::var_os(option).is_none());
     if options.is_empty() || std::env::var_os(REEXECUTED).is_some() {
-        return;
+        return Ok(());
     }
-    let Ok(this) = std::env::current_exe() else { return };
+    let Ok(this) = std::env::current_exe() else { return Ok(()) };
     let mut again = Command::new(this);
     again.args(std::env::args_os().skip(1)).env(REEXECUTED, "1").envs(options);
     // `exec` returns only on failure.
-    eprintln!("holdfast: continuing with the allocator's defaults: {}", again.exec());
+    Err(again.exec())
 }
 
 /// Returns the allocator options for `huge` pages and for `warm` (pre-faulted) memory.

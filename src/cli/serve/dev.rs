@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_ledger::planted;
 use holdfast_server::config::NodeConfig;
 use holdfast_server::http;
-use holdfast_server::node::{Node, install_panic_hook};
+use holdfast_server::node::Node;
 use holdfast_server::runtime;
 use serde_json::json;
 use socket2::Socket;
@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{StopSignals, init_logging};
 use crate::credentials::CredentialArgs;
+use crate::output::stderr;
 use crate::{CliError, GlobalArgs, block_on, cluster, help, paths};
 
 /// The keys whose defaults differ from those of a real node. A small log starts quickly.
@@ -51,7 +52,6 @@ pub(super) fn run(
     let config = NodeConfig::from_parts(None, [], defaults.into_iter().chain(set))
         .map_err(|e| CliError::Usage(e.to_string()))?;
     init_logging(&config)?;
-    install_panic_hook();
     block_on(serve(config, stop_with_stdin, global))
 }
 
@@ -97,6 +97,8 @@ async fn serve(
         let steps = help::first_order(&format!(" --url {url}"));
         console.message(&format!("to sell a first order:\n{steps}"));
         console.message(&format!("the API reference is at {url}/docs"));
+        // On a terminal, the URL follows the messages.
+        stderr::flush_briefly();
         console.report(&json!({"url": url, "data_dir": data.to_string_lossy()}), || url.clone());
         tokio::select! {
             () = stop => Ok(()),

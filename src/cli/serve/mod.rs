@@ -2,6 +2,8 @@
 
 mod allocator;
 mod dev;
+mod log_sink;
+mod panics;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,8 +18,9 @@ use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use self::log_sink::LogSink;
 use super::credentials::CredentialArgs;
-use super::output::is_interactive;
+use super::output::{is_interactive, stderr};
 use super::parse::pair;
 use super::{CliError, GlobalArgs, paths};
 
@@ -101,9 +104,12 @@ impl Serve {
         if let Some(cause) = paths::require_local(data_dir).err().filter(|_| !data_dir.exists()) {
             return Err(CliError::Usage(format!("node.data_dir: {cause}")));
         }
-        allocator::configure(&config);
+        let configured = allocator::configure(&config);
         init_logging(&config)?;
-        holdfast_server::node::install_panic_hook();
+        if let Err(error) = configured {
+            let message = format!("holdfast: continuing with the allocator's defaults: {error}");
+            global.console().message(&message);
+        }
         let ca = global.credentials.ca.or_else(|| config.peer.tls_ca.clone());
         let mut join = None;
         if let Some(token) = self.token.filter(|_| !self.join.is_empty()) {
@@ -114,7 +120,8 @@ impl Serve {
     }
 }
 
-/// Sends log output to stderr, with the configured level and format.
+/// Sends log output to stderr, with the configured level and format. From here on, no log line,
+/// message or panic waits for the reader of stderr.
 fn init_logging(config: &NodeConfig) -> Result<(), CliError> {
     let level = match config.log_output.level {
         LogLevel::Error => LevelFilter::ERROR,
@@ -123,13 +130,17 @@ fn init_logging(config: &NodeConfig) -> Result<(), CliError> {
         LogLevel::Debug => LevelFilter::DEBUG,
         LogLevel::Trace => LevelFilter::TRACE,
     };
-    let layer = fmt::layer().with_writer(std::io::stderr);
+    let layer = fmt::layer().with_writer(|| LogSink);
     let registry = tracing_subscriber::registry().with(log_filter(level));
     let begun = match config.log_output.format {
         LogFormat::Text => registry.with(layer.with_ansi(is_interactive())).try_init(),
         LogFormat::Json => registry.with(layer.json()).try_init(),
     };
-    begun.map_err(|e| CliError::Usage(format!("cannot set up logging: {e}")))
+    begun.map_err(|e| CliError::Usage(format!("cannot set up logging: {e}")))?;
+    stderr::start_queue(log_sink::loss_line)
+        .map_err(|e| CliError::Unavailable(format!("cannot set up logging: {e}")))?;
+    panics::install_hook();
+    Ok(())
 }
 
 /// Limits openraft to errors unless the level is debug or trace. It logs every state change and
@@ -156,7 +167,7 @@ fn run_node(
 ) -> Result<(), CliError> {
     super::block_on(async {
         if let Some(confession) = holdfast_ledger::planted::confession() {
-            eprintln!("{confession}");
+            stderr::write_line(format!("{confession}\n").into_bytes());
         }
         // An absolute path in the log reveals a start in the wrong working directory.
         config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
@@ -171,7 +182,7 @@ fn run_node(
                 // Startup is safe to interrupt. Exiting here keeps the directory locked for as long
                 // as any thread writes to it.
                 holdfast_server::info!(why, "stopped while loading");
-                std::process::exit(0);
+                stderr::exit(0);
             }
         };
         let controller = std::sync::Arc::clone(node.office());
@@ -198,7 +209,7 @@ fn run_node(
             () = stop_after(delay, node) => {}
             again = signals.next(false) => {
                 holdfast_server::warn!(again, "stopping at once");
-                std::process::exit(FORCED_EXIT_CODE);
+                stderr::exit(FORCED_EXIT_CODE);
             }
         }
         holdfast_server::info!("stopped");

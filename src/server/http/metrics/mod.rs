@@ -50,6 +50,8 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
         m.gauge("memory_limit_bytes", help, memory.limit_bytes);
     });
     log_metrics(&mut scrape, &status.log, state.node.log_sync_seconds());
+    let help = "Log lines that were dropped because stderr did not take them";
+    scrape.counter("log_output_lines_lost", help, crate::logging::lost_lines());
     events::event_metrics(&mut scrape, state.node.events().as_deref());
     history::history_metrics(&mut scrape, &health::history::survey(state, &state.node.shards()));
     let backup_age = state.node.backups().and_then(|backups| backups.age());
