@@ -20,6 +20,7 @@ use super::order::unshipped::ShippingIndex;
 use super::page::digest::DigestSum;
 use super::page::dirty::DirtyPages;
 use super::page::{NAME_BYTES, PageId};
+use super::shelf::claims::ClaimIndex;
 use super::spread_changes::SpreadChanges;
 use super::totals::RunningTotals;
 use super::waiting::WaitLists;
@@ -46,6 +47,7 @@ pub(super) struct LedgerContext {
     pub(super) carts: CartIndex,
     pub(super) references: ReferenceIndex,
     pub(super) shipping: ShippingIndex,
+    pub(super) claims: ClaimIndex,
     /// Collects the unshipped lines while a deleted item's records are being erased.
     pub(super) erased_lines: Option<Vec<ErasedLine>>,
     /// Buckets with unacknowledged transfers.
@@ -106,6 +108,7 @@ impl LedgerContext {
             carts: CartIndex::default(),
             references: ReferenceIndex::default(),
             shipping: ShippingIndex::default(),
+            claims: ClaimIndex::default(),
             erased_lines: None,
             unsettled: BTreeSet::new(),
             items_with_duties: BTreeSet::new(),

@@ -36,6 +36,7 @@ use super::record::summary::status_of;
 use super::record::{HoldRecord, RecordStatus};
 use super::seats::{Hall, UnitShare};
 use super::shelf::TrackedShelf;
+use super::shelf::claims::Claim;
 use super::shelf::shipments::ShipShare;
 use super::slot::buyer_counts::BuyerShare;
 use super::slot::chunk::chunk_of;
@@ -113,6 +114,8 @@ pub(super) struct Bucket {
     pub(super) hall: Option<Box<Hall>>,
     /// Whether the item is an order book. Derived.
     pub(super) is_book: bool,
+    /// Whether `shelf/claims.rs` follows the unshipped sales. Derived.
+    pub(super) has_claim_queue: bool,
     /// Keeps the tenants apart in the index of buyers. Derived.
     pub(super) tenant_hash: u32,
     /// Allocated with the first record.
@@ -325,7 +328,11 @@ impl Bucket {
         if record.awaits_shipment() {
             context.shipping.note(at, record, true);
         }
+        if self.has_claim_queue {
+            context.claims.note(at, None, Claim::of(record));
+        }
         if self.is_book {
+            context.claims.note_head(at);
             let references = ReferenceShare::of(at, record, &context.hasher);
             context.references.replace(self.key, ReferenceShare::default(), references);
         }
@@ -398,6 +405,7 @@ impl Bucket {
         let at = (self.key, slot, sequence);
         let references = self.is_book.then(|| ReferenceShare::of(at, &record, &context.hasher));
         let awaited_shipment = record.awaits_shipment();
+        let claim = self.has_claim_queue.then(|| Claim::of(&record));
         record.parts = parts.map_or(record.parts, OwnedParts::borrowed);
         record.make_room();
         change(&mut record);
@@ -420,6 +428,9 @@ impl Bucket {
         context.carts.replace(at, cart, CartShare::of(&record), context.now);
         if record.awaits_shipment() != awaited_shipment {
             context.shipping.note(at, &record, !awaited_shipment);
+        }
+        if let Some(old) = claim {
+            context.claims.note(at, old, Claim::of(&record));
         }
         keys.replace(&OperationKeys::of(&record), sequence, records);
         records.rewrite(sequence, context.last_encoded());
@@ -446,7 +457,11 @@ impl Bucket {
         let (contribution, shipments) = (Contribution::of(&record), ShipShare::of(&record));
         let at = (self.key, slot, sequence);
         context.carts.replace(at, CartShare::of(&record), CartShare::default(), context.now);
+        if self.has_claim_queue {
+            context.claims.note(at, Claim::of(&record), None);
+        }
         if self.is_book {
+            context.claims.note_head(at);
             let references = ReferenceShare::of(at, &record, &context.hasher);
             context.references.replace(self.key, references, ReferenceShare::default());
             context.shipping.remove(self.key, OrderPosition::of(at, &record));

@@ -49,9 +49,11 @@ impl Ledger {
     /// Checks conservation and updates the digest for everything that the entry changed.
     pub(crate) fn finish_entry(&mut self) {
         self.expect_next_entry();
+        self.rank_noted_claims();
         let mut touched = std::mem::take(&mut self.context.touched_buckets);
         for key in touched.drain(..) {
             self.end_covered_deficit(key);
+            self.cover_claims(key);
             self.summarise_bucket(key);
             // A shipment, a return or the first count may have changed which sales must be kept.
             if self.buckets.get(&key).is_some_and(Bucket::is_tracked) {

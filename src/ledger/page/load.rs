@@ -346,6 +346,7 @@ impl PageLoader {
         }
         ledger.context.swept = 0;
         ledger.load_order_books();
+        ledger.load_claim_queues();
         ledger.load_totals();
         ledger.expect_next_entry();
         Ok(self.ledger)

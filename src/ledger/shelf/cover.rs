@@ -1,43 +1,38 @@
 //! Finds the paid units that a shelf does not cover. The oldest sale has the first claim.
 //!
-//! This only reads. It visits an item's sales only while the shelf has some of their units, but not
-//! all of them.
+//! This only reads. It visits no other sale: `claims.rs` keeps the end of the covered ones.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use super::claim_queue::FirstUncovered;
+use super::claims::Claim;
 use crate::bucket::Bucket;
-use crate::cart::LinePart;
 use crate::slot::HoldSlot;
 use crate::{BucketRef, HoldState, HoldView, Ledger};
-
-/// A sale's place in the queue of its item: its order's time and id, and its own slot and sequence.
-/// The order comes before the line, so two orders have the same sequence at each of their items.
-type ClaimRank = (u64, Option<(u16, u64)>, (u16, u64));
-
-fn rank(home: &Ledger, placed_at: u64, line: Option<LinePart>, own: (u16, u64)) -> ClaimRank {
-    let order = line.and_then(|it| home.head_summary_at(it.cart.address()));
-    let placed_at = order.map_or(placed_at, |it| it.placed_at);
-    (placed_at, line.map(|it| (it.cart.slot, it.cart.sequence)), own)
-}
 
 /// Judges the sales of one page, and reads each shelf once.
 #[derive(Debug, Default)]
 pub struct ShelfCover {
-    /// For each bucket that is short: the first uncovered sale, and the units that are left for it.
-    ends: BTreeMap<BucketRef, Option<(ClaimRank, u64)>>,
+    /// `None` for a bucket that covers all its sales.
+    ends: BTreeMap<BucketRef, Option<FirstUncovered>>,
 }
 
 impl ShelfCover {
     /// Returns a sale's units to ship that are not on the shelf. `home` is its item's home shard.
     pub fn short(&mut self, home: &Ledger, sale: &HoldView) -> u64 {
-        let (units, (key, slot, sequence)) = (sale.units_to_ship(), sale.id.address());
+        let (units, at) = (sale.units_to_ship(), sale.id.address());
+        let (key, _, _) = at;
         let Some(bucket) = home.buckets.get(&key).filter(|_| units > 0) else { return 0 };
+        let end = *self.ends.entry(key).or_insert_with(|| bucket.first_uncovered(home));
+        let Some(first) = end else { return 0 };
         let line = sale.facts.as_ref().and_then(|facts| facts.line);
-        let own = rank(home, sale.placed_at.0, line, (slot, sequence));
-        match *self.ends.entry(key).or_insert_with(|| bucket.first_uncovered(home)) {
-            Some((first, left)) if first == own => units.saturating_sub(left),
-            Some((first, _)) if first < own => units,
-            Some(_) | None => 0,
+        let order = line.map(|line| line.cart.address());
+        let claim = Claim { placed_at: sale.placed_at.0, order, units };
+        match claim.rank(at, claim.ordered_at(home)).cmp(&first.rank) {
+            Ordering::Less => 0,
+            Ordering::Equal => units.saturating_sub(first.units_left),
+            Ordering::Greater => units,
         }
     }
 }
@@ -79,29 +74,27 @@ impl HoldSlot {
 }
 
 impl Bucket {
-    fn first_uncovered(&self, home: &Ledger) -> Option<(ClaimRank, u64)> {
-        let real = self.wanted().saturating_sub(self.shelf_allowance()).max(0).unsigned_abs();
-        if real >= self.stock.sold {
+    /// Returns whether more units are sold than have shipped or are on the shelf.
+    pub(super) fn has_oversold_shelf(&self) -> bool {
+        self.real_units() < self.stock.sold
+    }
+
+    pub(super) fn units_on_shelf(&self) -> u64 {
+        self.real_units().saturating_sub(self.shipped())
+    }
+
+    /// Returns the units that have shipped or are on the shelf.
+    fn real_units(&self) -> u64 {
+        self.wanted().saturating_sub(self.shelf_allowance()).max(0).unsigned_abs()
+    }
+
+    fn first_uncovered(&self, home: &Ledger) -> Option<FirstUncovered> {
+        if !self.has_oversold_shelf() {
             return None;
         }
-        let mut left = real.saturating_sub(self.shipped());
-        if left == 0 {
-            return Some(Default::default());
+        if self.units_on_shelf() == 0 {
+            return Some(FirstUncovered::default());
         }
-        let mut queue = Vec::new();
-        for (slot, records) in self.holds.slots.iter().filter(|(_, it)| it.shipped < it.units.1) {
-            let sales = records
-                .records_from(records.unshipped_from())
-                .filter(|(_, it)| it.awaits_shipment());
-            queue.extend(sales.map(|(sequence, it)| {
-                (rank(home, it.placed_at, it.parts.get(), (slot, sequence)), it.on_shelf())
-            }));
-        }
-        queue.sort_unstable();
-        for (rank, units) in queue {
-            let Some(rest) = left.checked_sub(units) else { return Some((rank, left)) };
-            left = rest;
-        }
-        None
+        home.context.claims.first_uncovered(self.key)
     }
 }

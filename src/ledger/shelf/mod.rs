@@ -10,6 +10,8 @@
 //! count brings the `shipped` that its caller read before counting. Units that ship in between are
 //! then missing from the shelf once or twice, but never not at all.
 
+mod claim_queue;
+pub(super) mod claims;
 pub(super) mod cover;
 mod deficit;
 mod overdue;

@@ -113,6 +113,8 @@ impl HoldSlot {
 
     pub(super) fn records_from(&self, from: u64) -> impl Iterator<Item = (u64, HoldRecord<'_>)> {
         let all = self.bytes_from(from);
+        #[cfg(test)]
+        let all = all.inspect(|_| crate::tests::read_counter::note_record_read());
         all.filter_map(|(sequence, bytes)| Some((sequence, HoldRecord::decode(bytes)?)))
     }
 

@@ -25,6 +25,7 @@ mod kit;
 mod link_model;
 mod links;
 mod orders;
+pub(crate) mod read_counter;
 mod recoveries;
 mod retention;
 mod roster;

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod changes;
 #[cfg(test)]
+pub(super) mod cover;
+#[cfg(test)]
 mod distant;
 #[cfg(test)]
 mod doors;

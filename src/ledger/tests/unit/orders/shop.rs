@@ -107,6 +107,7 @@ impl OrderShop {
         [&mut follower, &mut self.ledger].into_iter().for_each(Ledger::record_events);
         let answers = entry.replicate(&mut self.ledger, &mut follower);
         assert_same_events([&mut follower, &mut self.ledger]);
+        super::cover::check_cover(&self.ledger);
         entry.batch.commands.iter().zip(&answers).for_each(assert_plain_forms_keep);
         answers
     }

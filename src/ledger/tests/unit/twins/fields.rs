@@ -7,10 +7,12 @@ use super::*;
 use crate::bucket::Bucket;
 use crate::collapse::ReferredHold;
 use crate::hold::replace::Predecessor;
+use crate::tests::orders::cover::check_cover;
 
 impl Twins {
     pub(super) fn compare_fields(&self) {
         self.agree("timers and duties", derived_of_shard);
+        self.agree("partly covered shelves", check_cover);
         for (key, _) in self.running.items.iter() {
             self.agree(key, |it| it.items.get(&key).map(derived_of_item));
         }
@@ -60,6 +62,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         totals: _,
         waiting: _,
         shipping: _,
+        claims: _,
         buyers: _,
         // Derived.
         references,
@@ -133,6 +136,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         counted_available,
         // Only saves work, or is of one entry only.
         has_quoted_keys: _,
+        has_claim_queue: _,
         tracked_epoch: _,
         marked_epoch: _,
         fault: _,
