@@ -34,6 +34,7 @@ mod route;
 mod schema_gate;
 mod seats;
 mod server;
+mod shared_walk;
 mod state;
 mod webhooks;
 

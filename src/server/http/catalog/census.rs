@@ -5,36 +5,34 @@
 //! Nothing is counted while nobody asks.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::api::SaleState;
 use holdfast_ledger::recent_sales::SalesRate;
 use holdfast_ledger::{CatalogFigures, NameRef, ShardId, UnixMs};
-use parking_lot::Mutex;
-use tokio::sync::watch;
 
 use super::{BundleOverlap, CatalogFilter, CatalogOrder, CatalogTotals, LISTED_MAX};
 use crate::http::items::bundles::LocalParts;
 use crate::http::problem::HttpError;
+use crate::http::shared_walk::{COMPOSITES_AT_ONCE, IDLE_MAX, SharedWalks};
 use crate::http::state::HttpState;
 use crate::runtime::{self, Instant};
 
 /// A census is reused for this many times the work that it took.
 const REUSE_FACTOR: u32 = 100;
 /// No census is reused for longer, however large the catalogue is.
-const REUSE_MAX: Duration = Duration::from_secs(60);
+const REUSE_MAX: Duration = IDLE_MAX;
 /// How long a request waits for a new census while it could answer with the previous one.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// The most censuses that a node keeps. Each has up to twelve lists of [`LISTED_MAX`] names.
-const CENSUSES_MAX: usize = 64;
-/// The spread items and bundles that are read between two turns of the event loop.
-const COMPOSITES_AT_ONCE: usize = 16;
+
+/// A node's censuses. Each has up to twelve lists of [`LISTED_MAX`] names.
+pub(crate) type Censuses = SharedWalks<CensusScope, Census>;
 
 /// The items of a census, and the most units of an item that is low.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CensusScope {
+pub(crate) struct CensusScope {
     pub(super) tenant: String,
     pub(super) prefix: String,
     pub(super) low: u64,
@@ -51,7 +49,7 @@ pub(super) struct ListedItem {
 
 /// The totals of a scope, and the first items of each filter in each order.
 #[derive(Debug)]
-pub(super) struct Census {
+pub(crate) struct Census {
     pub(super) began: Instant,
     pub(super) totals: CatalogTotals,
     pub(super) overlap: BundleOverlap,
@@ -172,32 +170,6 @@ fn composite(
     })
 }
 
-#[derive(Default)]
-struct CensusSlot {
-    latest: Option<Arc<Census>>,
-    is_counting: bool,
-}
-
-type SharedSlot = Arc<watch::Sender<CensusSlot>>;
-
-/// A node's censuses, each with the time of its last use.
-#[derive(Default)]
-pub(crate) struct Censuses(Mutex<BTreeMap<CensusScope, (Instant, SharedSlot)>>);
-
-impl Censuses {
-    fn slot(&self, scope: &CensusScope) -> SharedSlot {
-        let (now, mut all) = (runtime::now(), self.0.lock());
-        all.retain(|_, (used, _)| now < *used + REUSE_MAX);
-        if all.len() >= CENSUSES_MAX && !all.contains_key(scope) {
-            let idlest = all.iter().min_by_key(|(_, (used, _))| *used).map(|(it, _)| it.clone());
-            all.retain(|other, _| Some(other) != idlest.as_ref());
-        }
-        let (used, slot) = all.entry(scope.clone()).or_insert_with(|| (now, Arc::default()));
-        *used = now;
-        Arc::clone(slot)
-    }
-}
-
 /// Returns a recent census. It begins another if the last one is older than `max_age`.
 ///
 /// # Errors
@@ -210,30 +182,20 @@ pub(super) async fn recent(
     max_age: Option<Duration>,
     deadline: Instant,
 ) -> Result<Arc<Census>, HttpError> {
-    let (slot, now) = (state.censuses.slot(&scope), runtime::now());
-    let previous = slot.borrow().latest.clone();
+    let (shared, now) = (state.censuses.of(&scope), runtime::now());
+    let previous = shared.latest();
     let is_too_old = previous.as_ref().zip(max_age).is_some_and(|(it, age)| it.began + age < now);
     if let Some(census) = previous.as_ref().filter(|census| now < census.expires && !is_too_old) {
         return Ok(Arc::clone(census));
-    }
-    if let Some(state) = state.this.upgrade()
-        && slot.send_if_modified(|slot| !std::mem::replace(&mut slot.is_counting, true))
-    {
-        let (slot, shards) = (Arc::clone(&slot), shards.to_vec());
-        // In a task of its own, so that a caller who gives up does not cancel it.
-        runtime::spawn(async move {
-            let latest = Some(Arc::new(count(&state, &scope, &shards).await));
-            slot.send_replace(CensusSlot { latest, is_counting: false });
-        });
     }
     let until = match previous {
         None => deadline,
         Some(_) if is_too_old => now + (deadline.max(now) - now) / 2,
         Some(_) => deadline.min(now + PATIENCE),
     };
-    let mut changes = slot.subscribe();
-    let counted = async { changes.wait_for(|slot| !slot.is_counting).await.is_ok() };
-    runtime::timeout_at(until, counted).await.ok();
-    let latest = slot.borrow().latest.clone();
-    latest.ok_or_else(HttpError::late_read)
+    if let Some(state) = state.this.upgrade() {
+        let shards = shards.to_vec();
+        shared.refresh(async move { count(&state, &scope, &shards).await }, until).await;
+    }
+    shared.latest().ok_or_else(HttpError::late_read)
 }
