@@ -129,6 +129,7 @@ pub use query::attainable::Attainable;
 pub use query::catalog::CatalogFigures;
 pub use query::duties::DutyCursor;
 pub use query::search::{FoundHolds, HoldSearch, SearchPoint};
+pub use query::sold_out::SoldOutStep;
 pub use query::*;
 pub use refusal::*;
 pub use regroup::regroup;

@@ -440,7 +440,6 @@ async fn the_sold_out_list_is_cached_by_its_tag_and_is_a_tenants_own() {
     shop.put("left", r#"{"total":2}"#).await;
     shop.placed("gone", "k", r#"{"quantity":1}"#).await;
     let list = shop.get("/v1/sold-out").await;
-    assert_eq!(shop.backend.last_options().0, Consistency::Local);
     assert_eq!(list.json()["items"][0]["item"], "gone");
     assert_eq!(list.json()["items"][0]["may_return"], true);
     assert_eq!(list.json()["items"].as_array().map(Vec::len), Some(1));
@@ -636,7 +635,7 @@ async fn every_outcome_has_its_status_and_none_is_a_no_that_is_not_one() {
 #[tokio::test]
 async fn a_read_without_an_answer_is_late_and_never_of_unknown_outcome() {
     let shop = Shop::selling("shirt", 1).await;
-    for path in ["/v1/items/shirt", "/v1/items", "/v1/items/shirt/transfers", "/v1/sold-out"] {
+    for path in ["/v1/items/shirt", "/v1/items", "/v1/items/shirt/transfers"] {
         shop.backend.force(Outcome::Unknown);
         let read = shop.get(path).await;
         assert_eq!(

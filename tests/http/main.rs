@@ -19,4 +19,5 @@ mod routes;
 mod sales_check;
 mod schemas;
 mod serve;
+mod sold_out;
 mod spellings;

@@ -38,6 +38,8 @@ struct State {
     options: Vec<(Consistency, Hop)>,
     status: NodeStatus,
     begun: Vec<MemberSpec>,
+    replica_reads: u64,
+    hides_replica: bool,
 }
 
 pub fn settings() -> Settings {
@@ -86,6 +88,8 @@ impl LedgerBackend {
                 options: Vec::new(),
                 status,
                 begun: Vec::new(),
+                replica_reads: 0,
+                hides_replica: false,
             })),
         })
     }
@@ -155,6 +159,16 @@ impl LedgerBackend {
         change(&mut self.state().status);
     }
 
+    /// Returns how often the replica was locked for a read, without the queries.
+    pub fn replica_reads(&self) -> u64 {
+        self.state().replica_reads
+    }
+
+    /// From now on, behaves like a `NodeApi` without `read_replica`.
+    pub fn hide_replica(&self) {
+        self.state().hides_replica = true;
+    }
+
     pub fn begun(&self) -> Vec<MemberSpec> {
         self.state().begun.clone()
     }
@@ -221,7 +235,11 @@ impl NodeApi for LedgerBackend {
     }
 
     fn read_replica(&self, _: ShardId, read: &mut dyn FnMut(&Ledger, LogIndex)) {
-        let state = self.state();
+        let mut state = self.state();
+        if state.hides_replica {
+            return;
+        }
+        state.replica_reads += 1;
         read(&state.ledger, state.ledger.applied());
     }
 

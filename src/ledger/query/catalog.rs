@@ -8,7 +8,7 @@ use crate::recent_sales::SalesRate;
 use crate::{Ledger, Mode, UnixMs};
 
 /// The most names that one step visits. The shard waits for the step.
-const STEP_NAMES: usize = 256;
+pub(super) const STEP_NAMES: usize = 256;
 
 /// An item's stock, as far as the catalogue needs it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

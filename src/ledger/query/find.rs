@@ -14,8 +14,8 @@ use crate::key::hashes::slot_of;
 use crate::record::HoldRecord;
 use crate::slot::HoldSlot;
 use crate::{
-    Availability, BucketStock, Found, HoldId, HoldState, ItemName, Ledger, Mode, NameRef,
-    PauseReason, Query, Receipt, ScopeRef, ShardId, SoldOutItem, StockFacts,
+    Availability, BucketStock, Found, HoldId, HoldState, ItemName, Ledger, NameRef, Query, Receipt,
+    ScopeRef, ShardId, StockFacts,
 };
 
 /// The maximum number of results: one more than the largest page, to detect a next page.
@@ -96,7 +96,7 @@ impl Ledger {
     }
 
     /// Returns a tenant's items on this shard from `after` on, by name.
-    fn items_of_tenant<'a>(
+    pub(super) fn items_of_tenant<'a>(
         &'a self,
         tenant: &'a str,
         after: Option<&str>,
@@ -202,31 +202,8 @@ impl Ledger {
     }
 
     fn find_sold_out(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
-        let now = self.context.now.0;
-        // Only the home shard lists an item. It cannot determine alone whether an item of several
-        // buckets is sold out.
-        let at_home =
-            self.items_of_tenant(tenant, after).filter(|(_, item)| item.record.home.is_some());
-        let sold_out = at_home.filter_map(|(key, item)| {
-            let closed = item.record.mode == Mode::Closed;
-            let paused = if item.record.invariant_broken {
-                Some(PauseReason::Invariant)
-            } else {
-                (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
-            };
-            let empty =
-                item.is_whole() && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
-            (empty || closed || paused.is_some()).then(|| SoldOutItem {
-                item: item.record.name.item.clone(),
-                number: key.1,
-                paused,
-                // A dormant bucket may have holds, or stock on its way home.
-                may_return: !closed
-                    && (self.is_linked(key)
-                        || item.is_collapsed()
-                        || self.buckets_of(key).any(|it| it.may_return(now))),
-            })
-        });
+        let items = self.items_of_tenant(tenant, after);
+        let sold_out = items.filter_map(|(key, item)| self.sold_out_entry(key, item));
         Found::SoldOut(sold_out.take(bounded(limit)).collect())
     }
 }

@@ -6,6 +6,7 @@ pub(super) mod catalog;
 pub(super) mod duties;
 pub(super) mod find;
 pub(super) mod search;
+pub(super) mod sold_out;
 
 use serde::{Deserialize, Serialize};
 

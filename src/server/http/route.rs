@@ -12,7 +12,9 @@ use super::access::policy::Permission;
 use super::access::{self, tenants, tokens};
 use super::admin::{self, addresses, backup, bootstrap, nodes};
 use super::holds::{self, HoldAction, receipts};
-use super::items::{self, adjustments, audit, layout, operation, overview, stock, transfers};
+use super::items::{
+    self, adjustments, audit, layout, operation, overview, sold_out, stock, transfers,
+};
 use super::openapi::route_doc::RouteDoc;
 use super::problem::{advice, pages};
 use super::request::HttpCall;
@@ -103,7 +105,7 @@ routes! {
         => transfers::{list, list_doc};
     MoveStock POST "/v1/items/{item}/transfers" move_stock Tenant(CONFIGURE)
         => transfers::{create, create_doc};
-    SoldOut GET "/v1/sold-out" list_sold_out Tenant(READ) => stock::{sold_out, sold_out_doc};
+    SoldOut GET "/v1/sold-out" list_sold_out Tenant(READ) => sold_out::{list, list_doc};
     PlaceHold POST "/v1/items/{item}/holds" place_hold Tenant(SELL) => holds::{place, place_doc};
     ListHolds GET "/v1/holds" list_holds Tenant(READ) => holds::{list, list_doc};
     ReadHold GET "/v1/holds/{id}" read_hold Tenant(READ) => holds::{read, read_doc};

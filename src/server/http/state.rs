@@ -18,6 +18,7 @@ use super::catalog::census::Censuses;
 use super::catalog::history::BorrowedHistories;
 use super::health::lifecycle::Lifecycle;
 use super::items::conditions;
+use super::items::sold_out::SoldOutLists;
 use super::metrics::counters::HttpCounters;
 use super::problem::{HttpError, advice};
 use super::request::body::{discard_body, read_body};
@@ -54,6 +55,7 @@ pub struct HttpState {
     /// Caches that `SchemaVersion::WIDE_NAMES` is active.
     pub(super) wide_names: AtomicBool,
     pub(super) censuses: Censuses,
+    pub(super) sold_out_lists: SoldOutLists,
     pub(super) histories: BorrowedHistories,
 }
 
@@ -137,6 +139,7 @@ impl HttpState {
             webhooks: OnceLock::new(),
             wide_names: AtomicBool::new(false),
             censuses: Censuses::default(),
+            sold_out_lists: SoldOutLists::default(),
             histories: BorrowedHistories::default(),
         });
         let this = Arc::downgrade(&state);

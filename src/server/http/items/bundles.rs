@@ -220,14 +220,10 @@ impl<'a> LocalParts<'a> {
         Some((stock, may_return))
     }
 
-    /// Returns the first `limit` bundles after `after` that are sold out or paused.
-    pub(super) fn sold_out(&mut self, after: Option<&str>, limit: usize) -> Vec<SoldOutItem> {
-        let names = self.state.gateway.bundle_names(self.tenant).into_iter();
-        let bundles = names.filter(|name| Some(name.as_str()) > after).filter_map(|item| {
-            let (StockBody { state, paused_reason, .. }, may_return) = self.stock_of(&item)?;
-            let is_listed = matches!(state, SaleState::SoldOut | SaleState::Paused);
-            is_listed.then_some(SoldOutItem { item, paused_reason, may_return })
-        });
-        bundles.take(limit).collect()
+    /// Returns a bundle's entry in the sold-out list, if it is sold out or paused.
+    pub(super) fn sold_out(&mut self, bundle: &str) -> Option<SoldOutItem> {
+        let (StockBody { state, paused_reason, .. }, may_return) = self.stock_of(bundle)?;
+        let is_listed = matches!(state, SaleState::SoldOut | SaleState::Paused);
+        is_listed.then(|| SoldOutItem { item: bundle.to_owned(), paused_reason, may_return })
     }
 }

@@ -15,6 +15,7 @@ pub(super) mod operation;
 pub(super) mod overview;
 mod region_change;
 pub(super) mod settings;
+pub(super) mod sold_out;
 pub(super) mod spread;
 pub(super) mod stock;
 pub(super) mod transfers;

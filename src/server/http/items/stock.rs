@@ -1,4 +1,4 @@
-//! Stock routes: an item's availability, and the list of sold-out items.
+//! The route that reads an item's availability.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,9 @@ use holdfast_ledger::{
 };
 
 use super::bodies::StockBody;
-use super::bundles::{self, LocalParts};
-use crate::http::items;
-use crate::http::openapi::parameter::{cursor, integer, one_of, query};
-use crate::http::openapi::route_doc::{NOT_MODIFIED, RouteDoc};
+use super::bundles;
+use crate::http::openapi::parameter::{one_of, query};
+use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, Origin};
 use crate::http::request::HttpCall;
 use crate::http::response::{self, HandlerResult};
@@ -179,44 +178,4 @@ fn sale_state(home: &Availability, within_reach: u64) -> (SaleState, Option<Stri
         Mode::Open => SaleState::OnSale,
     };
     (state, None)
-}
-
-/// `GET /v1/sold-out`: served from the local replicas.
-pub(crate) async fn sold_out(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let parameters = call.query(&["limit", "cursor"])?;
-    let limit = parameters.limit_to(api::SOLD_OUT_LIMIT_MAX, api::SOLD_OUT_LIMIT_MAX)?;
-    let after = items::cursor(state, call, &parameters, Consistency::Local).await?;
-    let shards = state.all_shards()?;
-    // One extra entry shows whether there is a next page.
-    let (tenant, wanted) = (call.tenant()?, limit + 1);
-    let query = Query::SoldOut { tenant: tenant.to_owned(), after: after.clone(), limit: wanted };
-    let mut items = Vec::new();
-    for found in state.find_all(call, &shards, &query, Consistency::Local).await? {
-        let Found::SoldOut(some) = found else { return Err(HttpError::unexpected(&found)) };
-        items.extend(some.into_iter().map(|one| api::SoldOutItem {
-            item: one.item,
-            paused_reason: one.paused.map(|reason| reason.word().to_owned()),
-            may_return: one.may_return,
-        }));
-    }
-    // The bundles come first, so their entries replace those for their own stock.
-    let bundles = LocalParts::new(state, tenant).sold_out(after.as_deref(), wanted as usize);
-    items.splice(0..0, bundles);
-    items.sort_by(|a, b| a.item.cmp(&b.item));
-    items.dedup_by(|later, first| later.item == first.item);
-    let next_cursor = response::truncate_page(&mut items, limit).map(|item| item.item.clone());
-    let body = response::to_json(&api::SoldOut { items, next_cursor });
-    // The tag is a hash of the body, so equal lists have equal tags on every node.
-    let tag = format!("{:032x}", xxhash_rust::xxh3::xxh3_128(&body));
-    let mut response = response::tagged(call, &tag, || body);
-    response::cache_for_a_second(&mut response, call);
-    Ok(response)
-}
-
-pub(crate) fn sold_out_doc() -> RouteDoc {
-    RouteDoc::read("items", "Lists the items that cannot be reserved, from this node's replicas")
-        .with(query("limit", integer(1, api::SOLD_OUT_LIMIT_MAX.into()), "The page size."))
-        .with(cursor())
-        .returns::<api::SoldOut>(200, "A page.")
-        .returns_text(304, NOT_MODIFIED)
 }

@@ -7,7 +7,7 @@ use holdfast_client::collect::CollectTree;
 use holdfast_ledger::cart::BundlePart;
 use holdfast_ledger::{
     AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, RegionInfo, ShardId,
-    UnixMs, WaitingTotals,
+    SoldOutStep, UnixMs, WaitingTotals,
 };
 
 use crate::runtime::Instant;
@@ -92,6 +92,16 @@ impl Gateway {
         limit: usize,
     ) -> Vec<String> {
         self.merged(|ledger| ledger.names_at_home(tenant, prefix, after, limit))
+    }
+
+    /// Runs [`Ledger::sold_out_step`] on a shard. Returns `None` without a replica of it.
+    pub(crate) fn sold_out_step(
+        &self,
+        shard: ShardId,
+        tenant: &str,
+        after: Option<&str>,
+    ) -> Option<SoldOutStep> {
+        self.read_local(shard, |ledger| ledger.sold_out_step(tenant, after))
     }
 
     /// Returns the names of all of a tenant's bundles, in order.

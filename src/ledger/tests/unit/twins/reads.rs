@@ -145,6 +145,10 @@ impl Twins {
             });
             (items, next)
         });
+        self.agree(tenant, |it| {
+            let step = it.sold_out_step(tenant, None);
+            (step.items, step.bundles, step.next)
+        });
         let first_minute = self.loaded.sales_complete_from().0 / 60_000 + 1;
         self.agree(tenant, |it| {
             let points = it.recent_sales(tenant, None).iter().copied();

@@ -1,0 +1,63 @@
+//! Lists the items that cannot be reserved, at once or in short steps.
+//!
+//! Only the home shard lists an item. It cannot determine alone whether an item of several buckets
+//! is sold out, or whether a bundle's parts are.
+
+use super::catalog::STEP_NAMES;
+use crate::item::{ItemKey, StoredItem};
+use crate::{Ledger, Mode, PauseReason, SoldOutItem};
+
+/// The result of one step through a tenant's items.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct SoldOutStep {
+    /// The items that their own stock or mode takes off sale, by name.
+    pub items: Vec<SoldOutItem>,
+    /// The names of all bundles that the step has visited.
+    pub bundles: Vec<String>,
+    /// The `after` of the next step, unless this one was the last.
+    pub next: Option<String>,
+}
+
+impl Ledger {
+    /// Visits a bounded number of a tenant's items that follow `after`.
+    #[doc(hidden)]
+    pub fn sold_out_step(&self, tenant: &str, after: Option<&str>) -> SoldOutStep {
+        let mut step = SoldOutStep::default();
+        let mut items = self.items_of_tenant(tenant, after);
+        let mut last = None;
+        for (key, item) in items.by_ref().take(STEP_NAMES) {
+            let name = &item.record.name.item;
+            last = Some(name);
+            step.items.extend(self.sold_out_entry(key, item));
+            if item.record.home.is_some() && item.is_bundle() {
+                step.bundles.push(name.clone());
+            }
+        }
+        step.next = items.next().and(last).cloned();
+        step
+    }
+
+    /// Returns `None` unless the item is at home here, and is empty, closed or paused.
+    pub(super) fn sold_out_entry(&self, key: ItemKey, item: &StoredItem) -> Option<SoldOutItem> {
+        item.record.home.as_ref()?;
+        let now = self.context.now.0;
+        let closed = item.record.mode == Mode::Closed;
+        let paused = if item.record.invariant_broken {
+            Some(PauseReason::Invariant)
+        } else {
+            (item.record.mode == Mode::Paused).then_some(PauseReason::Operator)
+        };
+        let empty = item.is_whole() && self.buckets_of(key).all(|bucket| bucket.sellable(now) == 0);
+        (empty || closed || paused.is_some()).then(|| SoldOutItem {
+            item: item.record.name.item.clone(),
+            number: key.1,
+            paused,
+            // A dormant bucket may have holds, or stock on its way home.
+            may_return: !closed
+                && (self.is_linked(key)
+                    || item.is_collapsed()
+                    || self.buckets_of(key).any(|it| it.may_return(now))),
+        })
+    }
+}
