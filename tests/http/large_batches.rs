@@ -66,3 +66,32 @@ async fn large_response_is_streamed_in_small_pieces_with_every_result_in_its_pla
         }
     }
 }
+
+/// The answers to 1,000 repeats of a change were all in memory together, each with every seat.
+#[tokio::test]
+async fn many_changes_go_in_rounds_and_keep_their_results_in_place() {
+    let shop = Shop::selling("cap", 1_000).await;
+    let lines = json!([{"item": "cap", "quantity": 3}]);
+    let order = json!({"buyer": "ann", "lines": lines}).to_string();
+    let order = shop.post("/v1/orders", "k", &order).await.json();
+    let id = order["id"].as_str().expect("an id");
+    assert_eq!(shop.post(&format!("/v1/holds/{id}/confirm"), "pay", "{}").await.status, 200);
+
+    let change = |key| json!({"op": "change", "hold": id, "key": key, "lines": lines});
+    let mut operations = vec![change("first"); 300];
+    operations[5] = json!({"op": "unknown"});
+    operations[200] = json!({"op": "place", "item": "cap", "key": "k", "quantity": 1});
+    operations[299] = change("second");
+    let body: Value =
+        serde_json::from_str(&pieces(&shop, &operations).await.concat()).expect("JSON");
+    assert_eq!(shop.backend.most_at_once(), 129, "128 changes and the placement");
+
+    let results = body["results"].as_array().expect("results");
+    let line_count = |at: usize| results[at]["hold"]["lines"].as_array().map(Vec::len);
+    assert_eq!((results.len(), line_count(0), line_count(299)), (300, Some(2), Some(3)));
+    assert_eq!([&results[5]["status"], &results[200]["status"]], [422, 201]);
+    for at in (1..299).filter(|at| ![5, 200].contains(at)) {
+        assert_eq!(results[at]["hold"], results[1]["hold"], "{at}");
+    }
+    assert_eq!(line_count(1), Some(2));
+}

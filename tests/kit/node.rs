@@ -40,6 +40,7 @@ struct State {
     begun: Vec<MemberSpec>,
     replica_reads: u64,
     hides_replica: bool,
+    most_at_once: usize,
 }
 
 pub fn settings() -> Settings {
@@ -90,6 +91,7 @@ impl LedgerBackend {
                 begun: Vec::new(),
                 replica_reads: 0,
                 hides_replica: false,
+                most_at_once: 0,
             })),
         })
     }
@@ -155,6 +157,11 @@ impl LedgerBackend {
     }
 
     /// Changes the node's reported status.
+    /// Returns the most requests that were answered together.
+    pub fn most_at_once(&self) -> usize {
+        self.state().most_at_once
+    }
+
     pub fn set_status(&self, change: impl FnOnce(&mut NodeStatus)) {
         change(&mut self.state().status);
     }
@@ -226,6 +233,7 @@ impl NodeApi for LedgerBackend {
 
     fn ask_many(&self, requests: Vec<Request>) -> BoxFuture<'static, Vec<Reply>> {
         let mut state = self.state();
+        state.most_at_once = state.most_at_once.max(requests.len());
         let replies = requests.into_iter().map(|request| state.reply(request)).collect();
         Box::pin(std::future::ready(replies))
     }

@@ -7,6 +7,7 @@ pub(super) mod bodies;
 mod carts;
 mod grant_writer;
 mod plain_parser;
+mod rounds;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,6 +25,7 @@ use utoipa::openapi::Required;
 
 use self::bodies::{BatchBody, ResultBody};
 use self::grant_writer::GrantWriter;
+use self::rounds::UnfoldingReplies;
 use super::access::audit::AuditDetail;
 use super::carts::order;
 use super::holds::requests::BatchRequest;
@@ -195,16 +197,7 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
         pending.push(result);
     }
     let mut failed = if is_plain { Failed::new() } else { prepare(state, &mut requests).await };
-    let count = requests.len();
-    let mut replies: Vec<Reply> =
-        if requests.is_empty() { Vec::new() } else { state.node.ask_many(requests).await };
-    if replies.len() != count {
-        return Err(HttpError::unexpected(&replies.len()));
-    }
-    // Placeholders keep the indexes of the other replies.
-    for at in failed.keys() {
-        replies.insert(*at, Reply { outcome: Outcome::Late, commit: None, leader: None });
-    }
+    let (mut replies, folded) = rounds::send(state, requests, &pending, &failed).await?;
     complete_voids(state, voids, &mut replies, &mut failed, deadline).await;
     if !is_plain {
         failed.extend(Box::pin(carts::complete_all(state, &pending, &mut replies, deadline)).await);
@@ -227,7 +220,7 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
             .await;
     }
     let deadline = shortage::review_deadline(deadline);
-    let (pending, replies) = (pending.into_iter(), replies.into_iter());
+    let (pending, replies) = (pending.into_iter(), UnfoldingReplies::new(replies, folded));
     let mut rest = UnwrittenResults { pending, replies, places: places.clone(), written: (0, 0) };
     let body = results(state, &mut rest, call, deadline).await;
     if rest.pending.len() == 0 {
@@ -332,7 +325,7 @@ impl PendingResult {
 /// The operations that have run, and whose results are still to be written.
 struct UnwrittenResults {
     pending: vec::IntoIter<PendingResult>,
-    replies: vec::IntoIter<Reply>,
+    replies: UnfoldingReplies,
     places: PackedPlaces,
     /// The numbers of results and of placements in earlier pieces.
     written: (usize, usize),
