@@ -70,9 +70,9 @@ mod tests {
         let (mut lag, mut now) = (ApplyLag::default(), runtime::now());
         let (mut committed, mut applied) = (missed, 0);
         let mut play = |step: &Step| {
-            now = now + Duration::from_millis(step.silent_ms);
+            now += Duration::from_millis(step.silent_ms);
             for _ in 0..step.messages {
-                now = now + Duration::from_millis(100);
+                now += Duration::from_millis(100);
                 committed += step.commits;
                 applied = committed.min(applied + step.applies);
                 lag.note(LogIndex(committed), LogIndex(applied), now);

@@ -155,8 +155,8 @@ pub(crate) async fn start_group_with(
     files: Option<(ShardEvents, Arc<ShardHistory>)>,
 ) -> Result<Group, StartError> {
     let shard = options.shard;
-    let loaded = prepare(&log, &checkpoints, &page_worker, &network, &options, rule).await?;
-    let LoadedState { ledger, position, membership } = loaded;
+    let loading = prepare(&log, &checkpoints, &page_worker, &network, &options, rule);
+    let LoadedState { ledger, position, membership } = Box::pin(loading).await?;
     let settings = options.settings.clone();
     let quiet = quiet_span(&ledger, position);
     let replica = Arc::new(Replica::new(shard, settings, ledger, position, membership));
