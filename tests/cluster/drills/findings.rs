@@ -152,6 +152,13 @@ impl Fault {
             Fault::FollowerIsFrozen => fleet.freeze(node),
             Fault::NoLinkCarriesLargePackets => {
                 fleet.ids().for_each(|id| sluices.impair(id, LinkFault::LosesLargePackets));
+                // Until the nodes know, the leader gives way, and its successor discards the entry.
+                wait_for("every node's finding", SOON, async || {
+                    let status = holdfast(&["status", "--url", &all_urls(fleet)]);
+                    let count = status.stdout.matches("and the other nodes fail").count();
+                    if count == 3 { Ok(()) } else { Err(status.output()) }
+                })
+                .await;
                 let batch = json!({"operations": large_batch(0)});
                 let sent = fleet.caller(leader).post("/v1/holds:batch", "-", &batch).await;
                 sent.expect("an answer at the deadline");
