@@ -21,6 +21,14 @@ struct Whereabouts {
     recorded: Address,
     /// The address that an operator has confirmed, until the roster has a new one.
     confirmed: Option<String>,
+    /// Whether a dial has failed since the last call of [`AddressBook::take_failed_dial`].
+    has_failed_dial: bool,
+}
+
+impl Whereabouts {
+    fn new(recorded: Address, confirmed: Option<String>) -> Whereabouts {
+        Whereabouts { recorded, confirmed, has_failed_dial: false }
+    }
 }
 
 impl AddressBook {
@@ -31,14 +39,14 @@ impl AddressBook {
         for recorded in members {
             let unchanged = before.remove(&recorded.node).filter(|old| old.recorded == recorded);
             let confirmed = unchanged.and_then(|old| old.confirmed);
-            book.insert(recorded.node, Whereabouts { recorded, confirmed });
+            book.insert(recorded.node, Whereabouts::new(recorded, confirmed));
         }
     }
 
     /// Dials a member at `addr` for as long as the roster has `recorded`.
     pub(crate) fn confirm(&self, recorded: Address, addr: String) {
         let confirmed = Some(addr).filter(|addr| *addr != recorded.addr);
-        self.lock().insert(recorded.node, Whereabouts { recorded, confirmed });
+        self.lock().insert(recorded.node, Whereabouts::new(recorded, confirmed));
     }
 
     /// Returns the confirmed addresses that the roster does not have yet.
@@ -54,6 +62,15 @@ impl AddressBook {
             Some(known) => known.confirmed.as_ref().unwrap_or(&known.recorded.addr).clone(),
             None => to.addr.clone(),
         }
+    }
+
+    pub(super) fn note_failed_dial(&self, node: NodeId) {
+        self.lock().entry(node).and_modify(|known| known.has_failed_dial = true);
+    }
+
+    /// Returns whether any link has failed to dial a member since the last call.
+    pub(crate) fn take_failed_dial(&self, node: NodeId) -> bool {
+        self.lock().get_mut(&node).is_some_and(|known| std::mem::take(&mut known.has_failed_dial))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Whereabouts>> {

@@ -308,6 +308,7 @@ impl LinkDriver {
         let error = match error {
             DialError::Failed(reason) => {
                 add(&network.counters.dial_failures, 1);
+                network.addresses.note_failed_dial(to.node);
                 crate::debug!(peer = %to.node, ?shard, ?lane, %reason, "a dial failed");
                 PeerError::NotSent(reason)
             }

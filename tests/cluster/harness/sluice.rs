@@ -32,6 +32,8 @@ pub(crate) enum LinkFault {
     Delay(Duration),
     /// A large message blocks its connection until the fault ends.
     LosesLargePackets,
+    /// The node's port lets established connections live, and drops new ones.
+    AdmitsNoDial,
 }
 
 #[derive(Debug, Default)]
@@ -155,6 +157,8 @@ async fn carry(
     hello.resize(body.end + TRAILER_BYTES, 0);
     caller.read_exact(&mut hello[HEADER_BYTES..]).await?;
     let decoded: Hello = holdfast::server::codec::decode(&hello[body]).expect("a hello");
+    let admits = |it: &Faults| it.links.get(&decoded.to.0) != Some(&LinkFault::AdmitsNoDial);
+    faults.wait_for(admits).await.map(drop).map_err(std::io::Error::other)?;
     let mut callee = TcpStream::connect(node).await?;
     caller.set_nodelay(true)?;
     callee.set_nodelay(true)?;
@@ -204,7 +208,7 @@ async fn pump(
                 let ended = faults.wait_for(|faults| faults.between(ends) != fault).await;
                 ended.map_err(std::io::Error::other)?;
             }
-            Some(LinkFault::LosesLargePackets) | None => {}
+            Some(LinkFault::LosesLargePackets | LinkFault::AdmitsNoDial) | None => {}
         }
         to.write_all(&buffer[..length]).await?;
     }

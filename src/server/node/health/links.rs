@@ -1,7 +1,8 @@
 //! Measures this node's links to the members, and fetches their reports of fitness.
 //!
 //! The measured call is larger than a packet, so it fails on a link that passes only heartbeats.
-//! It has a connection of its own, which it would block on such a link.
+//! It has a connection of its own, which it would block on such a link. After any failed dial of a
+//! member it dials anew, because a firewall usually lets established connections live.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -46,6 +47,9 @@ pub(super) async fn watch_links(running: Weak<RunningNode>, lease: Duration) {
             if Arc::strong_count(echo_link) == 1
                 && let Some(report_link) = live.clocks.link(member, &live.network)
             {
+                if live.network.addresses().take_failed_dial(member.node) {
+                    *echo_link = dial();
+                }
                 let (echo_link, fitness) = (Arc::clone(echo_link), live.fitness.clone());
                 runtime::spawn(poll(echo_link, report_link, fitness, lease));
             }
