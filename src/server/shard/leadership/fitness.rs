@@ -37,6 +37,13 @@ pub(crate) struct FitnessReport {
     pub(super) is_on_probation: bool,
 }
 
+impl FitnessReport {
+    /// Returns how long a sync takes, also one that has not ended.
+    pub(super) fn disk_delay(&self) -> Duration {
+        self.sync.max(self.unsynced_for)
+    }
+}
+
 /// A member's answer to the last request for its report.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum PeerReport {
@@ -219,7 +226,7 @@ impl Fitness {
         all.links.get(&node).and_then(|link| all.best_round_trip(link)).unwrap_or_default()
     }
 
-    /// Returns the quickest last sync among the members that could lead in this node's place. A
+    /// Returns the quickest sync among the members that could lead in this node's place. A
     /// member without a report counts as quick. If none could lead, the slowest report counts.
     pub(crate) fn quickest_other_sync(&self) -> Duration {
         let all = self.0.lock();
@@ -227,14 +234,14 @@ impl Fitness {
             PeerReport::Given(report) => {
                 let could_lead =
                     !report.is_on_probation && report.good_links.contains_key(&all.own);
-                could_lead.then_some(report.sync)
+                could_lead.then(|| report.disk_delay())
             }
             PeerReport::Unsupported => Some(Duration::ZERO),
             PeerReport::Missing => None,
         };
         let reached = all.links.values().filter(|link| link.worst().is_some());
         let reports = all.links.values().filter_map(|link| link.report.given());
-        let slowest = || reports.map(|report| report.sync).max();
+        let slowest = || reports.map(FitnessReport::disk_delay).max();
         reached.filter_map(sync).min().or_else(slowest).unwrap_or_default()
     }
 
@@ -363,6 +370,18 @@ mod tests {
             fitness.note_sample(flapping, sample(ms(1), None));
             fitness.note_sample(flapping, sample(ms(1), Some(ms(1))));
             assert_eq!(fitness.quickest_other_sync(), ms(300));
+        });
+    }
+
+    /// After a pause of shared storage, no node stood for election for two more seconds.
+    #[test]
+    fn sync_that_has_not_ended_is_the_measure_too() {
+        run(async {
+            let (fitness, good_links) = (Fitness::new(OWN, ms(300)), [(OWN, ms(1))].into());
+            let (sync, unsynced_for) = (ms(1), ms(900));
+            let report = FitnessReport { good_links, sync, unsynced_for, ..Default::default() };
+            poll(&fitness, Some(1), &PeerReport::Given(report));
+            assert_eq!(fitness.quickest_other_sync(), ms(900));
         });
     }
 

@@ -31,11 +31,12 @@ impl<'a> Reach<'a> {
         self.peers.get(&node)?.report.given()
     }
 
-    /// Returns the other voters that belong to some healthy majority: one whose nodes all reach
-    /// each other. The law promises that each of them sells.
+    /// Returns the voters that belong to some healthy majority: one whose nodes all reach each
+    /// other. The law promises that each of them sells. The set is the same for every judge, so two
+    /// nodes cannot each find the other better.
     pub(super) fn entitled(&self) -> BTreeSet<NodeId> {
-        let others = self.voters.iter().copied().filter(|node| *node != self.own);
-        others.filter(|node| self.is_majority(&self.circle(*node, &self.voters))).collect_tree()
+        let voters = self.voters.iter().copied();
+        voters.filter(|node| self.is_majority(&self.circle(*node, &self.voters))).collect_tree()
     }
 
     /// Returns whether a healthy majority without this node includes `node`.
@@ -68,7 +69,7 @@ impl<'a> Reach<'a> {
     /// Returns how long the disks delay a commit: the slowest one of the quickest majority without
     /// this node, or else the slowest that is known.
     pub(super) fn disk_delay(&self) -> Duration {
-        let delay = |node| self.report(node).map(|report| report.sync.max(report.unsynced_for));
+        let delay = |node| self.report(node).map(FitnessReport::disk_delay);
         let slowest = || self.voters.iter().copied().filter_map(delay).max();
         self.time_of_majority(delay).or_else(slowest).unwrap_or_default()
     }

@@ -79,7 +79,7 @@ pub(crate) struct WayOut {
 #[derive(Debug, Clone, Copy)]
 struct Contender {
     node: NodeId,
-    /// The voters of healthy majorities that it would serve, apart from this node.
+    /// The voters of healthy majorities that it would serve.
     serves: usize,
     /// The time in which a majority answers it, if it has reported one.
     round_trip: Option<Duration>,

@@ -111,6 +111,17 @@ fn leader_gives_way_to_the_voter_that_serves_every_healthy_majority() {
     assert_leads(&without(3, &[(2, 3)]));
 }
 
+/// Nodes 1 and 2 handed a shard back and forth, because each left itself out of the count.
+#[test]
+fn leader_stays_if_the_other_end_of_its_cut_would_serve_no_more() {
+    let mut situation = without(3, &[(1, 2)]);
+    situation.abstaining.insert(NodeId(3));
+    // Only large packets are lost, so the report of node 2 arrives.
+    let report = FitnessReport { good_links: [(NodeId(3), ms(1))].into(), ..Default::default() };
+    situation.figures.peers.get_mut(&NodeId(2)).expect("a peer").report = PeerReport::Given(report);
+    assert_leads(&situation);
+}
+
 /// Every graph of five voters. After at most two handovers each healthy majority is served.
 #[test]
 fn verdicts_end_at_a_leader_that_serves_every_healthy_majority() {
