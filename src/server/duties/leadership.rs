@@ -46,6 +46,7 @@ struct Tenure {
     /// The revision of the figures by which this node should lead.
     approved_by: Option<u64>,
     retry_at: Instant,
+    /// Whether this node has fallen silent since it last led well.
     has_been_silent: bool,
     /// The cause of the last failed handover, until this node should lead again.
     failed_for: Option<HandoverCause>,
@@ -124,6 +125,7 @@ impl LeadershipWatch {
         tenure.approved_by = (verdict == LeadVerdict::Lead).then_some(revision);
         if tenure.approved_by.is_some() && stalled.is_none() {
             tenure.failed_for = None;
+            tenure.has_been_silent = false;
         }
         verdict
     }
