@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::join;
 use holdfast_ledger::{LogIndex, NodeId, ShardId};
 
 use super::cluster_change::ClusterChangeError;
@@ -38,9 +38,9 @@ impl Coordinator {
     ) -> Result<String, ClusterChangeError> {
         let (node, from) = (recorded.node, &recorded.addr);
         let moved = Address { addr: to.to_owned(), ..recorded.clone() };
-        let (at_old, at_new, acknowledged) =
-            join3(self.sight(recorded.clone()), self.sight(moved), self.poll_acknowledged(node))
-                .await;
+        // The node may be replicating already, so its log is read last.
+        let acknowledged = self.poll_acknowledged(node).await;
+        let (at_old, at_new) = join(self.sight(recorded.clone()), self.sight(moved)).await;
         let new = at_new.map_err(|why| {
             let message = format!(
                 "node {node} does not answer at {to} ({why}): start it there, and name its \
@@ -56,18 +56,17 @@ impl Coordinator {
             );
             return Err(ClusterChangeError::rule("old-process-is-gone", message));
         }
-        let last_log = |shard| new.report.replica(shard).map(|replica| replica.last_log);
-        if let Some((shard, _)) =
-            acknowledged.iter().find(|(shard, at)| last_log(*shard) < Some(*at))
-        {
-            let message = format!(
-                "the node at {to} runs on an old copy: its log of shard {shard} lacks entries that \
-                 node {node} has acknowledged. Stop it, and move the directory that the old \
-                 process left. If that is lost, start the other nodes: holdfast node replace {node}"
-            );
-            return Err(ClusterChangeError::rule("log-is-whole", message));
-        }
+        check_log(node, to, &new.report, &acknowledged)
+            .map_err(|message| ClusterChangeError::rule("log-is-whole", message))?;
         Ok(new.process.map_or_else(|| to.to_owned(), |process| process.peer_addr))
+    }
+
+    /// Checks that this node, which now runs at `peer_addr`, has every entry that it has
+    /// acknowledged to a present leader.
+    pub(super) async fn check_own_log(&self, peer_addr: &str) -> Result<(), String> {
+        let own = self.router.own();
+        let acknowledged = self.poll_acknowledged(own).await;
+        check_log(own, peer_addr, &self.report(), &acknowledged)
     }
 
     /// Returns whether this very process answers at an address.
@@ -106,5 +105,23 @@ impl Coordinator {
             Ok(_) | Err(_) => None,
         };
         Ok(Sighting { report, process })
+    }
+}
+
+/// Fails if the process at `addr` lacks an entry that `node` has acknowledged.
+fn check_log(
+    node: NodeId,
+    addr: &str,
+    report: &NodeReport,
+    acknowledged: &[(ShardId, LogIndex)],
+) -> Result<(), String> {
+    let last_log = |shard| report.replica(shard).map(|replica| replica.last_log);
+    match acknowledged.iter().find(|(shard, at)| last_log(*shard) < Some(*at)) {
+        Some((shard, _)) => Err(format!(
+            "the node at {addr} runs on an old copy: its log of shard {shard} lacks entries that \
+             node {node} has acknowledged. Stop it, and move the directory that the old process \
+             left. If that is lost, start the other nodes: holdfast node replace {node}"
+        )),
+        None => Ok(()),
     }
 }

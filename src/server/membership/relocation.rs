@@ -61,8 +61,10 @@ impl Coordinator {
         }
     }
 
-    /// Announces this node's new addresses. Fails if no member can record them.
+    /// Announces this node's new addresses. Fails if no member can record them, or if this node
+    /// runs on an old copy of its directory.
     pub(crate) async fn announce_move(&self, own: MemberSpec) -> Result<(), String> {
+        self.check_own_log(&own.peer_addr).await?;
         // Try locally first: if this node leads shard 0, no other member can reach the leader.
         let Err(mut last) = self.update_addresses(own.clone()).await else { return Ok(()) };
         for member in self.router.others() {

@@ -1,8 +1,10 @@
-//! A majority that needs a member which slept through a change, or which has a new address.
+//! A majority beside a firewall, or with a member that slept through a change or has moved.
+
+use std::path::Path;
 
 use serde_json::json;
 
-use crate::harness::{Fleet, Plan, SOON, copy_dir, holdfast, wait_for};
+use crate::harness::{Fleet, LinkFault, Plan, SOON, Sluices, copy_dir, holdfast, wait_for};
 
 /// Checks that each of these nodes sells a unit.
 async fn assert_sales(fleet: &Fleet, nodes: &[usize], round: &str) {
@@ -11,6 +13,17 @@ async fn assert_sales(fleet: &Fleet, nodes: &[usize], round: &str) {
         let placed = fleet.place(*node, "ticket", &key, &json!({"quantity": 1})).await;
         assert_eq!(placed.status, 201, "{placed:?}");
     }
+}
+
+/// The measured connections were older than the firewall, so nobody noticed the failing forwards.
+#[tokio::test]
+async fn followers_sell_beside_a_firewall_that_spares_established_connections() {
+    let (fleet, sluices) = Sluices::start(Plan::new(3, 1)).await;
+    let leader = fleet.leader_of_shard(0).await.0;
+    let created = holdfast(&["item", "create", "ticket", "--total=9", "--url", &fleet.url(leader)]);
+    assert_eq!(created.code, Some(0), "{created:?}");
+    sluices.impair(leader, LinkFault::AdmitsNoDial);
+    assert_sales(&fleet, &fleet.others(leader), "walled").await;
 }
 
 /// Node 3 refused node 4 as unknown, also after restarts, and advised replacing it.
@@ -88,12 +101,7 @@ async fn old_copy_of_a_moved_node_is_not_confirmed() {
     fleet.wait_up(moved).await;
     fleet.kill(down);
     assert_sales(&fleet, &[leader], "after-the-copy").await;
-    fleet.kill(moved);
-    std::fs::remove_dir_all(fleet.data_dir(moved)).expect("it is removed");
-    copy_dir(&copy, &fleet.data_dir(moved));
-    fleet.move_node(moved);
-    fleet.start_node(moved);
-    fleet.wait_up(moved).await;
+    move_old_copy(&mut fleet, moved, &copy).await;
 
     let (url, address) = (fleet.url(leader), format!("{moved}={}", fleet.peer(moved)));
     wait_for("the refusal", SOON, async || {
@@ -103,6 +111,45 @@ async fn old_copy_of_a_moved_node_is_not_confirmed() {
         if refused.stderr.contains("old copy") { Ok(()) } else { Err(refused.output()) }
     })
     .await;
+}
+
+/// The majority recorded the address, and the copy then never caught up with that leader.
+#[tokio::test]
+async fn old_copy_of_a_moved_node_does_not_announce_itself() {
+    let mut fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    fleet.put_units("ticket", 100).await;
+    let leader = fleet.leader_of("ticket").await;
+    let [moved, other] = fleet.others(leader)[..] else { panic!("three nodes") };
+    let (copy, recorded) = (fleet.dir().join("copy"), fleet.peer(moved).to_string());
+    fleet.kill(moved);
+    copy_dir(&fleet.data_dir(moved), &copy);
+    fleet.start_node(moved);
+    fleet.wait_up(moved).await;
+    // Without the other follower, a sale proves that the node has acknowledged it.
+    fleet.kill(other);
+    assert_sales(&fleet, &[leader], "after-the-copy").await;
+    fleet.start_node(other);
+    assert_sales(&fleet, &[other], "back").await;
+    move_old_copy(&mut fleet, moved, &copy).await;
+
+    wait_for("the node's warning", SOON, async || {
+        let log = fleet.stderr_of(moved);
+        if log.contains("old copy") { Ok(()) } else { Err(log) }
+    })
+    .await;
+    let listed = holdfast(&["node", "list", "--json", "--url", &fleet.url(leader)]).output();
+    assert!(listed.contains(&recorded), "{listed}");
+    assert_sales(&fleet, &[leader, other], "without-it").await;
+}
+
+/// Starts a node at a new address, on a `copy` of its directory.
+async fn move_old_copy(fleet: &mut Fleet, node: usize, copy: &Path) {
+    fleet.kill(node);
+    std::fs::remove_dir_all(fleet.data_dir(node)).expect("it is removed");
+    copy_dir(copy, &fleet.data_dir(node));
+    fleet.move_node(node);
+    fleet.start_node(node);
+    fleet.wait_up(node).await;
 }
 
 /// The recorded addresses still reach the same processes, so no operator is needed.
