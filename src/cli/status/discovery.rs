@@ -57,16 +57,11 @@ pub(crate) async fn poll_members(
         urls.retain(|url| {
             visited.len() < ADDRESSES_MAX && visited.insert(address_of(url).to_owned())
         });
-        let mut round = Vec::new();
-        for (url, result) in urls.iter().zip(NodeReply::try_all(global, &urls, patience).await) {
-            match result {
-                Ok(reply) => round.push(reply),
-                Err(error) => drop(replies.failures.insert(address_of(url).to_owned(), error)),
-            }
-        }
-        let ours = round.iter().filter(|one| one.view.cluster_id.as_deref() == cluster_id);
+        let round = NodeReply::try_all(global, &urls, patience).await;
+        let ours = round.answers.iter().filter(|one| one.view.cluster_id.as_deref() == cluster_id);
         urls = ours.flat_map(|one| members_of(&global.credentials, &one.view)).collect();
-        replies.answers.extend(round);
+        replies.answers.extend(round.answers);
+        replies.failures.extend(round.failures);
     }
     replies
 }

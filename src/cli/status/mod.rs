@@ -38,7 +38,7 @@ use super::output::format::{listed, span};
 use super::output::{Console, width};
 use super::{CliError, GlobalArgs};
 use alert::{AlertLevel, StatusAlert, silence, warning};
-use poll::{ClusterPoll, Failures, is_stale, stale_alert};
+use poll::{ClusterPoll, Failures, is_stale, stale_alert, stalled_shards};
 use unknown_nodes::address_of;
 use view::{NodeView, UnknownNode};
 
@@ -80,6 +80,7 @@ impl Status {
         global.client()?;
         let (began, mut failures) = (now(), Failures::new());
         let mut seen = ClusterPoll::fetch(&global, &mut failures).await?;
+        let earlier = seen.views.clone();
         if seen.needs_second_poll() {
             sleep_until(began + SECOND_POLL_DELAY).await;
             // If the second poll fails, keep the first result.
@@ -115,7 +116,7 @@ impl Status {
         if console.is_json() {
             console.object(&as_json(&cluster, &views[1..], sale_findings));
         } else {
-            show(console, &cluster, &views, &alerts);
+            show(console, &cluster, &views, &stalled_shards(&earlier, &views), &alerts);
         }
         if let Some(why) = cluster.stopped.as_deref() {
             return Err(CliError::Unavailable(format!("this node takes no part: {why}")));
@@ -230,13 +231,19 @@ fn as_json(cluster: &NodeView, others: &[NodeView], findings: Option<Vec<StatusA
     body
 }
 
-fn show(console: Console, cluster: &NodeView, views: &[NodeView], alerts: &[StatusAlert]) {
+fn show(
+    console: Console,
+    cluster: &NodeView,
+    views: &[NodeView],
+    stalled: &[u16],
+    alerts: &[StatusAlert],
+) {
     console.line(&width::wrap(&head(cluster, views), 0, width::of_terminal()));
     if !cluster.nodes.is_empty() {
         console.table(tables::nodes(cluster, views));
     }
     if !cluster.shards.is_empty() {
-        console.table(tables::shards(cluster, views));
+        console.table(tables::shards(cluster, views, stalled));
     }
     alerts.iter().for_each(|one| console.line(&one.text()));
     if alerts.is_empty() && cluster.cluster_id.is_some() {
@@ -386,9 +393,20 @@ mod tests {
         disk.log_failed = Some("it broke".to_owned());
         let text = nodes(&view, &[view.clone()]).to_string();
         assert!(text.contains("NO ROOM") && text.contains("FAILED"), "{text}");
-        let text = shards(&view, &[view.clone()]).to_string();
+        let text = shards(&view, &[view.clone()], &[]).to_string();
         assert!(text.contains("NONE") && text.contains("20 ms"), "{text}");
         assert!(head(&view, &[view.clone()]).contains("0 more may fail"));
+    }
+
+    #[test]
+    fn busy_shard_of_a_stalled_leader_is_not_stalled() {
+        let view = |applied_by_busy: u64| {
+            parsed(json!({"node": 1, "troubles": [{"kind": "no-commit"}], "shards": [
+                {"shard": 0, "leader": 1, "applied": 7, "last_log": 9},
+                {"shard": 1, "leader": 1, "applied": applied_by_busy, "last_log": 99},
+                {"shard": 2, "leader": 1, "applied": 7, "last_log": 7}]}))
+        };
+        assert_eq!(stalled_shards(&[view(20)], &[view(98)]), [0]);
     }
 
     #[test]
@@ -447,7 +465,7 @@ mod tests {
         for (at, node) in [1, 1, 1].into_iter().enumerate() {
             view.shards[at].preferred = Some(node);
         }
-        let text = shards(&view, &[view.clone()]).to_string();
+        let text = shards(&view, &[view.clone()], &[]).to_string();
         assert!(text.contains("preferred"), "{text}");
         assert_eq!(text.lines().filter(|line| line.contains("1 ←")).count(), 2, "{text}");
         assert_eq!(

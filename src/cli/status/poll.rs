@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_client::CallError;
+use holdfast_server::http::AlertKind;
 
 use super::alert::{StatusAlert, warning};
 use super::best_report::{adopt_best_reports, recency};
@@ -80,13 +81,9 @@ async fn first_contact(
     if global.url.len() > 1 {
         let mut urls = global.url.clone();
         urls.retain(|url| !failures.contains_key(address_of(url)));
-        for (url, result) in urls.iter().zip(NodeReply::try_all(global, &urls, VIEW_TIMEOUT).await)
-        {
-            match result {
-                Ok(reply) => named.push(reply),
-                Err(error) => drop(failures.insert(address_of(url).to_owned(), error)),
-            }
-        }
+        let replies = NodeReply::try_all(global, &urls, VIEW_TIMEOUT).await;
+        failures.extend(replies.failures);
+        named = replies.answers;
     }
     if named.is_empty() {
         let client = global.impatient_client(&global.url, UNREACHABLE_TIMEOUT)?;
@@ -138,6 +135,22 @@ fn with_next_steps(failure: CliError) -> CliError {
          holdfast status --data-dir DIR      asks the members that a directory lists\n  \
          holdfast doctor DIR                 examines a stopped node's data"
     ))
+}
+
+/// Returns the shards whose leader reports a stall, and has applied none of its waiting entries
+/// since an `earlier` poll. The report alone does not say which of the leader's shards stalls.
+pub(super) fn stalled_shards(earlier: &[NodeView], views: &[NodeView]) -> Vec<u16> {
+    let mut stalled = Vec::new();
+    for view in views.iter().filter(|view| view.reports(AlertKind::NoCommit)) {
+        let before = earlier.iter().find(|before| before.node == view.node).unwrap_or(view);
+        for (shard, before) in view.shards.iter().zip(&before.shards) {
+            let has_backlog = shard.last_log > shard.applied;
+            if shard.leader == Some(view.node) && has_backlog && shard.applied == before.applied {
+                stalled.push(shard.shard);
+            }
+        }
+    }
+    stalled
 }
 
 /// Returns whether a node misses a quorum or a leader that the shown view has.

@@ -93,7 +93,7 @@ fn sync(disk: &NodeDisk) -> String {
     }
 }
 
-pub(super) fn shards(cluster: &NodeView, views: &[NodeView]) -> Table {
+pub(super) fn shards(cluster: &NodeView, views: &[NodeView], stalled: &[u16]) -> Table {
     let mut rows =
         table(&["shard", "leader", "preferred", "quorum age", "applied", "checkpoint", "state"]);
     for shard in &cluster.shards {
@@ -104,13 +104,7 @@ pub(super) fn shards(cluster: &NodeView, views: &[NodeView]) -> Table {
         let seen = leader_view
             .and_then(|view| view.shards.iter().find(|own| own.shard == id))
             .unwrap_or(shard);
-        let is_stalled = |view: &NodeView| view.reports(AlertKind::NoCommit);
-        let has_backlog = seen.last_log > seen.applied;
-        let state = if has_backlog && leader_view.is_some_and(is_stalled) {
-            "COMMITS NOTHING"
-        } else {
-            "grants"
-        };
+        let state = if stalled.contains(&id) { "COMMITS NOTHING" } else { "grants" };
         let age = seen.quorum_age_ms;
         let age = age.map(|ms| format!("{} {}", bar(ms, 300, BAR_WIDTH / 2), span(ms)));
         let checkpoint = seen.checkpoint_age_ms.map(|ms| format!("{} ago", span(ms)));

@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Parser;
-use holdfast_client::CallError;
 use holdfast_client::api::Node;
 use holdfast_client::collect::CollectTree;
 
 use super::VIEW_TIMEOUT_MS;
 use super::alert::{AlertLevel, StatusAlert, warning};
-use super::discovery::local_siblings;
+use super::discovery::{MemberReplies, local_siblings};
 use super::view::{NodeView, UnknownNode};
 use crate::{CommandLine, GlobalArgs};
 
@@ -34,22 +33,29 @@ impl NodeReply {
         urls: &[String],
         patience: Duration,
     ) -> Vec<NodeReply> {
-        NodeReply::try_all(global, urls, patience).await.into_iter().flatten().collect()
+        NodeReply::try_all(global, urls, patience).await.answers
     }
 
-    /// Like [`NodeReply::fetch_all`], with a result for each URL.
+    /// Like [`NodeReply::fetch_all`], with the cause of each failure.
     pub(super) async fn try_all(
         global: &GlobalArgs,
         urls: &[String],
         patience: Duration,
-    ) -> Vec<Result<NodeReply, CallError>> {
+    ) -> MemberReplies {
         let polls = urls.iter().map(|url| async move {
             let global = global.with_timeout_ms(VIEW_TIMEOUT_MS);
             let client = global.impatient_client(std::slice::from_ref(url), patience)?;
             let view = NodeView::fetch(&client).await?;
             Ok(NodeReply { at: address_of(url).to_owned(), view })
         });
-        futures_util::future::join_all(polls).await
+        let mut replies = MemberReplies::default();
+        for (url, result) in urls.iter().zip(futures_util::future::join_all(polls).await) {
+            match result {
+                Ok(reply) => replies.answers.push(reply),
+                Err(error) => drop(replies.failures.insert(address_of(url).to_owned(), error)),
+            }
+        }
+        replies
     }
 
     /// Returns a placeholder for a node that has not responded.
