@@ -282,7 +282,7 @@ impl Replica {
 
     /// Records that the leader has committed up to `committed`.
     pub(super) fn note_commit(&self, committed: LogIndex) {
-        let applied = self.read().applied.map(|at| at.index).unwrap_or_default();
+        let applied = self.progress.borrow().map(|at| at.index).unwrap_or_default();
         self.apply_lag.lock().note(committed, applied, runtime::now());
     }
 
