@@ -183,6 +183,18 @@ mod tests {
     use crate::raft::{PeerDirectory, start_group};
     use crate::storage::{LogEntry, ShardLog};
 
+    /// Returns a configuration of node 1 in which no volume makes a checkpoint due.
+    fn timed_only(every: Duration) -> MaintenanceConfig {
+        MaintenanceConfig {
+            checkpoint_log_bytes: u64::MAX,
+            checkpoint_commands: u64::MAX,
+            checkpoint_every: every,
+            compare_every: every,
+            prefer_every: every,
+            own: NodeId(1),
+        }
+    }
+
     /// Writes entries of 100 KiB, which span several test segments, and purges them.
     async fn write_and_purge(log: &ShardLog, entries: u64) {
         for index in 0..entries {
@@ -238,14 +250,7 @@ mod tests {
             assert!(opened.log.health().segments > 2, "the quiet shard needs the first");
 
             let every = Duration::from_secs(3_600);
-            let config = MaintenanceConfig {
-                checkpoint_log_bytes: u64::MAX,
-                checkpoint_commands: u64::MAX,
-                checkpoint_every: every,
-                compare_every: every,
-                prefer_every: every,
-                own: node,
-            };
+            let config = timed_only(every);
             let (_stop, stopped) = watch::channel(false);
             let mut schedule = CheckpointSchedule::new(group.clone(), Vec::new(), config, stopped);
             let newest = || group.checkpoints().current().map(|(_, header)| header.sequence);
@@ -277,14 +282,7 @@ mod tests {
     fn large_shard_rests_unless_it_has_grown_or_keeps_old_segments() {
         run(async {
             let alone = Alone::start().await;
-            let config = MaintenanceConfig {
-                checkpoint_log_bytes: u64::MAX,
-                checkpoint_commands: u64::MAX,
-                checkpoint_every: Duration::ZERO,
-                compare_every: Duration::ZERO,
-                prefer_every: Duration::ZERO,
-                own: NodeId(1),
-            };
+            let config = timed_only(Duration::ZERO);
             let (_stop, stopped) = watch::channel(false);
             let mut schedule =
                 CheckpointSchedule::new(alone.group.clone(), Vec::new(), config, stopped);
@@ -323,14 +321,7 @@ mod tests {
     fn timed_checkpoint_waits_while_another_shard_receives_one() {
         run(async {
             let (alone, other) = (Alone::start().await, Alone::start().await);
-            let config = MaintenanceConfig {
-                checkpoint_log_bytes: u64::MAX,
-                checkpoint_commands: u64::MAX,
-                checkpoint_every: Duration::ZERO,
-                compare_every: Duration::ZERO,
-                prefer_every: Duration::ZERO,
-                own: NodeId(1),
-            };
+            let config = timed_only(Duration::ZERO);
             let (_stop, stopped) = watch::channel(false);
             let of_node = vec![Arc::clone(other.group.checkpoints())];
             let mut schedule =
@@ -350,14 +341,7 @@ mod tests {
         run(async {
             let alone = Alone::start().await;
             let every = Duration::from_secs(3_600);
-            let config = MaintenanceConfig {
-                checkpoint_log_bytes: u64::MAX,
-                checkpoint_commands: u64::MAX,
-                checkpoint_every: every,
-                compare_every: every,
-                prefer_every: every,
-                own: NodeId(1),
-            };
+            let config = timed_only(every);
             let (_stop, stopped) = watch::channel(false);
             let mut schedule =
                 CheckpointSchedule::new(alone.group.clone(), Vec::new(), config, stopped);
