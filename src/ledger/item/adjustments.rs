@@ -7,6 +7,8 @@
 //! A shop may count everything each hour, so consecutive counts that change nothing share one
 //! record. Their revisions make a retry safe without its receipt.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, StoredItem};
@@ -19,6 +21,8 @@ use crate::{
 
 /// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
 pub(crate) const HISTORY_MAX: u64 = 1_000;
+/// The adjustments that one step of a search passes. The shard waits for the step.
+const STEP_ADJUSTMENTS: usize = 256;
 
 /// The stored variant number of a count. It follows those of [`Change`], which never grows.
 const COUNT: u32 = 7;
@@ -85,6 +89,14 @@ pub(crate) struct CountReceipt {
     /// Whether the count changed no figure of a tracked item.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_equal: bool,
+}
+
+/// The adjustments in one stretch of an item's list.
+#[derive(Debug)]
+pub struct AdjustmentStep {
+    pub views: Vec<AdjustmentView>,
+    /// The `before` of the next step.
+    pub before: u64,
 }
 
 /// One change of an item's total.
@@ -204,6 +216,19 @@ pub fn fold_reason(reason: &str) -> String {
     Vec::from_iter(small.split_whitespace()).join(" ")
 }
 
+/// Iterates over an item's adjustments with these numbers and this reason, newest first.
+fn views_of(
+    item: &StoredItem,
+    numbers: Range<u64>,
+    reason: Option<&str>,
+) -> impl Iterator<Item = AdjustmentView> {
+    let wanted = reason.map(fold_reason);
+    let stored = item.adjustments.range(numbers).rev();
+    stored
+        .filter(move |(_, one)| wanted.iter().all(|it| fold_reason(&one.reason) == *it))
+        .filter_map(move |(number, one)| one.view(*number, item))
+}
+
 impl Ledger {
     /// Answers the adjustment as a replay or a conflict if its key has a receipt.
     pub(crate) fn check_adjustment_key(
@@ -306,11 +331,22 @@ impl Ledger {
         limit: usize,
     ) -> Option<Vec<AdjustmentView>> {
         let (_, item) = self.item_at_home(name).ok()?;
-        let stored = item.adjustments.range(..before).rev();
-        let wanted = reason.map(fold_reason);
-        let found =
-            stored.filter(|(_, one)| wanted.iter().all(|it| fold_reason(&one.reason) == *it));
-        Some(found.filter_map(|(number, one)| one.view(*number, item)).take(limit).collect())
+        Some(views_of(item, 0..before, reason).take(limit).collect())
+    }
+
+    /// As [`Self::adjustments`], but passes only a bounded number. Returns `None` if no more than
+    /// that are left.
+    #[doc(hidden)]
+    pub fn adjustments_step(
+        &self,
+        (name, reason): (&ItemName, Option<&str>),
+        before: u64,
+        limit: usize,
+    ) -> Option<AdjustmentStep> {
+        let (_, item) = self.item_at_home(name).ok()?;
+        let (oldest, _) = item.adjustments.range(..before).nth_back(STEP_ADJUSTMENTS - 1)?;
+        let views = views_of(item, *oldest..before, reason).take(limit).collect();
+        Some(AdjustmentStep { views, before: *oldest })
     }
 
     /// Iterates over an item's oldest adjustments, as far as they are due to be filed at `now`.

@@ -10,11 +10,10 @@ use crate::bucket::Bucket;
 use crate::bucket::escrow::in_transit;
 use crate::collect::CollectTree;
 use crate::item::{ItemKey, StoredItem};
-use crate::key::hashes::slot_of;
 use crate::record::HoldRecord;
 use crate::slot::HoldSlot;
 use crate::{
-    Availability, BucketStock, Found, HoldId, HoldState, ItemName, Ledger, NameRef, Query, Receipt,
+    Availability, BucketStock, Found, HoldState, ItemName, Ledger, NameRef, Query, Receipt,
     ScopeRef, ShardId, StockFacts,
 };
 
@@ -172,35 +171,6 @@ impl Ledger {
         }
     }
 
-    fn find_holds(
-        &self,
-        (key, item): (ItemKey, &StoredItem),
-        wanted: &HoldFilter<'_>,
-        after: Option<&HoldId>,
-        limit: usize,
-    ) -> Found {
-        let mut buckets =
-            Vec::from_iter(self.buckets_of(key).filter(|it| wanted.may_be_in(it, self)));
-        buckets.sort_by_key(|bucket| (bucket.stock.region, bucket.key.bucket));
-        let mut holds = Vec::new();
-        for bucket in buckets {
-            let place = (bucket.key.home, bucket.key.item, bucket.stock.region, bucket.key.bucket);
-            let place_of = |id: &HoldId| (id.home, id.item, id.region, id.bucket);
-            let (slot, sequence) = match after {
-                Some(id) if place_of(id) > place => continue,
-                Some(id) if place_of(id) == place => (id.slot, id.sequence.saturating_add(1)),
-                Some(_) | None => (0, 0),
-            };
-            for (slot, sequence, record) in wanted.records(bucket, slot, sequence, self) {
-                if holds.len() == limit {
-                    return Found::Holds { holds, more: true };
-                }
-                holds.push(*self.view(item, bucket, slot, sequence, &record));
-            }
-        }
-        Found::Holds { holds, more: false }
-    }
-
     fn find_sold_out(&self, tenant: &str, after: Option<&str>, limit: u32) -> Found {
         let items = self.items_of_tenant(tenant, after);
         let sold_out = items.filter_map(|(key, item)| self.sold_out_entry(key, item));
@@ -214,39 +184,6 @@ pub(super) struct HoldFilter<'a> {
 }
 
 impl HoldFilter<'_> {
-    /// Iterates over matching records from a slot and sequence on. A buyer's records share one
-    /// slot.
-    fn records<'b>(
-        &'b self,
-        bucket: &'b Bucket,
-        from: u16,
-        sequence: u64,
-        ledger: &'b Ledger,
-    ) -> impl Iterator<Item = (u16, u64, HoldRecord<'b>)> {
-        let slots = ledger.context.settings.slots;
-        let only = self.buyer.map(|buyer| slot_of(buyer, slots));
-        (from..slots)
-            .filter(move |slot| only.is_none_or(|only| only == *slot))
-            .filter_map(move |number| Some((number, bucket.slot(number)?)))
-            .filter(move |(_, slot)| !self.skips(slot))
-            .flat_map(move |(number, slot)| {
-                let first = if number == from { sequence } else { 0 };
-                slot.records_from(first).map(move |(sequence, record)| (number, sequence, record))
-            })
-            .filter(move |(_, _, record)| self.names(record, ledger.context.now.0))
-    }
-
-    /// Returns false if the bucket's counters show that it has no hold in the state.
-    fn may_be_in(&self, bucket: &Bucket, ledger: &Ledger) -> bool {
-        let has_ended = bucket.holds.counts.ended > 0;
-        match self.state {
-            Some(HoldState::Waiting) => ledger.context.waiting.has(bucket.key),
-            Some(HoldState::Released | HoldState::Returned) => has_ended,
-            Some(HoldState::Expired) => has_ended || bucket.holds.counts.held > 0,
-            Some(HoldState::Held | HoldState::Sold) | None => true,
-        }
-    }
-
     /// Returns whether a slot has no match, however many sales it keeps.
     pub(super) fn skips(&self, slot: &HoldSlot) -> bool {
         self.state == Some(HoldState::Held) && slot.units.0 == 0

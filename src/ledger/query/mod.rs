@@ -5,6 +5,7 @@ mod audit;
 pub(super) mod catalog;
 pub(super) mod duties;
 pub(super) mod find;
+pub(super) mod hold_list;
 pub(super) mod search;
 pub(super) mod sold_out;
 

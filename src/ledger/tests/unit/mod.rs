@@ -24,6 +24,7 @@ mod homes;
 mod kit;
 mod link_model;
 mod links;
+mod long_lists;
 mod orders;
 pub(crate) mod read_counter;
 mod recoveries;

@@ -3,6 +3,7 @@
 pub(super) mod bodies;
 mod cart_writer;
 pub(super) mod keys;
+mod long_list;
 pub(super) mod receipts;
 pub(super) mod replacements;
 pub(super) mod requests;
@@ -19,8 +20,8 @@ use holdfast_client::api::{self, ProblemKind, UNITS_MAX};
 use holdfast_ledger::cart::CartOrder;
 use holdfast_ledger::order::ORDER_LINES_MAX;
 use holdfast_ledger::{
-    Answer, Command, Confirm, Extend, Found, HoldId, HoldState, HoldView, ItemName, NameRef,
-    PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,
+    Answer, Command, Confirm, Extend, Found, HoldId, HoldListing, HoldState, HoldView, ItemName,
+    NameRef, PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,
 };
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
@@ -523,11 +524,21 @@ async fn page(
     let omits_old_sales = buyer.is_none()
         && matches!(wanted, None | Some(HoldState::Sold | HoldState::Returned))
         && state.gateway.has_old_sales(&shards, name.borrowed());
-    let query = Query::Holds { name, buyer, state: wanted, after, limit };
+    let pages = if let Some(wanted) = wanted
+        && buyer.is_none()
+        && state.gateway.has_long_hold_list(&shards, name.borrowed())
+    {
+        let (name, limit) = (name.borrowed(), limit as usize);
+        let listing = HoldListing { name, state: wanted, after, limit };
+        Box::pin(long_list::pages(state, call, &shards, listing, consistency)).await?
+    } else {
+        let query = Query::Holds { name, buyer, state: wanted, after, limit };
+        state.find_in(call, &shards, &query, consistency).await?
+    };
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
     let mut last_origin = Origin::default();
-    for (found, origin) in state.find_in(call, &shards, &query, consistency).await? {
+    for (found, origin) in pages {
         last_origin = origin;
         if let Found::Holds { holds, more } = found {
             all.extend(holds);

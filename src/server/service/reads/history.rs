@@ -8,7 +8,7 @@ use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::{Outcome, Reply};
 
-fn failure(outcome: Outcome) -> FailedReply {
+pub(super) fn failure(outcome: Outcome) -> FailedReply {
     FailedReply(Box::new(Reply::bare(outcome)))
 }
 

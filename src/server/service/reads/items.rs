@@ -10,8 +10,10 @@ use holdfast_ledger::{
     SoldOutStep, UnixMs, WaitingTotals,
 };
 
-use crate::runtime::Instant;
+use super::history::failure;
+use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
+use crate::shard::Outcome;
 
 /// An item's stock in this node's replicas.
 #[derive(Debug)]
@@ -47,11 +49,25 @@ impl Gateway {
     pub(crate) async fn adjustments(
         &self,
         (item @ ItemView { name, .. }, reason): (&ItemView, Option<&str>),
-        (before, limit): (u64, usize),
+        (mut before, mut limit): (u64, usize),
         deadline: Instant,
     ) -> Result<Option<Vec<AdjustmentView>>, FailedReply> {
-        if self.read_local(item.home_shard(), |_| ()).is_none() && !self.node.has_stopped() {
+        let home = item.home_shard();
+        if self.read_local(home, |_| ()).is_none() && !self.node.has_stopped() {
             return Ok(None);
+        }
+        let mut newer = Vec::new();
+        while let Some(step) =
+            self.read_local(home, |it| it.adjustments_step((name, reason), before, limit)).flatten()
+        {
+            (before, limit) = (step.before, limit - step.views.len());
+            newer.extend(step.views);
+            if limit == 0 {
+                return Ok(Some(newer));
+            } else if runtime::now() >= deadline {
+                return Err(failure(Outcome::Late));
+            }
+            runtime::yield_now().await;
         }
         let read = |ledger: &Ledger| {
             let views = ledger.adjustments((name, reason), before, limit);
@@ -59,11 +75,11 @@ impl Gateway {
             let rest = views.as_ref().map(|views| limit - views.len()).filter(|rest| *rest > 0);
             (views, ledger.history().range_of_adjustments((name, reason), before).zip(rest))
         };
-        self.read_with_history((item.home_shard(), deadline), read, |history, views, hits| {
+        let older = self.read_with_history((home, deadline), read, |history, views, hits| {
             let filed = hits.iter().filter_map(|hit| history.adjustment(name, hit));
             Some(views?.into_iter().chain(filed).collect())
-        })
-        .await
+        });
+        Ok(older.await?.map(|older| [newer, older].concat()))
     }
 
     /// Returns the time up to which a result of [`Gateway::adjustments`] may lack forgotten ones.
