@@ -33,7 +33,7 @@ import time
 import uuid
 import weakref
 from abc import ABC, abstractmethod
-from collections import deque
+from collections import Counter, deque
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -45,8 +45,9 @@ from collections.abc import (
 )
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import asdict, dataclass, field, fields, replace
+from itertools import islice
 from typing import Any, Concatenate, Literal, ParamSpec, TypedDict, TypeGuard, TypeVar, cast
-from urllib.parse import SplitResult, quote, urlsplit
+from urllib.parse import SplitResult, quote, unquote, urlsplit
 
 __all__ = [
     "Adjusted",
@@ -97,9 +98,27 @@ Json = dict[str, Any]
 UnitState = Literal["free", "held", "sold", "blocked"]
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
+# The items or the hold that a call names. A pause can stall all calls with the same subject.
+_Subject = frozenset[str]
 
 _BATCH_MAX = 500
 _BATCHES_IN_FLIGHT = 2
+# A batch that is unanswered for this long may be stalled, so other subjects stop waiting for it.
+_LINGER_SECONDS = 0.05
+# A node answers a batch only with its slowest operation, so a batch of several subjects gets a
+# short deadline. The least one exceeds a bucket's default wait for stock.
+_MIXED_SECONDS_MIN = 0.3
+# Both times grow by this for each subject of the batch. A full batch has the default attempt.
+_SECONDS_PER_SUBJECT = 0.004
+# On a slow cluster, the deadline grows by this multiple of the latency of recent changes.
+_LATENCY_FACTOR = 4
+# The least of this many counts, because a paused shard also slows some changes that succeed.
+_LATENCIES_KEPT = 16
+# A subject stays stalled for this long. It exceeds a default attempt and its backoff.
+_STALL_SECONDS = 5.0
+# One more stalled subject clears the table.
+_STALLS_MAX = 4_096
+_STALL_TYPES = ("/problems/item-paused", "/problems/deadline-passed", "/problems/outcome-unknown")
 # A larger operation travels alone, so that it cannot push a batch over a node's body limit.
 _BATCHED_BYTES_MAX = 2_000
 _INTEGER_MAX = 2**53 - 1
@@ -144,7 +163,9 @@ _FLAG_DEFAULTS = {
 _LINE_MEMBER = re.compile(
     "item|quantity|units|category|section|row|adjacent|region|reference|buyer"
 )
+_HOLDS_BATCH = "/v1/holds:batch"
 _STOCK_BATCH = "/v1/adjustments:batch"
+_SUBJECT_IN_PATH = re.compile("/v1/(?:items|holds)/([^/?]+)")
 # Each name is a member that a node has in every success of these routes under /v1/.
 _MARKS = {
     "extends_left": re.compile("POST (orders|sales|items/[^/]+/(holds|sales))|(GET|POST) holds/.+"),
@@ -743,6 +764,8 @@ class _Attempt:
     node: int | None = None
     # The answer may be that of a gateway, which may have passed the request on.
     is_foreign: bool = False
+    # The time between the request and its answer.
+    seconds: float = 0.0
 
     def refusal(self) -> Refused:
         return Refused(self.slug or "unavailable", self.detail, self.body, self.retry_after_s)
@@ -767,6 +790,14 @@ class _Attempt:
         """Returns whether a node lacks the token. One that has lost its disk lacks every token."""
         return self.slug == "unauthenticated" and self.body.get("reason") == "unknown"
 
+    def is_stalled(self) -> bool:
+        """Returns whether the node has answered that a shard did not decide the call."""
+        return self.kind in ("retry", "unanswered") and self.body.get("type") in _STALL_TYPES
+
+    def is_decided(self) -> bool:
+        """Returns whether the answer shows that the node has reached the call's shards."""
+        return self.kind == "ok" or self.body.get("status") == 409
+
     def limits_every_node(self) -> bool:
         """Returns whether a 429 names a limit that another node would apply too."""
         return "type" in self.body and self.body.get("reason") not in ("tenant", "in-flight")
@@ -785,6 +816,17 @@ class _Call:
     is_urgent: bool = False
     # The time until which the node may hold its answer back.
     wait_ends: float | None = None
+    # The subject, if the path does not name all of it.
+    names: _Subject = frozenset()
+    # The deadline for the node in seconds, if it is less than the attempt's time.
+    answer_within: float = math.inf
+
+    def subject(self) -> _Subject:
+        """Returns the items or the hold that the call concerns. Empty if that is not known."""
+        if self.names:
+            return self.names
+        found = _SUBJECT_IN_PATH.match(self.path)
+        return frozenset([unquote(found[1])] if found else [])
 
     def data(self) -> bytes | None:
         return None if self.body is None else json.dumps(self.body, separators=(",", ":")).encode()
@@ -802,9 +844,18 @@ class _Placement:
     scope: Json
     terms: Json
 
+    def items(self) -> _Subject:
+        """Returns every item from which the placement may take units."""
+        names = set()
+        for part in [self.scope, *self.terms.get("lines", ())]:
+            if "item" in part:
+                names.add(part["item"])
+            names.update(part.get("from", ()))
+        return frozenset(names)
+
     def void(self) -> _Call:
         path = f"/v1/receipts/{_segment('key', self.key)}/void"
-        return _Call("POST", path, self.scope, self.key, is_urgent=True)
+        return _Call("POST", path, self.scope, self.key, is_urgent=True, names=self.items())
 
 
 @dataclass(frozen=True)
@@ -859,10 +910,143 @@ class _Queued:
     operation: Json
     call: _Call
     turn: _Turn
+    subject: _Subject
     taken: bool = False
     # `None` tells the caller to send the call alone.
     result: _Attempt | None = _Attempt("unanswered", "the batch was interrupted")
     finished: bool = False
+
+
+@dataclass
+class _Stall:
+    """The end of a subject's stall, and the index of the node that its calls try next."""
+
+    ends: float
+    node: int
+
+
+class _Stalls:
+    """The subjects that a shard has lately left undecided. Their calls travel apart.
+
+    A success ends no stall, because the other buckets of a paused item go on selling.
+    Threads share the table without a lock: a lost update only changes how a call travels.
+    """
+
+    def __init__(self) -> None:
+        self._by_subject: dict[_Subject, _Stall] = {}
+        self._all_end = 0.0
+
+    def add(self, subject: _Subject, node: int) -> _Stall:
+        if len(self._by_subject) >= _STALLS_MAX:
+            self._by_subject = {}
+        self._all_end = time.monotonic() + _STALL_SECONDS
+        stall = self._by_subject[subject] = _Stall(self._all_end, node)
+        return stall
+
+    def is_empty(self) -> bool:
+        return time.monotonic() >= self._all_end
+
+    def find(self, subject: _Subject) -> _Stall | None:
+        """Returns the stall of the subject, or of an item in it that has stalled by itself."""
+        if self.is_empty():
+            return None
+        for part in [subject, *(frozenset([name]) for name in subject)]:
+            stall = self._by_subject.get(part)
+            if stall and time.monotonic() < stall.ends:
+                return stall
+        return None
+
+
+@dataclass(eq=False)
+class _Batch:
+    """The attempts that have left the queue together."""
+
+    members: list[_Queued]
+    subjects: list[_Subject]
+    # Until this time, the batch keeps other subjects waiting.
+    lingers_until: float
+
+
+class _BatchQueue:
+    """Decides which attempts leave together, and when. It does no I/O and takes no lock.
+
+    An attempt waits while `_BATCHES_IN_FLIGHT` batches carry its subject, or as many linger.
+    A stalled subject has batches of its own, which never linger.
+    """
+
+    def __init__(self, stalls: _Stalls) -> None:
+        self._stalls = stalls
+        self._waiting: dict[_Subject, dict[_Queued, None]] = {}
+        self._batches_of: Counter[_Subject] = Counter()
+        self._shared: set[_Batch] = set()
+
+    def add(self, own: _Queued) -> None:
+        self._waiting.setdefault(own.subject, {})[own] = None
+
+    def remove(self, own: _Queued) -> None:
+        line = self._waiting[own.subject]
+        del line[own]
+        if not line:
+            del self._waiting[own.subject]
+
+    def seconds_to_room(self, subject: _Subject) -> float:
+        """Returns how long the subject must wait, unless a batch ends meanwhile."""
+        if self._batches_of[subject] >= _BATCHES_IN_FLIGHT:
+            return math.inf
+        return 0 if self._stalls.find(subject) else self.seconds_of_linger()
+
+    def seconds_of_linger(self) -> float:
+        """Returns the time until fewer than `_BATCHES_IN_FLIGHT` batches linger."""
+        if len(self._shared) < _BATCHES_IN_FLIGHT:
+            return 0
+        ends = sorted(batch.lingers_until for batch in self._shared)
+        return max(ends[-_BATCHES_IN_FLIGHT] - time.monotonic(), 0)
+
+    def first_with_room(self) -> _Queued | None:
+        if self._stalls.is_empty() and self.seconds_of_linger() > 0:
+            return None
+        for subject, line in self._waiting.items():
+            if self.seconds_to_room(subject) == 0:
+                return next(iter(line))
+        return None
+
+    def take(self, first: _Queued) -> _Batch:
+        """Takes `first`, which has room, and the attempts that may travel with it."""
+        self.remove(first)
+        is_apart = self._stalls.find(first.subject) is not None
+        members = [first]
+        for subject in [first.subject] if is_apart else self._waiting:
+            if len(members) == _BATCH_MAX:
+                break
+            if is_apart or self._may_share(subject):
+                members += islice(self._waiting.get(subject, ()), _BATCH_MAX - len(members))
+        for queued in members[1:]:
+            self.remove(queued)
+        for queued in members:
+            queued.taken = True
+        subjects = list(dict.fromkeys(queued.subject for queued in members))
+        for subject in subjects:
+            self._batches_of[subject] += 1
+            # The rest of a long line goes behind the other subjects.
+            if subject in self._waiting:
+                self._waiting[subject] = self._waiting.pop(subject)
+        linger = _LINGER_SECONDS + _SECONDS_PER_SUBJECT * len(subjects)
+        batch = _Batch(members, subjects, time.monotonic() + linger)
+        if not is_apart:
+            self._shared.add(batch)
+        return batch
+
+    def finish(self, batch: _Batch) -> None:
+        self._shared.discard(batch)
+        for subject in batch.subjects:
+            self._batches_of[subject] -= 1
+            if not self._batches_of[subject]:
+                del self._batches_of[subject]
+        for queued in batch.members:
+            queued.finished = True
+
+    def _may_share(self, subject: _Subject) -> bool:
+        return self._batches_of[subject] < _BATCHES_IN_FLIGHT and not self._stalls.find(subject)
 
 
 def _classify(
@@ -1291,6 +1475,9 @@ class _BaseClient(ABC):
         attempt_timeout = _seconds("attempt_timeout", attempt_timeout)
         self._attempt_timeout = min(attempt_timeout, _ATTEMPT_SECONDS_MAX)
         self._current = 0
+        self._stalls = _Stalls()
+        # The seconds that the latest decided changes of items and holds have taken.
+        self._latencies: tuple[float, ...] = ()
         self._reset()
 
     @abstractmethod
@@ -1438,7 +1625,8 @@ class _BaseClient(ABC):
             path = f"{_item_path(scope['item'])}/holds"
             # An older node refuses a cart in a batch.
             operation = None if is_cart else {"op": "place", "key": key} | scope | body
-        attempt = self._sender(_Call("POST", path, body, _check_header("key", key)), operation)
+        call = _Call("POST", path, body, _check_header("key", key), names=placement.items())
+        attempt = self._sender(call, operation)
         time_to_void = min(self._timeout / 4, 1.0)
         early = _early_refusal(body)
         last, doubt = (
@@ -2197,7 +2385,7 @@ class _BaseClient(ABC):
         """Returns a function that makes one attempt. In a batch, the call is `operation`."""
         if operation is None or len(json.dumps(operation)) > _BATCHED_BYTES_MAX:
             return lambda turn: self._send(call, turn)
-        return lambda turn: self._submit(_Queued(operation, call, turn))
+        return lambda turn: self._submit(_Queued(operation, call, turn, call.subject()))
 
     async def _submit(self, own: _Queued) -> _Attempt:
         if own.turn.avoid:
@@ -2206,27 +2394,35 @@ class _BaseClient(ABC):
             return _UNSENT
         return own.result or await self._send(own.call, own.turn)
 
-    async def _send_batch(self, batch: list[_Queued]) -> None:
+    async def _send_batch(self, batch: _Batch) -> None:
         """Makes one attempt for all operations, and gives each its result."""
-        if len(batch) == 1:
-            batch[0].result = await self._send(batch[0].call, batch[0].turn)
+        members = batch.members
+        if len(members) == 1:
+            members[0].result = await self._send(members[0].call, members[0].turn)
             return
-        call = _Call("POST", "/v1/holds:batch", {"operations": [p.operation for p in batch]})
+        call = _Call("POST", _HOLDS_BATCH, {"operations": [it.operation for it in members]})
+        if len(batch.subjects) == 1:
+            call = replace(call, names=batch.subjects[0])
+        else:
+            latency = min(self._latencies, default=0)
+            extra = _SECONDS_PER_SUBJECT * len(batch.subjects) + _LATENCY_FACTOR * latency
+            call = replace(call, answer_within=_MIXED_SECONDS_MIN + extra)
         turn = _Turn(
-            min(queued.turn.deadline for queued in batch),
-            min(queued.turn.send_by for queued in batch),
-            any(queued.turn.is_urgent for queued in batch),
+            min(queued.turn.deadline for queued in members),
+            min(queued.turn.send_by for queued in members),
+            any(queued.turn.is_urgent for queued in members),
         )
         whole = await self._send(call, turn)
         if whole.kind != "ok" or whole.node is None:
-            for queued in batch:
+            for queued in members:
                 # A body limit or a proxy's list of routes may let single calls pass.
                 queued.result = None if whole.kind == "refused" else whole
             return
-        for at, queued in enumerate(batch):
-            result = self._leave_if_failing(
-                whole.node, _batch_result(queued.call, whole, at, "hold")
-            )
+        results = [_batch_result(it.call, whole, at, "hold") for at, it in enumerate(members)]
+        if not any(result.is_stalled() for result in results):
+            self._record_latency(whole.seconds)
+        for queued, own in zip(members, results, strict=True):
+            result = self._steer(queued.subject, whole.node, own)
             # Only the answer to a single call has `Retry-After`.
             queued.result = None if result.slug == "too-many-requests" else result
 
@@ -2235,14 +2431,16 @@ class _BaseClient(ABC):
         async with self._slot(call, turn) as has_slot:
             if not has_slot:
                 return _UNSENT
-            now, node = time.monotonic(), self._current
+            now, subject = time.monotonic(), call.subject()
+            stall = self._stalls.find(subject)
+            node = stall.node if stall else self._current
             until = min(turn.deadline, now + self._attempt_timeout)
             if call.wait_ends is not None:
                 # A retry waits only for the rest of the time.
                 wait = max(call.wait_ends - now, 0)
                 path = _LONG_POLL.sub(rf"\g<1>{round(wait * 1000)}\g<3>", call.path)
                 call, until = replace(call, path=path), until + wait
-            left_ms = min(max(int((until - now) * 1000), 1), 30_000)
+            left_ms = min(max(int(min(until - now, call.answer_within) * 1000), 1), 30_000)
             headers = self._headers | {"holdfast-deadline-ms": str(left_ms)}
             if call.key is not None:
                 headers["idempotency-key"] = call.key
@@ -2250,12 +2448,37 @@ class _BaseClient(ABC):
                 headers["if-match"] = call.if_match
             while node in turn.avoid:
                 node = self._current = (node + 1) % len(self._nodes)
-            return self._leave_if_failing(node, await self._transmit(node, call, headers, until))
+                if stall:
+                    stall.node = node
+            last = await self._transmit(node, call, headers, until)
+            seconds = time.monotonic() - now
+            if call.path == _HOLDS_BATCH and last.kind == "ok":
+                # Only the operations' own results say how the node has served them.
+                return replace(last, node=node, seconds=seconds)
+            if subject and call.method == "POST" and last.is_decided():
+                self._record_latency(seconds)
+            return self._steer(subject, node, last)
 
-    def _leave_if_failing(self, node: int, attempt: _Attempt) -> _Attempt:
+    def _record_latency(self, seconds: float) -> None:
+        self._latencies = (*self._latencies, seconds)[-_LATENCIES_KEPT:]
+
+    def _steer(self, subject: _Subject, node: int, attempt: _Attempt) -> _Attempt:
+        """Chooses the nodes for later attempts. Returns the attempt with its node.
+
+        A stall moves only its own subject, because the node may serve all others and the next one
+        may be dead. The others follow once another node decides that subject.
+        """
+        following = (node + 1) % len(self._nodes)
         is_failing = attempt.kind in ("retry", "unanswered") or attempt.lacks_token()
-        if is_failing and self._current == node:
-            self._current = (node + 1) % len(self._nodes)
+        stall = self._stalls.find(subject)
+        if subject and attempt.is_stalled():
+            stall = self._stalls.add(subject, stall.node if stall else node)
+        elif is_failing and self._current == node:
+            self._current = following
+        elif stall and attempt.is_decided():
+            self._current = node
+        if is_failing and stall and stall.node == node:
+            stall.node = following
         return replace(attempt, node=node)
 
 
@@ -2515,13 +2738,12 @@ class _BaseEvents(ABC):
 class _ProcessState:
     """The connections, lock and queue of a client, which two processes must never share."""
 
-    def __init__(self, node_count: int) -> None:
+    def __init__(self, node_count: int, stalls: _Stalls) -> None:
         self.pid: int | None = os.getpid()
         self.lock = threading.Condition()
         self.idle: list[list[tuple[float, _Connection]]]
         self.idle = [[] for _ in range(node_count)]
-        self.queue: list[_Queued] = []
-        self.in_flight = 0
+        self.queue = _BatchQueue(stalls)
         _STATES.add(self)
 
     def reuse(self, node: int) -> _Connection | None:
@@ -2536,6 +2758,18 @@ class _ProcessState:
     def wait_for(self, is_ready: Callable[[], bool], seconds: float) -> bool:
         """Returns false after `seconds`. The caller holds the lock."""
         return any(self.lock.wait_for(is_ready, timeout) for timeout in _slices(seconds))
+
+    def wait_for_room(self, own: _Queued) -> bool:
+        """Waits until `own` may leave or has left. Returns false if its time ends first.
+
+        The caller holds the lock.
+        """
+        while not own.taken and (seconds := self.queue.seconds_to_room(own.subject)) > 0:
+            left = own.turn.send_by - time.monotonic()
+            if left <= 0:
+                return False
+            self.lock.wait(next(_slices(min(seconds, left))))
+        return True
 
     def close_idle(self) -> None:
         closing, self.idle = self.idle, [[] for _ in self.idle]
@@ -2649,7 +2883,7 @@ class _SocketClient(_BaseClient):
     """Waits by blocking the calling thread, so its coroutines never suspend."""
 
     def _reset(self) -> None:
-        self._state = _ProcessState(len(self._nodes))
+        self._state = _ProcessState(len(self._nodes), self._stalls)
         self._last_socket: socket.socket | None = None
         self._interrupted = False
 
@@ -2663,7 +2897,7 @@ class _SocketClient(_BaseClient):
         # A fork from C, as in uWSGI, runs no handler of `os.register_at_fork`.
         if state.pid != os.getpid():
             state.abandon()
-            state = self._state = _ProcessState(len(self._nodes))
+            state = self._state = _ProcessState(len(self._nodes), self._stalls)
         return state
 
     def close(self) -> None:
@@ -2695,31 +2929,23 @@ class _SocketClient(_BaseClient):
         """Sends at once if there is room; otherwise the next sender takes all waiting callers."""
         state = self._own_state()
         with state.lock:
-            state.queue.append(own)
+            state.queue.add(own)
+            has_turn = False
             try:
-                has_turn = state.wait_for(
-                    lambda: own.taken or state.in_flight < _BATCHES_IN_FLIGHT,
-                    min(own.turn.send_by - time.monotonic(), _ATTEMPT_SECONDS_MAX),
-                )
+                has_turn = state.wait_for_room(own)
             finally:
-                if not own.taken:
+                if not has_turn and not own.taken:
                     state.queue.remove(own)
             if not has_turn:
                 return False
             if own.taken:
                 return state.wait_for(lambda: own.finished, math.inf)
-            batch = [own, *state.queue[: _BATCH_MAX - 1]]
-            del state.queue[: _BATCH_MAX - 1]
-            state.in_flight += 1
-            for queued in batch:
-                queued.taken = True
+            batch = state.queue.take(own)
         try:
             await self._send_batch(batch)
         finally:
             with state.lock:
-                state.in_flight -= 1
-                for queued in batch:
-                    queued.finished = True
+                state.queue.finish(batch)
                 state.lock.notify_all()
         return True
 

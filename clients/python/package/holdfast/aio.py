@@ -6,18 +6,17 @@ The calls and their rules are those of `holdfast.Client`. This module only waits
 from __future__ import annotations
 
 import asyncio
+import functools
 import math
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from itertools import islice
 from typing import Any
+from weakref import WeakValueDictionary
 
 from . import (
     _ANSWER_BYTES_MAX,
-    _BATCH_MAX,
-    _BATCHES_IN_FLIGHT,
     _CONNECT_SECONDS_MAX,
     _GRACE_SECONDS,
     _IDLE_SECONDS,
@@ -28,8 +27,11 @@ from . import (
     _Attempt,
     _BaseClient,
     _BaseEvents,
+    _Batch,
+    _BatchQueue,
     _Call,
     _Queued,
+    _Subject,
     _Turn,
 )
 
@@ -48,6 +50,10 @@ __all__ = ["AsyncClient", "AsyncEvents"]
 # Further requests wait, so that a burst of tasks cannot use up the file descriptors. Waits for
 # events are counted apart, because each keeps its connection for seconds.
 _IN_FLIGHT_MAX = 256
+# A paused item keeps its requests for seconds. These shares leave room for the other items, both
+# before and after a node reports the stall.
+_ONE_SUBJECT_MAX = _IN_FLIGHT_MAX // 2
+_ALL_STALLED_MAX = _IN_FLIGHT_MAX // 4
 # A connection takes several turns of the event loop, so a busy loop would abandon every dial. After
 # a timeout that was noticed late, dials get this multiple of the delay in addition.
 _DIAL_TURNS = 10
@@ -56,8 +62,8 @@ _DIAL_TURNS = 10
 class _Slots:
     """A bound on the requests in flight. Further ones wait in order, the urgent ones first."""
 
-    def __init__(self) -> None:
-        self._free = _IN_FLIGHT_MAX
+    def __init__(self, count: int) -> None:
+        self._free = count
         self._urgent: deque[asyncio.Future[None]] = deque()
         self._others: deque[asyncio.Future[None]] = deque()
 
@@ -116,9 +122,14 @@ class AsyncClient(_BaseClient):
     def _reset(self) -> None:
         self._session: aiohttp.ClientSession | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._queue: dict[_Queued, asyncio.Future[None]] = {}
+        self._queue = _BatchQueue(self._stalls)
+        self._callers: dict[_Queued, asyncio.Future[None]] = {}
         self._senders: set[asyncio.Task[None]] = set()
-        self._requests, self._long_polls = _Slots(), _Slots()
+        self._is_dispatch_due = False
+        self._linger_timer: asyncio.TimerHandle | None = None
+        self._requests, self._long_polls = _Slots(_IN_FLIGHT_MAX), _Slots(_IN_FLIGHT_MAX)
+        self._stalled_share = _Slots(_ALL_STALLED_MAX)
+        self._shares: WeakValueDictionary[_Subject, _Slots] = WeakValueDictionary()
         self._dial_seconds = _CONNECT_SECONDS_MAX
 
     def events(
@@ -139,7 +150,7 @@ class AsyncClient(_BaseClient):
     async def close(self) -> None:
         """Closes the connections. Call it after the last call; a later call opens new ones."""
         # The batch of a cancelled call may still be on its way.
-        if self._senders:
+        while self._senders:
             await asyncio.wait(self._senders)
         session, self._session = self._session, None
         if session:
@@ -177,7 +188,24 @@ class AsyncClient(_BaseClient):
     def _slot(self, call: _Call, turn: _Turn) -> AbstractAsyncContextManager[bool]:
         # In the wrong loop, this raises before the call joins the queue.
         self._own_session()
-        return (self._requests if call.wait_ends is None else self._long_polls).take(turn)
+        if call.wait_ends is not None:
+            return self._long_polls.take(turn)
+        return self._slot_in_share(call, turn) if call.subject() else self._requests.take(turn)
+
+    @asynccontextmanager
+    async def _slot_in_share(self, call: _Call, turn: _Turn) -> AsyncIterator[bool]:
+        subject = call.subject()
+        # A void that waited behind the retries of stalled calls would leave its key unresolved.
+        if self._stalls.find(subject) and not call.is_urgent:
+            share = self._stalled_share
+        else:
+            share = self._shares.setdefault(subject, _Slots(_ONE_SUBJECT_MAX))
+        async with share.take(turn) as has_share:
+            if has_share:
+                async with self._requests.take(turn) as has_slot:
+                    yield has_slot
+            else:
+                yield False
 
     async def _sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -185,32 +213,45 @@ class AsyncClient(_BaseClient):
     async def _join_batch(self, own: _Queued) -> bool:
         # In the wrong loop, this raises for the caller instead of for a sender.
         self._own_session()
-        sent = self._queue[own] = asyncio.get_running_loop().create_future()
-        # A batch has a task of its own, which the cancellation of a caller cannot reach.
-        if len(self._senders) < _BATCHES_IN_FLIGHT:
-            sender = asyncio.create_task(self._send_queue())
-            self._senders.add(sender)
-            sender.add_done_callback(self._senders.discard)
+        sent = self._callers[own] = asyncio.get_running_loop().create_future()
+        self._queue.add(own)
+        self._dispatch_soon()
         try:
             await asyncio.wait([sent], timeout=own.turn.send_by - time.monotonic())
         finally:
-            is_unsent = self._queue.pop(own, None) is not None
-        if not is_unsent:
+            if not own.taken:
+                self._queue.remove(own)
+                del self._callers[own]
+        if own.taken:
             await asyncio.shield(sent)
-        return not is_unsent
+        return own.taken
 
-    async def _send_queue(self) -> None:
-        try:
-            while batch := list(islice(self._queue, _BATCH_MAX)):
-                callers = [self._queue.pop(queued) for queued in batch]
-                try:
-                    await self._send_batch(batch)
-                finally:
-                    for sent in callers:
-                        sent.set_result(None)
-        finally:
-            # The callback runs too late for a caller that arrives in this turn of the loop.
-            self._senders -= {asyncio.current_task()}
+    def _dispatch_soon(self) -> None:
+        """Dispatches in the next turn of the loop, so that this turn's callers share a batch."""
+        if not self._is_dispatch_due:
+            self._is_dispatch_due = True
+            asyncio.get_running_loop().call_soon(self._dispatch)
+
+    def _dispatch(self) -> None:
+        """Starts every batch that has room."""
+        self._is_dispatch_due = False
+        while first := self._queue.first_with_room():
+            batch = self._queue.take(first)
+            # A batch has a task of its own, which the cancellation of a caller cannot reach.
+            sender = asyncio.create_task(self._send_batch(batch))
+            self._senders.add(sender)
+            sender.add_done_callback(functools.partial(self._finish_batch, batch))
+        if self._linger_timer:
+            self._linger_timer.cancel()
+        if seconds := self._queue.seconds_of_linger():
+            self._linger_timer = asyncio.get_running_loop().call_later(seconds, self._dispatch)
+
+    def _finish_batch(self, batch: _Batch, sender: asyncio.Task[None]) -> None:
+        self._senders.discard(sender)
+        self._queue.finish(batch)
+        for queued in batch.members:
+            self._callers.pop(queued).set_result(None)
+        self._dispatch()
 
     async def _transmit(
         self, node: int, call: _Call, headers: Mapping[str, str], until: float
