@@ -633,6 +633,32 @@ const BATCH_MAX = 500;
 const BATCHED_CHARS_MAX = 2_000;
 /** Each request in flight takes a connection. More of them only lengthen the queues in the node. */
 const IN_FLIGHT_MAX = 128;
+/**
+ * A paused item keeps its requests for seconds. These shares of the requests in flight leave room
+ * for the other items, both before and after a node reports the stall.
+ */
+const ONE_SUBJECT_SHARE = 1 / 2;
+const ALL_STALLED_SHARE = 1 / 4;
+/**
+ * A node answers a batch only with its slowest operation, so a batch of several subjects gets a
+ * short deadline. The least one exceeds a bucket's default wait for stock.
+ */
+const MIXED_MS_MIN = 300;
+/** The deadline grows by this for each subject. A full batch has the default attempt. */
+const MS_PER_SUBJECT = 4;
+/** On a slow cluster, the deadline grows by this multiple of the latency of recent changes. */
+const LATENCY_FACTOR = 4;
+/** The least of this many counts, because a paused shard also slows some changes that succeed. */
+const LATENCIES_KEPT = 16;
+/** A subject stays stalled for this long. It exceeds a default attempt and its backoff. */
+const STALL_MS = 5_000;
+/** One more stalled subject clears the table. */
+const STALLS_MAX = 4_096;
+const STALL_TYPES = [
+  "/problems/item-paused",
+  "/problems/deadline-passed",
+  "/problems/outcome-unknown",
+];
 /** Waits for events are counted apart, because each keeps its connection for seconds. */
 const LONG_POLLS_MAX = 256;
 /** A longer timer would fire at once. */
@@ -671,6 +697,9 @@ const NO_DESCRIPTOR = ["EMFILE", "ENFILE"];
 /** The codes of a failed TLS handshake, before which no request is sent. */
 const TLS_REFUSED = /CERT|^UNABLE_TO_VERIFY_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
 const FOREIGN = "the answer is not from Holdfast's API; check the URL and any gateway";
+const UNSENT = "not sent: earlier requests of this client are still unanswered";
+const HOLDS_BATCH = "/v1/holds:batch";
+const SUBJECT_IN_PATH = /^\/v1\/(?:items|holds)\/([^/?]+)/;
 const STOCK_BATCH = "/v1/adjustments:batch";
 /** Each name is a member that a node has in every success of these routes under /v1/. */
 const MARKS = Object.entries({
@@ -724,7 +753,15 @@ interface Attempt {
   node?: number;
   /** The answer may be that of a gateway, which may have passed the request on. */
   isForeign?: boolean;
+  /** The time between a batch and its answer. */
+  elapsedMs?: number;
 }
+
+/**
+ * The items or the hold that a call names: sorted path segments, joined by `/`. It is empty if they
+ * are not known. A pause can stall all calls with the same subject.
+ */
+type Subject = string;
 
 /** The times and the rank of one attempt. */
 interface Turn {
@@ -757,6 +794,10 @@ interface Call {
   isUrgent?: boolean;
   /** The time until which the node may hold its answer back. */
   waitEnds?: number;
+  /** The subject, if the path does not name all of it. */
+  subject?: Subject;
+  /** The deadline for the node, if it is less than the attempt's time. */
+  answerWithinMs?: number;
 }
 
 /** One checked placement. */
@@ -782,6 +823,7 @@ interface Queued {
   operation: Json;
   call: Call;
   turn: Turn;
+  subject: Subject;
   resolve: (result: Attempt | Promise<Attempt>) => void;
 }
 
@@ -857,6 +899,30 @@ function classify(status: number, body: Json, replayed: boolean, headers?: Heade
 function refusal({ slug, detail, body, retryAfterS }: Attempt): Refused {
   const wait = retryAfterS === undefined ? {} : { retry_after_s: retryAfterS };
   return { outcome: "refused", reason: slug || "unavailable", detail, problem: body, ...wait };
+}
+
+/** Returns whether the node has answered that a shard did not decide the call. */
+function isStalled({ kind, body }: Attempt): boolean {
+  return (kind === "retry" || kind === "unanswered") && STALL_TYPES.includes(asText(body.type));
+}
+
+/** Returns whether the answer shows that the node has reached the call's shards. */
+function isDecided({ kind, body }: Attempt): boolean {
+  return kind === "ok" || body.status === 409;
+}
+
+function subjectOf({ subject, path }: Call): Subject {
+  return subject ?? SUBJECT_IN_PATH.exec(path)?.[1] ?? "";
+}
+
+/** Returns every item from which a placement may take units. */
+function itemsOf({ scope, body }: Placement): Subject {
+  const lines = (body.lines ?? []) as Json[];
+  const names = [scope, ...lines].flatMap((part) => part.from ?? part.item ?? []);
+  // `encodeURIComponent` throws for a lone surrogate, which is refused elsewhere.
+  const wellFormed = names.map(asText).filter((name) => !LONE_SURROGATE.test(name));
+  const segments = wellFormed.map(encodeURIComponent);
+  return [...new Set(segments)].sort().join("/");
 }
 
 function batchResult(call: Call, whole: Attempt, at: number, name: string): Attempt {
@@ -1114,9 +1180,10 @@ function purchasePlacement(purchase: Purchase, { key, pay_within_ms }: CheckoutO
   return { ...order, body: { ...order.body, pay_within_ms } };
 }
 
-function voidOf({ key, scope }: Placement): Call {
+function voidOf(placement: Placement): Call {
+  const { key, scope } = placement;
   const path = `/v1/receipts/${segment("key", key)}/void`;
-  return { method: "POST", path, body: scope, key, isUrgent: true };
+  return { method: "POST", path, body: scope, key, isUrgent: true, subject: itemsOf(placement) };
 }
 
 function jointDelta(name: string, value: unknown): Json {
@@ -1374,12 +1441,18 @@ class WaitingLine<T> {
 
 /** A bound on the requests in flight. Further ones wait in order, the urgent ones first. */
 class Slots {
+  readonly count: number;
   #free: number;
   readonly #urgent = new WaitingLine<() => boolean>();
   readonly #others = new WaitingLine<() => boolean>();
 
   constructor(count: number) {
+    this.count = count;
     this.#free = count;
+  }
+
+  get isIdle(): boolean {
+    return this.#free === this.count;
   }
 
   /** Resolves to whether a slot was taken before `sendBy`, and before `signal` aborted. */
@@ -1414,6 +1487,38 @@ class Slots {
   }
 }
 
+/** The end of a subject's stall, and the index of the node that its calls try next. */
+interface Stall {
+  ends: number;
+  node: number;
+}
+
+/**
+ * The subjects that a shard has lately left undecided. Their calls travel apart.
+ * A success ends no stall, because the other buckets of a paused item go on selling.
+ */
+class Stalls {
+  readonly #bySubject = new Map<Subject, Stall>();
+
+  add(subject: Subject, node: number): Stall {
+    if (this.#bySubject.size >= STALLS_MAX) this.#bySubject.clear();
+    const stall = { ends: performance.now() + STALL_MS, node };
+    this.#bySubject.set(subject, stall);
+    return stall;
+  }
+
+  /** Returns the stall of the subject, or of an item in it that has stalled by itself. */
+  find(subject: Subject): Stall | undefined {
+    if (this.#bySubject.size === 0) return undefined;
+    for (const part of [subject, ...subject.split("/")]) {
+      const stall = this.#bySubject.get(part);
+      if (stall && performance.now() < stall.ends) return stall;
+      this.#bySubject.delete(part);
+    }
+    return undefined;
+  }
+}
+
 /** A connection to one cluster. Use one for the whole process. */
 export class Client {
   readonly #nodes: string[];
@@ -1422,6 +1527,13 @@ export class Client {
   readonly #attemptTimeoutMs: number;
   readonly #requests: Slots;
   readonly #longPolls = new Slots(LONG_POLLS_MAX);
+  readonly #stalls = new Stalls();
+  readonly #stalledShare: Slots;
+  /** The slots of each subject that has a request in flight. */
+  readonly #shares = new Map<Subject, Slots>();
+  readonly #oneSubjectMax: number;
+  /** The times that the latest decided changes of items and holds have taken. */
+  readonly #latenciesMs: number[] = [];
   #current = 0;
   #queue: Queued[] = [];
 
@@ -1446,6 +1558,8 @@ export class Client {
     const inFlightMax = checkInteger("inFlightMax", options.inFlightMax ?? IN_FLIGHT_MAX);
     if (inFlightMax < 1) throw new RangeError(wrong("inFlightMax", "above 0", inFlightMax));
     this.#requests = new Slots(inFlightMax);
+    this.#stalledShare = new Slots(Math.ceil(inFlightMax * ALL_STALLED_SHARE));
+    this.#oneSubjectMax = Math.ceil(inFlightMax * ONE_SUBJECT_SHARE);
   }
 
   /** Sets units aside. Placements from one turn of the event loop travel as one batch. */
@@ -1498,10 +1612,11 @@ export class Client {
   }
 
   /** Repeats a placement until it is answered, and leaves time for a void. */
-  async #sendPlacement(call: Placement, deadline: number): Promise<Attempts> {
-    const { key, body, operation } = call;
+  async #sendPlacement(placement: Placement, deadline: number): Promise<Attempts> {
+    const { key, body, operation } = placement;
     const early = earlyRefusal(body);
     if (early) return { last: early, doubt: false };
+    const call = { ...placement, subject: itemsOf(placement) };
     const send = (turn: Turn): Promise<Attempt> =>
       operation ? this.#submit({ ...operation, key, ...body }, call, turn) : this.#send(call, turn);
     const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
@@ -2227,34 +2342,56 @@ export class Client {
     const isAlone = turn.avoid.size > 0 || JSON.stringify(operation).length > BATCHED_CHARS_MAX;
     if (isAlone) return this.#send(call, turn);
     return new Promise((resolve) => {
-      if (this.#queue.push({ operation, call, turn, resolve }) > 1) return;
-      soon(() => {
-        const queue = this.#queue;
-        this.#queue = [];
-        for (let at = 0; at < queue.length; at += BATCH_MAX) {
-          void this.#sendBatch(queue.slice(at, at + BATCH_MAX));
-        }
-      });
+      const queued = { operation, call, turn, subject: subjectOf(call), resolve };
+      if (this.#queue.push(queued) === 1) soon(() => this.#sendQueue());
     });
   }
 
-  async #sendBatch(batch: Queued[]): Promise<void> {
+  /** Sends the queued attempts. Each stalled subject has batches of its own. */
+  #sendQueue(): void {
+    const groups = new Map<Subject | undefined, Queued[]>();
+    for (const queued of this.#queue) {
+      const apart = this.#stalls.find(queued.subject) ? queued.subject : undefined;
+      const group = groups.get(apart) ?? [];
+      group.push(queued);
+      groups.set(apart, group);
+    }
+    this.#queue = [];
+    for (const group of groups.values()) {
+      for (let at = 0; at < group.length; at += BATCH_MAX) {
+        void this.#sendBatch(group.slice(at, at + BATCH_MAX));
+      }
+    }
+  }
+
+  #batchCall(batch: Queued[]): Call {
     const operations = batch.map(({ operation }) => operation);
-    const call = { method: "POST", path: "/v1/holds:batch", body: { operations } };
+    const call = { method: "POST", path: HOLDS_BATCH, body: { operations } };
+    const subjects = new Set(batch.map(({ subject }) => subject));
+    const [subject = ""] = subjects;
+    if (subjects.size === 1) return { ...call, subject };
+    const latencyMs = this.#latenciesMs.length > 0 ? Math.min(...this.#latenciesMs) : 0;
+    const extraMs = MS_PER_SUBJECT * subjects.size + LATENCY_FACTOR * latencyMs;
+    return { ...call, answerWithinMs: MIXED_MS_MIN + extraMs };
+  }
+
+  async #sendBatch(batch: Queued[]): Promise<void> {
     const turn = {
       deadline: Math.min(...batch.map(({ turn }) => turn.deadline)),
       sendBy: Math.min(...batch.map(({ turn }) => turn.sendBy)),
       isUrgent: batch.some(({ turn }) => turn.isUrgent),
       avoid: new Set<number>(),
     };
-    const whole = batch.length > 1 ? await this.#send(call, turn) : undefined;
+    const whole = batch.length > 1 ? await this.#send(this.#batchCall(batch), turn) : undefined;
+    let hasStall = false;
     for (const [at, queued] of batch.entries()) {
       if (whole === undefined || whole.kind === "refused") {
         // A body limit or a proxy's list of routes may let single calls pass.
         queued.resolve(this.#send(queued.call, queued.turn));
       } else if (whole.kind === "ok" && whole.node !== undefined) {
         const own = batchResult(queued.call, whole, at, "hold");
-        const result = this.#leaveIfFailing(whole.node, own);
+        const result = this.#steer(queued.subject, whole.node, own);
+        hasStall ||= isStalled(result);
         // Only the answer to a single call has `Retry-After`.
         const isLimited = result.slug === "too-many-requests";
         queued.resolve(isLimited ? this.#send(queued.call, queued.turn) : result);
@@ -2262,18 +2399,48 @@ export class Client {
         queued.resolve(whole);
       }
     }
+    if (whole?.elapsedMs !== undefined && !hasStall) this.#recordLatency(whole.elapsedMs);
+  }
+
+  #recordLatency(ms: number): void {
+    this.#latenciesMs.push(ms);
+    if (this.#latenciesMs.length > LATENCIES_KEPT) this.#latenciesMs.shift();
+  }
+
+  /** Makes one attempt, within its subject's share of the requests in flight. */
+  async #send(call: Call, turn: Turn): Promise<Attempt> {
+    const subject = subjectOf(call);
+    // A single slot cannot be divided, and a share of it would only reorder the calls.
+    if (!subject || this.#requests.count === 1) return this.#sendInSlot(call, turn);
+    const share = this.#shareOf(subject, call);
+    const taking = share.take(turn, call.signal);
+    if (taking !== true && !(await taking)) return attempt("retry", UNSENT);
+    try {
+      return await this.#sendInSlot(call, turn);
+    } finally {
+      share.release();
+      if (this.#shares.get(subject)?.isIdle) this.#shares.delete(subject);
+    }
+  }
+
+  #shareOf(subject: Subject, { isUrgent }: Call): Slots {
+    // A void that waited behind the retries of stalled calls would leave its key unresolved.
+    if (this.#stalls.find(subject) && !isUrgent) return this.#stalledShare;
+    const share = this.#shares.get(subject) ?? new Slots(this.#oneSubjectMax);
+    this.#shares.set(subject, share);
+    return share;
   }
 
   /** Makes one attempt. Its time begins, and its node is chosen, when it leaves the queue. */
-  async #send(call: Call, turn: Turn): Promise<Attempt> {
+  async #sendInSlot(call: Call, turn: Turn): Promise<Attempt> {
     const slots = call.waitEnds === undefined ? this.#requests : this.#longPolls;
     const taking = slots.take(turn, call.signal);
-    if (taking !== true && !(await taking)) {
-      return attempt("retry", "not sent: earlier requests of this client are still unanswered");
-    }
+    if (taking !== true && !(await taking)) return attempt("retry", UNSENT);
     try {
-      let node = this.#current;
+      const stall = this.#stalls.find(subjectOf(call));
+      let node = stall?.node ?? this.#current;
       while (turn.avoid.has(node)) node = this.#current = (node + 1) % this.#nodes.length;
+      if (stall) stall.node = node;
       return await this.#transmit(node, call, turn.deadline);
     } finally {
       slots.release();
@@ -2288,7 +2455,9 @@ export class Client {
     const path = call.path.replace(LONG_POLL, (_, head, __, tail) => `${head}${waitMs}${tail}`);
     const time = Math.min(deadline - now, this.#attemptTimeoutMs, DEADLINE_MS_MAX);
     const left = Math.max(Math.floor(time), 1);
-    const headers = new Headers({ ...this.#headers, "holdfast-deadline-ms": String(left) });
+    const nodeMs = Math.min(left, Math.floor(call.answerWithinMs ?? left));
+    const headers = new Headers({ ...this.#headers, "holdfast-deadline-ms": String(nodeMs) });
+    const subject = subjectOf(call);
     if (key !== undefined) headers.set("idempotency-key", key);
     if (ifMatch !== undefined) headers.set("if-match", ifMatch);
     const request = { method, headers, body: body ? JSON.stringify(body) : null };
@@ -2299,22 +2468,41 @@ export class Client {
       const { signal } = controller;
       const response = await fetch(url + path, { ...request, signal, redirect: "manual" });
       const json: unknown = await response.json().catch(() => undefined);
-      return this.#leaveIfFailing(node, answered(call, response, json));
+      const [last, elapsedMs] = [answered(call, response, json), performance.now() - now];
+      // Only the operations' own results say how the node has served a batch.
+      if (path === HOLDS_BATCH && last.kind === "ok") return { ...last, node, elapsedMs };
+      if (subject && method === "POST" && isDecided(last)) this.#recordLatency(elapsedMs);
+      return this.#steer(subject, node, last);
     } catch (error) {
       const cause = asObject(asObject(error)?.cause ?? error) ?? {};
       const detail = `${url}: ${asText(cause.message) || asText(cause.code)}`;
       const kind = provesUnsent(cause) ? "retry" : "unanswered";
       // Another node would need a new connection too, while this one's may soon be free.
       if (NO_DESCRIPTOR.includes(asText(cause.code))) return attempt(kind, detail, { node });
-      return this.#leaveIfFailing(node, attempt(kind, detail));
+      return this.#steer(subject, node, attempt(kind, detail));
     } finally {
       cancel();
     }
   }
 
-  #leaveIfFailing(node: number, result: Attempt): Attempt {
+  /**
+   * Chooses the nodes for later attempts. Returns the attempt with its node.
+   *
+   * A stall moves only its own subject, because the node may serve all others and the next one may
+   * be dead. The others follow once another node decides that subject.
+   */
+  #steer(subject: Subject, node: number, result: Attempt): Attempt {
+    const following = (node + 1) % this.#nodes.length;
     const isFailing = result.kind === "retry" || result.kind === "unanswered" || lacksToken(result);
-    if (this.#current === node && isFailing) this.#current = (node + 1) % this.#nodes.length;
+    let stall = this.#stalls.find(subject);
+    if (subject && isStalled(result)) {
+      stall = this.#stalls.add(subject, stall?.node ?? node);
+    } else if (isFailing && this.#current === node) {
+      this.#current = following;
+    } else if (stall && isDecided(result)) {
+      this.#current = node;
+    }
+    if (isFailing && stall?.node === node) stall.node = following;
     return { ...result, node };
   }
 }
