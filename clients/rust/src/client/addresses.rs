@@ -1,7 +1,8 @@
 //! The configured nodes, and a bounded cache of leader hints.
 //!
 //! A hint only selects the first node to try. When a node fails, the client drops its hints and
-//! tries the next node.
+//! tries the next node. A stall moves only its own call, because the node may serve all other items
+//! and the next one may be dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -58,6 +59,28 @@ impl NodeAddresses {
         let next = (turn + 1) % (self.nodes.len() + self.spares.lock().len());
         self.turn.store(next, Ordering::Relaxed);
         self.at_turn(next)
+    }
+
+    /// Drops a route's hint, and returns the next node for a call that has stalled.
+    pub(super) fn after_stall_at(&self, node: &str, route: Option<&str>) -> String {
+        if let Some(route) = route {
+            self.hints.lock().remove(route);
+        }
+        let current = self.turn.load(Ordering::Relaxed);
+        self.at_turn(self.turn_of(node).map_or(current, |turn| turn + 1))
+    }
+
+    /// Moves the rotation from a node at which a call has stalled to the one that decided it.
+    pub(super) fn replace(&self, stalled: &str, deciding: &str) {
+        if self.at_turn(self.turn.load(Ordering::Relaxed)) == stalled
+            && let Some(turn) = self.turn_of(deciding)
+        {
+            self.turn.store(turn, Ordering::Relaxed);
+        }
+    }
+
+    fn turn_of(&self, node: &str) -> Option<usize> {
+        self.nodes.iter().chain(&*self.spares.lock()).position(|known| known == node)
     }
 
     /// Returns whether `nodes` contains every node of the rotation.

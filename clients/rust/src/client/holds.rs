@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::batcher::BatchOperation;
 use super::request::ClientRequest;
 use super::retry::RetryOutcome;
+use super::stalls::subject_of_placement;
 use super::{CallError, Client, Hold, Incoming, NewHold, Problem, path_segment, to_json};
 use crate::planted::{FORGETS_DOUBT, planted};
 use crate::runtime::{Instant, now};
@@ -150,6 +151,11 @@ impl<'a> PlaceCall<'a> {
     pub(super) fn new(item: &'a str, new: &'a NewHold, key: &'a str) -> PlaceCall<'a> {
         let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
         PlaceCall { item: Some(item), buyer, region, key, ..PlaceCall::default() }
+    }
+
+    /// Returns the subject of the placement with this body, unless the body cannot be sent.
+    pub(super) fn subject(self, body: &impl Serialize) -> Option<String> {
+        Some(subject_of_placement(self.item, &to_json(body).ok()?))
     }
 }
 
@@ -290,7 +296,8 @@ impl Client {
             }
             Err(CallError::Invalid(reason)) => return Err(Box::new(Placing::Invalid(reason))),
         };
-        Box::pin(self.resolve(call, deadline, unanswered, last, voided)).await
+        let subject = call.subject(body);
+        Box::pin(self.resolve(call, subject, deadline, unanswered, last, voided)).await
     }
 
     /// Repeats a placement until it is answered, and leaves time for a void before `deadline`.
@@ -312,6 +319,8 @@ impl Client {
         let left = if deadline > started { deadline - started } else { Duration::ZERO };
         let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
         let request = ClientRequest::new(Method::POST, &path, Some(call.key), body);
+        let names = call.is_cart.then(|| subject_of_placement(call.item, &request.body));
+        let request = ClientRequest { names, ..request };
         let operation = Some(BatchOperation::place(call, &request.body));
         let RetryOutcome { result, unanswered, problem } =
             self.retry_batched(&request, operation, until).await;
@@ -336,13 +345,14 @@ impl Client {
     async fn resolve(
         &self,
         call: PlaceCall<'_>,
+        subject: Option<String>,
         deadline: Instant,
         by_this_call: bool,
         last: String,
         voided: Placing,
     ) -> Result<RawHold, Box<Placing>> {
         let key = call.key;
-        let failed = match self.send_void(call, false, deadline).await {
+        let failed = match self.send_void(call, subject, false, deadline).await {
             Ok(None) => with_key_voided(voided),
             Ok(Some(hold)) => {
                 let id = hold["id"].as_str().unwrap_or_default();
@@ -413,20 +423,21 @@ impl Client {
         deadline: Instant,
     ) -> Result<Option<Value>, CallError> {
         let call = PlaceCall { item, buyer, region, key, ..PlaceCall::default() };
-        self.send_void(call, false, deadline).await
+        self.send_void(call, item.map(path_segment), false, deadline).await
     }
 
     /// Voids the call's key. A final void is remembered as long as a sale.
     pub(super) async fn send_void(
         &self,
         PlaceCall { item, buyer, region, key, .. }: PlaceCall<'_>,
+        subject: Option<String>,
         is_final: bool,
         deadline: Instant,
     ) -> Result<Option<Value>, CallError> {
         let path = format!("/v1/receipts/{}/void", path_segment(key));
         let body = VoidBody { item, order: item.is_none(), buyer, region, is_final };
         let request = ClientRequest::new(Method::POST, &path, Some(key), to_json(&body)?);
-        let request = ClientRequest { is_void: true, ..request };
+        let request = ClientRequest { is_void: true, names: subject, ..request };
         // A void is idempotent, so the first response is final.
         match self.retry(&request, deadline).await.result {
             Err(CallError::Refused(problem)) if problem.slug == "key-voided" => Ok(None),

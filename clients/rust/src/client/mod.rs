@@ -49,6 +49,7 @@ mod retry;
 mod returned;
 mod sections;
 mod slots;
+mod stalls;
 mod stock;
 mod stock_batch;
 mod transport;
@@ -111,6 +112,7 @@ use encoding::to_json;
 use request::ClientRequest;
 use retry::RetryOutcome;
 use slots::RequestSlots;
+use stalls::Stalls;
 
 /// Longer timeouts, such as `Duration::MAX`, count as a year, so that no deadline overflows.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
@@ -164,6 +166,7 @@ struct ClientShared {
     addresses: NodeAddresses,
     batcher: CallBatcher,
     slots: RequestSlots,
+    stalls: Stalls,
     config: ClientConfig,
     credentials: Credentials,
     rng: ClientRng,
@@ -230,8 +233,9 @@ impl Client {
         }
         let rng = ClientRng::new(config.seed);
         let (batcher, slots) = (CallBatcher::new(), RequestSlots::new());
+        let stalls = Stalls::default();
         let shared =
-            ClientShared { transport, addresses, batcher, slots, config, credentials, rng };
+            ClientShared { transport, addresses, batcher, slots, stalls, config, credentials, rng };
         Ok(Client { shared: Arc::new(shared), is_batching: true })
     }
 
@@ -242,8 +246,9 @@ impl Client {
     /// deadline, and a call that is dropped before its batch leaves is not sent. If a node or a
     /// proxy rejects a whole batch, calls go alone for the next 10 s.
     ///
-    /// A batch is answered when its slowest operation is, so a stalled shard can delay a call for
-    /// another shard by one attempt. Turn batching off for calls that must not share that risk.
+    /// A batch is answered when its slowest operation is. A batch of several items or holds
+    /// therefore has a short deadline, usually about 0.3 s, and an item that a shard leaves
+    /// undecided gets batches of its own. Turn batching off for calls that cannot risk that wait.
     #[must_use]
     pub fn with_batching(self, is_batching: bool) -> Client {
         Client { is_batching, ..self }

@@ -60,6 +60,11 @@ impl Problem {
         self.is_foreign() && self.status >= 300 && !self.is_temporary()
     }
 
+    /// Returns whether the node has answered that a shard did not decide the call.
+    pub(super) fn is_stall(&self) -> bool {
+        matches!(self.slug.as_str(), "item-paused" | "deadline-passed" | "outcome-unknown")
+    }
+
     pub(super) fn is_temporary(&self) -> bool {
         self.outcome_unknown() || self.nothing_taken_yet()
     }

@@ -25,6 +25,10 @@ pub(super) struct ClientRequest {
     pub(super) at_most_once: bool,
     /// Set for the void of a key, which never waits behind new calls.
     pub(super) is_void: bool,
+    /// The subject, if the path does not name all of it.
+    pub(super) names: Option<String>,
+    /// The deadline for the node, if it is less than the attempt's time.
+    pub(super) answer_within: Option<Duration>,
 }
 
 impl ClientRequest {
@@ -55,6 +59,12 @@ impl ClientRequest {
             )),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Returns the items or the hold that the request concerns, as `stalls.rs` defines them.
+    pub(super) fn subject(&self) -> &str {
+        let hold = || self.path.strip_prefix("/v1/holds/")?.split(['/', '?']).next();
+        self.names.as_deref().or(self.route.as_deref()).or_else(hold).unwrap_or_default()
     }
 
     /// Returns the time for which a node may hold its answer back: the `wait_ms` of the feed.

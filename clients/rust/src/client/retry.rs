@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, IF_MATCH, LOCATION};
-use http::{HeaderMap, HeaderValue, Method};
-use tokio::sync::SemaphorePermit;
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use super::batcher::{BatchOperation, Batched};
 use super::connector::TLS_REJECTED;
 use super::provenance::is_own_success;
 use super::request::ClientRequest;
-use super::slots::Lane;
+use super::slots::{Lane, Slot};
 use super::stock_batch::STOCK_BATCH;
 use super::transport::header;
 use super::{CallError, Client, Failure, Incoming, Outgoing, Problem};
@@ -74,6 +73,8 @@ struct RetryState {
     /// The nodes at which an attempt has failed.
     tried: BTreeSet<String>,
     unknown_token: Option<UnknownToken>,
+    /// The first node that has answered with a stall.
+    stalled_at: Option<String>,
 }
 
 /// A node's answer that it does not know the token.
@@ -121,7 +122,7 @@ enum Attempt {
 /// The place of an attempt among the requests in flight.
 enum Passage<'a> {
     Batch(BatchOperation),
-    Alone(SemaphorePermit<'a>),
+    Alone(Slot<'a>),
 }
 
 /// An attempt that has ended without the cluster's decision.
@@ -167,11 +168,11 @@ impl Client {
             let lane = Lane::of(request, state.unanswered);
             let passage = if let Some(operation) = operation.take().filter(|_| self.is_batching) {
                 Passage::Batch(operation)
-            } else if let Some(slot) = self.shared.slots.try_take(lane) {
+            } else if let Some(slot) = self.try_slot(request, lane) {
                 Passage::Alone(slot)
-            } else if let Some(slot) = Box::pin(self.queue(lane, started, until)).await {
+            } else if let Some(slot) = Box::pin(self.queue(request, lane, started, until)).await {
                 // The node may have failed meanwhile.
-                if redirects == 0 {
+                if redirects == 0 && state.stalled_at.is_none() {
                     node = self.shared.addresses.first(request.route.as_deref());
                 }
                 Passage::Alone(slot)
@@ -188,6 +189,9 @@ impl Client {
             let failure = match Box::pin(self.attempt(&request, passage, &node, deadline)).await {
                 Attempt::Crowded => continue,
                 Attempt::Done(result) => {
+                    if let Some(stalled) = &state.stalled_at {
+                        self.shared.addresses.replace(stalled, &node);
+                    }
                     return RetryOutcome { result, unanswered: state.is_in_doubt(), problem: None };
                 }
                 Attempt::Redirect(leader) if redirects < REDIRECTS_MAX => {
@@ -204,6 +208,11 @@ impl Client {
                 }
                 Attempt::Failed(failure) => failure,
             };
+            let is_stall = matches!(&failure, AttemptFailure::Temporary(why) if why.is_stall());
+            if is_stall {
+                self.shared.stalls.add(request.subject());
+                state.stalled_at.get_or_insert_with(|| node.clone());
+            }
             let pause = self.record(&mut state, failure, &node, until);
             if let Some(refusal) = self.refusal_of_token(&mut state, &node) {
                 let result = Err(CallError::Refused(refusal));
@@ -214,7 +223,7 @@ impl Client {
             if is_unreachable || (state.unanswered && request.at_most_once) {
                 break;
             }
-            node = self.shared.addresses.after_failure_of(&node);
+            node = self.next_node(&request, &state, &node, is_stall);
             redirects = 0;
             if !pause.is_zero() {
                 self.wait(pause, until).await;
@@ -226,21 +235,46 @@ impl Client {
         state.into_outcome(request)
     }
 
+    /// Returns the node to try after a failure at `node`. A call that has stalled leaves the shared
+    /// rotation, which would lead it back to the node of its stall.
+    fn next_node(
+        &self,
+        request: &ClientRequest,
+        state: &RetryState,
+        node: &str,
+        is_stall: bool,
+    ) -> String {
+        if !is_stall {
+            let shared_next = self.shared.addresses.after_failure_of(node);
+            if state.stalled_at.is_none() {
+                return shared_next;
+            }
+        }
+        self.shared.addresses.after_stall_at(node, request.route.as_deref())
+    }
+
+    fn try_slot(&self, request: &ClientRequest, lane: Lane) -> Option<Slot<'_>> {
+        let slots = &self.shared.slots;
+        slots.try_take(lane, slots.share_of(request, &self.shared.stalls))
+    }
+
     /// Waits for a slot. A request with little time left would likely end unknown, so a call that
     /// is not in doubt leaves the queue an attempt before its end, or a quarter of its time.
     async fn queue(
         &self,
+        request: &ClientRequest,
         lane: Lane,
         started: Instant,
         until: Instant,
-    ) -> Option<SemaphorePermit<'_>> {
+    ) -> Option<Slot<'_>> {
         let reserve = match lane {
             Lane::Settling => ATTEMPT_FLOOR,
             Lane::New | Lane::LongPoll => {
                 self.shared.config.attempt_within.min((until - started) / 4)
             }
         };
-        self.shared.slots.take(lane, until - reserve).await
+        let slots = &self.shared.slots;
+        slots.take(lane, slots.share_of(request, &self.shared.stalls), until - reserve).await
     }
 
     /// Records a failure of `node`. Returns the least pause before the next attempt, or `None` if
@@ -358,13 +392,18 @@ impl Client {
         let result = match batched {
             Batched::Sent(result) => result,
             Batched::Alone(_permit) => {
-                let Some(_slot) = slot.or_else(|| self.shared.slots.try_take(Lane::New)) else {
+                let Some(_slot) = slot.or_else(|| self.try_slot(request, Lane::New)) else {
                     return Attempt::Crowded;
                 };
-                match self.transmit(request, node, deadline) {
+                let sent_at = now();
+                let result = match self.transmit(request, node, deadline) {
                     Ok(sending) => sending.await,
                     Err(invalid) => return Attempt::Done(Err(invalid)),
+                };
+                if result.as_ref().is_ok_and(|answer| is_decided_change(request, answer)) {
+                    self.shared.batcher.record_latency(now() - sent_at);
                 }
+                result
             }
         };
         Attempt::Failed(match result {
@@ -472,7 +511,8 @@ impl Client {
             let left = if moment > at { moment - at } else { Duration::ZERO };
             u64::try_from(left.as_millis()).unwrap_or(u64::MAX).clamp(1, api::DEADLINE_MS_MAX)
         };
-        headers.insert(DEADLINE_MS, HeaderValue::from(left_ms(deadline.attempt)));
+        let answer_by = request.answer_within.map_or(deadline.attempt, |within| at + within);
+        headers.insert(DEADLINE_MS, HeaderValue::from(left_ms(answer_by.min(deadline.attempt))));
         // The absolute deadline is the same in every attempt. A server that supports this header
         // proposes no copy after it. The client's safety does not depend on that.
         let at_ms = unix_ms().saturating_add(left_ms(deadline.overall));
@@ -494,6 +534,12 @@ impl Client {
         }
         Ok(headers)
     }
+}
+
+/// Returns whether a shard has granted or refused a change of an item or a hold.
+fn is_decided_change(request: &ClientRequest, answer: &Incoming) -> bool {
+    let is_decided = answer.status.is_success() || answer.status == StatusCode::CONFLICT;
+    is_decided && request.method == Method::POST && !request.subject().is_empty()
 }
 
 /// How much longer than the server the client waits for an answer.

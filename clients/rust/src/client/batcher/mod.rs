@@ -6,12 +6,16 @@
 //! A batch leaves as soon as no runnable task adds to it. It waits only if [`WINDOW`] requests are
 //! in flight, and then for at most [`LINGER_MAX`]. A large batch that would be the only one leaves
 //! in halves. Its callers would otherwise take turns with the cluster, each idle meanwhile.
+//!
+//! A node answers a batch only with its slowest operation. A batch of several subjects therefore
+//! gets a short deadline, and a stalled subject gets batches of its own.
 
 mod operation;
 #[cfg(not(feature = "sim"))]
 #[cfg(test)]
 mod tests;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,11 +46,21 @@ const BYTES_MAX: usize = 256 << 10;
 const TIME_LEFT_MIN: Duration = Duration::from_millis(20);
 /// How long calls go alone after a node or a proxy rejected a whole batch.
 const SUSPENSION: Duration = Duration::from_secs(10);
+/// The least deadline of a batch of several subjects. It exceeds a bucket's default wait for stock.
+const MIXED_WITHIN_MIN: Duration = Duration::from_millis(300);
+/// That deadline grows by this for each subject, so that a large batch has the default attempt.
+const TIME_PER_SUBJECT: Duration = Duration::from_millis(4);
+/// On a slow cluster, that deadline grows by this multiple of the latency of recent changes.
+const LATENCY_FACTOR: u32 = 4;
+/// The least of this many counts, because a paused shard also slows some changes that succeed.
+const LATENCIES_KEPT: usize = 16;
 
 /// The batches that a client and its clones are collecting.
 pub(super) struct CallBatcher {
     queue: Mutex<BatchQueue>,
     window: Arc<Semaphore>,
+    /// The times that the latest decided changes of items and holds have taken.
+    latencies: Mutex<VecDeque<Duration>>,
 }
 
 #[derive(Default)]
@@ -62,6 +76,8 @@ struct OpenBatch {
     id: u64,
     node: String,
     class: CallClass,
+    /// The subject of all calls, if it is stalled.
+    stalled: Option<String>,
     /// The attempt deadlines that may join. The batch gets the earliest, so they must be close.
     deadlines: std::ops::RangeInclusive<Instant>,
     bytes: usize,
@@ -71,6 +87,7 @@ struct OpenBatch {
 struct QueuedCall {
     operation: BatchOperation,
     route: Option<String>,
+    subject: String,
     deadline: AttemptDeadline,
     reply: oneshot::Sender<Batched>,
 }
@@ -84,7 +101,24 @@ pub(super) enum Batched {
 
 impl CallBatcher {
     pub(super) fn new() -> CallBatcher {
-        CallBatcher { queue: Mutex::default(), window: Arc::new(Semaphore::new(WINDOW)) }
+        let window = Arc::new(Semaphore::new(WINDOW));
+        CallBatcher { queue: Mutex::default(), window, latencies: Mutex::default() }
+    }
+
+    pub(super) fn record_latency(&self, latency: Duration) {
+        let mut latencies = self.latencies.lock();
+        latencies.truncate(LATENCIES_KEPT - 1);
+        latencies.push_front(latency);
+    }
+
+    /// Returns the node's deadline for a batch of these calls, if they have several subjects.
+    fn answer_within(&self, calls: &[QueuedCall]) -> Option<Duration> {
+        let mut subjects = Vec::from_iter(calls.iter().map(|call| call.subject.as_str()));
+        subjects.sort_unstable();
+        subjects.dedup();
+        let count = u32::try_from(subjects.len()).ok().filter(|count| *count > 1)?;
+        let latency = self.latencies.lock().iter().min().copied().unwrap_or_default();
+        Some(MIXED_WITHIN_MIN + TIME_PER_SUBJECT * count + latency * LATENCY_FACTOR)
     }
 
     fn suspend(&self) {
@@ -94,12 +128,14 @@ impl CallBatcher {
 
 impl BatchQueue {
     /// Adds a call to a suitable batch. Returns the batch's id if it is new.
-    fn add(&mut self, node: &str, call: QueuedCall, at: Instant) -> Option<u64> {
+    fn add(&mut self, node: &str, call: QueuedCall, is_stalled: bool, at: Instant) -> Option<u64> {
         let (until, bytes) = (call.deadline.attempt, call.operation.json.len());
         let class = call.operation.class;
+        let stalled = is_stalled.then(|| call.subject.clone());
         let suitable = self.open.iter_mut().rev().find(|batch| {
             batch.node == node
                 && batch.class == class
+                && batch.stalled == stalled
                 && batch.deadlines.contains(&until)
                 && batch.calls.len() < BATCH_OPERATIONS_MAX
                 && batch.bytes + bytes <= BYTES_MAX
@@ -112,7 +148,7 @@ impl BatchQueue {
         self.next_id += 1;
         let (id, node, slack) = (self.next_id, node.to_owned(), (until - at) / 16);
         let deadlines = until - slack..=until + slack;
-        self.open.push(OpenBatch { id, node, class, deadlines, bytes, calls: vec![call] });
+        self.open.push(OpenBatch { id, node, class, stalled, deadlines, bytes, calls: vec![call] });
         Some(id)
     }
 }
@@ -131,14 +167,16 @@ impl Client {
             return Batched::Alone(None);
         }
         let (reply, result) = oneshot::channel();
-        let call = QueuedCall { operation, route: request.route.clone(), deadline, reply };
+        let (route, subject) = (request.route.clone(), request.subject().to_owned());
+        let is_stalled = self.shared.stalls.contains(&subject);
+        let call = QueuedCall { operation, route, subject, deadline, reply };
         let opened = {
             let mut queue = batcher.queue.lock();
             let is_idle = queue.open.is_empty() && batcher.window.available_permits() == WINDOW;
             if (is_idle && !queue.was_shared) || queue.suspended_until.is_some_and(|end| at < end) {
                 return Batched::Alone(Arc::clone(&batcher.window).try_acquire_owned().ok());
             }
-            queue.add(node, call, at)
+            queue.add(node, call, is_stalled, at)
         };
         if let Some(id) = opened {
             // The batch has its own task, so that it survives the cancellation of any caller.
@@ -158,17 +196,22 @@ impl Client {
         let all_alone = || calls.iter().map(|_| Batched::Alone(None)).collect();
         let body = operation::batch_body(calls.iter().map(|call| &call.operation));
         let request = ClientRequest::new(Method::POST, "/v1/holds:batch", None, body);
+        let answer_within = self.shared.batcher.answer_within(calls);
+        let request = ClientRequest { answer_within, ..request };
+        let sent_at = now();
         let earliest = calls.iter().map(|call| call.deadline).reduce(AttemptDeadline::earliest);
         let Some(deadline) = earliest else { return Vec::new() };
         let Ok(sending) = self.transmit(&request, node, deadline) else { return all_alone() };
         let shared_result = match sending.await {
-            Ok(answer) if answer.status.is_success() => match self.split(node, &answer, calls) {
-                Some(results) => return results,
-                None => {
-                    self.shared.batcher.suspend();
-                    Err(Failure::Unanswered("the response does not match the batch".into()))
+            Ok(answer) if answer.status.is_success() => {
+                match self.split(node, &answer, calls, sent_at) {
+                    Some(results) => return results,
+                    None => {
+                        self.shared.batcher.suspend();
+                        Err(Failure::Unanswered("the response does not match the batch".into()))
+                    }
                 }
-            },
+            }
             // A body limit, a rate limit or a proxy's list of routes may let single calls pass.
             Ok(answer)
                 if answer.status != StatusCode::SERVICE_UNAVAILABLE
@@ -183,8 +226,17 @@ impl Client {
     }
 
     /// Splits the response of `node`, and learns other leaders. Returns `None` if it is malformed.
-    fn split(&self, node: &str, answer: &Incoming, calls: &[QueuedCall]) -> Option<Vec<Batched>> {
+    fn split(
+        &self,
+        node: &str,
+        answer: &Incoming,
+        calls: &[QueuedCall],
+        sent_at: Instant,
+    ) -> Option<Vec<Batched>> {
         let results = operation::results(&answer.body).filter(|all| all.len() == calls.len())?;
+        if results.iter().all(operation::RawResult::is_decided) {
+            self.shared.batcher.record_latency(now() - sent_at);
+        }
         let addresses = &self.shared.addresses;
         let (own, mut learned) = (addresses.id_of(node), None);
         let is_other = |leader: &&str| own.is_none_or(|own| leader.parse() != Ok(own));

@@ -124,6 +124,11 @@ fn ends_cart(problem: &str) -> bool {
 }
 
 impl RawResult<'_> {
+    /// Returns whether a shard has granted or refused the operation.
+    pub(super) fn is_decided(&self) -> bool {
+        self.status < 500
+    }
+
     /// Returns the node id in `shard:term.node:index`.
     pub(super) fn leader(&self) -> Option<&str> {
         Some(self.commit?.split_once('.')?.1.split_once(':')?.0)

@@ -172,9 +172,10 @@ impl Client {
     /// Voids the key for as long as a sale is remembered. Returns its hold, if it has one.
     async fn void_finally(&self, checkout: &Checkout) -> Result<Option<Value>, CallError> {
         let (call, is_final) = (checkout.purchase.call(&checkout.key), !checkout.is_order());
-        let mut voided = self.send_void(call, is_final, self.deadline()).await;
+        let subject = call.subject(&checkout.purchase);
+        let mut voided = self.send_void(call, subject.clone(), is_final, self.deadline()).await;
         if is_final && voided.as_ref().is_err_and(|error| lacks(error, "final")) {
-            voided = self.send_void(call, false, self.deadline()).await;
+            voided = self.send_void(call, subject, false, self.deadline()).await;
         }
         match voided {
             // The shop also used the key for another operation. As a placing key it is void now.
