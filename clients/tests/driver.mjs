@@ -1,8 +1,9 @@
 // Makes the calls of a job (JSON on stdin) at once with the TypeScript client; prints the results.
+// driver.py describes waves and the conductor.
 import { json } from "node:stream/consumers";
 import { Client, HoldfastError } from "holdfast-client";
 
-const { nodes, tenant, token, timeout_ms: timeoutMs, calls } = await json(process.stdin);
+const { nodes, tenant, token, timeout_ms: timeoutMs, calls, conductor } = await json(process.stdin);
 const client = new Client(nodes, { tenant, token, timeoutMs, attemptTimeoutMs: timeoutMs / 3 });
 // Node.js loads `fetch` at its first use, which must not count against a short timeout.
 await fetch("data:,");
@@ -41,4 +42,17 @@ function report(error) {
   throw error;
 }
 
-console.log(JSON.stringify(await Promise.all(calls.map((call) => run(call).catch(report)))));
+async function signal(event, wave) {
+  if (conductor) await (await fetch(`${conductor}/${event}/${wave}`)).text();
+}
+
+async function runWave(wave) {
+  await signal("begin", wave);
+  const own = calls.filter((call) => call.wave === wave);
+  const results = await Promise.all(own.map((call) => run(call).catch(report)));
+  await signal("end", wave);
+  return results;
+}
+
+const waves = [...new Set(calls.map((call) => call.wave))];
+console.log(JSON.stringify((await Promise.all(waves.map(runWave))).flat()));

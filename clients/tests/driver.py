@@ -1,6 +1,9 @@
 """Makes the calls of a job (JSON on stdin) at once with a Python client; prints the results.
 
 With the argument `asyncio`, the calls are tasks of `AsyncClient`; otherwise threads of `Client`.
+
+Consecutive calls with the same `wave` begin together. If the job has the URL of a `conductor`,
+wave N waits for the answer to `GET /begin/N`, and sends `GET /end/N` after its last call.
 """
 
 import json
@@ -9,15 +12,22 @@ import threading
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, is_dataclass
-from itertools import islice
+from itertools import groupby, islice
 
-from holdfast import Client, Hold, HoldfastError, Item, MovementPage, Section, Stock
+from holdfast import Client, Hold, HoldfastError, Item, Json, MovementPage, Section, Stock
 
 OUTCOMES = {"NotSold": "not-sold", "AdjustedTogether": "adjusted"}
 job = json.load(sys.stdin)
 timeout = job["timeout_ms"] / 1000
 settings = {"tenant": job["tenant"], "timeout": timeout, "attempt_timeout": timeout / 3}
 settings["token"] = job.get("token")
+waves = [list(calls) for _, calls in groupby(job["calls"], lambda call: call.get("wave"))]
+
+
+def signal(event: str, wave: list[Json]) -> None:
+    if "conductor" in job:
+        with Client(job["conductor"], timeout=300, attempt_timeout=300) as conductor:
+            conductor.request("GET", f"/{event}/{wave[0]['wave']}")
 
 
 def begin(client, call):
@@ -52,9 +62,7 @@ def shown(result, source=None):
 
 
 def run_threads():
-    start = threading.Barrier(len(job["calls"]))
-
-    def run(call):
+    def run(call, start):
         start.wait()
         try:
             result = begin(client, call)
@@ -64,8 +72,15 @@ def run_threads():
         except HoldfastError as error:
             return shown(error)
 
-    with Client(job["nodes"], **settings) as client, ThreadPoolExecutor(start.parties) as pool:
-        return list(pool.map(run, job["calls"]))
+    def run_wave(wave: list[Json]) -> list[object]:
+        start = threading.Barrier(len(wave), lambda: signal("begin", wave))
+        with ThreadPoolExecutor(len(wave)) as pool:
+            results = list(pool.map(lambda call: run(call, start), wave))
+        signal("end", wave)
+        return results
+
+    with Client(job["nodes"], **settings) as client, ThreadPoolExecutor(len(waves)) as pool:
+        return [result for results in pool.map(run_wave, waves) for result in results]
 
 
 async def run_tasks():
@@ -82,8 +97,17 @@ async def run_tasks():
         except HoldfastError as error:
             return shown(error)
 
+    async def run_wave(wave: list[Json]) -> list[object]:
+        await asyncio.to_thread(signal, "begin", wave)
+        results = await asyncio.gather(*map(run, wave))
+        await asyncio.to_thread(signal, "end", wave)
+        return results
+
+    # Every wave may wait for the conductor at the same time.
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(len(waves)))
     async with AsyncClient(job["nodes"], **settings) as client:
-        return await asyncio.gather(*map(run, job["calls"]))
+        by_wave = await asyncio.gather(*map(run_wave, waves))
+    return [result for results in by_wave for result in results]
 
 
 if sys.argv[1:] == ["asyncio"]:

@@ -1,6 +1,7 @@
 //! Makes the calls of a job (JSON on stdin) at once with the Rust client; prints the results.
 //!
 //! With the argument `older`, it uses the calls that precede `Purchase` and `Reservation`.
+//! `driver.py` describes waves and the conductor.
 
 mod catalogue;
 mod purchases;
@@ -24,6 +25,7 @@ struct Job {
     token: Option<String>,
     timeout_ms: u64,
     calls: Vec<Call>,
+    conductor: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -39,6 +41,8 @@ struct Call {
     #[serde(default)]
     units: i64,
     options: Options,
+    #[serde(default)]
+    wave: u32,
 }
 
 impl Call {
@@ -159,9 +163,31 @@ async fn main() -> Result<(), Box<dyn Error>> {
     config.attempt_within = config.operation_within / 3;
     let credentials = job.token.map(|token| Credentials::default().token(&token)).transpose()?;
     let client = Client::with_credentials(config, credentials.unwrap_or_default())?;
-    let results = join_all(job.calls.iter().map(|call| run(&client, call))).await;
-    println!("{}", json!(results));
+    let conductor = job.conductor.map(conductor_at).transpose()?;
+    let waves = job.calls.chunk_by(|one, next| one.wave == next.wave);
+    let results = join_all(waves.map(|wave| run_wave(&client, conductor.as_ref(), wave))).await;
+    println!("{}", json!(results.concat()));
     Ok(())
+}
+
+fn conductor_at(url: String) -> Result<Client, CallError> {
+    let mut config = ClientConfig::new([url]);
+    config.operation_within = Duration::from_secs(300);
+    config.attempt_within = config.operation_within;
+    Client::new(config)
+}
+
+async fn run_wave(client: &Client, conductor: Option<&Client>, wave: &[Call]) -> Vec<Value> {
+    let signal = async |event: &str| {
+        if let Some(conductor) = conductor {
+            let path = format!("/{event}/{}", wave[0].wave);
+            conductor.get(&path).await.expect("the conductor answers");
+        }
+    };
+    signal("begin").await;
+    let results = join_all(wave.iter().map(|call| run(client, call))).await;
+    signal("end").await;
+    results
 }
 
 fn is_older() -> bool {

@@ -77,8 +77,10 @@ class Shop:
             return hold
         return None
 
-    def run(self, language, urls, calls, timeout_ms=60_000, token=None):
+    def run(self, language, urls, calls, timeout_ms=60_000, token=None, conductor=None):
         job = {"nodes": urls, "tenant": self.tenant, "timeout_ms": timeout_ms, "calls": calls}
+        if conductor:
+            job["conductor"] = conductor
         source = "clients/python/package" if language == "asyncio" else "clients/python"
         env = os.environ | {"PYTHONPATH": str(SOURCE / source)}
         job = json.dumps(job | ({"token": token} if token else {})).encode()
