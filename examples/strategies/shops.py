@@ -131,9 +131,10 @@ class HoldfastShop(Shop):
             raise Failure(f"the cluster has sold {sold} units, but acknowledged {units}")
 
 
-def import_catalogue(cluster: Cluster, items: int) -> None:
-    """Adds the items `sku-N`."""
-    cluster.call("cluster", "limits", "--items-per-shard", str(max(65_536, items + 2 * ITEMS)))
+def import_catalogue(cluster: Cluster, items: int, room: int = 0) -> None:
+    """Adds the items `sku-N`, and leaves `room` for further ones."""
+    limit = max(65_536, items + room + 2 * ITEMS)
+    cluster.call("cluster", "limits", "--items-per-shard", str(limit))
     stock = Path(cluster.folder, "catalogue.csv")
     stock.write_text("item,total\n" + "".join(f"sku-{n},{STOCK}\n" for n in range(items)))
     cluster.call("item", "import", stock.name)

@@ -137,6 +137,14 @@ def test_full_order_book_finds_each_order(binary: Path) -> None:
     assert "page to ship ms" in done.stdout
 
 
+def test_readers_are_timed_beside_a_buyer(binary: Path) -> None:
+    flags = ["--sizes=200", "--turns=1", "--seconds=1", "--rate=20", "--only", "sold-out", "{"]
+    done = run([sys.executable, "strategies/readers.py", str(binary), *flags])
+    assert done.returncode == 0, done.stdout
+    assert re.search(r"(?m)^( +[\d.]+){4} +200  /v1/sold-out$", done.stdout), done.stdout
+    assert "{" not in done.stdout
+
+
 def test_figures_are_markdown_tables_with_the_hardware(binary: Path) -> None:
     flags = ["--turns=1", "--seconds=1", "--percent=1", f"--holdfast={binary}"]
     done = run([sys.executable, "strategies/figures.py", "rates", *flags])
