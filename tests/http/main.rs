@@ -8,6 +8,7 @@ mod bodies;
 mod contract;
 mod item_rules;
 mod large_batches;
+mod long_lists;
 mod many_items;
 mod messages;
 mod names_and_keys;
