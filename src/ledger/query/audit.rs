@@ -8,8 +8,9 @@ use crate::item::{ItemKey, StoredItem};
 use crate::slot::HoldSlot;
 use crate::{BucketId, Found, ItemNumber, Ledger, UnixMs};
 
-/// After this many holds, a recount stops at the end of the current slot.
-const RECOUNT_HOLDS_MAX: usize = 8_192;
+/// After this many holds, a recount stops at the end of the current slot. A sale waits for one step
+/// at each of its many turns on the shard's thread.
+const RECOUNT_HOLDS_MAX: usize = 512;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AuditSource {

@@ -7,8 +7,10 @@ use crate::key::hashes::slot_of;
 use crate::record::HoldRecord;
 use crate::{Found, HoldId, HoldState, HoldView, Ledger, NameRef};
 
-/// The records that one step reads. The shard waits for the step.
-const STEP_RECORDS: usize = 2_048;
+/// The records that one step reads. A sale waits for one step at each of its many turns.
+const STEP_RECORDS: usize = 256;
+/// The most records that a leader searches in one read, in about a millisecond.
+const SHORT_LIST_RECORDS: u64 = 2_048;
 
 /// A page of an item's holds in one state.
 #[derive(Debug, Clone, Copy)]
@@ -28,13 +30,13 @@ pub struct HoldListStep {
 }
 
 impl Ledger {
-    /// Returns whether an item has more records on this shard than one step reads.
+    /// Returns whether an item has too many records on this shard for one read.
     #[doc(hidden)]
     pub fn has_long_hold_list(&self, name: NameRef<'_>) -> bool {
         let Some((key, _)) = self.named(name) else { return false };
         let counts = self.buckets_of(key).map(|bucket| &bucket.holds.counts);
         let records = counts.flat_map(|counts| [counts.held, counts.sold, counts.ended]);
-        records.fold(0, u64::saturating_add) > STEP_RECORDS as u64
+        records.fold(0, u64::saturating_add) > SHORT_LIST_RECORDS
     }
 
     /// Reads a bounded number of records for a page.

@@ -48,7 +48,7 @@ fn steps_find_the_holds_of_a_rare_state_and_each_reads_few_records() {
         let (holds, reads_max) = page_in_steps(&shard.ledger, listing);
         let wanted = Vec::from_iter(sold[skipped..].iter().take(limit).copied());
         assert_eq!(Vec::from_iter(holds.iter().map(|hold| hold.id)), wanted);
-        assert!(reads_max <= 2_048, "{reads_max}");
+        assert!(reads_max <= 256, "{reads_max}");
     }
 }
 

@@ -100,17 +100,14 @@ fn stock_travels_between_ledgers_and_nothing_is_lost() {
 fn recount_resumes_where_it_stopped_and_reports_the_bucket_that_differs() {
     let mut shard = Shard::new(settings());
     shard.one(1_000, define(100_000));
-    for entry in 0..20_u64 {
-        let places = (0..1_000).map(|n| place(&format!("b{entry}-{n}"), "k", 1)).collect();
-        shard.apply(2_000 + entry, places);
-    }
+    shard.apply(2_000, (0..1_000).map(|n| place(&format!("b{n}"), "k", 1)).collect());
     let count =
         |ledger: &Ledger, from| match ledger.run_query(&Query::Recount { name: name(), from }) {
             Found::Recount(recount) => recount,
             other => panic!("expected a recount, got {other:?}"),
         };
     let first = count(&shard.ledger, None);
-    assert!(first.next.is_some(), "20,000 holds are more than one step");
+    assert!(first.next.is_some(), "1,000 holds are more than one step");
     assert_eq!(count(&shard.ledger, first.next).next, None);
     let bucket = shard.ledger.buckets.values_mut().next().expect("it has one");
     let slots = bucket.holds.slots.iter_mut_from(0).map(|(_, slot)| slot);

@@ -86,7 +86,7 @@ pub(crate) fn read_doc() -> RouteDoc {
     RouteDoc::lookup::<AuditBody>("items", "Checks that every unit of an item is accounted for")
 }
 
-/// Recounts an item's holds on one shard, a few thousand at a time so that sales do not stall. A
+/// Recounts an item's holds on one shard, a few hundred at a time so that sales do not stall. A
 /// discrepancy is permanent, so the steps need no common snapshot.
 async fn recount(
     state: &HttpState,
