@@ -201,7 +201,22 @@ impl Twins {
         self.agree(name, |it| (it.has_unfinished_carts(name), it.are_units_alike(name)));
         self.agree(name, |it| (it.waiting_for(name), it.adjustments((owned, None), u64::MAX, 100)));
         self.agree(name, |it| it.draw_named(name).map(|draw| draw.item));
+        self.compare_steps(owned);
         self.compare_prechecks(name);
+    }
+
+    /// Compares the first steps through an item's holds and adjustments.
+    fn compare_steps(&self, owned: &ItemName) {
+        let name = owned.borrowed();
+        let listing = HoldListing { name, state: HoldState::Sold, after: None, limit: 8 };
+        self.agree(name, |it| {
+            let step = it.hold_list_step(listing);
+            (it.has_long_hold_list(name), step.holds, step.next)
+        });
+        self.agree(name, |it| {
+            let step = it.adjustments_step((owned, None), u64::MAX, 8);
+            step.map(|step| (step.views, step.before))
+        });
     }
 
     /// Compares what the gate decides about new placements of every buyer.
