@@ -14,13 +14,16 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::HandoverCause;
 use super::probation::Probation;
-use super::survey::{FitnessSurvey, SurveyedLink};
-use crate::runtime;
+use super::survey::{FitnessSurvey, STANDSTILL_MAX, SurveyedLink};
+use crate::runtime::{self, Instant};
 
 /// The samples that count, one for each poll.
 const SAMPLES_KEPT: usize = 3;
 /// The failed calls in a row after which a node tells a member that it cannot call it.
 const FAILURES_TO_COMPLAIN: usize = 2;
+/// Long standstills are usual if the last ones lie within this time. Rarer ones are hiccups, or so
+/// long that the others elect a leader.
+const STANDSTILLS_WITHIN: Duration = Duration::from_secs(4);
 
 /// A node's figures as the members get them. The order of the fields is part of the wire format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,6 +111,8 @@ struct Measurements {
     /// The longest delays of this node's timers: since the last poll, and before each of the last.
     delay: TimerDelay,
     delays: VecDeque<TimerDelay>,
+    /// The last standstills of at least [`STANDSTILL_MAX`], the oldest first.
+    standstills: VecDeque<Standstill>,
     links: BTreeMap<NodeId, LinkHistory>,
     probation: Probation,
 }
@@ -118,6 +123,12 @@ struct TimerDelay {
     total: Duration,
     /// The part in which the thread did not compute either. The rest is load.
     stood_still: Duration,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Standstill {
+    lasted: Duration,
+    ended_at: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -162,6 +173,7 @@ impl Fitness {
             unsynced_for: Duration::ZERO,
             delay: TimerDelay::default(),
             delays: VecDeque::new(),
+            standstills: VecDeque::new(),
             links: BTreeMap::new(),
             probation: Probation::new(runtime::now()),
         })))
@@ -182,15 +194,19 @@ impl Fitness {
 
     /// Records that a timer was `late`, while its thread computed for `computed`.
     pub(crate) fn note_timer(&self, late: Duration, computed: Duration) {
-        let delay = &mut self.0.lock().delay;
-        delay.total = delay.total.max(late);
-        delay.stood_still = delay.stood_still.max(late.saturating_sub(computed));
+        let (mut all, lasted) = (self.0.lock(), late.saturating_sub(computed));
+        all.delay.total = all.delay.total.max(late);
+        all.delay.stood_still = all.delay.stood_still.max(lasted);
+        if lasted >= STANDSTILL_MAX {
+            keep(&mut all.standstills, Standstill { lasted, ended_at: runtime::now() });
+        }
     }
 
     /// Begins a poll of these members, and forgets all others.
     pub(crate) fn begin_poll(&self, members: &BTreeSet<NodeId>) {
         let all = &mut *self.0.lock();
         keep(&mut all.delays, std::mem::take(&mut all.delay));
+        all.standstills.retain(|it| runtime::now() - it.ended_at <= STANDSTILLS_WITHIN);
         all.links.retain(|node, _| members.contains(node));
     }
 
@@ -218,6 +234,11 @@ impl Fitness {
 
     pub(crate) fn revision(&self) -> u64 {
         self.0.lock().revision
+    }
+
+    /// Returns whether the last measured call of a member succeeded.
+    pub(crate) fn has_just_reached(&self, node: NodeId) -> bool {
+        self.0.lock().links.get(&node).is_some_and(|link| !link.has_failed(1))
     }
 
     /// Returns the shortest recent round trip to a member, or zero if none is known.
@@ -299,9 +320,13 @@ impl Measurements {
         Some(*link.round_trips.iter().flatten().min()? + self.usual_stall())
     }
 
-    /// Returns the time for which the process has stood still before each of the last polls.
+    /// Returns the time for which the process keeps standing still: before each of the last polls,
+    /// or for long in a rhythm that spares some of them.
     fn usual_stall(&self) -> Duration {
-        self.delays.iter().map(|delay| delay.stood_still).min().unwrap_or_default()
+        let before_each_poll = self.delays.iter().map(|delay| delay.stood_still).min();
+        let shortest = self.standstills.iter().map(|standstill| standstill.lasted).min();
+        let repeated = shortest.filter(|_| self.standstills.len() == SAMPLES_KEPT);
+        before_each_poll.max(repeated).unwrap_or_default()
     }
 
     /// A complaint does not count if this node's own load can explain the failed calls.
@@ -396,6 +421,23 @@ mod tests {
                 fitness.note_sample(node, LinkSample { round_trip: Some(ms(1)), report });
             }
             assert_eq!(fitness.quickest_other_sync(), ms(300));
+        });
+    }
+
+    /// A leader that ran for 100 of every 700 ms kept its shard, and half of all orders failed.
+    #[test]
+    fn long_standstills_count_although_some_polls_are_spared() {
+        run(async {
+            let fitness = Fitness::new(OWN, ms(300));
+            for usual in [0, 0, 600] {
+                fitness.note_timer(ms(600), Duration::ZERO);
+                poll(&fitness, Some(1), &PeerReport::Missing);
+                poll(&fitness, Some(1), &PeerReport::Missing);
+                assert_eq!(fitness.round_trip(PEER), ms(usual + 1));
+            }
+            fitness.0.lock().standstills[0].ended_at -= STANDSTILLS_WITHIN + ms(1);
+            poll(&fitness, Some(1), &PeerReport::Missing);
+            assert_eq!(fitness.round_trip(PEER), ms(1));
         });
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_ledger::NodeId;
 
 /// A process is starved if it keeps standing still for this long. A busy machine stays below it.
-const STANDSTILL_MAX: Duration = Duration::from_millis(200);
+pub(super) const STANDSTILL_MAX: Duration = Duration::from_millis(200);
 
 /// The figures that have held in each of the last polls, so that one late answer shows nowhere.
 #[derive(Debug, Clone, Default)]
@@ -19,6 +19,12 @@ impl FitnessSurvey {
     /// Returns whether the process stands still so often that its other measurements mislead.
     pub(crate) fn is_starved(&self) -> bool {
         self.stands_still >= STANDSTILL_MAX
+    }
+
+    /// Returns whether every measured call of a member fails, although its reports arrive.
+    pub(crate) fn cannot_call(&self, node: NodeId) -> bool {
+        let fails = |link: &SurveyedLink| link.loses_calls && link.round_trip.is_none();
+        self.links.iter().any(|link| link.peer == node && fails(link))
     }
 }
 
