@@ -1,10 +1,11 @@
 //! A majority beside a firewall, or with a member that slept through a change or has moved.
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::json;
 
-use crate::harness::{Fleet, LinkFault, Plan, SOON, Sluices, copy_dir, holdfast, wait_for};
+use crate::harness::{Fleet, LinkFault, Plan, SOON, Sluices, copy_dir, holdfast, pass, wait_for};
 
 /// Checks that each of these nodes sells a unit.
 async fn assert_sales(fleet: &Fleet, nodes: &[usize], round: &str) {
@@ -24,6 +25,23 @@ async fn followers_sell_beside_a_firewall_that_spares_established_connections() 
     assert_eq!(created.code, Some(0), "{created:?}");
     sluices.impair(leader, LinkFault::AdmitsNoDial);
     assert_sales(&fleet, &fleet.others(leader), "walled").await;
+}
+
+/// The leader gave way to a node that could not dial its voters, and then nobody sold.
+#[tokio::test]
+async fn leader_keeps_selling_if_no_node_admits_a_new_connection() {
+    let (fleet, sluices) = Sluices::start(Plan::new(3, 1).brisk().undisturbed()).await;
+    let leader = fleet.leader_of_shard(0).await.0;
+    let created = holdfast(&["item", "create", "ticket", "--total=9", "--url", &fleet.url(leader)]);
+    assert_eq!(created.code, Some(0), "{created:?}");
+    // Every link is measured twice a second.
+    pass(Duration::from_secs(2)).await;
+    fleet.ids().for_each(|id| sluices.impair(id, LinkFault::AdmitsNoDial));
+    let (follower, body) = (fleet.others(leader)[0], json!({"quantity": 1}));
+    let forwarded = fleet.caller(follower).post("/v1/items/ticket/holds", "lost", &body).await;
+    assert!(forwarded.is_ok_and(|answer| answer.status >= 500), "the forward needs a dial");
+    pass(Duration::from_secs(6)).await;
+    assert_sales(&fleet, &[leader], "walled").await;
 }
 
 /// Node 3 refused node 4 as unknown, also after restarts, and advised replacing it.

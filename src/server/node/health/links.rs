@@ -1,8 +1,10 @@
 //! Measures this node's links to the members, and fetches their reports of fitness.
 //!
 //! The measured call is larger than a packet, so it fails on a link that passes only heartbeats.
-//! It has a connection of its own, which it would block on such a link. After any failed dial of a
-//! member it dials anew, because a firewall usually lets established connections live.
+//! It has a connection of its own, which it would block on such a link.
+//!
+//! A firewall usually lets established connections live. If another link fails to dial a member
+//! that answers these calls, all members are dialled anew: a successor needs new connections too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -41,15 +43,19 @@ pub(super) async fn watch_links(running: Weak<RunningNode>, lease: Duration) {
         let nodes: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect_tree();
         echo_links.retain(|node, _| nodes.contains(node));
         live.fitness.begin_poll(&nodes);
+        for node in &nodes {
+            if live.network.addresses().take_failed_dial(*node)
+                && live.fitness.has_just_reached(*node)
+            {
+                echo_links.clear();
+            }
+        }
         for member in &members {
             let dial = || Arc::new(live.network.link(address_of(member), None, Lane::Forward));
             let echo_link = echo_links.entry(member.node).or_insert_with(dial);
             if Arc::strong_count(echo_link) == 1
                 && let Some(report_link) = live.clocks.link(member, &live.network)
             {
-                if live.network.addresses().take_failed_dial(member.node) {
-                    *echo_link = dial();
-                }
                 let (echo_link, fitness) = (Arc::clone(echo_link), live.fitness.clone());
                 runtime::spawn(poll(echo_link, report_link, fitness, lease));
             }
