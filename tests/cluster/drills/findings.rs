@@ -39,7 +39,7 @@ const ROWS: [Row; 6] = [
     },
     Row {
         fault: Fault::FollowerLosesLargePackets,
-        probes: Some([200, 200]),
+        probes: Some([503, 503]),
         exit_code: 4,
         findings: &["node #: calls between it and the other nodes fail", "MTU"],
     },
@@ -139,7 +139,7 @@ impl Fault {
             }
             Fault::FollowerLosesLargePackets => sluices.impair(node, LinkFault::LosesLargePackets),
             Fault::FollowerMissesEntries => {
-                sluices.impair(node, LinkFault::LosesLargePackets);
+                sluices.impair(node, LinkFault::LosesLargeEntries);
                 fleet.freeze(node);
                 for batch in 0..20 {
                     let results = fleet.place_batch(leader, &large_batch(batch)).await;

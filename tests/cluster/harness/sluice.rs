@@ -24,6 +24,8 @@ const TRAILER_BYTES: usize = 4;
 
 /// The most bytes that pass at once with [`LinkFault::LosesLargePackets`].
 const PACKET_BYTES_MAX: usize = 1_400;
+/// The most with [`LinkFault::LosesLargeEntries`]. The calls that measure a link are smaller.
+const ENTRY_BYTES_MAX: usize = 2_500;
 
 /// A fault of every connection from and to one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +34,8 @@ pub(crate) enum LinkFault {
     Delay(Duration),
     /// A large message blocks its connection until the fault ends.
     LosesLargePackets,
+    /// The same, but only for messages that are larger than the nodes' probes.
+    LosesLargeEntries,
     /// The node's port lets established connections live, and drops new ones.
     AdmitsNoDial,
 }
@@ -202,13 +206,16 @@ async fn pump(
             return to.shutdown().await;
         }
         let fault = faults.borrow().between(ends);
-        match fault {
-            Some(LinkFault::Delay(delay)) => pass(delay).await,
-            Some(LinkFault::LosesLargePackets) if length > PACKET_BYTES_MAX => {
-                let ended = faults.wait_for(|faults| faults.between(ends) != fault).await;
-                ended.map_err(std::io::Error::other)?;
-            }
-            Some(LinkFault::LosesLargePackets | LinkFault::AdmitsNoDial) | None => {}
+        let is_blocked = match fault {
+            Some(LinkFault::LosesLargePackets) => length > PACKET_BYTES_MAX,
+            Some(LinkFault::LosesLargeEntries) => length > ENTRY_BYTES_MAX,
+            Some(LinkFault::Delay(_) | LinkFault::AdmitsNoDial) | None => false,
+        };
+        if is_blocked {
+            let ended = faults.wait_for(|faults| faults.between(ends) != fault).await;
+            ended.map_err(std::io::Error::other)?;
+        } else if let Some(LinkFault::Delay(delay)) = fault {
+            pass(delay).await;
         }
         to.write_all(&buffer[..length]).await?;
     }

@@ -1,7 +1,7 @@
 //! Liveness and readiness. A node is alive if it responds. It is ready if every shard has a known
-//! leader, is not paused, and has a local replica that runs and has caught up. With `?shards=any`
-//! one serving shard is enough, so that a balancer does not stop the items of every shard when one
-//! pauses. A replica that is behind still serves, because it forwards.
+//! leader that it can call, is not paused, and has a local replica that runs and has caught up.
+//! With `?shards=any` one serving shard is enough, so that a balancer does not stop the items of
+//! every shard when one pauses. A replica that is behind still serves, because it forwards.
 
 pub(super) mod alerts;
 pub(super) mod certificates;
@@ -87,7 +87,8 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
     };
     let (status, progress) = (state.node.status(), state.node.progress());
     let mut reasons = reasons(&status, &progress);
-    let mut is_ready = if needs_all { reasons.is_empty() } else { serves_any_shard(&status) };
+    let mut is_ready =
+        if needs_all { reasons.is_empty() } else { serves_any_shard(&status, &progress) };
     if is_ready && state.is_unfounded() {
         is_ready = false;
         reasons.push(UNFOUNDED.to_owned());
@@ -142,15 +143,15 @@ pub(crate) fn readyz_doc() -> RouteDoc {
 /// Returns the reasons why a node is not ready; empty if it is ready.
 pub(crate) fn reasons(status: &NodeStatus, progress: &NodeProgress) -> Vec<String> {
     let mut reasons = node_reasons(status);
-    reasons.extend(status.shards.iter().flat_map(shard_reasons));
+    reasons.extend(status.shards.iter().flat_map(|shard| shard_reasons(shard, progress)));
     reasons.extend(progress::reasons(progress));
     reasons
 }
 
 /// Returns whether the node itself and at least one of its shards are ready.
-fn serves_any_shard(status: &NodeStatus) -> bool {
+fn serves_any_shard(status: &NodeStatus, progress: &NodeProgress) -> bool {
     node_reasons(status).is_empty()
-        && status.shards.iter().any(|shard| shard_reasons(shard).is_empty())
+        && status.shards.iter().any(|shard| shard_reasons(shard, progress).is_empty())
 }
 
 /// Returns the reasons that concern all shards of the node.
@@ -182,7 +183,7 @@ fn node_reasons(status: &NodeStatus) -> Vec<String> {
     reasons
 }
 
-fn shard_reasons(shard: &ShardStatus) -> Vec<String> {
+fn shard_reasons(shard: &ShardStatus, progress: &NodeProgress) -> Vec<String> {
     let mut reasons = Vec::new();
     let name = format!("shard {}", shard.shard);
     if let Some(why) = &shard.failed {
@@ -190,8 +191,12 @@ fn shard_reasons(shard: &ShardStatus) -> Vec<String> {
     } else if shard.role == Role::Stopped {
         reasons.push(format!("{name}: the replica does not run"));
     }
-    if shard.leader.is_none() {
-        reasons.push(format!("{name}: no leader is known"));
+    match shard.leader.map(|leader| leader.node) {
+        None => reasons.push(format!("{name}: no leader is known")),
+        Some(leader) if progress.links.cannot_call(leader) => {
+            reasons.push(format!("{name}: calls to its leader, node {leader}, fail"));
+        }
+        Some(_) => {}
     }
     let behind = shard.last_log.0.saturating_sub(shard.applied.0);
     if behind > BEHIND_ENTRIES_MAX {
