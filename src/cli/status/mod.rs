@@ -174,9 +174,11 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
     found.extend(views.iter().filter(|view| is_stale(cluster, view)).map(stale_alert));
     found.extend(differing_settings(views));
     let reported = views.iter().flat_map(|view| {
-        // A stale node mistakes its own isolation for a loss of quorum.
-        let is_mistaken =
-            move |one: &&StatusAlert| is_stale(cluster, view) && one.is_about_quorum();
+        // A stale node mistakes its own isolation for a loss of quorum, and of the other nodes.
+        let is_mistaken = move |one: &&StatusAlert| {
+            let is_silence = cluster.nodes.iter().any(|node| one.is_silence_of(node));
+            is_stale(cluster, view) && (one.is_about_quorum() || is_silence)
+        };
         view.troubles.iter().filter(move |one| !is_mistaken(one))
     });
     for one in reported {
@@ -472,6 +474,18 @@ mod tests {
             (preferred(Some(1), Some(1)), preferred(Some(3), None)),
             ("1".into(), "".into())
         );
+    }
+
+    /// The command advised replacing the two healthy nodes.
+    #[test]
+    fn stale_node_does_not_blame_the_others() {
+        let nodes = json!([{"id": 1}, {"id": 2}]);
+        let serving = parsed(json!({"cluster_id": "c", "node": 2, "nodes": nodes,
+            "shards": [{"shard": 0, "leader": 2}]}));
+        let stale = parsed(json!({"cluster_id": "c", "node": 1, "http_addr": "h:1",
+            "shards": [{"shard": 0}], "troubles": [{"kind": "silent-node", "silent_node": 2}]}));
+        let found = all_alerts(&serving, &[serving.clone(), stale.clone()], &Failures::new());
+        assert_eq!(found, [stale_alert(&stale)]);
     }
 
     #[test]
