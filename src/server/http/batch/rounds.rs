@@ -2,10 +2,11 @@
 //!
 //! The answer to a change has all lines of its order, with a string for each seat. So only one
 //! round's answers exist in that form at a time. The earlier ones wait *folded*: encoded, in a
-//! fraction of the memory. The rounds keep the order of the operations.
+//! fraction of the memory, and equal ones once. The rounds keep the order of the operations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Enumerate;
+use std::sync::Arc;
 use std::vec;
 
 use holdfast_ledger::{Answer, codec};
@@ -20,7 +21,7 @@ use crate::shard::{Outcome, Reply, Request};
 const CHANGES_AT_ONCE: usize = 128;
 
 /// Encoded answers, by the index of their reply.
-pub(super) type FoldedAnswers = BTreeMap<usize, Box<[u8]>>;
+pub(super) type FoldedAnswers = BTreeMap<usize, Arc<[u8]>>;
 
 /// Returns a reply for each pending result that has one. The reply of a `failed` request, and the
 /// outcome of a folded answer, is a placeholder that needs no further step.
@@ -54,6 +55,7 @@ async fn ask_in_rounds(
 ) -> Result<Vec<Reply>, HttpError> {
     let mut replies = Vec::with_capacity(requests.len());
     let (mut requests, mut rest) = (requests.into_iter(), sent);
+    let mut distinct: BTreeSet<Arc<[u8]>> = BTreeSet::new();
     while !rest.is_empty() {
         let (round, later) = rest.split_at(length_of_round(rest));
         rest = later;
@@ -62,6 +64,8 @@ async fn ask_in_rounds(
             if is_change(one)
                 && let Some(answer) = fold(&reply)
             {
+                let answer = distinct.get(&answer).cloned().unwrap_or(answer);
+                distinct.insert(Arc::clone(&answer));
                 folded.insert(*at, answer);
                 reply.outcome = Outcome::Late;
             }
@@ -91,7 +95,7 @@ fn is_change(pending: &PendingResult) -> bool {
 }
 
 /// Encodes the answer to a change, unless its lines must still be read or told of a return.
-fn fold(reply: &Reply) -> Option<Box<[u8]>> {
+fn fold(reply: &Reply) -> Option<Arc<[u8]>> {
     let Outcome::Answered(answer @ Answer::Hold { hold, .. }) = &reply.outcome else { return None };
     let lines = hold.attached_lines()?;
     if hold.owed_returns().is_some() || lines.iter().any(|line| line.owed_returns().is_some()) {
