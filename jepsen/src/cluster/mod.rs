@@ -5,6 +5,7 @@
 #[cfg(test)]
 mod fake;
 mod past;
+mod readiness;
 mod settings;
 
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ use crate::security::Security;
 use crate::tenants::ShardTenants;
 use crate::tool;
 
-/// How long a node may take to start, stop or become ready.
+/// How long a node may take to start or stop, or to become ready unless it is catching up.
 pub(crate) const NODE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval between polls of a process.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -362,42 +363,6 @@ impl Cluster {
                 ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Waits until a node reports ready. Returns the time waited.
-    ///
-    /// # Errors
-    ///
-    /// Fails on a timeout, or if the process exits.
-    pub(crate) async fn wait_until_ready(&mut self, id: u64) -> Result<Duration, String> {
-        let began = Instant::now();
-        loop {
-            let why = match self.ready(id).await {
-                Ok(()) => return Ok(began.elapsed()),
-                Err(why) => why,
-            };
-            if !self.node_mut(id).is_running() {
-                return Err(format!("node {id} has ended: {why}"));
-            }
-            if began.elapsed() > NODE_TIMEOUT {
-                return Err(format!("node {id} is not ready within {NODE_TIMEOUT:?}: {why}"));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Asks a node whether it is ready.
-    ///
-    /// # Errors
-    ///
-    /// Returns the node's reason if it is not ready.
-    pub(crate) async fn ready(&mut self, id: u64) -> Result<(), String> {
-        let request = Request::get("/readyz");
-        match self.http.send(id, &request, Timeouts::of_ms(300)).await {
-            Ok(answer) if answer.status == 200 => Ok(()),
-            Ok(answer) => Err(answer.text.replace('\n', " ")),
-            Err(lost) => Err(lost.why().to_owned()),
         }
     }
 
