@@ -15,6 +15,8 @@ const LEVEL_WITHIN: Duration = Duration::from_secs(1);
 const BEHIND_AFTER: Duration = Duration::from_secs(5);
 /// After a longer silence, the follower must show anew that it is level.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// The first messages after a silence prove nothing: they may have waited for a frozen process.
+const BACKLOG_LASTS: Duration = Duration::from_millis(500);
 /// So few entries are in flight on any follower, for example just after an election.
 const IN_FLIGHT_MAX: u64 = 8;
 
@@ -32,6 +34,8 @@ pub(crate) struct ApplyLag {
     /// The commit index that the follower is timed against.
     target: Option<HeardCommit>,
     is_level: bool,
+    /// The end of the backlog after the last silence.
+    current_from: Option<Instant>,
 }
 
 impl ApplyLag {
@@ -41,6 +45,10 @@ impl ApplyLag {
         if self.latest.replace(heard).is_none_or(|last| now > last.at + SILENCE_MAX) {
             self.target = None;
             self.is_level = false;
+            self.current_from = Some(now + BACKLOG_LASTS);
+        }
+        if self.current_from.is_some_and(|from| now < from) {
+            return;
         }
         let target = *self.target.get_or_insert(heard);
         if applied >= target.index {
@@ -116,6 +124,16 @@ mod tests {
             let returns = |commits| Step { silent_ms: 2_000, messages: 1, commits, applies: 0 };
             assert_eq!(lags(0, &[RUSH, returns(300)]), [None, Some(300)]);
             assert_eq!(lags(0, &[RUSH, returns(2)]), [None, None]);
+        });
+    }
+
+    /// A thawed node first read a heartbeat from before its pause, and was then ready for 5 s.
+    #[test]
+    fn heartbeat_that_has_waited_for_a_frozen_follower_does_not_make_it_level() {
+        run(async {
+            let waited = Step { silent_ms: 14_000, messages: 1, commits: 0, applies: 0 };
+            let current = Step { silent_ms: 0, commits: 300, ..waited };
+            assert_eq!(lags(0, &[RUSH, waited, current]), [None, None, Some(300)]);
         });
     }
 }
