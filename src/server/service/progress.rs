@@ -22,14 +22,18 @@ pub(crate) struct ShardProgress {
     pub(crate) shard: ShardId,
     /// The committed entries that a follower lacks, unless that is its usual lag.
     pub(crate) entries_behind: Option<u64>,
-    /// How long the oldest proposal of a leader has waited for its commit. Zero on a follower.
+    /// How long the oldest proposal of a leader has waited for its commit. Zero on a follower,
+    /// and without a fresh quorum.
     pub(crate) commit_wait: Duration,
 }
 
 impl ShardProgress {
     pub(crate) fn of(shard: &ShardHandle) -> ShardProgress {
         let idle = ShardProgress { shard: shard.shard(), ..ShardProgress::default() };
-        if shard.is_leader() {
+        if shard.fence.is_stale() {
+            // The others may have elected a leader that sells. If not, the pause is the finding.
+            idle
+        } else if shard.is_leader() {
             ShardProgress { commit_wait: shard.meter.commit_wait(), ..idle }
         } else {
             ShardProgress { entries_behind: shard.replica().entries_behind(), ..idle }
