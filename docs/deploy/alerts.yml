@@ -56,14 +56,16 @@ groups:
           summary: Shard {{ $labels.shard }} has no leader or is paused.
           runbook_url: docs/reference/alerts.md#shard-paused
 
-      # The symptom, whatever its cause: more calls fail than get a verdict, or an entry is stuck.
-      # A refusal is a verdict. `for` exceeds the window, so that one failover does not fire.
+      # The symptom, whatever its cause: more calls fail than placements get a verdict, or an entry
+      # is stuck. A refusal is a verdict. A pause counts only if every node has seen one, because an
+      # isolated node refuses while the others sell. `for` exceeds the window, so that one failover
+      # does not fire.
       - alert: HoldfastSalesFailing
         expr: |
           sum by (job, shard) (
-            rate(holdfast_unknown_outcomes_total[40s])
-            + rate(holdfast_paused_refusals_total[40s])
-            + rate(holdfast_shed_total[40s])
+            rate(holdfast_unknown_outcomes_total[40s]) + rate(holdfast_shed_total[40s])
+          ) + sum by (job, shard) (rate(holdfast_paused_refusals_total[40s])) * min by (job, shard) (
+            max by (job, instance, shard) (max_over_time(holdfast_shard_paused[40s]))
           ) > sum by (job, shard) (
             rate(holdfast_grants_total[40s])
             + rate(holdfast_replays_total[40s])

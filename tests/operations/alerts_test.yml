@@ -586,6 +586,12 @@ tests:
   - name: failing calls page, but neither a sell-out nor one failover does
     interval: 15s
     input_series:
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="0",reason="quorum-lost"}
+        values: 0x24
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="1",reason="quorum-lost"}
+        values: 0x24
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="2",reason="quorum-lost"}
+        values: 0x24
       - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="0"}
         values: 0x8 100+100x15
       - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="0"}
@@ -624,6 +630,62 @@ tests:
         values: 0x24
     alert_rule_test:
       - {alertname: HoldfastSalesFailing, eval_time: 2m, exp_alerts: []}
+      - alertname: HoldfastSalesFailing
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: "0"}
+            exp_annotations:
+              summary: Most calls to shard 0 fail, or its entries do not commit.
+              runbook_url: docs/reference/alerts.md#sales-failing
+
+  - name: pauses that come and go page, but the refusals of one isolated node do not
+    interval: 15s
+    input_series:
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="0",reason="quorum-lost"}
+        values: 1x24
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="0"}
+        values: 0+300x24
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="0"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="0"}
+        values: 0x24
+      - series: holdfast_shard_paused{job="holdfast",instance="b",shard="0",reason="quorum-lost"}
+        values: 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_grants_total{job="holdfast",instance="b",shard="0"}
+        values: 0+1x24
+      - series: holdfast_replays_total{job="holdfast",instance="b",shard="0"}
+        values: 0x24
+      - series: holdfast_refusals_total{job="holdfast",instance="b",shard="0",reason="sold-out"}
+        values: 0x24
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="1",reason="quorum-lost"}
+        values: 1x24
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="1"}
+        values: 0+300x24
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="1"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="1"}
+        values: 0x24
+      - series: holdfast_shard_paused{job="holdfast",instance="b",shard="1",reason="quorum-lost"}
+        values: 0x24
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="b",shard="1"}
+        values: 0x24
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="b",shard="1"}
+        values: 0x24
+      - series: holdfast_shed_total{job="holdfast",instance="b",shard="1"}
+        values: 0x24
+      - series: holdfast_grants_total{job="holdfast",instance="b",shard="1"}
+        values: 0+1x24
+      - series: holdfast_replays_total{job="holdfast",instance="b",shard="1"}
+        values: 0x24
+      - series: holdfast_refusals_total{job="holdfast",instance="b",shard="1",reason="sold-out"}
+        values: 0x24
+    alert_rule_test:
       - alertname: HoldfastSalesFailing
         eval_time: 4m
         exp_alerts:
