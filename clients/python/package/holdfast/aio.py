@@ -190,16 +190,21 @@ class AsyncClient(_BaseClient):
         self._own_session()
         if call.wait_ends is not None:
             return self._long_polls.take(turn)
-        return self._slot_in_share(call, turn) if call.subject() else self._requests.take(turn)
+        if subject := call.subject():
+            return self._slot_in_share(call, subject, turn)
+        return self._requests.take(turn)
 
     @asynccontextmanager
-    async def _slot_in_share(self, call: _Call, turn: _Turn) -> AsyncIterator[bool]:
-        subject = call.subject()
+    async def _slot_in_share(
+        self, call: _Call, subject: frozenset[str], turn: _Turn
+    ) -> AsyncIterator[bool]:
         # A void that waited behind the retries of stalled calls would leave its key unresolved.
         if self._stalls.find(subject) and not call.is_urgent:
             share = self._stalled_share
+        elif (known := self._shares.get(subject)) is not None:
+            share = known
         else:
-            share = self._shares.setdefault(subject, _Slots(_ONE_SUBJECT_MAX))
+            share = self._shares[subject] = _Slots(_ONE_SUBJECT_MAX)
         async with share.take(turn) as has_share:
             if has_share:
                 async with self._requests.take(turn) as has_slot:
@@ -235,6 +240,8 @@ class AsyncClient(_BaseClient):
     def _dispatch(self) -> None:
         """Starts every batch that has room."""
         self._is_dispatch_due = False
+        # A linger may end after the last search for a batch, and must still get its timer.
+        lingered = self._queue.seconds_of_linger()
         while first := self._queue.first_with_room():
             batch = self._queue.take(first)
             # A batch has a task of its own, which the cancellation of a caller cannot reach.
@@ -243,7 +250,7 @@ class AsyncClient(_BaseClient):
             sender.add_done_callback(functools.partial(self._finish_batch, batch))
         if self._linger_timer:
             self._linger_timer.cancel()
-        if seconds := self._queue.seconds_of_linger():
+        if seconds := self._queue.seconds_of_linger() or lingered:
             self._linger_timer = asyncio.get_running_loop().call_later(seconds, self._dispatch)
 
     def _finish_batch(self, batch: _Batch, sender: asyncio.Task[None]) -> None:
