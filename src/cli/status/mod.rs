@@ -156,6 +156,7 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
     let (mut found, mut down) = (unknown_nodes::alerts(cluster), Vec::new());
     let recovery = ", once a majority is back. If a majority is lost: holdfast recover --help";
     let recovery = if lacks_majority(cluster, views) { recovery } else { "" };
+    let has_moved_node = views.iter().any(|view| view.reports(AlertKind::Moved));
     for node in cluster.nodes.iter().filter(|node| view_of(views, node).is_none()) {
         let (id, address) = (node.id, node.http_addr.as_str());
         down.push(node);
@@ -165,9 +166,13 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
         let failure = failures.get(address).map(|error| format!(". The request failed: {error}"));
         let failure = failure.unwrap_or_default();
         let why = format!("every shard has one replica fewer while the node is down{failure}");
+        let otherwise = if has_moved_node {
+            "If the node has moved, take the step above".to_owned()
+        } else {
+            format!("If the machine is lost: holdfast node replace {id}{recovery}")
+        };
         let act = format!(
-            "on its machine: systemctl status holdfast; journalctl -u holdfast -n 50. If the \
-             machine is lost: holdfast node replace {id}{recovery}"
+            "on its machine: systemctl status holdfast; journalctl -u holdfast -n 50. {otherwise}"
         );
         found.push(warning(&silence(node), &why, &act));
     }
@@ -179,17 +184,36 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
             let is_silence = cluster.nodes.iter().any(|node| one.is_silence_of(node));
             is_stale(cluster, view) && (one.is_about_quorum() || is_silence)
         };
-        view.troubles.iter().filter(move |one| !is_mistaken(one))
+        let alerts = view.troubles.iter().filter(move |one| !is_mistaken(one));
+        alerts.map(|one| with_advice_for_a_cut(one, view, views))
     });
     for one in reported {
         // Skip "node 2 (…) does not answer node 1" if node 2 is already reported as down.
         let is_implied = down.iter().any(|node| one.is_silence_of(node));
         if !is_implied && !found.iter().any(|known| known.what == one.what) {
-            found.push(one.clone());
+            found.push(one);
         }
     }
     found.sort_by_key(|one| one.severity != AlertLevel::Broken);
     found
+}
+
+/// Corrects the advice about a member that is silent only towards the `reporter`.
+fn with_advice_for_a_cut(
+    alert: &StatusAlert,
+    reporter: &NodeView,
+    views: &[NodeView],
+) -> StatusAlert {
+    let runs = |node: &u64| views.iter().any(|view| view.node == *node && view.takes_part());
+    let Some(node) = alert.silent_node.filter(runs) else { return alert.clone() };
+    StatusAlert {
+        why: "both nodes run, but neither can replicate to the other".to_owned(),
+        act: format!(
+            "check the route and the firewall between the peer ports of nodes {} and {node}",
+            reporter.node
+        ),
+        ..alert.clone()
+    }
 }
 
 /// Reports settings that must be equal on all nodes but differ.

@@ -31,8 +31,8 @@ pub(crate) struct NodeAlert {
     pub why: String,
     /// The remedy, with a command where possible.
     pub act: String,
-    /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `history` or `other`. Older nodes omit
-    /// it; kinds may be added.
+    /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history` or `other`. Older
+    /// nodes omit it; kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -52,6 +52,8 @@ pub enum AlertKind {
     SilentNode,
     /// The reporting node is catching up.
     Behind,
+    /// A member runs at an address that no majority can record.
+    Moved,
     History,
     #[serde(other)]
     Other,
@@ -122,7 +124,7 @@ pub(crate) fn moved_nodes(moves: &[UnrecordedMove]) -> Option<NodeAlert> {
          in one command: holdfast node moved {arguments} --old-process-is-gone"
     );
     let what = Vec::from_iter(moves.iter().map(symptom)).join("; ");
-    (!moves.is_empty()).then(|| broken(what, why, act))
+    (!moves.is_empty()).then(|| NodeAlert { kind: AlertKind::Moved, ..broken(what, why, act) })
 }
 
 /// Reports webhooks that wait for an operator, as all do after a restore.
