@@ -45,6 +45,8 @@ struct Faults {
     /// The shards that are cut, each for one node or for all.
     cuts: BTreeSet<(u16, Option<u64>)>,
     links: BTreeMap<u64, LinkFault>,
+    /// The pairs of nodes that cannot reach each other, in both orders.
+    parted: BTreeSet<[u64; 2]>,
 }
 
 impl Faults {
@@ -105,9 +107,20 @@ impl Sluices {
         });
     }
 
-    /// Ends every fault of [`Sluices::impair`].
+    /// Cuts all current and future connections between a node and some others.
+    pub(crate) fn part(&self, node: usize, others: &[usize]) {
+        let pairs = others.iter().flat_map(|other| [[node, *other], [*other, node]]);
+        self.faults.send_modify(|faults| {
+            faults.parted.extend(pairs.map(|ends| ends.map(|end| end as u64)));
+        });
+    }
+
+    /// Ends every fault of [`Sluices::impair`] and [`Sluices::part`].
     pub(crate) fn mend_links(&self) {
-        self.faults.send_modify(|faults| faults.links.clear());
+        self.faults.send_modify(|faults| {
+            faults.links.clear();
+            faults.parted.clear();
+        });
     }
 
     /// Ends every cut.
@@ -169,11 +182,10 @@ async fn carry(
     let ends = [decoded.from.node.0, decoded.to.0];
     let (forth, back) = (faults.clone(), faults.clone());
     let cut = async {
-        let ends = [None, Some(decoded.from.node.0), Some(decoded.to.0)];
+        let scopes = [None, Some(ends[0]), Some(ends[1])];
         let is_shut = |faults: &Faults| {
-            decoded
-                .shard
-                .is_some_and(|one| ends.iter().any(|end| faults.cuts.contains(&(one.0, *end))))
+            let is_cut = |shard: u16| scopes.iter().any(|end| faults.cuts.contains(&(shard, *end)));
+            faults.parted.contains(&ends) || decoded.shard.is_some_and(|shard| is_cut(shard.0))
         };
         // An error means that the proxies were dropped, which also ends the connection.
         let _ = faults.wait_for(is_shut).await;
