@@ -6,11 +6,13 @@ use crate::bucket::{Bucket, TransferCounters};
 use crate::entry::finish::is_conserved;
 use crate::item::{ItemKey, StoredItem};
 use crate::slot::HoldSlot;
-use crate::{BucketId, Found, ItemNumber, Ledger, UnixMs};
+use crate::{BucketId, Found, ItemNumber, Ledger, NameRef, UnixMs};
 
-/// After this many holds, a recount stops at the end of the current slot. A sale waits for one step
-/// at each of its many turns on the shard's thread.
-const RECOUNT_HOLDS_MAX: usize = 512;
+/// After this many holds, the query stops at the end of the current slot. Each query may cost a
+/// round trip to the leader.
+pub(super) const RECOUNT_HOLDS_MAX: usize = 8_192;
+/// The same for a step of a local read, which a sale may wait for several times.
+const STEP_HOLDS_MAX: usize = 512;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AuditSource {
@@ -111,15 +113,29 @@ impl Ledger {
         }))
     }
 
-    /// Recounts about [`RECOUNT_HOLDS_MAX`] holds, starting at a bucket and slot.
-    pub(super) fn recount(&self, key: ItemKey, from: Option<(BucketId, u16)>) -> Recount {
+    /// Recounts a few hundred holds, starting at a bucket and slot.
+    #[doc(hidden)]
+    pub fn recount_step(
+        &self,
+        name: NameRef<'_>,
+        from: Option<(BucketId, u16)>,
+    ) -> Option<Recount> {
+        Some(self.recount(self.named(name)?.0, from, STEP_HOLDS_MAX))
+    }
+
+    pub(super) fn recount(
+        &self,
+        key: ItemKey,
+        from: Option<(BucketId, u16)>,
+        holds_max: usize,
+    ) -> Recount {
         let from = from.unwrap_or((BucketId(0), 0));
         let mut recount = Recount { number: key.1, astray: Vec::new(), next: None };
         let mut holds = 0_usize;
         for bucket in self.buckets_of(key) {
             let at = bucket.key.bucket;
             for (number, slot) in bucket.holds.slots.iter().filter(|slot| (at, slot.0) >= from) {
-                if holds >= RECOUNT_HOLDS_MAX {
+                if holds >= holds_max {
                     recount.next = Some((at, number));
                     return recount;
                 }

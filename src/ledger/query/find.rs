@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::audit::AuditSource;
+use super::audit::{AuditSource, RECOUNT_HOLDS_MAX};
 use crate::bucket::Bucket;
 use crate::bucket::escrow::in_transit;
 use crate::collect::CollectTree;
@@ -59,7 +59,9 @@ impl Ledger {
             Query::Links(name) => Found::Links(Box::new(self.links_of(named(name)?.0)?)),
             Query::Audit(name) => self.find_audit(named(name)?, AuditSource::Records),
             Query::Sums(name) => self.find_audit(named(name)?, AuditSource::SlotSums),
-            Query::Recount { name, from } => Found::Recount(self.recount(named(name)?.0, *from)),
+            Query::Recount { name, from } => {
+                Found::Recount(self.recount(named(name)?.0, *from, RECOUNT_HOLDS_MAX))
+            }
             Query::Holds { name, buyer, state, after, limit } => {
                 let wanted = HoldFilter { buyer: buyer.as_deref(), state: *state };
                 self.find_holds(named(name)?, &wanted, after.as_ref(), bounded(*limit))

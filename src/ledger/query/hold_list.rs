@@ -29,6 +29,16 @@ pub struct HoldListStep {
     pub next: Option<HoldId>,
 }
 
+impl Found {
+    /// Makes a page of a search for one hold more than `limit`.
+    #[doc(hidden)]
+    pub fn page_of_holds(mut holds: Vec<HoldView>, limit: usize) -> Found {
+        let more = holds.len() > limit;
+        holds.truncate(limit);
+        Found::Holds { holds, more }
+    }
+}
+
 impl Ledger {
     /// Returns whether an item has too many records on this shard for one read.
     #[doc(hidden)]
@@ -57,10 +67,8 @@ impl Ledger {
         limit: usize,
     ) -> Found {
         let with_next = limit.saturating_add(1);
-        let mut holds = self.list_holds(item, wanted, after, with_next, usize::MAX).holds;
-        let more = holds.len() > limit;
-        holds.truncate(limit);
-        Found::Holds { holds, more }
+        let holds = self.list_holds(item, wanted, after, with_next, usize::MAX).holds;
+        Found::page_of_holds(holds, limit)
     }
 
     fn list_holds(

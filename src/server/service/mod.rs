@@ -43,6 +43,7 @@ pub(crate) use reads::cluster::ReplicaFigures;
 pub(crate) use reads::draws::DrawView;
 pub(crate) use reads::estimate::{StockEstimate, StockRequest};
 pub(crate) use reads::items::{LocalStock, shards_of};
+pub(crate) use reads::pace::ReadPace;
 pub(crate) use reads::paid::SalesCheckError;
 pub(crate) use reads::sales::SalesHistory;
 pub use reports::ReportWriter;

@@ -28,6 +28,7 @@ mod leadership;
 mod lifecycle;
 mod links;
 mod loading;
+mod long_lists;
 mod majority;
 mod membership;
 mod orders;

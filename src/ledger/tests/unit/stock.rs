@@ -102,10 +102,7 @@ fn recount_resumes_where_it_stopped_and_reports_the_bucket_that_differs() {
     shard.one(1_000, define(100_000));
     shard.apply(2_000, (0..1_000).map(|n| place(&format!("b{n}"), "k", 1)).collect());
     let count =
-        |ledger: &Ledger, from| match ledger.run_query(&Query::Recount { name: name(), from }) {
-            Found::Recount(recount) => recount,
-            other => panic!("expected a recount, got {other:?}"),
-        };
+        |ledger: &Ledger, from| ledger.recount_step(name().borrowed(), from).expect("it exists");
     let first = count(&shard.ledger, None);
     assert!(first.next.is_some(), "1,000 holds are more than one step");
     assert_eq!(count(&shard.ledger, first.next).next, None);
@@ -115,4 +112,8 @@ fn recount_resumes_where_it_stopped_and_reports_the_bucket_that_differs() {
     assert_eq!(count(&shard.ledger, None).astray, []);
     let mismatches = count(&shard.ledger, first.next).astray;
     assert_eq!(mismatches, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7, shipped: 0 }]);
+    // A query may cost a round trip, so it goes further than a step.
+    let whole = shard.ledger.run_query(&Query::Recount { name: name(), from: None });
+    let Found::Recount(whole) = whole else { panic!("expected a recount, got {whole:?}") };
+    assert_eq!((whole.astray, whole.next), (mismatches, None));
 }

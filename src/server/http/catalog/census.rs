@@ -19,6 +19,7 @@ use crate::http::problem::HttpError;
 use crate::http::shared_walk::{COMPOSITES_AT_ONCE, IDLE_MAX, SharedWalks};
 use crate::http::state::HttpState;
 use crate::runtime::{self, Instant};
+use crate::service::ReadPace;
 
 /// A census is reused for this many times the work that it took.
 const REUSE_FACTOR: u32 = 100;
@@ -94,25 +95,10 @@ impl CensusDraft {
     }
 }
 
-/// The time that a task has worked, without the turns that it has left to other tasks.
-struct WorkClock {
-    worked: Duration,
-    since: Instant,
-}
-
-impl WorkClock {
-    /// Lets the thread serve the sale.
-    async fn take_turn(&mut self) {
-        self.worked += runtime::now() - self.since;
-        runtime::yield_now().await;
-        self.since = runtime::now();
-    }
-}
-
 async fn count(state: &HttpState, scope: &CensusScope, shards: &[ShardId]) -> Census {
     let (tenant, now) = (scope.tenant.as_str(), state.gateway.sales_time(shards));
     let began = runtime::now();
-    let mut clock = WorkClock { worked: Duration::ZERO, since: began };
+    let mut pace = ReadPace::shared();
     let (mut draft, mut composites) = (CensusDraft::default(), Vec::new());
     for shard in shards {
         let mut after = None;
@@ -132,17 +118,16 @@ async fn count(state: &HttpState, scope: &CensusScope, shards: &[ShardId]) -> Ce
                         draft.overlap.add(&figures, parts);
                     }
                 }
-                clock.take_turn().await;
+                pace.end_step().await;
             }
             if after.is_none() {
                 break;
             }
-            clock.take_turn().await;
+            pace.end_step().await;
         }
     }
     let lists = draft.lists.map(|lists| lists.map(BinaryHeap::into_sorted_vec));
-    let worked = clock.worked + (runtime::now() - clock.since);
-    let expires = runtime::now() + (worked * REUSE_FACTOR).min(REUSE_MAX);
+    let expires = runtime::now() + (pace.worked() * REUSE_FACTOR).min(REUSE_MAX);
     Census { began, totals: draft.totals, overlap: draft.overlap, lists, expires }
 }
 

@@ -1,36 +1,57 @@
-//! Reads the holds of one state from an item that has many.
+//! Reads an item that has many holds from this node's replicas.
 //!
-//! A leader would search all of them for a rare state while its shard waits. This node's replicas
-//! therefore catch up with their leaders, and are then read in short steps.
+//! A leader would pass all of them while its shard waits. This node's replicas therefore catch up
+//! with their leaders, and are then read in short steps. A node that lags asks the leaders instead.
 
-use holdfast_ledger::{Found, HoldListing, Query, ShardId};
+use holdfast_ledger::{Found, HoldListing, NameRef, Query, ShardId};
 
 use crate::http::problem::{HttpError, Origin};
 use crate::http::request::HttpCall;
 use crate::http::state::HttpState;
 use crate::shard::Consistency;
 
-/// Returns each shard's page, as its leader would answer `Query::Holds`.
+/// Returns the origin of a read on each shard, if the list is long and the replicas have reached
+/// those origins.
+pub(in crate::http) async fn local_origins(
+    state: &HttpState,
+    call: &HttpCall,
+    shards: &[ShardId],
+    name: NameRef<'_>,
+    consistency: Consistency,
+) -> Result<Option<Vec<Origin>>, HttpError> {
+    if !state.gateway.has_long_hold_list(shards, name) {
+        return Ok(None);
+    }
+    // Only the log position of each answer is needed, and older leaders know this query.
+    let query = Query::Items { tenant: name.tenant.to_owned(), after: None, limit: 0 };
+    let mut origins = Vec::new();
+    for (_, origin) in state.find_in(call, shards, &query, consistency).await? {
+        if state.gateway.still_lags(&origin, call.deadline()?).await {
+            return Ok(None);
+        }
+        origins.push(origin);
+    }
+    Ok(Some(origins))
+}
+
+/// Returns each shard's page, as its leader would answer `Query::Holds`. Returns `None` if the
+/// leaders must be asked.
 pub(super) async fn pages(
     state: &HttpState,
     call: &HttpCall,
     shards: &[ShardId],
     listing: HoldListing<'_>,
     consistency: Consistency,
-) -> Result<Vec<(Found, Origin)>, HttpError> {
-    let deadline = call.deadline()?;
-    // Only the log position of each answer is needed.
-    let query = Query::Items { tenant: listing.name.tenant.to_owned(), after: None, limit: 0 };
-    let positions = state.find_in(call, shards, &query, consistency).await?;
+) -> Result<Option<Vec<(Found, Origin)>>, HttpError> {
+    let Some(origins) = local_origins(state, call, shards, listing.name, consistency).await? else {
+        return Ok(None);
+    };
     let with_next = HoldListing { limit: listing.limit + 1, ..listing };
     let mut pages = Vec::new();
-    for (shard, (_, origin)) in shards.iter().zip(positions) {
-        state.reach(&origin, deadline).await?;
-        let holds = state.gateway.list_holds(*shard, with_next, deadline).await;
-        let mut holds = holds.ok_or_else(HttpError::late_read)?;
-        let more = holds.len() > listing.limit;
-        holds.truncate(listing.limit);
-        pages.push((Found::Holds { holds, more }, origin));
+    for (shard, origin) in shards.iter().zip(origins) {
+        let holds = state.gateway.list_holds(*shard, with_next, call.deadline()?).await;
+        let holds = holds.ok_or_else(HttpError::late_read)?;
+        pages.push((Found::page_of_holds(holds, listing.limit), origin));
     }
-    Ok(pages)
+    Ok(Some(pages))
 }

@@ -3,7 +3,7 @@
 pub(super) mod bodies;
 mod cart_writer;
 pub(super) mod keys;
-mod long_list;
+pub(super) mod long_list;
 pub(super) mod receipts;
 pub(super) mod replacements;
 pub(super) mod requests;
@@ -524,13 +524,17 @@ async fn page(
     let omits_old_sales = buyer.is_none()
         && matches!(wanted, None | Some(HoldState::Sold | HoldState::Returned))
         && state.gateway.has_old_sales(&shards, name.borrowed());
-    let pages = if let Some(wanted) = wanted
-        && buyer.is_none()
-        && state.gateway.has_long_hold_list(&shards, name.borrowed())
+    let listing = wanted.filter(|_| buyer.is_none()).map(|state| HoldListing {
+        name: name.borrowed(),
+        state,
+        after,
+        limit: limit as usize,
+    });
+    let pages = if let Some(listing) = listing
+        && let Some(pages) =
+            Box::pin(long_list::pages(state, call, &shards, listing, consistency)).await?
     {
-        let (name, limit) = (name.borrowed(), limit as usize);
-        let listing = HoldListing { name, state: wanted, after, limit };
-        Box::pin(long_list::pages(state, call, &shards, listing, consistency)).await?
+        pages
     } else {
         let query = Query::Holds { name, buyer, state: wanted, after, limit };
         state.find_in(call, &shards, &query, consistency).await?

@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use holdfast_client::api::{self, ProblemKind};
 use holdfast_ledger::{
-    BucketAudit, BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
+    BucketAudit, BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, Recount, ShardId,
+    UnixMs,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::spread::find_shards;
 use crate::http::access::positions::{Position, Positions};
+use crate::http::holds::long_list::local_origins;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, Origin, not_found};
 use crate::http::request::HttpCall;
@@ -86,8 +88,8 @@ pub(crate) fn read_doc() -> RouteDoc {
     RouteDoc::lookup::<AuditBody>("items", "Checks that every unit of an item is accounted for")
 }
 
-/// Recounts an item's holds on one shard, a few hundred at a time so that sales do not stall. A
-/// discrepancy is permanent, so the steps need no common snapshot.
+/// Recounts an item's holds on one shard, in steps so that sales do not stall. A discrepancy is
+/// permanent, so the steps need no common snapshot.
 async fn recount(
     state: &HttpState,
     call: &HttpCall,
@@ -96,14 +98,23 @@ async fn recount(
     consistency: Consistency,
     mismatches: &mut Vec<(ItemNumber, CountMismatch)>,
 ) -> Result<(), HttpError> {
+    let mut note = |step: Recount| {
+        mismatches.extend(step.astray.into_iter().map(|one| (step.number, one)));
+    };
+    let shards = [shard];
+    if local_origins(state, call, &shards, name.borrowed(), consistency).await?.is_some() {
+        let faulty = state.gateway.recount_holds(shard, name.borrowed(), call.deadline()?).await;
+        faulty.ok_or_else(HttpError::late_read)?.into_iter().for_each(note);
+        return Ok(());
+    }
     let mut from = None;
     loop {
         let query = Query::Recount { name: name.clone(), from };
-        let mut results = state.find_all(call, &[shard], &query, consistency).await?;
+        let mut results = state.find_all(call, &shards, &query, consistency).await?;
         let Some(found) = results.pop() else { return Ok(()) };
         let Found::Recount(recount) = found else { return Err(HttpError::unexpected(&found)) };
-        mismatches.extend(recount.astray.into_iter().map(|one| (recount.number, one)));
         from = recount.next;
+        note(recount);
         if from.is_none() {
             return Ok(());
         }

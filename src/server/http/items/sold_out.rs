@@ -19,6 +19,7 @@ use crate::http::response::{self, HandlerResult};
 use crate::http::shared_walk::{COMPOSITES_AT_ONCE, SharedWalks};
 use crate::http::state::HttpState;
 use crate::runtime::{self, Instant};
+use crate::service::ReadPace;
 use crate::shard::Consistency;
 
 /// How long a list is reused after its walk has ended: as long as a cache may keep the response.
@@ -94,6 +95,7 @@ async fn recent(
 /// Finds all entries. Between two steps, the shard and the thread serve the sale.
 async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutList {
     let (mut own, mut bundles, mut pauses) = (Vec::new(), Vec::new(), 0);
+    let mut pace = ReadPace::shared();
     for shard in shards {
         let mut after = None;
         loop {
@@ -107,7 +109,7 @@ async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutLis
                 break;
             }
             pauses += 1;
-            runtime::yield_now().await;
+            pace.end_step().await;
         }
     }
     let (mut items, mut parts) = (Vec::new(), LocalParts::new(state, tenant));
@@ -115,7 +117,7 @@ async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutLis
         items.extend(some.iter().filter_map(|bundle| parts.sold_out(bundle)));
         if some.len() == COMPOSITES_AT_ONCE {
             pauses += 1;
-            runtime::yield_now().await;
+            pace.end_step().await;
         }
     }
     // The bundles come first, so their entries replace those for their own stock.

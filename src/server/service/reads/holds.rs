@@ -1,7 +1,10 @@
 //! Reads an item's holds, the uses of idempotency keys, and the limits of a hold.
 
-use holdfast_ledger::{Extend, HoldListing, HoldView, KeyScope, KeyUse, Ledger, NameRef, ShardId};
+use holdfast_ledger::{
+    Extend, HoldListing, HoldView, KeyScope, KeyUse, Ledger, NameRef, Recount, ShardId,
+};
 
+use super::pace::ReadPace;
 use crate::runtime::{self, Instant};
 use crate::service::gateway::Gateway;
 
@@ -19,7 +22,7 @@ impl Gateway {
         mut rest: HoldListing<'_>,
         deadline: Instant,
     ) -> Option<Vec<HoldView>> {
-        let mut holds = Vec::new();
+        let (mut holds, mut pace) = (Vec::new(), ReadPace::before(deadline));
         while runtime::now() < deadline {
             let step = self.read_local(shard, |ledger| ledger.hold_list_step(rest))?;
             (rest.after, rest.limit) = (step.next, rest.limit - step.holds.len());
@@ -27,9 +30,34 @@ impl Gateway {
             if step.next.is_none() {
                 return Some(holds);
             }
-            runtime::yield_now().await;
+            pace.end_step().await;
         }
         None
+    }
+
+    /// Recounts an item's holds in steps, and returns the steps that have found a mismatch. Returns
+    /// `None` if the deadline passes.
+    pub(crate) async fn recount_holds(
+        &self,
+        shard: ShardId,
+        name: NameRef<'_>,
+        deadline: Instant,
+    ) -> Option<Vec<Recount>> {
+        let (mut faulty, mut from, mut pace) = (Vec::new(), None, ReadPace::before(deadline));
+        while let Some(step) = self.read_local(shard, |it| it.recount_step(name, from)).flatten() {
+            from = step.next;
+            if !step.astray.is_empty() {
+                faulty.push(step);
+            }
+            if from.is_none() {
+                break;
+            }
+            if runtime::now() >= deadline {
+                return None;
+            }
+            pace.end_step().await;
+        }
+        Some(faulty)
     }
 
     /// Returns whether an item's ledger takes `"k"` and `k` for one key.

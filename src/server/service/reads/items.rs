@@ -11,6 +11,7 @@ use holdfast_ledger::{
 };
 
 use super::history::failure;
+use super::pace::ReadPace;
 use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::Outcome;
@@ -56,7 +57,7 @@ impl Gateway {
         if self.read_local(home, |_| ()).is_none() && !self.node.has_stopped() {
             return Ok(None);
         }
-        let mut newer = Vec::new();
+        let (mut newer, mut pace) = (Vec::new(), ReadPace::before(deadline));
         while let Some(step) =
             self.read_local(home, |it| it.adjustments_step((name, reason), before, limit)).flatten()
         {
@@ -67,7 +68,7 @@ impl Gateway {
             } else if runtime::now() >= deadline {
                 return Err(failure(Outcome::Late));
             }
-            runtime::yield_now().await;
+            pace.end_step().await;
         }
         let read = |ledger: &Ledger| {
             let views = ledger.adjustments((name, reason), before, limit);

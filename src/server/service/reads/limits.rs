@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_ledger::capacity::ShardCapacity;
 use holdfast_ledger::{ItemName, Ledger, LimitChange, ShardId, UnixMs};
 
+use super::pace::ReadPace;
 use crate::runtime::{self, Instant};
 use crate::service::gateway::Gateway;
 
@@ -51,7 +52,7 @@ impl Gateway {
         enough: usize,
         deadline: Instant,
     ) -> Option<BTreeSet<ItemName>> {
-        let mut items = BTreeSet::new();
+        let (mut items, mut pace) = (BTreeSet::new(), ReadPace::before(deadline));
         for shard in self.node.shards() {
             let mut next = Some(Default::default());
             while let Some(from) = next.filter(|_| items.len() < enough) {
@@ -59,7 +60,7 @@ impl Gateway {
                 let (found, after) = step.filter(|_| runtime::now() < deadline)?;
                 items.extend(found);
                 next = after;
-                runtime::yield_now().await;
+                pace.end_step().await;
             }
         }
         Some(items)

@@ -12,6 +12,7 @@ mod history;
 mod holds;
 pub(super) mod items;
 mod limits;
+pub(super) mod pace;
 pub(super) mod paid;
 mod predecessor;
 pub(super) mod sales;

@@ -213,6 +213,7 @@ impl Twins {
             let step = it.hold_list_step(listing);
             (it.has_long_hold_list(name), step.holds, step.next)
         });
+        self.agree(name, |it| it.recount_step(name, None));
         self.agree(name, |it| {
             let step = it.adjustments_step((owned, None), u64::MAX, 8);
             step.map(|step| (step.views, step.before))
