@@ -93,11 +93,12 @@ const OF_MEMBERS: [Row; 2] = [
     ),
 ];
 
+/// Any of the three others may lead next, and the old leader is ready only if it reaches that one.
 const OF_FIVE_NODES: [Row; 1] = [row(
     Fault::LeaderReachesOneFollower,
-    Some([200, 200]),
+    None,
     NEEDS_ATTENTION,
-    &["DOWN", "does not answer node #", "the firewall between the peer ports of nodes # and"],
+    &["DOWN", "does not answer node", "the firewall between the peer ports of nodes", "and #"],
 )];
 
 #[tokio::test]
