@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use holdfast_client::api::{self, ProblemKind};
 use holdfast_ledger::{
-    BucketAudit, BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, Recount, ShardId,
-    UnixMs,
+    BucketAudit, BucketId, CountMismatch, Found, ItemName, ItemNumber, Query, ShardId, UnixMs,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -98,13 +97,10 @@ async fn recount(
     consistency: Consistency,
     mismatches: &mut Vec<(ItemNumber, CountMismatch)>,
 ) -> Result<(), HttpError> {
-    let mut note = |step: Recount| {
-        mismatches.extend(step.astray.into_iter().map(|one| (step.number, one)));
-    };
     let shards = [shard];
     if local_origins(state, call, &shards, name.borrowed(), consistency).await?.is_some() {
-        let faulty = state.gateway.recount_holds(shard, name.borrowed(), call.deadline()?).await;
-        faulty.ok_or_else(HttpError::late_read)?.into_iter().for_each(note);
+        let found = state.gateway.recount_holds(shard, name.borrowed(), call.deadline()?).await;
+        mismatches.extend(found.ok_or_else(HttpError::late_read)?);
         return Ok(());
     }
     let mut from = None;
@@ -114,7 +110,7 @@ async fn recount(
         let Some(found) = results.pop() else { return Ok(()) };
         let Found::Recount(recount) = found else { return Err(HttpError::unexpected(&found)) };
         from = recount.next;
-        note(recount);
+        mismatches.extend(recount.astray.into_iter().map(|one| (recount.number, one)));
         if from.is_none() {
             return Ok(());
         }

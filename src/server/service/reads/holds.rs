@@ -1,7 +1,8 @@
 //! Reads an item's holds, the uses of idempotency keys, and the limits of a hold.
 
 use holdfast_ledger::{
-    Extend, HoldListing, HoldView, KeyScope, KeyUse, Ledger, NameRef, Recount, ShardId,
+    BucketId, CountMismatch, Extend, HoldListing, HoldView, ItemNumber, KeyScope, KeyUse, Ledger,
+    NameRef, Recount, ShardId,
 };
 
 use super::pace::ReadPace;
@@ -35,29 +36,19 @@ impl Gateway {
         None
     }
 
-    /// Recounts an item's holds in steps, and returns the steps that have found a mismatch. Returns
-    /// `None` if the deadline passes.
+    /// Recounts an item's holds in steps. Returns `None` if the deadline passes, or the replica is
+    /// missing.
     pub(crate) async fn recount_holds(
         &self,
         shard: ShardId,
         name: NameRef<'_>,
         deadline: Instant,
-    ) -> Option<Vec<Recount>> {
-        let (mut faulty, mut from, mut pace) = (Vec::new(), None, ReadPace::before(deadline));
-        while let Some(step) = self.read_local(shard, |it| it.recount_step(name, from)).flatten() {
-            from = step.next;
-            if !step.astray.is_empty() {
-                faulty.push(step);
-            }
-            if from.is_none() {
-                break;
-            }
-            if runtime::now() >= deadline {
-                return None;
-            }
-            pace.end_step().await;
-        }
-        Some(faulty)
+    ) -> Option<Vec<(ItemNumber, CountMismatch)>> {
+        // An item that was deleted meanwhile has nothing left to recount.
+        let read_step = |from| {
+            self.read_local(shard, |ledger| ledger.recount_step(name, from).unwrap_or_default())
+        };
+        recount_in_steps(read_step, deadline).await
     }
 
     /// Returns whether an item's ledger takes `"k"` and `k` for one key.
@@ -74,5 +65,56 @@ impl Gateway {
     /// Returns the limit on extensions of a hold whose seats, lines or wait lower it.
     pub(crate) fn lowered_extensions_max(&self, shard: ShardId, extend: &Extend) -> Option<usize> {
         self.read_local(shard, |ledger| ledger.lowered_extensions_max(extend))?
+    }
+}
+
+async fn recount_in_steps(
+    mut read_step: impl FnMut(Option<(BucketId, u16)>) -> Option<Recount>,
+    deadline: Instant,
+) -> Option<Vec<(ItemNumber, CountMismatch)>> {
+    let (mut mismatches, mut from, mut pace) = (Vec::new(), None, ReadPace::before(deadline));
+    while runtime::now() < deadline {
+        let step = read_step(from)?;
+        mismatches.extend(step.astray.into_iter().map(|mismatch| (step.number, mismatch)));
+        from = step.next;
+        if from.is_none() {
+            return Some(mismatches);
+        }
+        pace.end_step().await;
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::raft::fixtures::run;
+
+    const MISMATCH: CountMismatch =
+        CountMismatch { bucket: BucketId(0), held: 1, sold: 0, shipped: 0 };
+
+    /// Recounts three slots, of which the second is wrong. The replica answers `reads` times.
+    async fn recount_three_slots(reads: u16) -> Option<Vec<(ItemNumber, CountMismatch)>> {
+        let read_step = |from: Option<(BucketId, u16)>| {
+            let slot = from.map_or(0, |(_, slot)| slot);
+            let astray = if slot == 1 { vec![MISMATCH] } else { Vec::new() };
+            let next = (slot < 2).then_some((BucketId(0), slot + 1));
+            (slot < reads).then_some(Recount { number: ItemNumber(7), astray, next })
+        };
+        recount_in_steps(read_step, runtime::now() + Duration::from_secs(400)).await
+    }
+
+    #[test]
+    fn recount_reports_the_mismatch_of_any_step() {
+        run(async {
+            assert_eq!(recount_three_slots(3).await, Some(vec![(ItemNumber(7), MISMATCH)]));
+        });
+    }
+
+    #[test]
+    fn recount_fails_if_the_replica_goes_between_two_steps() {
+        run(async { assert_eq!(recount_three_slots(1).await, None) });
     }
 }
