@@ -15,6 +15,7 @@ use holdfast_ledger::paid::{
 use holdfast_ledger::{Ledger, ShardId, UnixMs};
 use parking_lot::Mutex;
 
+use super::pace::ReadPace;
 use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
 use crate::shard::Reply;
@@ -83,6 +84,7 @@ impl Gateway {
         let divide_at = (purchases.len() > 1).then(|| halfway_to(deadline));
         let mut lookups =
             SalesLookups { absent: BTreeSet::new(), hits: Vec::new(), divide_at, deadline };
+        let mut pace = ReadPace::before(deadline);
         loop {
             for (shard, hit) in lookups.hits.drain(..) {
                 reader(shard, &mut |ledger| filed.add(ledger.history(), &hit));
@@ -92,8 +94,7 @@ impl Gateway {
             for rows in &purchases {
                 found.screen(ledgers, rows);
                 found.compare(ledgers, rows);
-                // This thread also serves buyers' requests.
-                runtime::yield_now().await;
+                pace.end_step().await;
             }
             if !self.history_lacks(take_misses(), &mut lookups).await? {
                 continue;
@@ -105,7 +106,7 @@ impl Gateway {
                 if next.is_none() || runtime::now() >= until {
                     break;
                 }
-                runtime::yield_now().await;
+                pace.end_step().await;
             }
             for sale in sales.iter().filter(|sale| listed.contains(&sale.row)) {
                 found.list(sale, "an earlier page of this check has the reason".to_owned());

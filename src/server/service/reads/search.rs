@@ -11,6 +11,7 @@ use holdfast_ledger::{
     BucketRef, FoundHolds, HoldId, HoldSearch, HoldView, Ledger, SearchPoint, ShardId,
 };
 
+use super::pace::ReadPace;
 use crate::runtime::{self, Instant};
 use crate::service::gateway::{FailedReply, Gateway};
 
@@ -34,7 +35,7 @@ impl Gateway {
         let mut unfinished: BTreeSet<_> =
             shards.iter().map(|shard| (from.clone(), *shard)).collect_tree();
         let mut found: BTreeMap<SearchPoint, HoldView> = BTreeMap::new();
-        let mut filed = BTreeMap::new();
+        let (mut filed, mut pace) = (BTreeMap::new(), ReadPace::before(deadline));
         for steps in 0..shards.len() + STEPS_MAX {
             let is_late = steps >= shards.len() && runtime::now() > until;
             if is_late
@@ -49,8 +50,7 @@ impl Gateway {
             let holds = step.holds.into_iter().filter(|hold| self.has_item_of(hold, shard));
             found.extend(holds.map(|hold| (search.point_of(&hold), hold)));
             unfinished.extend(step.next.map(|next| (next, shard)));
-            // The thread also serves the sale.
-            runtime::yield_now().await;
+            pace.end_step().await;
         }
         let searched_to = unfinished.pop_first().map(|(point, _)| point);
         let next = searched_to.into_iter().chain(found.keys().nth(limit).cloned()).min();
