@@ -121,6 +121,7 @@ fn recoveries(indexed: &HistoryIndex<'_>, report: &mut Report) {
         let timeout = if event.value.shard.is_some() {
             prober::COMMIT_TIMEOUT
         } else {
+            // A longer wait was a catch-up, of which only the end can show starvation.
             cluster::NODE_TIMEOUT
         };
         let waited = event.value.recovery_ms.unwrap_or(millis(timeout));

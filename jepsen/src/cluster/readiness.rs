@@ -16,7 +16,9 @@ impl Cluster {
     ///
     /// Fails on a timeout, or if the process exits.
     pub(crate) async fn wait_until_ready(&mut self, id: u64) -> Result<Duration, String> {
-        let (began, mut timeout) = (Instant::now(), NODE_TIMEOUT);
+        let began = Instant::now();
+        // Any other reason than a catch-up has `NODE_TIMEOUT`, counted from this time.
+        let mut excused_at = began;
         loop {
             let why = match self.ready(id).await {
                 Ok(()) => return Ok(began.elapsed()),
@@ -26,10 +28,11 @@ impl Cluster {
                 return Err(format!("node {id} has ended: {why}"));
             }
             if is_only_catching_up(&why) {
-                timeout = CATCH_UP_TIMEOUT;
+                excused_at = Instant::now();
             }
-            if began.elapsed() > timeout {
-                return Err(format!("node {id} is not ready within {timeout:?}: {why}"));
+            let waited = began.elapsed();
+            if excused_at.elapsed() > NODE_TIMEOUT || waited > CATCH_UP_TIMEOUT {
+                return Err(format!("node {id} is not ready within {waited:.0?}: {why}"));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
