@@ -57,7 +57,8 @@ pub mod cli {
 /// The engine, for the project's own tests.
 #[doc(hidden)]
 pub mod server {
-    pub use holdfast_ledger::{self as ledger, codec, planted};
+    pub use holdfast_ledger::format::codec;
+    pub use holdfast_ledger::{self as ledger, planted};
     pub use holdfast_server::*;
 }
 

@@ -3,7 +3,7 @@
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use holdfast_client::{CallError, path_segment};
-use holdfast_ledger::access::Scopes;
+use holdfast_ledger::cluster::access::Scopes;
 use holdfast_server::access::secret;
 use http::Method;
 use serde::{Deserialize, Serialize};

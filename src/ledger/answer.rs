@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::link::ItemLinks;
-use super::{
+use crate::shop::link::ItemLinks;
+use crate::{
     AccessReply, AdjustedFigures, Command, CopyState, DrawReply, HoldId, HoldState, HoldView,
     ItemNumber, ItemView, PlaceRef, Refusal, SectionReply, UnixMs, WebhookReply,
 };

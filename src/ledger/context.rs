@@ -5,26 +5,26 @@
 
 use std::collections::BTreeSet;
 
-use super::bucket::buyers::BuyerEntry;
-use super::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
-use super::cart::index::CartIndex;
-use super::compact::BlockSet;
-use super::entry::slot_order::SlotOrder;
-use super::events::recorder::EventRecorder;
-use super::item::ItemKey;
-use super::item::recovery_pause::PausedItems;
-use super::key::hashes::SlotHasher;
-use super::order::erased::ErasedLine;
-use super::order::references::ReferenceIndex;
-use super::order::unshipped::ShippingIndex;
-use super::page::digest::DigestSum;
-use super::page::dirty::DirtyPages;
-use super::page::{NAME_BYTES, PageId};
-use super::shelf::claims::ClaimIndex;
-use super::spread_changes::SpreadChanges;
-use super::totals::RunningTotals;
-use super::waiting::WaitLists;
-use super::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
+use crate::compact::BlockSet;
+use crate::entry::slot_order::SlotOrder;
+use crate::events::recorder::EventRecorder;
+use crate::format::page::digest::DigestSum;
+use crate::format::page::dirty::DirtyPages;
+use crate::format::page::{NAME_BYTES, PageId};
+use crate::holds::bucket::buyers::BuyerEntry;
+use crate::holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
+use crate::holds::item::ItemKey;
+use crate::holds::item::recovery_pause::PausedItems;
+use crate::holds::key::hashes::SlotHasher;
+use crate::holds::spread_changes::SpreadChanges;
+use crate::holds::totals::RunningTotals;
+use crate::shop::cart::index::CartIndex;
+use crate::shop::order::erased::ErasedLine;
+use crate::shop::order::references::ReferenceIndex;
+use crate::shop::order::unshipped::ShippingIndex;
+use crate::shop::shelf::claims::ClaimIndex;
+use crate::shop::waiting::WaitLists;
+use crate::{BucketRef, EntryBudget, LogIndex, Prefetched, Settings, ShardId, UnixMs};
 
 #[derive(Debug)]
 pub(super) struct LedgerContext {
@@ -64,7 +64,7 @@ pub(super) struct LedgerContext {
     pub(super) touched_items: Vec<ItemKey>,
     /// A copy of `Ledger::has_v8_rules`, for the buckets.
     pub(super) has_v8_rules: bool,
-    /// Whether an emptied slot gives up its own floor in this entry (`bucket/floors.rs`).
+    /// Whether an emptied slot gives up its own floor in this entry (`holds/bucket/floors.rs`).
     pub(super) shares_floors: bool,
     /// The budget of the entry being applied.
     pub(super) budget: EntryBudget,

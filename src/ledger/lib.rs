@@ -6,31 +6,16 @@
 //!
 //! | folder | content |
 //! |---|---|
+//! | `holds/` | items, their buckets and holds, keys, records, the collapse |
+//! | `shop/` | carts, orders, seats, shelves, waiting lists, draws, paid sales, history, links |
+//! | `cluster/` | the roster, access, webhooks, limits, schema versions, homes |
+//! | `format/` | pages, payloads, and the formats of older schema versions |
 //! | `command/` | one file per command; `mod.rs` explains how to add one |
 //! | `entry/` | applying a log entry |
 //! | `query/` | reads |
-//! | `item/` | definitions, layouts, copies, lowering, deletion |
-//! | `bucket/` | stock counters, transfers, expiry, retention |
-//! | `hold/` | ids, grants, the limit per buyer, transitions, replacements |
-//! | `shelf/` | shipments, counts, allowances, write-offs |
-//! | `waiting/` | waiting lists |
-//! | `seats/` | distinct items: sections, named and best units, the map |
-//! | `draw/` | draws: buyers' numbers and the mark |
-//! | `cart/` | holds on several items that end together |
-//! | `order/` | carts on the order book: search, edits, exchanges, late confirms |
-//! | `history/` | the sales that have left memory for files, and their recall |
-//! | `paid/` | the comparison of a shop's paid sales with all shards |
-//! | `link/` | stock that clusters in several regions trade |
-//! | `key/` | idempotency keys |
-//! | `slot/`, `record/` | holds in memory, and their indexes |
 //! | `events/` | the changes that an entry makes, for consumers |
+//! | `compat/` | the released functions, on the old formats |
 //! | `compact/` | containers that keep an item small |
-//! | `access/` | tokens, tenants, the audit log |
-//! | `page/` | checkpoints, loading, the digest |
-//! | `regroup/` | moving all items to the homes of their tenants |
-//! | `payload/` | the commands of an entry, as bytes |
-//! | `frozen/` | the formats of schema versions 1 to 5, and their conversions |
-//! | `compat/` | the released functions, on those formats |
 //! | `planted/` | the deliberate bugs of all crates |
 //!
 //! A hold is *due* from its deadline until it is *swept*, that is, stored as expired. A record is
@@ -45,13 +30,8 @@
 #[cfg(test)]
 extern crate self as holdfast_ledger;
 
-pub mod access;
 mod answer;
-mod bucket;
-pub mod capacity;
-pub mod cart;
-pub mod codec;
-mod collapse;
+pub mod cluster;
 // The client needs this file and `printable` as well, and neither crate may depend on the other.
 #[path = "../../clients/rust/src/collect.rs"]
 #[expect(unreachable_pub, reason = "the client exports it")]
@@ -60,71 +40,53 @@ mod command;
 mod compact;
 pub mod compat;
 mod context;
-pub mod draw;
 mod entry;
 pub mod events;
-pub mod frozen;
-pub mod history;
-mod hold;
-mod homes;
+pub mod format;
+pub mod holds;
 mod ids;
-mod item;
-mod key;
-pub mod link;
-pub mod order;
-mod page;
-pub mod paid;
-pub mod payload;
 pub mod planted;
 #[path = "../../clients/rust/src/printable.rs"]
 #[expect(unreachable_pub, reason = "the client exports it")]
 mod printable;
 mod query;
-pub mod recent_sales;
-mod record;
 mod refusal;
-mod regroup;
-mod roster;
-mod schema;
-pub mod seats;
-mod shelf;
-mod slot;
-mod spread_changes;
+pub mod shop;
 #[cfg(test)]
 #[path = "tests/unit/mod.rs"]
 mod tests;
-mod totals;
 mod validate;
-mod waiting;
-pub mod webhooks;
 
 pub use answer::*;
-pub use capacity::LimitChange;
-pub use collapse::Referral;
+pub use cluster::capacity::LimitChange;
+pub use cluster::homes::{HomeRule, Homes};
+pub use cluster::regroup::regroup;
+pub use cluster::roster::*;
+pub use cluster::schema::{SchemaRange, SchemaVersion};
 pub use command::*;
 pub use entry::prefetch::{KeyHasher, PREFETCH_MAX, Prefetched};
 pub use entry::rules::EntryBudget;
-pub use hold::facts::HoldFacts;
-pub use hold::id::{HoldId, HoldIdText, NotAHoldId};
-pub use hold::options::PlaceOptions;
-pub use hold::paid::PAID_NOTE;
-pub use hold::replace::{GivenBack, ReplaceObstacle, ReturnedUnits};
-pub use hold::restored::RestoredShard;
-pub(crate) use hold::substitutes::paid_key;
-pub use hold::substitutes::paid_line_key;
-pub use hold::view::{HoldState, HoldView};
-pub use homes::{HomeRule, Homes};
+pub use format::page::load::PageLoader;
+pub use holds::collapse::Referral;
+pub use holds::hold::facts::HoldFacts;
+pub use holds::hold::id::{HoldId, HoldIdText, NotAHoldId};
+pub use holds::hold::options::PlaceOptions;
+pub use holds::hold::paid::PAID_NOTE;
+pub use holds::hold::replace::{GivenBack, ReplaceObstacle, ReturnedUnits};
+pub use holds::hold::restored::RestoredShard;
+pub(crate) use holds::hold::substitutes::paid_key;
+pub use holds::hold::substitutes::paid_line_key;
+pub use holds::hold::view::{HoldState, HoldView};
+pub use holds::item::adjustments::{AdjustmentStep, AdjustmentView, fold_reason};
+pub use holds::item::definition::{DEFAULT_REGION, Definition, HoldRules, Mode, RegionPlan};
+pub use holds::item::listing::{ItemCursor, ItemSummary};
+pub use holds::item::settings::ItemSettings;
+pub use holds::item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
+pub use holds::key::hashes::home_shard;
+pub use holds::key::quotes::{respelled, unquoted};
+pub use holds::key::usage::KeyUse;
+pub use holds::spread_changes::SpreadChanges;
 pub use ids::*;
-pub use item::adjustments::{AdjustmentStep, AdjustmentView, fold_reason};
-pub use item::definition::{DEFAULT_REGION, Definition, HoldRules, Mode, RegionPlan};
-pub use item::listing::{ItemCursor, ItemSummary};
-pub use item::settings::ItemSettings;
-pub use item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
-pub use key::hashes::home_shard;
-pub use key::quotes::{respelled, unquoted};
-pub use key::usage::KeyUse;
-pub use order::OrderBook;
-pub use page::load::PageLoader;
 pub use query::attainable::Attainable;
 pub use query::catalog::CatalogFigures;
 pub use query::duties::DutyCursor;
@@ -133,33 +95,30 @@ pub use query::search::{FoundHolds, HoldSearch, SearchPoint};
 pub use query::sold_out::SoldOutStep;
 pub use query::*;
 pub use refusal::*;
-pub use regroup::regroup;
-pub use roster::*;
-pub use schema::{SchemaRange, SchemaVersion};
-pub use shelf::ShelfFigures;
-pub use spread_changes::SpreadChanges;
+pub use shop::order::OrderBook;
+pub use shop::shelf::ShelfFigures;
+pub(crate) use shop::waiting::HoldWait;
+pub use shop::waiting::rules::WaitingRules;
+pub use shop::waiting::{WaitingFigures, WaitingTotals};
 pub use validate::REFERENCE_BYTES_MAX;
-pub(crate) use waiting::HoldWait;
-pub use waiting::rules::WaitingRules;
-pub use waiting::{WaitingFigures, WaitingTotals};
 
 use serde::{Deserialize, Serialize};
 
-use self::access::AccessPages;
-use self::bucket::map::BucketMap;
-use self::capacity::StoredLimits;
+use self::cluster::access::AccessPages;
+use self::cluster::capacity::StoredLimits;
+use self::cluster::webhooks::WebhookPages;
 use self::context::LedgerContext;
-use self::draw::DrawPages;
-use self::item::StoredItem;
-use self::item::map::ItemMap;
-use self::item::names::ItemNames;
-use self::item::revisions::DeletedRevisions;
-use self::link::LinkPages;
-use self::page::singleton::Singleton;
-use self::page::tagged::Tagged;
-use self::page::{PageId, PageKind};
+use self::format::page::singleton::Singleton;
+use self::format::page::tagged::Tagged;
+use self::format::page::{PageId, PageKind};
+use self::holds::bucket::map::BucketMap;
+use self::holds::item::StoredItem;
+use self::holds::item::map::ItemMap;
+use self::holds::item::names::ItemNames;
+use self::holds::item::revisions::DeletedRevisions;
+use self::shop::draw::DrawPages;
+use self::shop::link::LinkPages;
 use self::validate::Checked;
-use self::webhooks::WebhookPages;
 
 /// Whether this is a debug build, which also runs the slow checks.
 pub const IS_DEV_PROFILE: bool = cfg!(dev_profile);
@@ -214,7 +173,7 @@ pub struct Ledger {
     home_rule: Singleton<HomeRule>,
     access: AccessPages,
     webhooks: WebhookPages,
-    volumes: history::VolumeList,
+    volumes: shop::history::VolumeList,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -303,7 +262,7 @@ impl Ledger {
             home_rule: Singleton::new(PageKind::Homes),
             access: AccessPages::new(),
             webhooks: WebhookPages::new(PageKind::Webhooks),
-            volumes: history::VolumeList::new(),
+            volumes: shop::history::VolumeList::new(),
         };
         ledger.context.pages.touch(PageId::META, || None);
         ledger.finish_entry();

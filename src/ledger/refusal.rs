@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::cart::BundlePart;
-use super::{HoldId, HoldView, KeyScope, NoteLines, Referral, ReplaceObstacle, ShardId, UnixMs};
+use crate::shop::cart::BundlePart;
+use crate::{HoldId, HoldView, KeyScope, NoteLines, Referral, ReplaceObstacle, ShardId, UnixMs};
 
 /// The reason why a command was refused. A refused command has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

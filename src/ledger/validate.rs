@@ -1,8 +1,8 @@
 //! Validates the fields of commands, independently of the HTTP layer and of ledger state.
 
-use super::cart::{UNPLACED_LINE_KEY, is_line_key};
-use super::{Answer, Definition, HoldRules, KeyScope, NameRef, Obstacle, QUANTITY_MAX, Refusal};
 use crate::printable::is_printable;
+use crate::shop::cart::{UNPLACED_LINE_KEY, is_line_key};
+use crate::{Answer, Definition, HoldRules, KeyScope, NameRef, Obstacle, QUANTITY_MAX, Refusal};
 
 /// A plan to carry out, or the command's final answer: a refusal or a replay.
 pub(super) type Checked<T> = Result<T, Box<Answer>>;
@@ -37,7 +37,7 @@ fn is_name(text: &str) -> bool {
 
 /// Validates an item or buyer: 1–128 bytes without control characters.
 ///
-/// Before [`super::SchemaVersion::WIDE_NAMES`], the HTTP layer accepts only names that pass
+/// Before [`crate::SchemaVersion::WIDE_NAMES`], the HTTP layer accepts only names that pass
 /// [`name`], so older logs replay unchanged. That layer also normalises names: Unicode tables
 /// differ between builds and must not decide an entry.
 fn wide_name(field: &str, text: &str) -> Checked<()> {

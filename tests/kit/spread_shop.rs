@@ -4,10 +4,10 @@
 
 #![allow(dead_code, reason = "each test binary uses its own part")]
 
-use holdfast_ledger::cart::{
+use holdfast_ledger::shop::cart::{
     BundlePart, CartDriver, CartOrder, CartOutcome, CartSurvey, WholeLine,
 };
-use holdfast_ledger::order::Carried;
+use holdfast_ledger::shop::order::Carried;
 use holdfast_ledger::*;
 
 use super::kit;
@@ -169,7 +169,9 @@ impl SpreadShop {
     pub(crate) fn cart(&self, own: &Place, lines: &[&Place]) -> CartOrder {
         let lines = lines.iter().copied().cloned().collect();
         let mut order = CartOrder { cart: own.clone(), lines };
-        order.expand(|_, it| paid::includes_of(paid::Shards::Offline(&self.ledgers), &it.name));
+        order.expand(|_, it| {
+            shop::paid::includes_of(shop::paid::Shards::Offline(&self.ledgers), &it.name)
+        });
         order
     }
 

@@ -4,11 +4,11 @@ use super::project::COMPAT;
 use super::{Source, enforce, finds};
 
 /// The module of the old formats.
-pub(super) const FROZEN: &str = "src/ledger/frozen/";
+pub(super) const FROZEN: &str = "src/ledger/format/frozen/";
 
 /// The places that read and write the old formats.
 const CODECS: [&str; 3] =
-    ["src/ledger/payload/", "src/server/routing/bucket_rpc.rs", "src/ledger/events/"];
+    ["src/ledger/format/payload/", "src/server/routing/bucket_rpc.rs", "src/ledger/events/"];
 
 fn released_imports(file: &Source) -> Vec<String> {
     let advice = "this path is only for released callers; import the engine's item";
@@ -48,12 +48,12 @@ fn only_compat_and_the_codecs_name_the_old_formats() {
 #[test]
 fn use_of_an_old_format_is_noticed() {
     let rule = uses_of_old_formats;
-    let import = "use holdfast_ledger::{Ledger, frozen::Command};";
+    let import = "use holdfast_ledger::{Ledger, format::frozen::Command};";
     finds(rule, "src/server/shard/gate.rs", import, 1);
     finds(rule, "src/ledger/lib.rs", "pub mod frozen; pub use frozen::Command;", 1);
     finds(rule, "src/ledger/answer.rs", "use super::frozen as old;", 1);
     finds(rule, "src/server/shard/gate.rs", "fn f(frozen: bool) {}", 0);
     finds(rule, "src/server/shard/gate.rs", &format!("#[cfg(test)] {import}"), 0);
-    finds(rule, "src/ledger/payload/encode.rs", import, 0);
+    finds(rule, "src/ledger/format/payload/encode.rs", import, 0);
     finds(rule, "src/ledger/compat/ledger.rs", import, 0);
 }

@@ -136,7 +136,7 @@ fn ledger_knows_nothing_of_the_world() {
 
 #[test]
 fn impure_ledger_is_noticed() {
-    let (rule, path) = (impurities_of_the_ledger, "src/ledger/slot.rs");
+    let (rule, path) = (impurities_of_the_ledger, "src/ledger/holds/slot.rs");
     finds(rule, path, "use std::time::Duration;", 1);
     finds(rule, path, "use std::{fmt, fs::File, sync::{Arc, atomic}, time};", 3);
     finds(rule, path, "static A: std::sync::Mutex<u8> = f();", 1);
@@ -163,7 +163,7 @@ fn replica_read_in_a_handler_is_noticed() {
     let read = "fn f() { state.node.read_replica(shard, &mut |it, _| g(it)) }";
     finds(rule, path, read, 1);
     finds(rule, path, "fn f() { state.gateway.read_local(shard, Ledger::now) }", 2);
-    finds(rule, path, "use holdfast_ledger::{Ledger, Query, cart::CartDriver};", 2);
+    finds(rule, path, "use holdfast_ledger::{Ledger, Query, shop::cart::CartDriver};", 2);
     finds(rule, path, "/// Ledger time\nfn f() { state.gateway.tokens(\"Ledger\") }", 0);
     finds(rule, "src/server/service/gateway.rs", read, 0);
 }

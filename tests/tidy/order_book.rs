@@ -1,5 +1,5 @@
 //! Few files ask whether a record is in the order book. A rule of orders takes the typed order, and
-//! other code asks for the property that it needs (`ledger/order/book.rs`).
+//! other code asks for the property that it needs (`ledger/shop/order/book.rs`).
 
 use super::Source;
 use super::project::sources;

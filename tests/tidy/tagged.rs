@@ -282,6 +282,6 @@ fn only_listed_files_store_tagged_values() {
 #[test]
 fn unlisted_file_that_stores_a_tagged_value_is_noticed() {
     let code = "fn f() { tagged::encode(&shelf, out) }";
-    finds(unlisted_codecs, "src/ledger/draw/mod.rs", code, 1);
-    finds(unlisted_codecs, "src/ledger/bucket/pages.rs", code, 0);
+    finds(unlisted_codecs, "src/ledger/shop/draw/mod.rs", code, 1);
+    finds(unlisted_codecs, "src/ledger/holds/bucket/pages.rs", code, 0);
 }

@@ -2,8 +2,8 @@
 
 use clap::{ArgGroup, Args};
 use comfy_table::Table;
-use holdfast_ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX};
-use holdfast_ledger::history::HISTORY_MS_MAX;
+use holdfast_ledger::cluster::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX};
+use holdfast_ledger::shop::history::HISTORY_MS_MAX;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::{Changed, Client, NewHold};
-use holdfast_ledger::link::round::Levelling;
+use holdfast_ledger::shop::link::round::Levelling;
 use holdfast_server::runtime::{now, sleep};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use clap::Args;
 use holdfast_client::Client;
 use holdfast_client::api::{HoldRules, Timestamp};
-use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
+use holdfast_ledger::cluster::capacity::SOLD_RETENTION_MS_MAX;
 use serde_json::{Map, Value, json};
 
 use super::includes::IncludesArgs;

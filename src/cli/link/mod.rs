@@ -1,6 +1,6 @@
 //! `holdfast link`: trades an item's stock between the clusters of several regions.
 //!
-//! The command keeps no state. `server/ledger/link/` has the protocol and its safety argument.
+//! The command keeps no state. `server/ledger/shop/link/` has the protocol and its safety argument.
 
 pub(super) mod regions;
 pub(super) mod retire;
@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
 use holdfast_client::Client;
-use holdfast_ledger::link::round::Levelling;
+use holdfast_ledger::shop::link::round::Levelling;
 
 use self::regions::LinkedRegions;
 use self::survey::LinkSurvey;

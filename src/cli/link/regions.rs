@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_client::{CallError, Client};
-use holdfast_ledger::link::round::{LinkCall, LinkPurpose};
-use holdfast_ledger::link::{ItemLinks, LINKS_MAX, LinkCounter};
+use holdfast_ledger::shop::link::round::{LinkCall, LinkPurpose};
+use holdfast_ledger::shop::link::{ItemLinks, LINKS_MAX, LinkCounter};
 use holdfast_server::clock::WallClock;
 use http::Method;
 use serde::Deserialize;

@@ -8,7 +8,7 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use holdfast_client::CallError;
 use holdfast_client::api::Timestamp;
-use holdfast_ledger::link::LinkState;
+use holdfast_ledger::shop::link::LinkState;
 use holdfast_server::clock::WallClock;
 use serde_json::{Value, json};
 

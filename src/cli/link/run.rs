@@ -2,8 +2,8 @@
 
 use holdfast_client::CallError;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::link::ItemLinks;
-use holdfast_ledger::link::round::{Levelling, LinkCall, LinkRound};
+use holdfast_ledger::shop::link::ItemLinks;
+use holdfast_ledger::shop::link::round::{Levelling, LinkCall, LinkRound};
 use holdfast_server::http::OTHER_STOCK;
 
 use super::regions::LinkedRegions;

@@ -1,7 +1,7 @@
 //! `holdfast link status`: one item's stock in every region, the units in transit, and the debts.
 
 use holdfast_client::CallError;
-use holdfast_ledger::link::{ItemLinks, LinkState};
+use holdfast_ledger::shop::link::{ItemLinks, LinkState};
 use serde_json::{Value, json};
 
 use super::regions::LinkedRegions;

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use holdfast_client::CallError;
-use holdfast_ledger::link::round::{LinkCall, LinkPurpose};
-use holdfast_ledger::link::{ItemLinks, LinkCounter, LinkState};
+use holdfast_ledger::shop::link::round::{LinkCall, LinkPurpose};
+use holdfast_ledger::shop::link::{ItemLinks, LinkCounter, LinkState};
 
 use super::LOW_DEFAULT;
 use super::regions::LinkedRegions;

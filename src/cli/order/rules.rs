@@ -3,7 +3,7 @@
 use clap::Args;
 use holdfast_client::api::{HoldRules, LIST_LIMIT_MAX};
 use holdfast_client::{Client, OrderRules};
-use holdfast_ledger::order::PAYMENT_MS_MAX;
+use holdfast_ledger::shop::order::PAYMENT_MS_MAX;
 use serde_json::json;
 
 use crate::CliError;

@@ -102,7 +102,7 @@ pub(crate) fn failover_text(gap: Option<Duration>) -> String {
 
 /// Formats a draw's mark as the percentage of buyers that it admits, to two significant digits.
 pub(crate) fn admitted_share(mark: u64) -> String {
-    let percent = 100.0 * mark as f64 / holdfast_ledger::draw::NUMBER_RANGE as f64;
+    let percent = 100.0 * mark as f64 / holdfast_ledger::shop::draw::NUMBER_RANGE as f64;
     let decimals = (1.0 - (percent * 1.005).log10().floor()).clamp(0.0, 6.0) as usize;
     format!("{percent:.decimals$}%")
 }

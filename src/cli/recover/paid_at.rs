@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use holdfast_ledger::UnixMs;
-use holdfast_ledger::paid::PaidSale;
+use holdfast_ledger::shop::paid::PaidSale;
 use jiff::Timestamp;
 
 use crate::item::sheet::cells::{excerpt, is_digits};

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use holdfast_client::api::UNITS_MAX;
-use holdfast_ledger::order::ORDER_LINES_MAX;
-use holdfast_ledger::paid::RowKind;
-use holdfast_ledger::seats::HOLD_UNITS_MAX;
+use holdfast_ledger::shop::order::ORDER_LINES_MAX;
+use holdfast_ledger::shop::paid::RowKind;
+use holdfast_ledger::shop::seats::HOLD_UNITS_MAX;
 use holdfast_ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, unquoted};
 use holdfast_server::clock::WallClock;
 use holdfast_server::http::NameRule;

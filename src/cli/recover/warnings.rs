@@ -1,6 +1,6 @@
 //! The warnings about rows of paid sales.
 
-use holdfast_ledger::paid::{PaidSale, RowKind, SeatQueue};
+use holdfast_ledger::shop::paid::{PaidSale, RowKind, SeatQueue};
 use holdfast_server::offline::recover::WarnedRows;
 
 use crate::output::format::{counted, listed};

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use holdfast_client::api::Timestamp;
 use holdfast_client::{CallError, Client};
 use holdfast_ledger::KeyScope;
-use holdfast_ledger::paid::{PaidSale, PredecessorName, RowKind, SalePredecessor, key_family};
+use holdfast_ledger::shop::paid::{
+    PaidSale, PredecessorName, RowKind, SalePredecessor, key_family,
+};
 use holdfast_server::http::{CheckResult, CheckWarning, SalesCheckBody};
 use http::Method;
 use serde_json::{Value, json};

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use futures_util::{StreamExt, stream};
 use holdfast_client::{Answered, CallError, Client, Problem, Reservation};
-use holdfast_ledger::paid::{CHECKED_ROWS_MAX, PaidSale, SeatQueue, purchases};
+use holdfast_ledger::shop::paid::{CHECKED_ROWS_MAX, PaidSale, SeatQueue, purchases};
 use holdfast_server::http::{CheckResult, CheckWarning, CheckedRowBody, SaleCallBody};
 use http::Method;
 

@@ -1,7 +1,7 @@
 //! The second step of a transfer: the receiver credits the units. Idempotent.
 
 use super::prelude::*;
-use crate::bucket::escrow::{refuse_transfer, refuse_transfer_if};
+use crate::holds::bucket::escrow::{refuse_transfer, refuse_transfer_if};
 
 /// Accepts stock up to the donor's cumulative counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

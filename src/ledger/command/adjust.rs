@@ -1,16 +1,16 @@
 //! Changes an item's total, or carries an operator's transfer (`manual_transfer.rs`).
 //!
 //! The total changes only together with bucket 0's received or written-off count. On a tracked
-//! item, an adjustment changes the wanted total (`shelf/mod.rs`).
+//! item, an adjustment changes the wanted total (`shop/shelf/mod.rs`).
 
 use super::manual_transfer::move_of;
 use super::prelude::*;
 use super::send_stock::SendPlan;
-use crate::bucket::{Bucket, shift};
 use crate::events::MovementKind;
-use crate::item::lookup::first_bucket;
-use crate::item::lowering::receipt_of;
-use crate::shelf::{ShelfChange, signed};
+use crate::holds::bucket::{Bucket, shift};
+use crate::holds::item::lookup::first_bucket;
+use crate::holds::item::lowering::receipt_of;
+use crate::shop::shelf::{ShelfChange, signed};
 
 /// Changes an item's total.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,9 +7,9 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::prelude::*;
 use crate::events::MovementKind;
-use crate::item::adjustments::RecordedChange;
-use crate::item::lookup::first_bucket;
-use crate::page::value;
+use crate::format::page::value;
+use crate::holds::item::adjustments::RecordedChange;
+use crate::holds::item::lookup::first_bucket;
 
 /// The most items of one command: a large delivery note, and a few milliseconds of an entry.
 pub const JOINT_ITEMS_MAX: usize = 250;

@@ -1,10 +1,10 @@
-//! Files or forgets whole rows (`order/rows.rs`). The leader finds them, and each replica checks
+//! Files or forgets whole rows (`shop/order/rows.rs`). The leader finds them, and each replica checks
 //! them. The command also forgets the volumes that are older than the history.
 
 use super::prelude::*;
-use crate::cart::RecordAddress;
-use crate::history::VolumeDraft;
-use crate::page::tagged::is_default;
+use crate::format::page::tagged::is_default;
+use crate::shop::cart::RecordAddress;
+use crate::shop::history::VolumeDraft;
 
 /// The most rows that one command names, and the records at which it stops. Part of the log format.
 pub const ARCHIVED_RECORDS_MAX: usize = 2_048;

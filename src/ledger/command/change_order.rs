@@ -1,4 +1,4 @@
-//! Changes a paid order. `order/change.rs` has the effect, and this file the receipt.
+//! Changes a paid order. `shop/order/change.rs` has the effect, and this file the receipt.
 //!
 //! A plain refusal stores nothing, so an earlier attempt with the same key may still act after it.
 //! A *final* change stores its refusal. The receipt has no room for the cause, so a repeat shows
@@ -7,15 +7,15 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::prelude::*;
-use crate::cart::WholeLine;
-use crate::hold::transitions::HoldRef;
-use crate::order::change::{OrderChangePlan, SECOND_ORDER};
-use crate::order::typed::HoldKind;
-use crate::order::{Carried, ORDER_LINES_MAX};
-use crate::page::tagged::is_default;
-use crate::page::value;
-use crate::record::{HoldOperation, OperationReceipt};
-use crate::seats::UnitIds;
+use crate::format::page::tagged::is_default;
+use crate::format::page::value;
+use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::{HoldOperation, OperationReceipt};
+use crate::shop::cart::WholeLine;
+use crate::shop::order::change::{OrderChangePlan, SECOND_ORDER};
+use crate::shop::order::typed::HoldKind;
+use crate::shop::order::{Carried, ORDER_LINES_MAX};
+use crate::shop::seats::UnitIds;
 
 /// Returns units of an order's lines and appends further lines: all of it, or nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,10 +32,10 @@ pub struct ChangeOrder {
     pub is_final: bool,
     /// Whether the caller may record sales, and so repeat a lost change in a paused book.
     pub may_record: bool,
-    /// The facts of other shards (`order/carried.rs`).
+    /// The facts of other shards (`shop/order/carried.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub carried: Option<Box<Carried>>,
-    /// The referrals of the new lines (`collapse/referral.rs`).
+    /// The referrals of the new lines (`holds/collapse/referral.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub referrals: Vec<Referral>,
 }

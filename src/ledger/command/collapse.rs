@@ -1,4 +1,4 @@
-//! Collapses a spread item (`collapse/mod.rs`). `Configure` brings the setting to its copies.
+//! Collapses a spread item (`holds/collapse/mod.rs`). `Configure` brings the setting to its copies.
 
 use super::prelude::*;
 

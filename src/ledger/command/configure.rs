@@ -1,11 +1,11 @@
-//! Creates or updates a shard's copy of an item. See `item/copies.rs`.
+//! Creates or updates a shard's copy of an item. See `holds/item/copies.rs`.
 
 use std::collections::BTreeSet;
 
 use super::prelude::*;
 use crate::collect::CollectTree;
 use crate::entry::finish::is_conserved;
-use crate::item::layout::{BUCKETS_MAX, REGIONS_MAX};
+use crate::holds::item::layout::{BUCKETS_MAX, REGIONS_MAX};
 
 /// Sets a copy's definition, mode, regions and layout, and opens its missing buckets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

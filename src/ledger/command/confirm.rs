@@ -1,11 +1,11 @@
 //! Confirms a hold, and reacquires an expired one on request.
 
 use super::prelude::*;
-use crate::hold::buyer_limit::check_buyer;
-use crate::hold::transitions::{HoldEffect, Transition};
-use crate::key::hashes::optional_text;
-use crate::record::{HoldOperation, RecordStatus};
-use crate::seats::UnitIds;
+use crate::holds::hold::buyer_limit::check_buyer;
+use crate::holds::hold::transitions::{HoldEffect, Transition};
+use crate::holds::key::hashes::optional_text;
+use crate::holds::record::{HoldOperation, RecordStatus};
+use crate::shop::seats::UnitIds;
 
 /// Turns held units into sold ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,11 +1,11 @@
-//! Reports the units on an item's shelf, or sets its allowance. `shelf/mod.rs` has the model.
+//! Reports the units on an item's shelf, or sets its allowance. `shop/shelf/mod.rs` has the model.
 
 use super::prelude::*;
-use crate::bucket::Bucket;
-use crate::item::adjustments::{CountReceipt, RecordedChange};
-use crate::item::lookup::first_bucket;
-use crate::page::tagged::is_default;
-use crate::shelf::ShelfChange;
+use crate::format::page::tagged::is_default;
+use crate::holds::bucket::Bucket;
+use crate::holds::item::adjustments::{CountReceipt, RecordedChange};
+use crate::holds::item::lookup::first_bucket;
+use crate::shop::shelf::ShelfChange;
 
 /// Sets the wanted total of an item, and makes the item tracked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

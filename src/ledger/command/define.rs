@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::prelude::*;
 use crate::events::MovementKind;
-use crate::item::definition::{DEFAULT_REGION, StoredDefinition};
-use crate::item::layout::{NewRegion, check_floor, extended, require_in};
-use crate::item::lookup::first_bucket;
-use crate::shelf::signed;
+use crate::holds::item::definition::{DEFAULT_REGION, StoredDefinition};
+use crate::holds::item::layout::{NewRegion, check_floor, extended, require_in};
+use crate::holds::item::lookup::first_bucket;
+use crate::shop::shelf::signed;
 
 /// Creates an item, or configures the one that has this name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

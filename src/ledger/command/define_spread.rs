@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::define::DefinePlan;
 use super::prelude::*;
-use crate::item::definition::DEFAULT_REGION;
-use crate::item::layout::{NewRegion, check_layout_size, sum_of_quotas};
+use crate::holds::item::definition::DEFAULT_REGION;
+use crate::holds::item::layout::{NewRegion, check_layout_size, sum_of_quotas};
 
 /// Creates an item over several buckets, or configures the one that has this name (home shard).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

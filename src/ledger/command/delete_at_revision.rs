@@ -1,4 +1,4 @@
-//! Deletes an item only if it has not changed. See `item/deletion.rs`.
+//! Deletes an item only if it has not changed. See `holds/item/deletion.rs`.
 
 use super::prelude::*;
 

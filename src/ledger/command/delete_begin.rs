@@ -1,4 +1,4 @@
-//! Starts a deletion by pausing the item. See `item/deletion.rs`.
+//! Starts a deletion by pausing the item. See `holds/item/deletion.rs`.
 
 use super::prelude::*;
 

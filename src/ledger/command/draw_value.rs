@@ -1,7 +1,7 @@
 //! Gives a draw its public random value, which fixes every buyer's number.
 
 use super::prelude::*;
-use crate::draw::is_draw_text;
+use crate::shop::draw::is_draw_text;
 
 /// Sets the value of an item's draw, once. A repeat with the same value succeeds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

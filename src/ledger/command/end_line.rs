@@ -1,10 +1,10 @@
 //! Ends a line as its cart has ended.
 
 use super::prelude::*;
-use crate::bucket::HOUR_MS;
-use crate::cart::{LineRef, RecordAddress, is_line_key};
-use crate::hold::grant::KeyLocation;
-use crate::record::RecordStatus;
+use crate::holds::bucket::HOUR_MS;
+use crate::holds::hold::grant::KeyLocation;
+use crate::holds::record::RecordStatus;
+use crate::shop::cart::{LineRef, RecordAddress, is_line_key};
 
 /// Sells or releases a held line. Voids the key of a line that was not placed, because its
 /// placement may still arrive. Answers like [`ReadLine`].

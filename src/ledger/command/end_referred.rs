@@ -2,7 +2,7 @@
 
 use super::final_end::KeyEnd;
 use super::prelude::*;
-use crate::hold::grant::KeyLocation;
+use crate::holds::hold::grant::KeyLocation;
 
 /// Acts and answers as the command of its verdict would in bucket 0.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Extends a hold.
 
 use super::prelude::*;
-use crate::hold::transitions::{HoldEffect, HoldRef, Transition};
-use crate::record::{EXTENSIONS_MAX, HoldOperation, RecordStatus};
+use crate::holds::hold::transitions::{HoldEffect, HoldRef, Transition};
+use crate::holds::record::{EXTENSIONS_MAX, HoldOperation, RecordStatus};
 
 /// Moves a hold's deadline to now + ttl (never earlier than it was), within its budget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

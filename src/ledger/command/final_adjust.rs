@@ -5,7 +5,7 @@
 //! or revision, and is no part of the item's history.
 
 use super::prelude::*;
-use crate::item::adjustments::{RecordedChange, StoredRefusal};
+use crate::holds::item::adjustments::{RecordedChange, StoredRefusal};
 
 /// Runs an adjustment, and ends its key if the stock refuses it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 //! Both also make an earlier release or void final. The end of an order is always final.
 
 use super::prelude::*;
-use crate::bucket::retention::KeptUntil;
-use crate::cart::RecordAddress;
-use crate::hold::transitions::HoldRef;
-use crate::record::RecordStatus;
+use crate::holds::bucket::retention::KeptUntil;
+use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::RecordStatus;
+use crate::shop::cart::RecordAddress;
 
 /// A command that can end a key.
 pub(crate) trait KeyEnd: Handler + Sized {

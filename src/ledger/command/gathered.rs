@@ -1,9 +1,9 @@
 //! Ends a cart's gathering. Only the first decision counts: two attempts may disagree.
 
 use super::prelude::*;
-use crate::cart::{CartPart, RecordAddress};
-use crate::record::parts::OwnedParts;
-use crate::record::{HoldRecord, RecordStatus};
+use crate::holds::record::parts::OwnedParts;
+use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::shop::cart::{CartPart, RecordAddress};
 
 /// Gives a gathering cart its full lifetime if it `has_all` its lines, and ends it otherwise.
 /// Answers with the cart.

@@ -1,9 +1,9 @@
 //! Records that every line of an ended cart has acknowledged the end.
 
 use super::prelude::*;
-use crate::cart::{CartPart, RecordAddress};
-use crate::record::RecordStatus;
-use crate::record::parts::OwnedParts;
+use crate::holds::record::RecordStatus;
+use crate::holds::record::parts::OwnedParts;
+use crate::shop::cart::{CartPart, RecordAddress};
 
 /// Lets a cart be forgotten and its item be deleted. Callers see no change in the cart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
 //! Records that every line has acknowledged a hold's returns.
 
 use super::prelude::*;
-use crate::cart::{LineSet, OwedReturns, RecordAddress, ReturnDebt};
-use crate::page::tagged::is_default;
-use crate::record::parts::OwnedParts;
+use crate::format::page::tagged::is_default;
+use crate::holds::record::parts::OwnedParts;
+use crate::shop::cart::{LineSet, OwedReturns, RecordAddress, ReturnDebt};
 
 /// Ends a hold's debt, unless a later return has raised it. Answers with the hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Cancels a lowering: the earmarked units go back on sale.
 
 use super::prelude::*;
-use crate::item::lookup::first_bucket;
+use crate::holds::item::lookup::first_bucket;
 
 pub(crate) struct LowerAbort;
 

@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 
-use crate::item::lookup::first_bucket;
-use crate::item::lowering::adjust_of;
+use crate::holds::item::lookup::first_bucket;
+use crate::holds::item::lowering::adjust_of;
 
 /// Identifies the lowering to commit or abort (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

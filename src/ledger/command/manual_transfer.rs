@@ -9,7 +9,7 @@
 use super::move_stock::MoveStock;
 use super::prelude::*;
 use super::send_stock::SendPlan;
-use crate::item::adjustments::RecordedChange;
+use crate::holds::item::adjustments::RecordedChange;
 
 /// The prefix of a move's key in its stored receipt.
 const MOVES: &str = "move/";

@@ -100,8 +100,8 @@ use serde::{Deserialize, Serialize};
 
 use self::advance::Advance;
 use self::final_end::{FinalEnd as FinalRelease, FinalEnd as FinalVoid};
-use super::validate::Checked;
-use super::{Answer, Demand, Ledger, Precheck, SchemaVersion};
+use crate::validate::Checked;
+use crate::{Answer, Demand, Ledger, Precheck, SchemaVersion};
 
 /// Defines a command. `Args` differs from `Self` where commands share a struct.
 pub(crate) trait Handler<Args = Self> {
@@ -153,7 +153,7 @@ pub(crate) trait Handler<Args = Self> {
 macro_rules! commands {
     ($($(#[doc = $doc:literal])* $(#[serde($serde:meta)])? $(#[cfg($cfg:meta)])?
         $since:literal $variant:ident($args:ty),)*) => {
-        /// A command to the ledger. `frozen/codec.rs` has its encoding.
+        /// A command to the ledger. `format/frozen/codec.rs` has its encoding.
         #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(remote = "Self")]
         pub enum Command {

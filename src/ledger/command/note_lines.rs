@@ -1,10 +1,10 @@
-//! Tells an order about its lines on other shards (`order/distant.rs`).
+//! Tells an order about its lines on other shards (`shop/order/distant.rs`).
 
 use super::prelude::*;
-use crate::cart::LineSet;
-use crate::order::distant::LineTotals;
-use crate::order::erased::ErasedLine;
-use crate::record::parts::OwnedParts;
+use crate::holds::record::parts::OwnedParts;
+use crate::shop::cart::LineSet;
+use crate::shop::order::distant::LineTotals;
+use crate::shop::order::erased::ErasedLine;
 
 /// Answers with the order, or with `Answer::Noted` if no order has this id.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
-//! Takes the units that another bucket has written off out of the total (`shelf/write_off.rs`).
+//! Takes the units that another bucket has written off out of the total (`shop/shelf/write_off.rs`).
 
 use super::prelude::*;
-use crate::bucket::shift;
+use crate::holds::bucket::shift;
 
 /// Raises a bucket's counter of reported write-offs: first at bucket 0, and then at the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

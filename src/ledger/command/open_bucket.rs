@@ -1,8 +1,8 @@
 //! Opens a single bucket. Nodes use `Configure` instead; only tests propose this command.
 
 use super::prelude::*;
-use crate::bucket::StockCounters;
-use crate::bucket::escrow::refuse_transfer_if;
+use crate::holds::bucket::StockCounters;
+use crate::holds::bucket::escrow::refuse_transfer_if;
 
 /// Opens an empty bucket. Its definition is a copy of the home shard's.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! Lets a deleted item's bucket erase its lines, once their orders know (`order/erased.rs`).
+//! Lets a deleted item's bucket erase its lines, once their orders know (`shop/order/erased.rs`).
 
 use super::prelude::*;
 

@@ -4,18 +4,18 @@
 //! similar placements take the faster path in `entry/batch_placement.rs`.
 
 use super::prelude::*;
-use crate::bucket::{Bucket, HOUR_MS};
-use crate::collapse::ReferredHold;
-use crate::hold::buyer_limit::check_buyer;
-use crate::hold::grant::{KeyLocation, new_hold};
-use crate::hold::replace::Succession;
-use crate::hold::transitions::HoldRef;
-use crate::key::hashes::KeyHashes;
-use crate::order::handover::OrderHandover;
-use crate::order::renewal::OrderRepeat;
-use crate::record::RecordStatus;
-use crate::record::parts::OwnedParts;
-use crate::seats::UnitPlan;
+use crate::holds::bucket::{Bucket, HOUR_MS};
+use crate::holds::collapse::ReferredHold;
+use crate::holds::hold::buyer_limit::check_buyer;
+use crate::holds::hold::grant::{KeyLocation, new_hold};
+use crate::holds::hold::replace::Succession;
+use crate::holds::hold::transitions::HoldRef;
+use crate::holds::key::hashes::KeyHashes;
+use crate::holds::record::RecordStatus;
+use crate::holds::record::parts::OwnedParts;
+use crate::shop::order::handover::OrderHandover;
+use crate::shop::order::renewal::OrderRepeat;
+use crate::shop::seats::UnitPlan;
 
 /// Places a hold. The hold is its own receipt under (tenant, item number, region, buyer, key).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use super::prelude::*;
-use crate::cart::LineRef;
+use crate::shop::cart::LineRef;
 
 /// Answers with the line's hold, or with `Answer::Noted` if it has none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

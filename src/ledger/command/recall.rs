@@ -1,9 +1,9 @@
-//! Brings a filed row back into memory. `history/recall.rs` has the effect.
+//! Brings a filed row back into memory. `shop/history/recall.rs` has the effect.
 
 use bytes::Bytes;
 
 use super::prelude::*;
-use crate::history::{RowId, RowStatus};
+use crate::shop::history::{RowId, RowStatus};
 
 /// Recalls a row, unless that has happened: its sale may have changed, and be in a later row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

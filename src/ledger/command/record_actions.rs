@@ -1,7 +1,7 @@
 //! Appends to the audit log. The access revision does not change.
 
 use super::prelude::*;
-use crate::access::*;
+use crate::cluster::access::*;
 
 /// Appends actions (shard 0). A retry must carry the same actions: the first identifies them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,8 +6,8 @@
 
 use super::final_end::KeyEnd;
 use super::prelude::*;
-use crate::cart::RecordAddress;
-use crate::record::RecordStatus;
+use crate::holds::record::RecordStatus;
+use crate::shop::cart::RecordAddress;
 
 /// The reason of the release.
 const REFUND_NOTE: &str = "checkout_refunded";

@@ -1,10 +1,10 @@
 //! Releases a hold. Releasing an expired hold credits nothing and is final.
 
 use super::prelude::*;
-use crate::cart::RECOVERY_NOTE;
-use crate::hold::transitions::{HoldEffect, Transition};
-use crate::key::hashes::optional_text;
-use crate::record::{HoldOperation, RecordStatus};
+use crate::holds::hold::transitions::{HoldEffect, Transition};
+use crate::holds::key::hashes::optional_text;
+use crate::holds::record::{HoldOperation, RecordStatus};
+use crate::shop::cart::RECOVERY_NOTE;
 
 /// Gives a hold's units back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Removes a webhook.
 
 use super::prelude::*;
-use crate::webhooks::WebhookId;
+use crate::cluster::webhooks::WebhookId;
 
 /// Removes a webhook (shard 0) by its id, so that a late copy spares a successor of the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,12 +2,14 @@
 
 use super::prelude::*;
 use super::ship::ShipPlan;
-use crate::cart::{BundleLine, LineRef, RecordAddress, ReturnDebt, ReturnTotals, is_line_key};
-use crate::hold::transitions::{HoldEffect, HoldRef};
-use crate::order::distant::LineTotals;
-use crate::page::tagged::is_default;
-use crate::record::RecordStatus;
-use crate::record::parts::OwnedParts;
+use crate::format::page::tagged::is_default;
+use crate::holds::hold::transitions::{HoldEffect, HoldRef};
+use crate::holds::record::RecordStatus;
+use crate::holds::record::parts::OwnedParts;
+use crate::shop::cart::{
+    BundleLine, LineRef, RecordAddress, ReturnDebt, ReturnTotals, is_line_key,
+};
+use crate::shop::order::distant::LineTotals;
 
 /// Brings a line's returned units up to `totals`, as far as they have not shipped. Answers like
 /// [`ReadLine`].

@@ -1,13 +1,13 @@
-//! Returns sold units, before or after their shipment. `hold/take_back.rs` has the effect.
+//! Returns sold units, before or after their shipment. `holds/hold/take_back.rs` has the effect.
 
 use super::prelude::*;
-use crate::cart::ReturnTotals;
-use crate::hold::transitions::{HoldEffect, Transition};
-use crate::order::Carried;
-use crate::order::typed::OrderRef;
-use crate::page::tagged::is_default;
-use crate::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
-use crate::seats::UnitIds;
+use crate::format::page::tagged::is_default;
+use crate::holds::hold::transitions::{HoldEffect, Transition};
+use crate::holds::record::{HoldOperation, HoldRecord, OPERATIONS_MAX, RecordStatus};
+use crate::shop::cart::ReturnTotals;
+use crate::shop::order::Carried;
+use crate::shop::order::typed::OrderRef;
+use crate::shop::seats::UnitIds;
 
 /// Brings sold units back to stock.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,12 +27,12 @@ pub struct Return {
     /// Whether the sender has found that the hold is a part which no bundle can return any more.
     #[serde(default)]
     pub is_orphan: bool,
-    /// The facts of other shards (`order/carried.rs`).
+    /// The facts of other shards (`shop/order/carried.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub carried: Option<Box<Carried>>,
 }
 
-/// The options of a return. Its receipt stores them as bits (`record/encoding.rs`).
+/// The options of a return. Its receipt stores them as bits (`holds/record/encoding.rs`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReturnOptions {

@@ -1,8 +1,8 @@
-//! The first step of a transfer: the donor gives up units. See `bucket/escrow.rs`.
+//! The first step of a transfer: the donor gives up units. See `holds/bucket/escrow.rs`.
 
 use super::prelude::*;
-use crate::bucket::escrow::{in_transit, refuse_transfer, refuse_transfer_if};
-use crate::bucket::{Bucket, shift};
+use crate::holds::bucket::escrow::{in_transit, refuse_transfer, refuse_transfer_if};
+use crate::holds::bucket::{Bucket, shift};
 
 /// Sends stock to another bucket of the item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Changes the access mode, a token or a tenant. Repeating a change has no effect.
 
 use super::prelude::*;
-use crate::access::*;
+use crate::cluster::access::*;
 
 /// A change of the access state (shard 0). The order of the variants is part of the format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

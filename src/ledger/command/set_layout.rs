@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use super::prelude::*;
-use crate::item::layout::{NewRegion, check_floor, check_layout_size, extended, sum_of_quotas};
+use crate::holds::item::layout::{
+    NewRegion, check_floor, check_layout_size, extended, sum_of_quotas,
+};
 
 /// Changes quotas and floors, adds regions, closes and reopens them (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Changes one shard's limits. `capacity.rs` stores them.
 
 use super::prelude::*;
-use crate::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX};
-use crate::history::HISTORY_MS_MAX;
+use crate::cluster::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX};
+use crate::shop::history::HISTORY_MS_MAX;
 
 /// Changes a shard's limits. A repetition changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

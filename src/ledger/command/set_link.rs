@@ -1,10 +1,10 @@
-//! Raises one running total of a link to another cluster. `link/mod.rs` has the protocol.
+//! Raises one running total of a link to another cluster. `shop/link/mod.rs` has the protocol.
 
 use super::adjust::TotalDelta;
 use super::prelude::*;
 use crate::events::MovementKind;
-use crate::item::lookup::first_bucket;
-use crate::link::{LINKS_MAX, LinkCounter, StockId};
+use crate::holds::item::lookup::first_bucket;
+use crate::shop::link::{LINKS_MAX, LinkCounter, StockId};
 
 /// Raises a counter to at least the given value, and changes the item's total by the difference.
 /// The first command for a peer links the item, also with a value of 0.

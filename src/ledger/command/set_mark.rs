@@ -1,7 +1,7 @@
 //! Raises the mark of a draw. The leader of the home shard proposes it.
 
 use super::prelude::*;
-use crate::draw::DrawMark;
+use crate::shop::draw::DrawMark;
 
 /// Raises the mark to at most its double. A command that is late or repeated changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

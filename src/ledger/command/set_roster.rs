@@ -1,7 +1,7 @@
 //! Replaces the roster, by compare-and-set on its revision.
 
 use super::prelude::*;
-use crate::page::value;
+use crate::format::page::value;
 
 /// Sets the roster (shard 0).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,10 +1,10 @@
 //! Adds a section to an item, or changes one. The first section makes the item distinct.
 
 use super::prelude::*;
-use crate::bucket::Bucket;
-use crate::item::lookup::first_bucket;
-use crate::seats::plan::SectionRecord;
-use crate::seats::{Section, check_item_rows, check_room_for_section};
+use crate::holds::bucket::Bucket;
+use crate::holds::item::lookup::first_bucket;
+use crate::shop::seats::plan::SectionRecord;
+use crate::shop::seats::{Section, check_item_rows, check_room_for_section};
 
 /// Sets a section's plan (home shard). Its units and their order never change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

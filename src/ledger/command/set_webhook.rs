@@ -1,8 +1,8 @@
 //! Creates a webhook or replaces its settings.
 
 use super::prelude::*;
+use crate::cluster::webhooks::*;
 use crate::events::EventCursor;
-use crate::webhooks::*;
 
 /// Sets a webhook (shard 0). The node checks the URL's origin, which is not replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

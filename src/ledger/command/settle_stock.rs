@@ -1,7 +1,7 @@
 //! The last step of a transfer: the donor records the acknowledgement. Idempotent.
 
 use super::prelude::*;
-use crate::bucket::escrow::refuse_transfer_if;
+use crate::holds::bucket::escrow::refuse_transfer_if;
 
 /// Records how many units the receiver has accepted (the donor's shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

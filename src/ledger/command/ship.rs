@@ -4,15 +4,15 @@
 //! end a day after the placement, long before some parcels leave.
 
 use super::prelude::*;
-use crate::cart::{RecordAddress, line_number};
-use crate::hold::transitions::HoldRef;
-use crate::order::Carried;
-use crate::order::distant::LineTotals;
-use crate::order::typed::HoldKind;
-use crate::page::tagged::is_default;
-use crate::record::RecordStatus;
-use crate::record::parts::OwnedParts;
-use crate::shelf::shipments::Shipped;
+use crate::format::page::tagged::is_default;
+use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::RecordStatus;
+use crate::holds::record::parts::OwnedParts;
+use crate::shop::cart::{RecordAddress, line_number};
+use crate::shop::order::Carried;
+use crate::shop::order::distant::LineTotals;
+use crate::shop::order::typed::HoldKind;
+use crate::shop::shelf::shipments::Shipped;
 
 /// Raises the number of a hold's shipped units.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,13 +22,13 @@ pub struct Ship {
     pub tenant: String,
     /// The units that have shipped so far; all sold units when absent.
     pub shipped: Option<u64>,
-    /// The number of lines that an order had when it was packed (`order/shipping.rs`).
+    /// The number of lines that an order had when it was packed (`shop/order/shipping.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub line_count: Option<usize>,
     /// The shippable units that those lines had then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unit_count: Option<u64>,
-    /// The facts of other shards (`order/carried.rs`).
+    /// The facts of other shards (`shop/order/carried.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub carried: Option<Box<Carried>>,
 }

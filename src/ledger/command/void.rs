@@ -2,12 +2,12 @@
 //! still gathering.
 
 use super::prelude::*;
-use crate::bucket::Bucket;
-use crate::collapse::ReferredHold;
-use crate::hold::grant::KeyLocation;
-use crate::hold::transitions::HoldRef;
-use crate::record::parts::OwnedParts;
-use crate::record::{HoldRecord, RecordStatus};
+use crate::holds::bucket::Bucket;
+use crate::holds::collapse::ReferredHold;
+use crate::holds::hold::grant::KeyLocation;
+use crate::holds::hold::transitions::HoldRef;
+use crate::holds::record::parts::OwnedParts;
+use crate::holds::record::{HoldRecord, RecordStatus};
 
 /// Voids a placement key, so later placements with it are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Records a webhook's progress.
 
 use super::prelude::*;
-use crate::webhooks::{WebhookProgress, WebhookRecord};
+use crate::cluster::webhooks::{WebhookProgress, WebhookRecord};
 
 /// The sender's report (shard 0). It is ignored if the webhook has changed since the sender read
 /// it, or if its cursor is behind the stored one on any shard.

@@ -242,7 +242,7 @@ impl<'de, K: Ord + Deserialize<'de>, V: Deserialize<'de>> Deserialize<'de> for S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::page::value::to_bytes;
+    use crate::format::page::value::to_bytes;
 
     #[test]
     fn behaves_and_encodes_like_a_tree_at_every_size() {

@@ -5,9 +5,9 @@ use super::ledger::{
     Batch, Command, Commands, EntryBudget, Place, PlaceRef, SchemaVersion, UnixMs,
 };
 use crate::Commands as _;
-use crate::codec::CodecError;
-use crate::frozen::Freeze;
-use crate::payload::{self as engine, Payload};
+use crate::format::codec::CodecError;
+use crate::format::frozen::Freeze;
+use crate::format::payload::{self as engine, Payload};
 
 /// Builds a [`Payload`] command by command, up to a bound in bytes.
 #[derive(Debug)]

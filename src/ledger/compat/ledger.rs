@@ -1,8 +1,8 @@
 //! One shard's deterministic state machine, with the types of schema versions 1 to 5.
 
 use crate as engine;
-use crate::frozen::Freeze;
-pub use crate::frozen::{
+use crate::format::frozen::Freeze;
+pub use crate::format::frozen::{
     Adjust, Answer, Audit, Availability, Batch, BatchOf, BatchRef, BucketAudit, Command, CommandOf,
     Commands, Configure, Confirm, CountMismatch, Define, DefineSpread, Definition, Duty, Found,
     HoldState, HoldView, ItemView, OpenBucket, Place, PlaceRef, Placement, Precheck, Query,

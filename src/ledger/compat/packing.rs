@@ -6,8 +6,8 @@ use std::fmt;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::compat::ledger::{Command, CommandOf, Ledger, PlaceRef, Placement, Precheck, Scope};
-use crate::frozen::Freeze;
-use crate::payload as engine;
+use crate::format::frozen::Freeze;
+use crate::format::payload as engine;
 use crate::{PlaceOptions, Prefetched};
 
 /// One placement in a shared buffer.

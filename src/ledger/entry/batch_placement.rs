@@ -6,15 +6,15 @@
 
 use std::sync::Arc;
 
-use crate::bucket::{Bucket, Contribution, HOUR_MS, shift};
 use crate::context::LedgerContext;
-use crate::hold::buyer_limit::check_limit;
-use crate::hold::grant::new_hold;
-use crate::hold::id::Tagger;
-use crate::key::hashes::{KeyHashes, buyer_in_region, owner_position};
-use crate::page::{PageId, PageKind};
+use crate::format::page::{PageId, PageKind};
+use crate::holds::bucket::{Bucket, Contribution, HOUR_MS, shift};
+use crate::holds::hold::buyer_limit::check_limit;
+use crate::holds::hold::grant::new_hold;
+use crate::holds::hold::id::Tagger;
+use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
+use crate::holds::record::encoding::RecordTemplate;
 use crate::planted::{Fault, planted};
-use crate::record::encoding::RecordTemplate;
 use crate::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
     Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,

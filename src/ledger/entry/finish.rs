@@ -3,10 +3,10 @@
 //! The cost depends on the changes, not on the number of holds. A violation pauses the item in the
 //! same entry on every replica; it never stops a node.
 
-use crate::bucket::Bucket;
-use crate::item::lookup::first_bucket;
-use crate::item::{ItemKey, StoredItem};
-use crate::page::{PageId, PageKind, value};
+use crate::format::page::{PageId, PageKind, value};
+use crate::holds::bucket::Bucket;
+use crate::holds::item::lookup::first_bucket;
+use crate::holds::item::{ItemKey, StoredItem};
 use crate::{BucketId, Ledger};
 
 /// Checks conservation: received + accepted = available + held + sold + written off + sent, and no

@@ -8,11 +8,11 @@ pub(super) mod rules;
 pub(super) mod slot_order;
 
 use self::batch_placement::AnswerSink;
-use super::page::PageId;
-use super::page::value::encode_value_page;
-use super::{Answer, Commands, Ledger, LogIndex};
-use crate::payload::Unpacked;
+use crate::format::page::PageId;
+use crate::format::page::value::encode_value_page;
+use crate::format::payload::Unpacked;
 use crate::planted::{Fault, planted};
+use crate::{Answer, Commands, Ledger, LogIndex};
 
 #[doc(hidden)]
 impl Ledger {

@@ -8,9 +8,9 @@ use std::hint::black_box;
 
 use smallvec::SmallVec;
 
-use crate::bucket::Bucket;
-use crate::item::ItemRecord;
-use crate::key::hashes::{KeyHashes, item_region_hash};
+use crate::holds::bucket::Bucket;
+use crate::holds::item::ItemRecord;
+use crate::holds::key::hashes::{KeyHashes, item_region_hash};
 use crate::{Ledger, NameRef, PlaceRef, ScopeRef};
 
 /// The number of placements prefetched at once: few enough to stay in the cache until used.

@@ -52,8 +52,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::bucket::Bucket;
-use crate::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
+use crate::holds::bucket::Bucket;
+use crate::holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
 use crate::{Commands, Ledger, SchemaVersion};
 
 /// Upper bounds on the clean-up work of one log entry.

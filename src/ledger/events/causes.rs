@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::bucket::Bucket;
-use crate::item::ItemKey;
-use crate::item::lookup::first_bucket;
-use crate::shelf::{ShelfChange, signed};
+use crate::holds::bucket::Bucket;
+use crate::holds::item::ItemKey;
+use crate::holds::item::lookup::first_bucket;
+use crate::shop::shelf::{ShelfChange, signed};
 use crate::{BucketRef, Count, Ledger};
 
 /// The cause of a movement. Its number is stored, so new kinds go last.

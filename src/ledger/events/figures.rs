@@ -1,8 +1,8 @@
 //! The stock figures in the summary of a bucket.
 
 use crate::ShelfFigures;
-use crate::page::tagged;
-use crate::page::varint::{VarintReader, put_bytes, put_u64};
+use crate::format::page::tagged;
+use crate::format::page::varint::{VarintReader, put_bytes, put_u64};
 
 // The first byte.
 const UNCHANGED: u8 = 0;

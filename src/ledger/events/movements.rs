@@ -8,8 +8,8 @@ use super::causes::{CauseNote, MovementKind};
 use super::figures::StockFigures;
 use super::reader::{BucketNote, EntryEvents, HoldNote};
 use super::{EventFilter, EventKind, EventKinds};
-use crate::page::varint::{VarintReader, put_bytes};
-use crate::shelf::signed;
+use crate::format::page::varint::{VarintReader, put_bytes};
+use crate::shop::shelf::signed;
 use crate::{BucketId, HoldView, ItemName, ItemNumber, ItemView, UnixMs};
 
 #[derive(Debug, Clone, PartialEq, Eq)]

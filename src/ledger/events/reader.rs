@@ -14,14 +14,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::causes::{CauseNote, MovementKind};
 use super::figures::StockFigures;
 use super::{EventFilter, EventKind, form, tag};
-use crate::cart::LinePart;
-use crate::hold::replace::Predecessor;
-use crate::hold::view::hold_view;
-use crate::order::change::AddedBy;
-use crate::page::value;
-use crate::page::varint::VarintReader;
+use crate::format::page::value;
+use crate::format::page::varint::VarintReader;
+use crate::holds::hold::replace::Predecessor;
+use crate::holds::hold::view::hold_view;
+use crate::holds::record::{HoldOperation, HoldRecord};
 use crate::planted::{Fault, planted};
-use crate::record::{HoldOperation, HoldRecord};
+use crate::shop::cart::LinePart;
+use crate::shop::order::change::AddedBy;
 use crate::{
     BucketId, BucketRef, HoldId, HoldView, ItemName, ItemNumber, ItemView, RegionOrdinal, ShardId,
     UnixMs,

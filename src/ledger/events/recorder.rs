@@ -9,15 +9,15 @@ use std::ops::Range;
 use super::causes::{CauseNote, MovementKind, PendingCauses, StockBalance};
 use super::figures::StockFigures;
 use super::{EventKind, form, tag};
-use crate::bucket::Bucket;
-use crate::item::{ItemKey, ItemRecord};
-use crate::order::change::OrderChanges;
-use crate::page::value;
-use crate::page::varint::{put_bytes, put_u64};
-use crate::record::encoding::{OperationReceipts, RecordTemplate};
-use crate::record::parts::PartTag;
-use crate::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
-use crate::shelf::signed;
+use crate::format::page::value;
+use crate::format::page::varint::{put_bytes, put_u64};
+use crate::holds::bucket::Bucket;
+use crate::holds::item::{ItemKey, ItemRecord};
+use crate::holds::record::encoding::{OperationReceipts, RecordTemplate};
+use crate::holds::record::parts::PartTag;
+use crate::holds::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
+use crate::shop::order::change::OrderChanges;
+use crate::shop::shelf::signed;
 use crate::{BucketRef, Ledger, ReturnOptions};
 
 /// Stands in for the idempotency key, without which a record does not decode.

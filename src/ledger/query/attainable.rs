@@ -1,7 +1,7 @@
 //! The most that a placement could get once every hold has ended, if no operator steps in.
 
-use crate::bucket::Bucket;
-use crate::seats::{UnitChoice, UnitWish};
+use crate::holds::bucket::Bucket;
+use crate::shop::seats::{UnitChoice, UnitWish};
 use crate::{Ledger, Mode, NameRef, PlaceRef};
 
 /// The bounds on a placement that one shard knows.

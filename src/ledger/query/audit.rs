@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::bucket::{Bucket, TransferCounters};
 use crate::entry::finish::is_conserved;
-use crate::item::{ItemKey, StoredItem};
-use crate::slot::HoldSlot;
+use crate::holds::bucket::{Bucket, TransferCounters};
+use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::slot::HoldSlot;
 use crate::{BucketId, Found, ItemNumber, Ledger, NameRef, UnixMs};
 
 /// After this many holds, the query stops at the end of the current slot. Each query may cost a

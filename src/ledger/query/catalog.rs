@@ -2,9 +2,9 @@
 
 use std::ops::Bound;
 
-use crate::bucket::Bucket;
-use crate::item::{ItemKey, StoredItem};
-use crate::recent_sales::SalesRate;
+use crate::holds::bucket::Bucket;
+use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::recent_sales::SalesRate;
 use crate::{Ledger, Mode, UnixMs};
 
 /// The most names that one step visits. The shard waits for the step.

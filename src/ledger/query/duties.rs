@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use crate::bucket::escrow::in_transit;
-use crate::bucket::{Bucket, TransferCounters};
-use crate::item::lookup::bucket_ref;
-use crate::item::{ItemKey, StoredItem};
+use crate::holds::bucket::escrow::in_transit;
+use crate::holds::bucket::{Bucket, TransferCounters};
+use crate::holds::item::lookup::bucket_ref;
+use crate::holds::item::{ItemKey, StoredItem};
 use crate::{
     AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,
     Levels, NoteWriteOffs, PairLevel,

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::audit::{AuditSource, RECOUNT_HOLDS_MAX};
-use crate::bucket::Bucket;
-use crate::bucket::escrow::in_transit;
 use crate::collect::CollectTree;
-use crate::item::{ItemKey, StoredItem};
-use crate::record::HoldRecord;
-use crate::slot::HoldSlot;
+use crate::holds::bucket::Bucket;
+use crate::holds::bucket::escrow::in_transit;
+use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::record::HoldRecord;
+use crate::holds::slot::HoldSlot;
 use crate::{
     Availability, BucketStock, Found, HoldState, ItemName, Ledger, NameRef, Query, Receipt,
     ScopeRef, ShardId, StockFacts,

@@ -1,10 +1,10 @@
 //! Lists one item's holds in the order of their ids, at once or in short steps.
 
 use super::find::HoldFilter;
-use crate::bucket::Bucket;
-use crate::item::{ItemKey, StoredItem};
-use crate::key::hashes::slot_of;
-use crate::record::HoldRecord;
+use crate::holds::bucket::Bucket;
+use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::key::hashes::slot_of;
+use crate::holds::record::HoldRecord;
 use crate::{Found, HoldId, HoldState, HoldView, Ledger, NameRef};
 
 /// The records that one step reads. A sale waits for one step at each of its many turns.

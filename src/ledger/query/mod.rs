@@ -12,8 +12,8 @@ pub(super) mod sold_out;
 use serde::{Deserialize, Serialize};
 
 pub use self::audit::{Audit, BucketAudit, CountMismatch, Recount};
-use super::link::ItemLinks;
-use super::{
+use crate::shop::link::ItemLinks;
+use crate::{
     AcceptStock, BucketId, BucketRef, Configure, EraseCopy, HoldId, HoldState, HoldView, ItemName,
     ItemNumber, ItemRef, ItemView, KeyScope, LowerBegin, Mode, NoteWriteOffs, PauseReason,
     Referral, RegionOrdinal, Roster, ShardId, ShelfFigures, UnixMs,

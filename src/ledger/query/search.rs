@@ -1,15 +1,15 @@
 //! Finds a buyer's holds, or the unshipped sales, among a tenant's items on this shard, in steps.
 //!
-//! A buyer's records lie in one slot of each bucket that `bucket/buyers.rs` lists, and a slot's
+//! A buyer's records lie in one slot of each bucket that `holds/bucket/buyers.rs` lists, and a slot's
 //! sums show whether it has unshipped units. A step reads such slots in the order of their items'
 //! names. It never reads another tenant's records.
 
 use std::ops::Bound;
 
 use super::find::HoldFilter;
-use crate::cart::LinePart;
-use crate::item::ItemKey;
-use crate::key::hashes::slot_of;
+use crate::holds::item::ItemKey;
+use crate::holds::key::hashes::slot_of;
+use crate::shop::cart::LinePart;
 use crate::{BucketId, HoldState, HoldView, Ledger, NameRef};
 
 /// The work of one step, in records read. The shard waits for the step.

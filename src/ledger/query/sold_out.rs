@@ -4,7 +4,7 @@
 //! is sold out, or whether a bundle's parts are.
 
 use super::catalog::STEP_NAMES;
-use crate::item::{ItemKey, StoredItem};
+use crate::holds::item::{ItemKey, StoredItem};
 use crate::{Ledger, Mode, PauseReason, SoldOutItem};
 
 /// The result of one step through a tenant's items.

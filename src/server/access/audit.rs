@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use holdfast_ledger::access::ActionRecord;
+use holdfast_ledger::cluster::access::ActionRecord;
 use parking_lot::Mutex;
 
 use super::rate::RateLimiter;

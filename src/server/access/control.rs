@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::UnixMs;
-use holdfast_ledger::access::{AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState};
+use holdfast_ledger::cluster::access::{
+    AccessMark, AccessPages, TenantLimits, TokenRecord, TokenState,
+};
 use holdfast_ledger::planted::{Fault, planted};
 use parking_lot::RwLock;
 

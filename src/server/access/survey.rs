@@ -13,7 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::cluster::access::AccessMark;
 use holdfast_ledger::{LeaderId, LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use holdfast_ledger::access::TenantLimits;
+use holdfast_ledger::cluster::access::TenantLimits;
 
 use super::rate::RateLimiter;
 use super::throttled::{LimitPolicy, Throttled, throttled_for};

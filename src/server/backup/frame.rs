@@ -12,8 +12,10 @@
 //! format gets a new envelope version. `tests/formats` has samples.
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_ledger::access::AccessMark;
-use holdfast_ledger::codec::{self, CodecError, ENVELOPE_HEADER_BYTES, MAGIC, RECORD_BYTES_MAX};
+use holdfast_ledger::cluster::access::AccessMark;
+use holdfast_ledger::format::codec::{
+    self, CodecError, ENVELOPE_HEADER_BYTES, MAGIC, RECORD_BYTES_MAX,
+};
 use holdfast_ledger::{HomeRule, LogIndex, NodeId, SchemaVersion, Settings, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use holdfast_ledger::ShardId;
-use holdfast_ledger::history::VolumeName;
+use holdfast_ledger::shop::history::VolumeName;
 use serde::{Deserialize, Serialize};
 
 /// The most volumes that are named. A mark must fit the label of an encrypted file.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::UnixMs;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use parking_lot::Mutex;
 
 use super::{BackupParts, BackupSource};

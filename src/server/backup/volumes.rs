@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use holdfast_ledger::history::VolumeName;
+use holdfast_ledger::shop::history::VolumeName;
 use holdfast_ledger::{PageKey, ShardId};
 
 use super::{BackupFrame, BackupSource, MissingVolumes};

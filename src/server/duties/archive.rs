@@ -9,8 +9,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::cart::RecordAddress;
-use holdfast_ledger::order::ArchiveCursor;
+use holdfast_ledger::shop::cart::RecordAddress;
+use holdfast_ledger::shop::order::ArchiveCursor;
 use holdfast_ledger::{
     ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Ledger, Precheck, ShardId, UnixMs,
 };

@@ -1,5 +1,5 @@
 //! Ends the lines of a shard's ended carts (steps 5 and 6 in `ledger/cart`), and delivers the
-//! returns of its bundles and carts (`ledger/cart/returns.rs`).
+//! returns of its bundles and carts (`ledger/shop/cart/returns.rs`).
 //!
 //! The work comes from applied state, so a new leader continues it. A cursor keeps the lines of an
 //! unreachable shard from starving the others.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_ledger::cart::{LineRef, RecordAddress, ReturnDelivery};
+use holdfast_ledger::shop::cart::{LineRef, RecordAddress, ReturnDelivery};
 use holdfast_ledger::{Answer, Command, HoldView, ShardId};
 use tokio::sync::watch;
 

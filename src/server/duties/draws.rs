@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_ledger::draw::NUMBER_RANGE;
+use holdfast_ledger::shop::draw::NUMBER_RANGE;
 use holdfast_ledger::{Command, ItemRef, SetMark};
 use tokio::sync::watch;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
-use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::shop::history::{Volume, VolumeName};
 use tokio::sync::watch;
 
 use crate::routing::{MemberSpec, Router};

@@ -5,7 +5,7 @@
 
 use axum::routing::MethodFilter;
 use futures_util::future::BoxFuture;
-use holdfast_ledger::access::{Scopes, TokenState};
+use holdfast_ledger::cluster::access::{Scopes, TokenState};
 use holdfast_ledger::{Mode, OperationKind};
 
 use super::access::policy::Permission;

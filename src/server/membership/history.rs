@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_ledger::history::VolumeName;
+use holdfast_ledger::shop::history::VolumeName;
 use holdfast_ledger::{NodeId, NodeOperation, OperationStep, ShardId};
 
 use super::member_rpc::member_spec;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::{LogIndex, NodeId, Roster, RosterNode, SchemaRange, ShardId};
 use serde::{Deserialize, Serialize};
 

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use holdfast_client::Credentials;
+use holdfast_ledger::cluster::webhooks::WebhookId;
 use holdfast_ledger::events::EventCursor;
 use holdfast_ledger::planted::{Fault, planted};
-use holdfast_ledger::webhooks::WebhookId;
 use holdfast_ledger::{Command, ROSTER_SHARD, UnixMs, WebhookReached};
 use parking_lot::Mutex;
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::ShardId;
-use holdfast_ledger::history::Volume;
+use holdfast_ledger::shop::history::Volume;
 
 use super::recover::{Ownership, last_volumes};
 use super::volumes::{OfflineVolumes, ShardVolume, VolumeProgress};

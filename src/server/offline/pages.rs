@@ -1,6 +1,6 @@
 //! Reads a page database from a private copy.
 
-use holdfast_ledger::history::VolumeName;
+use holdfast_ledger::shop::history::VolumeName;
 use holdfast_ledger::{Ledger, LoadError, PageLoader, ShardId, Turn};
 
 use crate::storage::pages::{AtRest, PageError, PageStore, SledPages};

@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::shop::history::{Volume, VolumeName};
 use holdfast_ledger::{Ledger, ShardId};
 
 use super::backup::spool_directory;

@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::{NodeId, ShardId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! The application types of a Raft group, and its entries as the log stores them.
 
 use bytes::Bytes;
-use holdfast_ledger::codec::{self, CodecError};
-use holdfast_ledger::payload::{self, Payload};
+use holdfast_ledger::format::codec::{self, CodecError};
+use holdfast_ledger::format::payload::{self, Payload};
 use holdfast_ledger::{Answer, LeaderId, LogIndex, NodeId, UnixMs};
 use openraft::EntryPayload;
 use openraft::type_config::alias::{CommittedLeaderIdOf, EntryOf, LogIdOf};

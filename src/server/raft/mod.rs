@@ -16,7 +16,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use holdfast_ledger::payload::{
+pub use holdfast_ledger::format::payload::{
     EntryBuilder, PackedCommand, PackedPlace, PackedPlaces, Packer, Payload, packed,
 };
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::{Command, Commands, Ledger, NodeId, Settings, ShardId};
 use openraft::type_config::alias::{StoredMembershipOf, VoteOf};
 use openraft::{EntryPayload, Membership};

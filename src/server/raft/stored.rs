@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::format::codec::{self, CodecError};
 use holdfast_ledger::{LeaderId, NodeId};
 use openraft::type_config::alias::VoteOf;
 use serde::Serialize;

@@ -5,9 +5,9 @@
 //!
 //! The order of fields and variants is part of the wire format.
 
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::{
-    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs, frozen,
+    BucketId, BucketRef, ItemRef, ItemView, Levels, RegionOrdinal, ShardId, UnixMs, format::frozen,
 };
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use holdfast_ledger::cart::{PlainCart, PlainCartView};
+use holdfast_ledger::shop::cart::{PlainCart, PlainCartView};
 use holdfast_ledger::{Answer, CommitPoint, NodeId};
 use serde::{Deserialize, Serialize};
 

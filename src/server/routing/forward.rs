@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::format::codec::{self, CodecError};
 use holdfast_ledger::{PauseReason, SchemaVersion, ShardId};
 use serde::{Deserialize, Serialize};
 

@@ -8,8 +8,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::ROSTER_SHARD;
-use holdfast_ledger::access::AccessMark;
-use holdfast_ledger::codec;
+use holdfast_ledger::cluster::access::AccessMark;
+use holdfast_ledger::format::codec;
 use serde::{Deserialize, Serialize};
 
 use super::entrance::Service;

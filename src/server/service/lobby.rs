@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 
 use super::entrance::Service;
 use super::peers::respond;

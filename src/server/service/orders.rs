@@ -1,8 +1,8 @@
 //! Opens, resumes and searches order books. `carts` places the orders.
 
 use futures_util::future::try_join_all;
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::order::{ChangeObstacle, FoundOrders, OrderPosition, ShelfCover};
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::order::{ChangeObstacle, FoundOrders, OrderPosition, ShelfCover};
 use holdfast_ledger::{
     Answer, BucketRef, ChangeOrder, Command, HoldId, HoldView, Ledger, Mode, OrderBook,
     PauseReason, Refusal, SetMode, SetOrderBook,
@@ -49,7 +49,7 @@ impl Gateway {
     }
 
     /// Returns whether a restore's pause forbids the refusal of a cart that takes the steps. For a
-    /// whole one, the gate decides (`ledger/hold/restored.rs`).
+    /// whole one, the gate decides (`ledger/holds/hold/restored.rs`).
     pub(super) fn awaits_reopening(&self, CartOrder { cart, lines }: &CartOrder) -> bool {
         let tenant = &cart.name.tenant;
         let has_pause =

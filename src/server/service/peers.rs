@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::format::codec::{self, CodecError};
 use serde::Serialize;
 
 use super::access::ACCESS_FRAME;

@@ -1,5 +1,5 @@
 //! Brings the statements about a collapsed item to its home shard, with the facts of its dormant
-//! buckets. Every door leads through here. `ledger/collapse/mod.rs` has the rules.
+//! buckets. Every door leads through here. `ledger/holds/collapse/mod.rs` has the rules.
 
 use std::time::Duration;
 

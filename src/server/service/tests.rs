@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::draw::DrawRules;
+use holdfast_ledger::shop::draw::DrawRules;
 use holdfast_ledger::{
     Answer, Command, Confirm, Found, HoldId, KeyScope, PauseReason, Place, Query, Receipt, Refusal,
     ShardId, UnixMs,

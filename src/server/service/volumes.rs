@@ -1,6 +1,6 @@
 //! The operator's view of the volumes of history, and the check before one is given up.
 
-use holdfast_ledger::history::HistoryFigures;
+use holdfast_ledger::shop::history::HistoryFigures;
 use holdfast_ledger::{Ledger, ShardId};
 
 use super::gateway::{FailedReply, Gateway};

@@ -1,5 +1,5 @@
 //! Keeps a buyer's placements and reacquisitions out of the log until the item's draw admits the
-//! buyer, and verdicts until a restored cluster is reopened (`ledger/hold/restored.rs`).
+//! buyer, and verdicts until a restored cluster is reopened (`ledger/holds/hold/restored.rs`).
 //!
 //! The bucket's own shard knows that the item has a draw. The mark comes from this node's replica
 //! of the home shard, and is 0 if that knows none: a lagging replica admits late, never early.
@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_ledger::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
 use holdfast_ledger::planted::{Fault, planted};
+use holdfast_ledger::shop::draw::{DrawRef, DrawStock, RAISE_EVERY_MS};
 use holdfast_ledger::{
     Answer, Confirm, Found, HoldState, HoldView, ItemRef, Ledger, NameRef, NotAdmitted, Precheck,
     Query, Refusal, RestoredShard, ShardId,

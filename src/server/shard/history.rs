@@ -10,7 +10,7 @@
 //! overtake a queued placement, and is refused while one names such a record. So no record leaves
 //! between the admission of a command and its entry.
 
-use holdfast_ledger::history::{FiledHit, HistoryUse};
+use holdfast_ledger::shop::history::{FiledHit, HistoryUse};
 use holdfast_ledger::{Answer, Command, Found, Ledger, Query, Receipt, Refusal};
 
 use super::in_flight::FlightKey;

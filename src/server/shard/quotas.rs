@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_ledger::cart::{CartRole, LinePart, WholeLine, is_line_key};
+use holdfast_ledger::shop::cart::{CartRole, LinePart, WholeLine, is_line_key};
 use holdfast_ledger::{
     Answer, ChangeOrder, Command, LeaderId, Ledger, NameRef, PlaceRef, Precheck, Refusal,
 };

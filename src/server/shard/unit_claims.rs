@@ -6,7 +6,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::shop::seats::UnitChoice;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -10,7 +10,7 @@
 use std::io;
 use std::path::Path;
 
-use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::format::codec::{self, CodecError};
 use holdfast_ledger::{HomeRule, Homes, Ledger, NodeId, Settings, ShardId, UnixMs};
 use ring::hmac;
 use serde::{Deserialize, Serialize};

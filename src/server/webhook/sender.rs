@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use holdfast_ledger::cluster::webhooks::{
+    WebhookFailure, WebhookProgress, WebhookRecord, WebhookSpec,
+};
 use holdfast_ledger::events::{EventCursor, EventFilter, EventKinds, EventPosition};
 use holdfast_ledger::planted::{Fault, planted};
-use holdfast_ledger::webhooks::{WebhookFailure, WebhookProgress, WebhookRecord, WebhookSpec};
 use holdfast_ledger::{LogIndex, UnixMs, WebhookReached};
 use http::{Request, StatusCode};
 

@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_ledger::webhooks::WebhookRecord;
+use holdfast_ledger::cluster::webhooks::WebhookRecord;
 use ring::hmac::{self, HMAC_SHA256};
 
 /// A signing key. It has no `Debug`, so that it cannot reach a log.

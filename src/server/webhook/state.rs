@@ -1,6 +1,6 @@
 //! Names and explains the condition of a webhook.
 
-use holdfast_ledger::webhooks::{WebhookFailure, WebhookProgress};
+use holdfast_ledger::cluster::webhooks::{WebhookFailure, WebhookProgress};
 use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;

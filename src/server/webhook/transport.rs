@@ -7,7 +7,7 @@ use bytes::Bytes;
 use holdfast_client::Credentials;
 use holdfast_client::connector::{Connector, Pool, TlsRejection};
 use holdfast_ledger::UnixMs;
-use holdfast_ledger::webhooks::WebhookFailure;
+use holdfast_ledger::cluster::webhooks::WebhookFailure;
 use http::header::{DATE, RETRY_AFTER};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};

@@ -1,8 +1,8 @@
 //! Commands that the tests of several crates send.
 
+use holdfast_ledger::cluster::webhooks::WebhookSpec;
 use holdfast_ledger::events::EventCursor;
-use holdfast_ledger::seats::{UnitChoice, UnitIds};
-use holdfast_ledger::webhooks::WebhookSpec;
+use holdfast_ledger::shop::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::{
     Answer, BucketId, BucketRef, Command, CopyAnswered, Duty, ItemName, LimitChange, NoteWriteOffs,
     Place, SetLimits, SetWebhook, SettleStock, ShardId,

@@ -1,6 +1,6 @@
 //! Applies entries. Times are Unix ms.
 
-use holdfast_ledger::payload::{EntryBuilder, PackedCommand, packed};
+use holdfast_ledger::format::payload::{EntryBuilder, PackedCommand, packed};
 use holdfast_ledger::{
     Answer, Batch, Command, Commands, EntryBudget, Ledger, LogIndex, PlaceRef, SchemaVersion,
     Settings, ShardId, UnixMs,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_client::Client;
-use holdfast_ledger::draw::Numbering;
+use holdfast_ledger::shop::draw::Numbering;
 use holdfast_server::runtime::{Instant, now};
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_client::Client;
 use holdfast_client::api::Timestamp;
-use holdfast_ledger::draw::Numbering;
+use holdfast_ledger::shop::draw::Numbering;
 use holdfast_server::clock::WallClock;
 use holdfast_server::runtime::{now, sleep};
 use holdfast_server::shard::time_between;

@@ -2,8 +2,8 @@
 
 use clap::ValueEnum;
 use holdfast_client::api::UNITS_MAX;
-pub(crate) use holdfast_ledger::paid::is_digits;
-use holdfast_ledger::paid::is_scientific;
+pub(crate) use holdfast_ledger::shop::paid::is_digits;
+use holdfast_ledger::shop::paid::is_scientific;
 use holdfast_server::http::NameRule;
 
 /// Spreadsheets evaluate a cell that begins with one of these.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_client::ItemInfo;
 use holdfast_client::api::{TTL_MS_MAX, Timestamp, UNITS_MAX};
 use holdfast_ledger::HoldRules;
-use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
+use holdfast_ledger::cluster::capacity::SOLD_RETENTION_MS_MAX;
 use holdfast_server::http::{EXTENDS_MAX, METADATA_BYTES_MAX};
 use serde_json::{Value, json};
 

@@ -43,7 +43,7 @@ impl Log {
         let index = kit::next_index(&self.ledger);
         let answers = self.ledger.apply(index, &payload.batch().expect("a batch"));
         let record = (&payload, &answers, self.ledger.digest());
-        let record = holdfast_ledger::codec::encode(&record).expect("within the limit");
+        let record = holdfast_ledger::format::codec::encode(&record).expect("within the limit");
         self.history = xxh3_64_with_seed(&record, self.history);
         answers
     }

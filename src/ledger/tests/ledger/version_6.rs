@@ -2,7 +2,7 @@
 
 use holdfast_ledger::compat::ledger::{Answer, Command, Extend, Refusal, SchemaVersion, UnixMs};
 use holdfast_ledger::compat::{EntryBuilder, packed};
-use holdfast_ledger::payload::Payload;
+use holdfast_ledger::format::payload::Payload;
 
 use crate::log::{Log, define, limited, place, restart};
 

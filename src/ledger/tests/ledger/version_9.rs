@@ -4,8 +4,8 @@
 
 use std::fs;
 
-use holdfast_ledger::payload::{EntryBuilder, Payload, packed};
-use holdfast_ledger::{Command, HomeRule, Ledger, SchemaVersion, ShardId, UnixMs, codec};
+use holdfast_ledger::format::payload::{EntryBuilder, Payload, packed};
+use holdfast_ledger::{Command, HomeRule, Ledger, SchemaVersion, ShardId, UnixMs, format::codec};
 
 use crate::kit;
 use crate::spread_shop::SpreadShop;

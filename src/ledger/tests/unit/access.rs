@@ -1,7 +1,7 @@
 //! The access pages at their limits.
 
 use super::*;
-use crate::access::*;
+use crate::cluster::access::*;
 
 fn set(shard: &mut Shard, change: SetAccess) -> AccessReply {
     let Answer::Access(reply) = shard.one(1, change.into()) else { panic!("no reply") };

@@ -3,10 +3,10 @@
 use super::cart_shop::*;
 use super::*;
 use crate::HoldState::{Held, Released, Returned, Sold};
-use crate::cart::{
+use crate::holds::record::encoding::RECORD_BYTES_MAX;
+use crate::shop::cart::{
     BundlePart, CartDriver, CartOrder, CartOutcome, LINES_MAX, reconcile_carts, reconcile_returns,
 };
-use crate::record::encoding::RECORD_BYTES_MAX;
 
 /// Each ticket includes two parking places and a shirt.
 const PARTS: Parts = &[(PARKING, 2), (SHIRT, 1)];

@@ -3,7 +3,7 @@
 use super::cart_shop::*;
 use super::*;
 use crate::HoldState::{Held, Released, Returned, Sold};
-use crate::cart::{CartHold, reconcile_carts};
+use crate::shop::cart::{CartHold, reconcile_carts};
 
 /// Ann's cart is on shard 0, and its line on shard 1.
 const TWO: &[usize] = &[TICKET, PARKING];

@@ -1,7 +1,7 @@
 //! Two shards and three items, for the tests of carts.
 
 use super::*;
-use crate::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, CartSurvey, LineSite};
+use crate::shop::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, CartSurvey, LineSite};
 
 /// Items. An item's number modulo 2 is its shard.
 pub(super) const TICKET: usize = 0;

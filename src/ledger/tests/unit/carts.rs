@@ -3,7 +3,7 @@
 use super::cart_shop::*;
 use super::*;
 use crate::HoldState::{Expired, Held, Released, Returned, Sold};
-use crate::cart::{CartOrder, CartOutcome, LINES_MAX};
+use crate::shop::cart::{CartOrder, CartOutcome, LINES_MAX};
 
 /// A shop with one unit of each item, and an order for all three.
 fn empty() -> (TestShop, CartOrder) {
@@ -267,5 +267,5 @@ fn largest_cart_keeps_its_texts_and_its_share_of_a_page() {
     assert_eq!(cart.lines().len(), LINES_MAX);
     let mut bytes = Vec::new();
     shop.0[0].hold(&cart.id, "t").expect("the cart").record.encode(&mut bytes);
-    assert!(bytes.len() <= crate::record::encoding::RECORD_BYTES_MAX);
+    assert!(bytes.len() <= crate::holds::record::encoding::RECORD_BYTES_MAX);
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::waiting::{define_list, set_mode, waiting};
 use super::*;
 use crate::events::{EntryEvents, EventData, EventFilter, EventKind, EventKinds};
-use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use crate::seats::{UnitChoice, UnitIds};
+use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use crate::shop::seats::{UnitChoice, UnitIds};
 
 /// The histories of one run, unless `LAWS_CASES` is set.
 const SEEDS: u64 = 4;

@@ -56,7 +56,7 @@ fn all_due(holds: u64, units: u64) -> Shard {
 
 #[test]
 fn the_commands_of_one_entry_sweep_a_bounded_number_of_due_holds() {
-    let bound = u64::from(bucket::expiry::SWEPT_FOR_COMMANDS_MAX);
+    let bound = u64::from(holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX);
     let mut shard = all_due(bound * 2 + 1, 1);
     let (little, held) = (
         |available| Refusal::InsufficientStock { available },
@@ -80,7 +80,7 @@ fn the_commands_of_one_entry_sweep_a_bounded_number_of_due_holds() {
 
 #[test]
 fn few_due_holds_of_many_units_are_within_reach() {
-    let bound = u64::from(bucket::expiry::SWEPT_FOR_COMMANDS_MAX);
+    let bound = u64::from(holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX);
     let mut shard = all_due(bound, 3);
     let command = place("x", "1", bound * 3);
     assert!(matches!(shard.ledger.precheck(&command), Precheck::Admit(_)));
@@ -112,11 +112,13 @@ fn what_is_within_reach_is_what_the_sweeping_gives_to_the_unit() {
     else {
         panic!("all of it is out of reach of one entry");
     };
-    assert!(available > u64::from(bucket::expiry::SWEPT_FOR_COMMANDS_MAX) && available < total);
+    assert!(
+        available > u64::from(holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX) && available < total
+    );
     let before = shard.ledger.figures().expired;
     assert_eq!(shard.hold(5_000, place("x", "2", available)).quantity, available);
     let swept = shard.ledger.figures().expired - before;
-    assert_eq!(swept, u64::from(bucket::expiry::SWEPT_FOR_COMMANDS_MAX));
+    assert_eq!(swept, u64::from(holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX));
     let audit = shard.audit();
     assert!(audit.buckets[0].holds && audit.buckets[0].available == 0, "{audit:?}");
 }

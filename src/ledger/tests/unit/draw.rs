@@ -1,7 +1,7 @@
 //! A draw's rules, value, mark and page.
 
 use super::*;
-use crate::draw::{DrawRules, ItemUse, NUMBER_RANGE};
+use crate::shop::draw::{DrawRules, ItemUse, NUMBER_RANGE};
 
 fn with_draw(source: &str, opens_at: Option<u64>) -> Command {
     let Command::Define(mut define) = define(100) else { panic!("a definition") };

@@ -1,10 +1,10 @@
 //! The rule `tenant`, and the states that a regroup could get wrong.
 
 use super::*;
-use crate::cart::{CartDriver, CartOrder, CartSurvey, is_lost_line};
-use crate::draw::DrawRules;
-use crate::link::{LinkCounter, StockId};
-use crate::paid::Shards;
+use crate::shop::cart::{CartDriver, CartOrder, CartSurvey, is_lost_line};
+use crate::shop::draw::DrawRules;
+use crate::shop::link::{LinkCounter, StockId};
+use crate::shop::paid::Shards;
 
 const SHARDS: u16 = 4;
 

@@ -7,9 +7,9 @@
 
 use super::links::links_of;
 use super::*;
-use crate::link::ItemLinks;
-use crate::link::round::{Levelling, LinkCall, LinkRound};
 use crate::planted::{Fault, ON_THIS_THREAD};
+use crate::shop::link::ItemLinks;
+use crate::shop::link::round::{Levelling, LinkCall, LinkRound};
 
 const SEEDS: u64 = 60;
 const STEPS: usize = 500;

@@ -1,9 +1,9 @@
 //! The rules of one cluster's links, and the transfers that a round chooses.
 
 use super::*;
-use crate::link::LinkCounter::{Accepted, Sent};
-use crate::link::round::{Levelling, LinkPurpose, LinkRound};
-use crate::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
+use crate::shop::link::LinkCounter::{Accepted, Sent};
+use crate::shop::link::round::{Levelling, LinkPurpose, LinkRound};
+use crate::shop::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
 
 const PEER: StockId = StockId(7);
 

@@ -44,8 +44,8 @@ mod whole_carts;
 
 use std::collections::BTreeMap;
 
-use super::page::PAGE_BYTES_MAX;
 use super::*;
+use crate::format::page::PAGE_BYTES_MAX;
 
 /// Lets tests write `arguments.into()` for a command.
 macro_rules! into_commands {

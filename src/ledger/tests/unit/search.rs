@@ -64,7 +64,7 @@ fn busy_bucket_has_one_entry_of_16_bytes_for_each_slot() {
     shard.one(1, create(name()));
     shard.apply(1, (0..500).map(|at| hold(name(), &format!("b{at}"), 0)).collect());
     assert_eq!((entries(&reloaded(&mut shard.ledger)), entries(&shard.ledger)), (4, 4));
-    assert_eq!(size_of::<bucket::buyers::BuyerEntry>(), 16);
+    assert_eq!(size_of::<holds::bucket::buyers::BuyerEntry>(), 16);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::cart_shop::{PARKING, SHIRT, START, TICKET, TestShop, extend, item, order};
 use super::kit::switch_rules;
 use super::*;
-use crate::draw::DrawRules;
+use crate::shop::draw::DrawRules;
 
 const HOUR_MS: u64 = 3_600_000;
 const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::FIFTH, SchemaVersion::SIXTH];

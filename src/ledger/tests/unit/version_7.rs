@@ -4,8 +4,8 @@ use super::bundles::{sell, sold, sold_shop, unlimited};
 use super::cart_shop::*;
 use super::kit::switch_rules;
 use super::*;
-use crate::cart::{LINES_MAX, LineReceipt, reconcile_returns};
-use crate::record::encoding::RECORD_BYTES_MAX;
+use crate::holds::record::encoding::RECORD_BYTES_MAX;
+use crate::shop::cart::{LINES_MAX, LineReceipt, reconcile_returns};
 
 const VERSIONS: [SchemaVersion; 2] = [SchemaVersion::SIXTH, SchemaVersion::SEVENTH];
 /// The last moment at which the sales of the first hour are remembered.

@@ -2,7 +2,7 @@
 
 use super::kit::{cursor, new_webhook};
 use super::*;
-use crate::webhooks::*;
+use crate::cluster::webhooks::*;
 
 /// Applies a command and returns the first webhook.
 fn apply(shard: &mut Shard, command: impl Into<Command>) -> Option<WebhookRecord> {

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use holdfast_ledger::frozen::Freeze;
+use holdfast_ledger::format::frozen::Freeze;
 use serde::{Deserialize, Serialize};
 
 use super::{Group, Payload, ProposeError};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_ledger::frozen::Freeze;
+use holdfast_ledger::format::frozen::Freeze;
 use serde::{Deserialize, Serialize};
 
 use super::{Consistency, Hop};

@@ -2,7 +2,7 @@
 
 use axum::response::Response;
 use holdfast_ledger::NodeId;
-use holdfast_ledger::access::{ACTION_TEXT_BYTES_MAX, ActionRecord};
+use holdfast_ledger::cluster::access::{ACTION_TEXT_BYTES_MAX, ActionRecord};
 
 use super::access_read_doc;
 use super::bodies::{ActionBody, ActionList};

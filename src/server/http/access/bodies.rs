@@ -5,7 +5,9 @@ use std::num::NonZero;
 use holdfast_client::api::Timestamp;
 use holdfast_ledger::Homes;
 use holdfast_ledger::UnixMs;
-use holdfast_ledger::access::{AccessMark, ActionRecord, TenantLimits, TokenRecord, TokenState};
+use holdfast_ledger::cluster::access::{
+    AccessMark, ActionRecord, TenantLimits, TokenRecord, TokenState,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 

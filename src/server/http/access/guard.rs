@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use holdfast_ledger::access::Scopes;
+use holdfast_ledger::cluster::access::Scopes;
 
 use super::policy::Permission;
 use super::positions::Positions;

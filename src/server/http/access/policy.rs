@@ -1,6 +1,6 @@
 //! Checks a route's permission, and classifies routes for the audit log and for limits.
 
-use holdfast_ledger::access::Scopes;
+use holdfast_ledger::cluster::access::Scopes;
 
 use crate::access::{Principal, Priority};
 use crate::http::route::Route;

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::access::{TENANTS_MAX, TOKENS_MAX};
+use holdfast_ledger::cluster::access::{TENANTS_MAX, TOKENS_MAX};
 use holdfast_ledger::{AccessReply, Answer, Command, SetAccess};
 
 use super::audit::AuditDetail;

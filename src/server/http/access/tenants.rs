@@ -3,7 +3,7 @@
 use std::num::NonZero;
 
 use holdfast_ledger::SetAccess;
-use holdfast_ledger::access::{TenantLimits, TenantRecord};
+use holdfast_ledger::cluster::access::{TenantLimits, TenantRecord};
 use utoipa::openapi::Required;
 
 use super::bodies::{LimitsBody, TenantBody, TenantList};

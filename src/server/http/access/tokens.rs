@@ -1,7 +1,7 @@
 //! Token routes: create, list, revoke, resume, and a caller's view of itself.
 
 use axum::http::StatusCode;
-use holdfast_ledger::access::{Scopes, TokenRecord, TokenState};
+use holdfast_ledger::cluster::access::{Scopes, TokenRecord, TokenState};
 use holdfast_ledger::{SetAccess, UnixMs};
 use utoipa::openapi::Required;
 

@@ -2,7 +2,7 @@
 
 use holdfast_client::api;
 use holdfast_ledger::HomeRule;
-use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::cluster::access::AccessMark;
 use serde::Serialize;
 use utoipa::ToSchema;
 

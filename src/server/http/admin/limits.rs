@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::capacity::{ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity};
-use holdfast_ledger::history::HISTORY_MS_MAX;
+use holdfast_ledger::cluster::capacity::{
+    ITEMS_PER_SHARD_MAX, SOLD_RETENTION_MS_MAX, ShardCapacity,
+};
+use holdfast_ledger::shop::history::HISTORY_MS_MAX;
 use holdfast_ledger::{Command, ItemName, LimitChange, SchemaVersion, SetLimits, ShardId};
 use serde::Serialize;
 use utoipa::ToSchema;

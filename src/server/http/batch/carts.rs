@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, stream};
-use holdfast_ledger::cart::{CartOrder, LINES_MAX};
-use holdfast_ledger::{Answer, Place, codec};
+use holdfast_ledger::shop::cart::{CartOrder, LINES_MAX};
+use holdfast_ledger::{Answer, Place, format::codec};
 
 use super::PendingResult;
 use crate::http::carts;

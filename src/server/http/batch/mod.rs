@@ -19,8 +19,8 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use holdfast_client::api::{BATCH_OPERATIONS_MAX, ProblemKind};
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::{Answer, Command, NameRef, PlaceRef, codec};
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::{Answer, Command, NameRef, PlaceRef, format::codec};
 use utoipa::openapi::Required;
 
 use self::bodies::{BatchBody, ResultBody};

@@ -9,7 +9,7 @@ use std::iter::Enumerate;
 use std::sync::Arc;
 use std::vec;
 
-use holdfast_ledger::{Answer, codec};
+use holdfast_ledger::{Answer, format::codec};
 
 use super::{Failed, PendingResult};
 use crate::http::holds::HoldAction;

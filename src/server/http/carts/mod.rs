@@ -3,7 +3,7 @@
 pub(super) mod order;
 pub(super) mod refusal;
 
-use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::{Answer, Refusal, SchemaVersion};
 
 use super::holds::transitions::Conclusion;

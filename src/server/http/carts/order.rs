@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::cart::{CartOrder, LINES_MAX};
-use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::shop::cart::{CartOrder, LINES_MAX};
+use holdfast_ledger::shop::seats::UnitChoice;
 use holdfast_ledger::{NameRef, Place};
 
 use crate::http::holds::{PlaceFields, replacements};

@@ -1,6 +1,6 @@
 //! Turns the refusal of a cart, or of one of its lines, into a problem.
 
-use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::{Place, Refusal};
 
 use crate::http::holds::replacements::not_editable;

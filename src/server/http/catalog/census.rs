@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::api::SaleState;
-use holdfast_ledger::recent_sales::SalesRate;
+use holdfast_ledger::holds::recent_sales::SalesRate;
 use holdfast_ledger::{CatalogFigures, NameRef, ShardId, UnixMs};
 
 use super::{BundleOverlap, CatalogFilter, CatalogOrder, CatalogTotals, LISTED_MAX};

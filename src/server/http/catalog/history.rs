@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_client::api::{ProblemKind, Timestamp};
-use holdfast_ledger::recent_sales::start_of_hour;
+use holdfast_ledger::holds::recent_sales::start_of_hour;
 use holdfast_ledger::{NameRef, UnixMs};
 use parking_lot::Mutex;
 use serde::Serialize;

@@ -4,7 +4,7 @@
 
 use holdfast_client::api::Severity;
 use holdfast_ledger::PauseReason;
-use holdfast_ledger::webhooks::WebhookProgress;
+use holdfast_ledger::cluster::webhooks::WebhookProgress;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

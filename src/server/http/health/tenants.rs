@@ -1,6 +1,6 @@
 //! Summarises for `holdfast status` whether access control lets each tenant sell.
 
-use holdfast_ledger::access::Scopes;
+use holdfast_ledger::cluster::access::Scopes;
 use serde::Serialize;
 use utoipa::ToSchema;
 

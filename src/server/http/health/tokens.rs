@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::UnixMs;
-use holdfast_ledger::access::{TokenRecord, TokenState};
+use holdfast_ledger::cluster::access::{TokenRecord, TokenState};
 
 use super::alerts::{NodeAlert, warning};
 use crate::access::AccessControl;
@@ -120,7 +120,7 @@ pub(crate) fn alerts(access: &AccessControl) -> Vec<NodeAlert> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::access::Scopes;
+    use holdfast_ledger::cluster::access::Scopes;
 
     use super::*;
 

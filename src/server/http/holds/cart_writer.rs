@@ -4,7 +4,7 @@
 //! same bytes, so every test that sells an order compares them.
 
 use holdfast_client::api::Timestamp;
-use holdfast_ledger::cart::PlainHoldView;
+use holdfast_ledger::shop::cart::PlainHoldView;
 use holdfast_ledger::{HoldState, HoldView, UnixMs};
 
 use super::bodies::HoldBody;

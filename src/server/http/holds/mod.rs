@@ -17,8 +17,8 @@ use std::borrow::Cow;
 
 use axum::http::StatusCode;
 use holdfast_client::api::{self, ProblemKind, UNITS_MAX};
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::order::ORDER_LINES_MAX;
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::order::ORDER_LINES_MAX;
 use holdfast_ledger::{
     Answer, Command, Confirm, Extend, Found, HoldId, HoldListing, HoldState, HoldView, ItemName,
     NameRef, PlaceOptions, PlaceRef, Query, Release, Return, ReturnOptions, Ship,

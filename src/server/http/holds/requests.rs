@@ -2,8 +2,8 @@
 //! `Fields`, which reports every broken rule.
 
 use holdfast_client::api;
-use holdfast_ledger::cart::LINES_MAX;
-use holdfast_ledger::seats::HOLD_UNITS_MAX;
+use holdfast_ledger::shop::cart::LINES_MAX;
+use holdfast_ledger::shop::seats::HOLD_UNITS_MAX;
 use serde::Serialize;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ArrayBuilder, Schema};

@@ -1,7 +1,7 @@
 //! Records a paid sale that the cluster has lost. `service/carts/sales.rs` does the work.
 
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::{Command, NameRef, SchemaVersion, Scope, Void};
 use utoipa::openapi::Required;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use holdfast_client::api::{ProblemKind, SaleState, SoldOutItem};
-use holdfast_ledger::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
+use holdfast_ledger::shop::cart::{BundlePart, LINES_MAX, PART_UNITS_MAX};
 use holdfast_ledger::{Found, ItemName, NameRef, Query, RegionInfo, SchemaVersion};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
+use holdfast_ledger::shop::draw::{DRAW_TEXT_BYTES_MAX, DrawRules, ItemUse};
 use holdfast_ledger::{Answer, Command, DrawReply, DrawValue, ItemName, ItemView, SchemaVersion};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
+use holdfast_ledger::shop::link::{ItemLinks, LinkCounter, LinkState, PeerLink, StockId};
 use holdfast_ledger::{Answer, Command, Found, QUANTITY_MAX, Query, SchemaVersion, SetLink};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -4,7 +4,7 @@
 //! bundles. No request reaches another node, and the route works without a quorum.
 
 use holdfast_ledger::NameRef;
-use holdfast_ledger::cart::BundlePart;
+use holdfast_ledger::shop::cart::BundlePart;
 use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::schema::ArrayBuilder;

@@ -1,6 +1,6 @@
 //! Reads and shows the members of an item that need schema version 5 or later.
 
-use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
+use holdfast_ledger::cluster::capacity::SOLD_RETENTION_MS_MAX;
 use holdfast_ledger::{ItemSettings, WaitingRules};
 use serde::Serialize;
 use utoipa::ToSchema;

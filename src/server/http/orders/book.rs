@@ -2,8 +2,8 @@
 
 use axum::http::StatusCode;
 use holdfast_client::api::HoldRules;
-use holdfast_ledger::capacity::SOLD_RETENTION_MS_MAX;
-use holdfast_ledger::order::PAYMENT_MS_MAX;
+use holdfast_ledger::cluster::capacity::SOLD_RETENTION_MS_MAX;
+use holdfast_ledger::shop::order::PAYMENT_MS_MAX;
 use holdfast_ledger::{Answer, Command, Definition, Found, OrderBook, Query, SetOrderBook};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -1,8 +1,8 @@
 //! Reads the change of a paid order. It is answered like the other operations on a hold.
 
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::cart::WholeLine;
-use holdfast_ledger::order::ORDER_LINES_MAX;
+use holdfast_ledger::shop::cart::WholeLine;
+use holdfast_ledger::shop::order::ORDER_LINES_MAX;
 use holdfast_ledger::{ChangeOrder, ChangedUnits, Command, HoldId, LineSelector, ReturnedUnits};
 use utoipa::openapi::Required;
 

@@ -8,8 +8,8 @@ pub(super) mod search;
 use std::borrow::Cow;
 
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::order::{LOCATIONS_MAX, ORDER_LINES_MAX, PAYMENT_MS_MAX};
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::order::{LOCATIONS_MAX, ORDER_LINES_MAX, PAYMENT_MS_MAX};
 use holdfast_ledger::{NameRef, OrderBook, Place, SchemaVersion};
 use utoipa::openapi::Required;
 

@@ -3,7 +3,7 @@
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::order::OrderPosition;
+use holdfast_ledger::shop::order::OrderPosition;
 use holdfast_ledger::{HoldView, OrderBook, Query};
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -1,7 +1,7 @@
 //! The details of problems that show an order.
 
 use holdfast_client::api::ProblemKind as K;
-use holdfast_ledger::order::ChangeObstacle;
+use holdfast_ledger::shop::order::ChangeObstacle;
 use holdfast_ledger::{HoldState, HoldView};
 
 use super::HttpError;

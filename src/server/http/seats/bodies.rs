@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::seats::Section;
-use holdfast_ledger::seats::on_request::RowAccess;
-use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use holdfast_ledger::shop::seats::Section;
+use holdfast_ledger::shop::seats::on_request::RowAccess;
+use holdfast_ledger::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
-use holdfast_ledger::seats::plan::NAME_BYTES_MAX;
-use holdfast_ledger::seats::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
+use holdfast_ledger::shop::seats::plan::NAME_BYTES_MAX;
+use holdfast_ledger::shop::seats::{HOLD_UNITS_MAX, UnitChoice, UnitFilter, UnitIds};
 
 use crate::http::problem::BrokenRule;
 use crate::http::request::fields::Fields;

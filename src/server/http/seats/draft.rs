@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::api::FieldError;
-use holdfast_ledger::seats::{Section, check_item_rows, check_room_for_section};
+use holdfast_ledger::shop::seats::{Section, check_item_rows, check_room_for_section};
 
 use super::sections::read_section;
 use crate::http::problem::{BrokenRule, HttpError};

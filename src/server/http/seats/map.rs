@@ -1,7 +1,7 @@
 //! `GET /v1/items/{item}/units`: the map of a hall, from this node's memory.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use holdfast_ledger::seats::reads::{MapRevision, UnitMap};
+use holdfast_ledger::shop::seats::reads::{MapRevision, UnitMap};
 
 use super::bodies::MapBody;
 use super::read_at_home;

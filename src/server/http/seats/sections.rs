@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use axum::http::{StatusCode, header};
 use holdfast_client::api::ProblemKind;
-use holdfast_ledger::seats::Section;
-use holdfast_ledger::seats::on_request::OnRequest;
-use holdfast_ledger::seats::plan::*;
+use holdfast_ledger::shop::seats::Section;
+use holdfast_ledger::shop::seats::on_request::OnRequest;
+use holdfast_ledger::shop::seats::plan::*;
 use holdfast_ledger::{Answer, Command, SchemaVersion, SectionReply, SetSection};
 use utoipa::openapi::Required;
 

@@ -1,7 +1,7 @@
 //! The JSON bodies of the webhook routes.
 
 use holdfast_client::api::Timestamp;
-use holdfast_ledger::webhooks::WebhookRecord;
+use holdfast_ledger::cluster::webhooks::WebhookRecord;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use holdfast_client::api::ProblemKind;
+use holdfast_ledger::cluster::webhooks::*;
 use holdfast_ledger::events::{EventCursor, EventKinds};
-use holdfast_ledger::webhooks::*;
 use holdfast_ledger::{Answer, Command, RemoveWebhook, SetWebhook, WebhookReply};
 use utoipa::openapi::Required;
 

@@ -1,6 +1,6 @@
 //! Applies the configuration's access keys before the API port opens.
 
-use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::cluster::access::AccessMark;
 
 use super::operator_file;
 use crate::access::LocalAccess;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use holdfast_client::{CallError, Client, ClientConfig, Credentials};
-use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::cluster::access::AccessMark;
 use holdfast_ledger::{HomeRule, NodeId, Settings};
 use http::Method;
 use serde_json::json;

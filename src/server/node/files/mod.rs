@@ -6,8 +6,8 @@ use std::io;
 use std::marker::PhantomData;
 use std::path::Path;
 
-use holdfast_ledger::access::AccessMark;
-use holdfast_ledger::{Roster, SchemaVersion, codec};
+use holdfast_ledger::cluster::access::AccessMark;
+use holdfast_ledger::{Roster, SchemaVersion, format::codec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

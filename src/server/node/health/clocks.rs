@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::{NodeId, UnixMs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join;
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::{NodeId, codec};
+use holdfast_ledger::{NodeId, format::codec};
 
 use super::clocks::QUERY_INTERVAL;
 use crate::node::running::RunningNode;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use holdfast_client::api::Timestamp;
-use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::cluster::access::AccessMark;
 use holdfast_ledger::{LogIndex, UnixMs};
 
 use super::file::{FileReader, FileSummary, OpenedFile};

@@ -7,8 +7,8 @@ use std::io;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use holdfast_ledger::access::AccessMark;
-use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::cluster::access::AccessMark;
+use holdfast_ledger::shop::history::{Volume, VolumeName};
 use holdfast_ledger::{Ledger, LogIndex, PageKey, PageLoader, SchemaVersion, ShardId, UnixMs};
 
 use super::directory::covers;

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use holdfast_ledger::ShardId;
-use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::shop::history::{Volume, VolumeName};
 
 use super::file::FileSummary;
 use super::replay::{VolumeSink, pass_volume};

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use holdfast_ledger::access::{AccessMark, TokenState};
+use holdfast_ledger::cluster::access::{AccessMark, TokenState};
 use holdfast_ledger::{AccessReply, Answer, Command, Ledger, ROSTER_SHARD, SetAccess};
 
 use super::pause::apply_command;

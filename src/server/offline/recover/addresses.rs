@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::RosterRole;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 
 use super::ClusterRecovery;
 use crate::membership::{MEMBER_RPC_FRAME, MemberRequest, member_spec};

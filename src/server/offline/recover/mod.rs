@@ -40,8 +40,8 @@ use std::path::{Path, PathBuf, absolute};
 
 use futures_util::future::BoxFuture;
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::access::AccessMark;
-use holdfast_ledger::cart::BrokenCart;
+use holdfast_ledger::cluster::access::AccessMark;
+use holdfast_ledger::shop::cart::BrokenCart;
 use holdfast_ledger::{ItemName, Ledger, NodeId, ShardId, UnixMs};
 
 pub use self::addresses::members_in;

@@ -19,11 +19,11 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::{
+use holdfast_ledger::shop::cart::{
     BrokenCart, CartHold, LostReturn, reconcile_carts, reconcile_returns, reconcile_totals,
     repeat_lost_moves,
 };
-use holdfast_ledger::paid::cart_id;
+use holdfast_ledger::shop::paid::cart_id;
 use holdfast_ledger::{Batch, HoldView, ItemName, Ledger, LogIndex, UnixMs};
 
 use super::sales::{self, PaidSale, SalesReport};

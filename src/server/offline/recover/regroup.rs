@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::events::{EventCursor, EventPosition};
-use holdfast_ledger::history::SHOP_HISTORY_MS;
+use holdfast_ledger::shop::history::SHOP_HISTORY_MS;
 use holdfast_ledger::{
     Answer, Command, HomeRule, Homes, Ledger, LimitChange, NodeId, SchemaVersion, SetLimits,
     ShardId, regroup as regroup_ledgers,

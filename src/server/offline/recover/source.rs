@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::shop::history::{Volume, VolumeName};
 use holdfast_ledger::{Ledger, SchemaRange, SchemaVersion, ShardId};
 
 use super::{RecoverError, RecoveredShard, refusal};

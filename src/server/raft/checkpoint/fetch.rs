@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_ledger::LogIndex;
-use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::format::codec::{self, CodecError};
 use openraft::EntryPayload;
 use openraft::type_config::alias::{EntryOf, StoredMembershipOf};
 

@@ -11,7 +11,7 @@ pub(super) mod throttle;
 use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::planted::{Fault, planted};
 use openraft::type_config::alias::SnapshotMetaOf;
 

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{Ledger, PageKey, Settings, ShardId};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, StoredMembershipOf};

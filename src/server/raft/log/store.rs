@@ -5,7 +5,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LogIndex, NodeId};
 use openraft::storage::{IOFlushed, RaftLogStorage};

@@ -10,7 +10,7 @@ pub(super) mod wire;
 use std::time::Duration;
 
 use holdfast_ledger::LogIndex;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 
 use crate::peer::{Link, PeerError};
 use crate::runtime;

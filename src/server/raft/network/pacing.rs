@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use parking_lot::Mutex;
 
 use super::kind;

@@ -122,7 +122,7 @@ impl WireAppendResult {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::codec;
+    use holdfast_ledger::format::codec;
     use openraft::EntryPayload;
     use openraft::raft::{
         AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use holdfast_ledger::Ledger;
-use holdfast_ledger::history::{HistoryUse, Sought, VolumeName};
+use holdfast_ledger::shop::history::{HistoryUse, Sought, VolumeName};
 
 use super::Replica;
 use crate::storage::history::ShardHistory;

@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_ledger::payload::Unpacked;
+use holdfast_ledger::format::payload::Unpacked;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
     Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,

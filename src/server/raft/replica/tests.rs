@@ -1,6 +1,6 @@
 //! The sources from which a replica takes its ledger time and its schema version.
 
-use holdfast_ledger::payload::EntryBuilder;
+use holdfast_ledger::format::payload::EntryBuilder;
 use holdfast_ledger::{Batch, NodeId, Roster, SetRoster, SetSchema};
 use openraft::storage::RaftLogStorageExt;
 use openraft::type_config::alias::EntryOf;

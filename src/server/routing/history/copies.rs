@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::{join, join_all};
-use holdfast_ledger::history::{HistoryFigures, VolumeName};
+use holdfast_ledger::shop::history::{HistoryFigures, VolumeName};
 use holdfast_ledger::{NodeId, ShardId};
 
 use super::peers::VolumeHoldings;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::ShardId;
-use holdfast_ledger::history::{
+use holdfast_ledger::shop::history::{
     FiledHit, HistoryPoint, HistoryView, IndexRange, RecordPlace, RowStatus, Sought, Volume,
     VolumeName,
 };

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_ledger::ShardId;
-use holdfast_ledger::codec;
-use holdfast_ledger::history::{IndexRange, IndexTerms, Volume, VolumeName};
+use holdfast_ledger::format::codec;
+use holdfast_ledger::shop::history::{IndexRange, IndexTerms, Volume, VolumeName};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

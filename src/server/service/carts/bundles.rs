@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
+use holdfast_ledger::shop::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, LineSite};
 use holdfast_ledger::{Answer, HoldView, ItemName, ItemRef, NameRef, Query, Refusal};
 
 use super::{CartError, StepOrigins, pause};

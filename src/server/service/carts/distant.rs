@@ -1,8 +1,8 @@
 //! Brings an order and its lines on other shards together for a shipment, a return or a change.
-//! `ledger/order/distant.rs` has the protocol.
+//! `ledger/shop/order/distant.rs` has the protocol.
 
 use futures_util::future::join_all;
-use holdfast_ledger::order::Carried;
+use holdfast_ledger::shop::order::Carried;
 use holdfast_ledger::{Answer, Command, HoldView, Refusal, Ship};
 
 use super::lines::{REPLY_MARGIN, settle_deadline};

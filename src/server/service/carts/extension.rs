@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::shop::cart::LineRef;
 use holdfast_ledger::{
     Command, Extend, Found, HoldState, ItemRef, Ledger, Mode, PauseReason, Query, SchemaVersion,
     ShardId,

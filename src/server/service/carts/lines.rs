@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::shop::cart::LineRef;
 use holdfast_ledger::{Answer, BucketRef, Command, HoldId, HoldView, ItemRef, Ledger, NameRef};
 
 use super::pause;
@@ -81,7 +81,7 @@ impl Gateway {
         join_all(onward).await.iter().all(Option::is_some)
     }
 
-    /// Runs steps 2 and 3 of `ledger/cart/returns.rs`, and returns the lines that exist.
+    /// Runs steps 2 and 3 of `ledger/shop/cart/returns.rs`, and returns the lines that exist.
     pub(super) async fn deliver_returns(
         &self,
         hold: &mut HoldView,

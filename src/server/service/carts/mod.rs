@@ -15,7 +15,7 @@ mod whole;
 
 use std::time::Duration;
 
-use holdfast_ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
+use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineRefusal};
 use holdfast_ledger::{Answer, HoldState, HoldView, PauseReason, Refusal};
 
 use super::gateway::{FailedReply, Gateway, Origin};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::{ItemName, NameRef, Place, PlaceRef, Query};
 
 use crate::runtime::Instant;

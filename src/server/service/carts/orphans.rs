@@ -3,7 +3,7 @@
 //! Items keep their sales for different times, and a bundle's item may be deleted. An orphan stays
 //! one for ever, so its return may follow the reads at any time.
 
-use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::shop::cart::LineRef;
 use holdfast_ledger::{Answer, Found, HoldId, HoldView, Query, Return};
 
 use crate::runtime::Instant;

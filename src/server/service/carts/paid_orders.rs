@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::{
     Found, HoldSearch, HoldState, HoldView, ItemName, KeyScope, Ledger, Place, Query, Refusal,
     SearchPoint,

@@ -1,11 +1,11 @@
-//! Records a paid sale on a running cluster. `ledger/hold/paid.rs` has the rules.
+//! Records a paid sale on a running cluster. `ledger/holds/hold/paid.rs` has the rules.
 //!
 //! A single hold takes one command. A cart takes its usual steps, and is then confirmed. A restore
 //! records the lines of a lost cart as separate sales with the cart's key; these count as lines.
 
 use futures_util::future::join_all;
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::paid::seats_of;
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::paid::seats_of;
 use holdfast_ledger::{
     Answer, Command, Found, HoldState, HoldView, KeyScope, PAID_NOTE, Place, Receipt, Refusal,
     ScopeRef, paid_line_key,

@@ -4,8 +4,8 @@
 //! The cart's own units are always taken first. If their turn is later, the cart names the units
 //! that are left for it. A retry cannot repeat that choice, so it continues from its key's receipt.
 
-use holdfast_ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
-use holdfast_ledger::seats::UnitIds;
+use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartOutcome, CartStep};
+use holdfast_ledger::shop::seats::UnitIds;
 use holdfast_ledger::{Answer, Found, ItemName, Ledger, Query, Receipt, Refusal};
 
 use super::{CartError, StepOrigins, pause};

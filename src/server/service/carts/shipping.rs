@@ -5,7 +5,7 @@
 //! be returned unshipped, so no return takes them from the part.
 
 use futures_util::future::{join, join_all};
-use holdfast_ledger::cart::LineRef;
+use holdfast_ledger::shop::cart::LineRef;
 use holdfast_ledger::{Answer, Command, HoldState, HoldView, Refusal, Ship};
 
 use super::lines::REPLY_MARGIN;

@@ -1,6 +1,6 @@
 //! Finds the buckets of a cart's lines, and the lines that need a probe.
 
-use holdfast_ledger::cart::{CartOrder, CartSurvey, LineSite};
+use holdfast_ledger::shop::cart::{CartOrder, CartSurvey, LineSite};
 use holdfast_ledger::{Answer, BucketRef, Found, Ledger, Place, Precheck, Query, Refusal, ShardId};
 
 use super::CartError;

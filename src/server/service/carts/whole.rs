@@ -1,9 +1,9 @@
-//! Places a local cart by one command (`ledger/cart/whole.rs`).
+//! Places a local cart by one command (`ledger/shop/cart/whole.rs`).
 //!
 //! The usual order is *ready*: one look at this node's replica shows that it needs no other step
 //! first. The ready orders of a batch travel together.
 
-use holdfast_ledger::cart::{CartOrder, CartOutcome};
+use holdfast_ledger::shop::cart::{CartOrder, CartOutcome};
 use holdfast_ledger::{Answer, Ledger, Refusal, SchemaVersion};
 
 use super::bundles::is_provisional;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::access::{ActionRecord, TenantLimits, TokenRecord};
-use holdfast_ledger::webhooks::{WebhookProgress, WebhookRecord};
+use holdfast_ledger::cluster::access::{ActionRecord, TenantLimits, TokenRecord};
+use holdfast_ledger::cluster::webhooks::{WebhookProgress, WebhookRecord};
 use holdfast_ledger::{Ledger, ROSTER_SHARD, ShardId, UnixMs, WaitingFigures};
 
 use crate::service::gateway::Gateway;

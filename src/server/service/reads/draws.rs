@@ -1,7 +1,7 @@
 //! Reads an item's draw, and the earlier use that decides whether an item can get one.
 
 use futures_util::future::join_all;
-use holdfast_ledger::draw::{DrawKey, DrawRef, ItemUse};
+use holdfast_ledger::shop::draw::{DrawKey, DrawRef, ItemUse};
 use holdfast_ledger::{ItemRef, ItemView, NameRef, Query, ShardId};
 
 use super::items::shards_of;

@@ -3,7 +3,7 @@
 //! A retry can succeed if enough fitting units are available, held or in transit, and the buyer's
 //! limit has room for them. Sold and blocked units and the floors of other regions do not count.
 
-use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::shop::seats::UnitChoice;
 use holdfast_ledger::{
     Attainable, CommitPoint, Confirm, Found, GivenBack, HoldView, ItemRef, NameRef, PlaceOptions,
     PlaceRef, Query, ShardId,

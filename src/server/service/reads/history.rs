@@ -1,7 +1,7 @@
 //! Completes a search of this node's replica with the filed records.
 
-use holdfast_ledger::cart::LineRef;
-use holdfast_ledger::history::{FiledHit, HistoryView, IndexRange};
+use holdfast_ledger::shop::cart::LineRef;
+use holdfast_ledger::shop::history::{FiledHit, HistoryView, IndexRange};
 use holdfast_ledger::{HoldView, Ledger, ShardId};
 
 use crate::runtime::{self, Instant};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::BundlePart;
+use holdfast_ledger::shop::cart::BundlePart;
 use holdfast_ledger::{
     AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, RegionInfo, ShardId,
     SoldOutStep, UnixMs, WaitingTotals,

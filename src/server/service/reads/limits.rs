@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::capacity::ShardCapacity;
+use holdfast_ledger::cluster::capacity::ShardCapacity;
 use holdfast_ledger::{ItemName, Ledger, LimitChange, ShardId, UnixMs};
 
 use super::pace::ReadPace;

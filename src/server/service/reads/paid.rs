@@ -1,4 +1,4 @@
-//! Runs the matcher of `ledger/paid/` on this node's replicas, which keep changing meanwhile.
+//! Runs the matcher of `ledger/shop/paid/` on this node's replicas, which keep changing meanwhile.
 //!
 //! A run notes each record that is not in memory and may be filed, with the state of history at
 //! that read. If history had any of them, the matcher runs again with those records. A sale that is
@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
-use holdfast_ledger::history::{FetchedRows, FiledHit, HistoryPoint, Sought};
-use holdfast_ledger::paid::{
+use holdfast_ledger::shop::history::{FetchedRows, FiledHit, HistoryPoint, Sought};
+use holdfast_ledger::shop::paid::{
     LookalikeCursor, PaidSale, SalesCheck, SalesMatch, Shards, WantedRows, purchases,
 };
 use holdfast_ledger::{Ledger, ShardId, UnixMs};

@@ -1,6 +1,6 @@
 //! Reads the sales of the last hour, and the steps of the catalogue.
 
-use holdfast_ledger::recent_sales::{MINUTES_KEPT, SECONDS_KEPT, SalesPoint, SalesRate};
+use holdfast_ledger::holds::recent_sales::{MINUTES_KEPT, SECONDS_KEPT, SalesPoint, SalesRate};
 use holdfast_ledger::{CatalogFigures, Ledger, NameRef, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::history::FiledHolds;
+use holdfast_ledger::shop::history::FiledHolds;
 use holdfast_ledger::{
     BucketRef, FoundHolds, HoldId, HoldSearch, HoldView, Ledger, SearchPoint, ShardId,
 };

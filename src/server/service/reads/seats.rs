@@ -1,8 +1,8 @@
 //! Reads the sections and units of distinct items. A plan or a map may be too large for a message
 //! between nodes, so no query returns one.
 
-use holdfast_ledger::seats::plan::SectionRecord;
-use holdfast_ledger::seats::reads::{MapRevision, UnitMap};
+use holdfast_ledger::shop::seats::plan::SectionRecord;
+use holdfast_ledger::shop::seats::reads::{MapRevision, UnitMap};
 use holdfast_ledger::{HoldView, ItemView, Ledger, NameRef, Refusal, ShardId};
 
 use crate::service::gateway::Gateway;

@@ -2,7 +2,7 @@
 //!
 //! It is one envelope, written after the pages and bound to them by the page store.
 
-use holdfast_ledger::codec::{self, CodecError};
+use holdfast_ledger::format::codec::{self, CodecError};
 use holdfast_ledger::{Settings, ShardId, UnixMs};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;

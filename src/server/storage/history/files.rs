@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use holdfast_ledger::ShardId;
-use holdfast_ledger::history::{Volume, VolumeName};
+use holdfast_ledger::shop::history::{Volume, VolumeName};
 
 use crate::storage::disk::if_exists;
 use crate::storage::{Disk, create_dir_durably, read_if_exists, write_durably};

@@ -1,6 +1,6 @@
 //! A source of volumes, for tests.
 
-use holdfast_ledger::history::{HISTORY_MS_MAX, Sought, Volume};
+use holdfast_ledger::shop::history::{HISTORY_MS_MAX, Sought, Volume};
 use holdfast_ledger::{
     Command, Define, ItemName, KeyScope, Ledger, SchemaVersion, Settings, ShardId, Void,
 };

@@ -1,4 +1,4 @@
-//! The index of a shard's volumes: an ordered set of the keys of `ledger/history/terms.rs`.
+//! The index of a shard's volumes: an ordered set of the keys of `ledger/shop/history/terms.rs`.
 //!
 //! Each volume also has a *mark*, with its name and the fingerprints of its placing keys. A mark is
 //! written after its keys and flushed with them, so the marks say which volumes an index has.
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 
-use holdfast_ledger::history::{IndexRange, VolumeName};
+use holdfast_ledger::shop::history::{IndexRange, VolumeName};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 

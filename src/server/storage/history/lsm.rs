@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::{fmt, fs, io};
 
-use holdfast_ledger::history::IndexRange;
+use holdfast_ledger::shop::history::IndexRange;
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::{FilterPolicy, PinningPolicy};
 use lsm_tree::{

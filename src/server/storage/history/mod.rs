@@ -1,6 +1,6 @@
 //! One shard's history on this node: the files of its volumes, and their index.
 //!
-//! The ledger's list says which volumes exist (`ledger/history/`). The files never change, and any
+//! The ledger's list says which volumes exist (`ledger/shop/history/`). The files never change, and any
 //! member's copy is as good as another. The index and the filter are derived from them, and may be
 //! lost at any time; each says which volumes it covers, so that no lookup is silently incomplete.
 //!
@@ -21,7 +21,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdfast_ledger::history::{HistoryView, IndexRange, IndexTerms, Sought, Volume, VolumeName};
+use holdfast_ledger::shop::history::{
+    HistoryView, IndexRange, IndexTerms, Sought, Volume, VolumeName,
+};
 use holdfast_ledger::{Settings, ShardId, UnixMs};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use holdfast_ledger::history::RecordPlace;
+use holdfast_ledger::shop::history::RecordPlace;
 use holdfast_ledger::{Command, GiveUpVolume};
 
 use super::fixtures::VolumeSource;

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::{fs, io};
 
-use holdfast_ledger::history::{HistoryView, IndexTerms, Volume, VolumeName};
+use holdfast_ledger::shop::history::{HistoryView, IndexTerms, Volume, VolumeName};
 
 use super::filter::KeyFilter;
 use super::index::{HistoryIndex, IndexCoverage, MemoryIndex};

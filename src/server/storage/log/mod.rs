@@ -148,7 +148,7 @@ impl LogOptions {
         let wrong = if self.segment_bytes < 2048 || !self.segment_bytes.is_multiple_of(512) {
             "segment_bytes is a multiple of 512, and at least 2,048"
         } else if self.payload_bytes_max as u64 > self.segment_bytes / 2
-            || self.payload_bytes_max as u64 > holdfast_ledger::codec::RECORD_BYTES_MAX
+            || self.payload_bytes_max as u64 > holdfast_ledger::format::codec::RECORD_BYTES_MAX
         {
             "payload_bytes_max is at most half of segment_bytes, and at most 16 MiB"
         } else if self.queue_requests_max == 0 || self.queue_bytes_max == 0 {

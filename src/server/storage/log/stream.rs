@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{LogIndex, ShardId};
 

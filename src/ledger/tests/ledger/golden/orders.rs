@@ -16,8 +16,8 @@
 //! define shop/kit total=5 includes=x*2,y      a bundle; `no_shipping` is `ships: false`
 //! ```
 
-use holdfast_ledger::cart::{BundlePart, CartOrder, WholeLine};
-use holdfast_ledger::order::ShelfCover;
+use holdfast_ledger::shop::cart::{BundlePart, CartOrder, WholeLine};
+use holdfast_ledger::shop::order::ShelfCover;
 
 use super::*;
 

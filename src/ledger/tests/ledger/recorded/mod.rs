@@ -16,8 +16,8 @@ mod replay;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use holdfast_ledger::codec;
 use holdfast_ledger::compat::ledger::{Answer, Command, Ledger, Refusal};
+use holdfast_ledger::format::codec;
 
 use self::replay::{Outcome, RecordedEntry, SETTINGS};
 use crate::kit;

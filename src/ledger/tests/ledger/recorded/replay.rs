@@ -5,12 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::codec;
 use holdfast_ledger::compat::ledger::{
     Answer, Command, Commands, Demand, Found, HoldState, ItemName, KeyScope, Ledger, LogIndex,
     Place, PlaceRef, Precheck, Query, Settings, ShardId,
 };
-use holdfast_ledger::payload::Payload;
+use holdfast_ledger::format::codec;
+use holdfast_ledger::format::payload::Payload;
 use serde::{Deserialize, Serialize};
 
 pub(super) const SETTINGS: Settings = Settings {

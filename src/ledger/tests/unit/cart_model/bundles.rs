@@ -4,7 +4,7 @@
 //! the placement, and never from the cart's record.
 
 use super::*;
-use crate::cart::BundlePart;
+use crate::shop::cart::BundlePart;
 
 /// Sales are forgotten by then.
 const AFTER_SALES: u64 = 20_000_000;

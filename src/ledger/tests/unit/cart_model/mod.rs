@@ -18,8 +18,10 @@ use self::bundles::BundleImage;
 use super::cart_shop::*;
 use super::*;
 use crate::HoldState::{Held, Returned, Sold};
-use crate::cart::{CartDriver, CartOrder, CartOutcome, CartStep, LineReceipt, ReturnDelivery};
 use crate::planted::{Fault, ON_THIS_THREAD};
+use crate::shop::cart::{
+    CartDriver, CartOrder, CartOutcome, CartStep, LineReceipt, ReturnDelivery,
+};
 
 /// Something outside the protocol. It takes effect at most once, at any moment.
 #[derive(Debug, Clone, Copy)]

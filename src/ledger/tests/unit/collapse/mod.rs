@@ -19,8 +19,8 @@ use super::*;
 use crate::HoldState::{Expired, Held, Sold, Waiting};
 use crate::Refusal::{BuyerLimit, HoldConfirmed, InsufficientStock, KeyVoided, NotOwner, Referred};
 use crate::events::{EntryEvents, EventData, EventFilter, EventKinds};
-use crate::history::FetchedRows;
-use crate::paid::WantedRows;
+use crate::shop::history::FetchedRows;
+use crate::shop::paid::WantedRows;
 
 /// A time in which every hold expires, in ms.
 const HOUR: u64 = 3_600_000;

@@ -1,9 +1,9 @@
 //! The stock and the settings of a collapsed item.
 
 use super::*;
-use crate::cart::BundlePart;
-use crate::draw::DrawRules;
-use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use crate::shop::cart::BundlePart;
+use crate::shop::draw::DrawRules;
+use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 
 fn adjust(change: Change) -> Command {
     let (name, key, reason) = (named("shoe"), format!("{change:?}"), "van".into());
@@ -182,7 +182,7 @@ fn collapsed_item_gets_no_region_floor_part_seat_or_link() {
         let (key, item) = home.named(named(item).borrowed()).expect("an item");
         home.stock_id(key, item)
     });
-    let counter = crate::link::LinkCounter::Sent(0);
+    let counter = crate::shop::link::LinkCounter::Sent(0);
     for command in [
         Command::SetLink(SetLink { name: named("shoe"), stock_id, peer, counter }),
         shop.with_region("asia", RegionPlan { quota: 0, floor: 0, buckets: 1 }),

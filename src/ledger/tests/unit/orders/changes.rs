@@ -2,7 +2,7 @@
 
 use super::rows::count;
 use super::*;
-use crate::cart::reconcile_returns;
+use crate::shop::cart::reconcile_returns;
 
 fn sold(shop: &OrderShop, order: &HoldView) -> Vec<u64> {
     shop.each(order, |line| line.sold)

@@ -2,9 +2,9 @@
 
 use super::rows::count;
 use super::*;
-use crate::bucket::Bucket;
-use crate::cart::{LinePart, RecordAddress};
-use crate::shelf::cover::ShelfCover;
+use crate::holds::bucket::Bucket;
+use crate::shop::cart::{LinePart, RecordAddress};
+use crate::shop::shelf::cover::ShelfCover;
 use crate::tests::read_counter::records_read_by;
 
 const SEEDS: u64 = 12;

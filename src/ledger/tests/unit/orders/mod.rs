@@ -34,8 +34,8 @@ use super::whole_carts::listed;
 use super::*;
 use crate::HoldState::{Expired, Held, Released, Returned, Sold, Waiting};
 use crate::Refusal::{BuyerLimit, InsufficientStock, KeyReused, SoldOut};
-use crate::cart::{CartDriver, CartOrder, CartSurvey, LineSet};
-use crate::page::{tagged, value};
+use crate::format::page::{tagged, value};
+use crate::shop::cart::{CartDriver, CartOrder, CartSurvey, LineSet};
 
 fn seats(line: &HoldView) -> String {
     line.facts.as_ref().and_then(|it| it.units.as_ref()).expect("seats").join(",")

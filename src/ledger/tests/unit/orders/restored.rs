@@ -1,7 +1,7 @@
 //! Orders of a restored shop, and final adjustments.
 
 use super::*;
-use crate::hold::paid::PAID_NOTE;
+use crate::holds::hold::paid::PAID_NOTE;
 
 fn shop_of(version: SchemaVersion) -> OrderShop {
     OrderShop::of_version(version, 9, &unlimited())

@@ -1,7 +1,7 @@
 //! An order has no units: only its lines say what can ship or come back.
 
 use super::*;
-use crate::shelf::cover::ShelfCover;
+use crate::shop::shelf::cover::ShelfCover;
 use crate::tests::cart_shop::DAMAGED_PARCEL;
 use crate::{HoldSearch, SearchPoint, Ship};
 

@@ -2,12 +2,12 @@
 //! shortcuts.
 
 use super::*;
-use crate::cart::{BundlePart, WholeLine};
 use crate::events::{EntryEvents, EventData, EventFilter, EventKinds};
-use crate::frozen::tests::assert_plain_forms_keep;
-use crate::item::lookup::first_bucket;
-use crate::seats::UnitChoice;
-use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use crate::format::frozen::tests::assert_plain_forms_keep;
+use crate::holds::item::lookup::first_bucket;
+use crate::shop::cart::{BundlePart, WholeLine};
+use crate::shop::seats::UnitChoice;
+use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 
 pub(super) const DAY: u64 = 86_400_000;
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Refusal::{HoldExpired, HoldNotFound, HoldReleased, KeyVoided};
-use crate::cart::CartOutcome;
+use crate::shop::cart::CartOutcome;
 use crate::tests::cart_shop::void;
 
 fn paying(order: &CartOrder, within_ms: u64) -> CartOrder {

@@ -8,10 +8,10 @@ mod on_request;
 mod rules;
 
 use super::*;
-use crate::seats::on_request::OnRequest;
-use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use crate::seats::reads::{MapRevision, UnitMap};
-use crate::seats::{Section, UnitChoice, UnitFilter, UnitIds};
+use crate::shop::seats::on_request::OnRequest;
+use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use crate::shop::seats::reads::{MapRevision, UnitMap};
+use crate::shop::seats::{Section, UnitChoice, UnitFilter, UnitIds};
 
 /// An item of total 0, whose holds last 500 ms. No hold is swept unless a command needs its units.
 struct Theatre {

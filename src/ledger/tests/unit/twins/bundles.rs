@@ -1,7 +1,7 @@
 //! Buyers of a bundle, whose returns the leaders deliver late.
 
 use super::*;
-use crate::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
+use crate::shop::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
 
 fn named(item: &str) -> ItemName {
     ItemName { tenant: "t".into(), item: item.into() }

@@ -4,9 +4,9 @@
 //! compare it here or its reader in `reads.rs`, and add the state that fills it to [`states`].
 
 use super::*;
-use crate::bucket::Bucket;
-use crate::collapse::ReferredHold;
-use crate::hold::replace::Predecessor;
+use crate::holds::bucket::Bucket;
+use crate::holds::collapse::ReferredHold;
+use crate::holds::hold::replace::Predecessor;
 use crate::tests::orders::cover::check_cover;
 
 impl Twins {

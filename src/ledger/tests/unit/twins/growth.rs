@@ -1,7 +1,7 @@
 //! An operator who changes the limits, and a link to another cluster.
 
 use super::*;
-use crate::link::{LinkCounter, StockId};
+use crate::shop::link::{LinkCounter, StockId};
 
 impl Market {
     pub(super) fn grow(&mut self) {

@@ -1,13 +1,13 @@
 //! Random buyers and operators, who use every feature on three shards.
 
 use super::*;
-use crate::access::*;
-use crate::cart::{CartDriver, CartOrder, CartSurvey};
-use crate::draw::DrawRules;
-use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use crate::seats::{UnitChoice, UnitFilter, UnitIds};
+use crate::cluster::access::*;
+use crate::cluster::webhooks::{WebhookId, WebhookProgress};
+use crate::shop::cart::{CartDriver, CartOrder, CartSurvey};
+use crate::shop::draw::DrawRules;
+use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use crate::shop::seats::{UnitChoice, UnitFilter, UnitIds};
 use crate::tests::kit::{cursor, new_webhook};
-use crate::webhooks::{WebhookId, WebhookProgress};
 
 const HOUR_MS: u64 = 3_600_000;
 pub(super) const BUYERS: u64 = 8;
@@ -359,7 +359,7 @@ impl Market {
         let mut driver = CartDriver::new(&order, survey);
         for _ in 0..self.pick(&[1, 2, 3, 3, 3]) {
             let Some((step, command)) = driver.pending().pop() else { return };
-            let is_line = matches!(step, cart::CartStep::Line(_));
+            let is_line = matches!(step, shop::cart::CartStep::Line(_));
             let answer = self.send(if is_line { site.shard } else { own.shard }, command);
             if driver.advance(step, answer).is_some() {
                 return;

@@ -1,8 +1,8 @@
 //! Checks that the movements of each entry add up to the change of its buckets.
 
 use super::*;
-use crate::bucket::Bucket;
 use crate::events::{MovementFinder, MovementKind};
+use crate::holds::bucket::Bucket;
 
 /// The unsold, sold and shipped units of each bucket, and its allowance.
 pub(super) type BucketSums = BTreeMap<BucketRef, [i64; 4]>;

@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 
 use super::history::{BUYERS, operation_key};
 use super::*;
-use crate::draw::DrawRef;
-use crate::recent_sales::SalesRate;
-use crate::seats::UnitWish;
+use crate::holds::recent_sales::SalesRate;
+use crate::shop::draw::DrawRef;
+use crate::shop::seats::UnitWish;
 
 /// How many of the newest commands and holds are asked about.
 const RECENT: usize = 24;
@@ -132,7 +132,8 @@ impl Twins {
         self.agree(tenant, |it| it.shards_with_copies(tenant));
         let pass = NameRef { tenant, item: "Pass" };
         self.agree(tenant, |it| (it.bundles_at_home(tenant), it.includes_of(pass)));
-        let line = [crate::cart::WholeLine::of(&Place { name: pass.owned(), ..Place::default() })];
+        let line =
+            [crate::shop::cart::WholeLine::of(&Place { name: pass.owned(), ..Place::default() })];
         self.agree(tenant, |it| it.with_parts(tenant, &line));
         self.agree(tenant, |it| {
             (it.remembered_holds(tenant), it.names_at_home(tenant, "", None, 99))
@@ -194,7 +195,7 @@ impl Twins {
             .into_iter()
             .for_each(|it| self.compare_query(it));
         let place = Place { name: name.owned(), ..Place::default() };
-        let order = cart::CartOrder { lines: vec![place.clone()], cart: place };
+        let order = shop::cart::CartOrder { lines: vec![place.clone()], cart: place };
         self.agree(name, |it| (it.is_local(&order), it.is_collapsed(name)));
         self.agree(name, |it| it.is_local_as_requested(&order));
         self.agree(name, |it| (it.has_forgotten_sales(name), it.item_awaits_reopening(name)));

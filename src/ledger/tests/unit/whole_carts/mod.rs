@@ -7,9 +7,9 @@ use super::bundles::unlimited;
 use super::cart_shop::*;
 use super::*;
 use crate::HoldState::{Expired, Held, Released, Sold, Waiting};
-use crate::cart::{CartOrder, CartOutcome, LINES_MAX};
-use crate::draw::DrawRules;
-use crate::seats::{UnitChoice, UnitIds};
+use crate::shop::cart::{CartOrder, CartOutcome, LINES_MAX};
+use crate::shop::draw::DrawRules;
+use crate::shop::seats::{UnitChoice, UnitIds};
 
 /// Further items on the shard of tickets and shirts.
 const CAP: usize = 4;

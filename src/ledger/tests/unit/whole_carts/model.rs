@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::events::{EntryEvents, EventData, EventFilter, EventKind, EventKinds};
-use crate::frozen::tests::assert_both_forms_keep;
-use crate::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use crate::seats::{UnitChoice, UnitIds};
+use crate::format::frozen::tests::assert_both_forms_keep;
+use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use crate::shop::seats::{UnitChoice, UnitIds};
 
 const SEEDS: u64 = 12;
 const PARTS: Parts = &[(SHIRT, 2), (CAP, 1)];

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use holdfast_client::api::ProblemKind;
 use holdfast_client::path_segment;
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::paid::{CheckedRow, RowResult, RowWarning, SaleCall, SalesCheck};
-use holdfast_ledger::seats::UnitIds;
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::paid::{CheckedRow, RowResult, RowWarning, SaleCall, SalesCheck};
+use holdfast_ledger::shop::seats::UnitIds;
 use holdfast_ledger::{KeyScope, Place};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

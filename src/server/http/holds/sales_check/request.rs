@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use holdfast_client::api::{Timestamp, UNITS_MAX};
-use holdfast_ledger::order::ORDER_LINES_MAX;
-use holdfast_ledger::paid::{
+use holdfast_ledger::shop::order::ORDER_LINES_MAX;
+use holdfast_ledger::shop::paid::{
     CHECKED_ROWS_MAX, LookalikeCursor, PaidSale, PredecessorName, RowKind, SalePredecessor,
     purchases,
 };
-use holdfast_ledger::seats::HOLD_UNITS_MAX;
+use holdfast_ledger::shop::seats::HOLD_UNITS_MAX;
 use holdfast_ledger::{ItemName, KeyScope, REFERENCE_BYTES_MAX, SearchPoint, unquoted};
 use serde::Serialize;
 use utoipa::ToSchema;

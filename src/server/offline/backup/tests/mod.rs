@@ -5,7 +5,7 @@ mod stores;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use holdfast_ledger::access::AccessMark;
+use holdfast_ledger::cluster::access::AccessMark;
 use holdfast_ledger::{Ledger, LogIndex, NodeId, SchemaVersion, Settings, ShardId, Turn, UnixMs};
 use tempfile::TempDir;
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::collect::CollectTree;
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::paid::Shards::Offline;
-use holdfast_ledger::paid::{
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::paid::Shards::Offline;
+use holdfast_ledger::shop::paid::{
     PaidSale, hold_by_id, includes_of, members_of, order_from, seats_of, unit_ids, with_parts,
 };
-use holdfast_ledger::seats::UnitChoice;
+use holdfast_ledger::shop::seats::UnitChoice;
 use holdfast_ledger::{Command, HoldId, HoldState, HoldView, Homes, Ledger, Place, SetOrderBook};
 
 use super::decide;

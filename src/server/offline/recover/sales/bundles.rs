@@ -1,7 +1,7 @@
 //! Takes the units of a paid bundle again, with its parts, as a cart that can later be returned.
 
-use holdfast_ledger::cart::{CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
-use holdfast_ledger::paid::{Shards, includes_of};
+use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
+use holdfast_ledger::shop::paid::{Shards, includes_of};
 use holdfast_ledger::{Answer, Command, HoldId, HoldView, Place, Refusal, ShardId, UnixMs};
 
 use super::placing::SalePlacer;

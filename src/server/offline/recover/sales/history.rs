@@ -2,8 +2,8 @@
 //!
 //! There is no index, so each volume is read once. Only the named records stay in memory.
 
-use holdfast_ledger::history::FetchedRows;
-use holdfast_ledger::paid::{PaidSale, PredecessorName, WantedRows};
+use holdfast_ledger::shop::history::FetchedRows;
+use holdfast_ledger::shop::paid::{PaidSale, PredecessorName, WantedRows};
 use holdfast_ledger::{KeyScope, Ledger, Place, Query, ShardId};
 
 use super::decide;

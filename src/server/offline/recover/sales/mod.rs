@@ -1,6 +1,6 @@
 //! Records the sales that a shop knows to be paid, so that their units are not sold again.
 //!
-//! `ledger/paid/` compares the rows with the ledgers. This folder confirms, places, ends and ships
+//! `ledger/shop/paid/` compares the rows with the ledgers. This folder confirms, places, ends and ships
 //! the missing ones.
 //!
 //! The law: every paid unit is recorded exactly once, or a row is listed and every item that it
@@ -16,14 +16,14 @@ mod spellings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::cart::BrokenCart;
-use holdfast_ledger::history::FetchedRows;
-use holdfast_ledger::paid::Shards::{self, Offline, WithFiled};
-use holdfast_ledger::paid::{
+use holdfast_ledger::shop::cart::BrokenCart;
+use holdfast_ledger::shop::history::FetchedRows;
+use holdfast_ledger::shop::paid::Shards::{self, Offline, WithFiled};
+use holdfast_ledger::shop::paid::{
     LookalikeCursor, LostSale, RowResult, RowWarning, SalesMatch, SeatQueue, includes_of,
     lacks_line, purchases, receipt,
 };
-pub use holdfast_ledger::paid::{PaidSale, PredecessorName, SalePredecessor};
+pub use holdfast_ledger::shop::paid::{PaidSale, PredecessorName, SalePredecessor};
 use holdfast_ledger::{
     Answer, Command, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place, RecordRefund,
     Refusal, ShardId,

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::history::FetchedRows;
-use holdfast_ledger::paid::Shards::{self, Offline};
-use holdfast_ledger::paid::{LostSale, UNKNOWN_ITEM, cart_id, hold_by_id, includes_of};
+use holdfast_ledger::shop::history::FetchedRows;
+use holdfast_ledger::shop::paid::Shards::{self, Offline};
+use holdfast_ledger::shop::paid::{LostSale, UNKNOWN_ITEM, cart_id, hold_by_id, includes_of};
 use holdfast_ledger::{
     Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, Homes, ItemName, ItemRef,
     KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId,

@@ -1,7 +1,7 @@
 //! The result of each row, and the items that stay off sale for the rows that are not recorded.
 
-use holdfast_ledger::paid::Shards::WithFiled;
-use holdfast_ledger::paid::{PaidSale, RowResult, hold_of, members_of};
+use holdfast_ledger::shop::paid::Shards::WithFiled;
+use holdfast_ledger::shop::paid::{PaidSale, RowResult, hold_of, members_of};
 use holdfast_ledger::{ItemName, Ledger};
 use serde::Serialize;
 

@@ -3,8 +3,8 @@
 //! This is the last step, because a sale that is placed again has a new id, and because a successor
 //! can take only unshipped units.
 
-use holdfast_ledger::order::Carried;
-use holdfast_ledger::paid::Shards::WithFiled;
+use holdfast_ledger::shop::order::Carried;
+use holdfast_ledger::shop::paid::Shards::WithFiled;
 use holdfast_ledger::{Command, Ledger};
 
 use super::{SalesWork, decide};

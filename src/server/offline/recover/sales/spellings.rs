@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::paid::loose;
+use holdfast_ledger::shop::paid::loose;
 use holdfast_ledger::{ItemName, Ledger};
 
 /// The items of all tenants, by their loose names.

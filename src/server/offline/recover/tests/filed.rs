@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use holdfast_ledger::cart::CartOrder;
-use holdfast_ledger::history::{FetchedRows, HistoryPoint, Sought};
-use holdfast_ledger::paid::{SalesMatch, Shards, WantedRows};
+use holdfast_ledger::shop::cart::CartOrder;
+use holdfast_ledger::shop::history::{FetchedRows, HistoryPoint, Sought};
+use holdfast_ledger::shop::paid::{SalesMatch, Shards, WantedRows};
 use holdfast_ledger::{
     Command, Define, GiveUpVolume, HoldState, HomeRule, Ledger, LimitChange, OrderBook, Place,
     SchemaVersion, SetLimits, SetOrderBook, ShardId, UnixMs,

@@ -1,6 +1,6 @@
 //! No step of a recovery offers units to a waiting buyer. The resume does.
 
-use holdfast_ledger::cart::{CartDriver, CartOrder, CartSurvey};
+use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartSurvey};
 use holdfast_ledger::{
     Adjust, Answer, Change, Command, Define, Definition, Delete, Found, HoldState, ItemName,
     ItemNumber, ItemSettings, Ledger, Mode, Place, PlaceOptions, Query, Release, SetMode, ShardId,

@@ -1,6 +1,6 @@
 //! Orders whose book and line lie on shards that end at different moments.
 
-use holdfast_ledger::cart::{CartDriver, CartOrder, CartSurvey};
+use holdfast_ledger::shop::cart::{CartDriver, CartOrder, CartSurvey};
 use holdfast_ledger::{
     Command, HoldState, OrderBook, Place, Return, ReturnOptions, SchemaVersion, SetOrderBook, Ship,
     UnixMs, home_shard,

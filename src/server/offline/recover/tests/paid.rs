@@ -1,6 +1,6 @@
 //! The ledger's rules for paid sales, where they depend on the order of entries and on time.
 
-use holdfast_ledger::cart::CartOrder;
+use holdfast_ledger::shop::cart::CartOrder;
 use holdfast_ledger::{
     Answer, Command, Definition, HoldState, Ledger, Mode, Place, Precheck, Refusal, SchemaVersion,
     SetMode, ShardId,

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartSurvey};
-use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::shop::cart::{BundlePart, CartDriver, CartOrder, CartSurvey};
+use holdfast_ledger::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use holdfast_ledger::shop::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::{
     Answer, BucketId, Command, Confirm, Define, DefineSpread, Definition, Found, HoldId, HoldState,
     HoldView, ItemName, ItemRef, ItemSettings, KeyScope, Ledger, Mode, NodeId, Place, PlaceOptions,

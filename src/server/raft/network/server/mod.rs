@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use holdfast_ledger::codec;
+use holdfast_ledger::format::codec;
 use holdfast_ledger::{LogIndex, NodeId, PageKey};
 use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
 use openraft::type_config::alias::VoteOf;

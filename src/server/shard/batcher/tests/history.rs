@@ -1,6 +1,6 @@
 //! Tests that no statement takes a filed record for an unknown one.
 
-use holdfast_ledger::history::{RecordPlace, Volume};
+use holdfast_ledger::shop::history::{RecordPlace, Volume};
 use holdfast_ledger::{NodeId, Return, ReturnOptions, ReturnedUnits};
 
 use super::*;

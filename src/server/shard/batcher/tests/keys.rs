@@ -1,6 +1,6 @@
 //! Tests idempotency keys: replays, joining a key in flight, and entries with lost results.
 
-use holdfast_ledger::cart::{CartOrder, CartOutcome};
+use holdfast_ledger::shop::cart::{CartOrder, CartOutcome};
 use holdfast_ledger::{NodeId, SetAccess};
 
 use super::*;

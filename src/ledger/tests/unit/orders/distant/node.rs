@@ -1,7 +1,7 @@
 //! The steps that a node takes for one call, one at a time, so that other calls can come between.
 
 use super::*;
-use crate::order::Carried;
+use crate::shop::order::Carried;
 
 #[derive(Debug, Clone)]
 enum NodeStep {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::cart::{reconcile_returns, reconcile_totals};
-use crate::order::Carried;
+use crate::shop::cart::{reconcile_returns, reconcile_totals};
+use crate::shop::order::Carried;
 
 fn sale() -> (DistantShop, HoldView, HoldId) {
     let mut shop = DistantShop::of(SchemaVersion::NEWEST, &CATALOG[..2], &[("a", 1)]);

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::cart::{CartOutcome, CartStep, LineRef};
-use crate::frozen::tests::assert_both_forms_keep;
-use crate::history::{FiledHit, HistoryUse, RecordPlace, RowStatus, Volume};
+use crate::format::frozen::tests::assert_both_forms_keep;
+use crate::shop::cart::{CartOutcome, CartStep, LineRef};
+use crate::shop::history::{FiledHit, HistoryUse, RecordPlace, RowStatus, Volume};
 
 const SHARDS: u16 = 3;
 /// The units of each item. A spread one has half of them in its region `eu`.

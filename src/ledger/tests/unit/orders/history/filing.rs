@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::history::{
+use crate::shop::history::{
     FiledHit, FiledHolds, HistoryPoint, IndexRange, RecordPlace, RowStatus, Sought, Volume,
 };
 use crate::tests::kit::RuledBatch;

@@ -1,8 +1,8 @@
 //! A sale that leaves memory waits for no other, and leaves no floor of its own behind.
 
 use super::*;
-use crate::bucket::floors::EMPTY_SLOTS;
-use crate::item::lookup::first_bucket;
+use crate::holds::bucket::floors::EMPTY_SLOTS;
+use crate::holds::item::lookup::first_bucket;
 
 fn of_version_7() -> FilingShop {
     FilingShop::of(OrderShop::of_version(SchemaVersion::SEVENTH, 99, &unlimited()))

@@ -13,7 +13,7 @@ mod twins;
 use self::filing::FilingShop;
 use super::*;
 use crate::Refusal::{HoldConfirmed, HoldNotFound, HoldReleased, HoldShipped};
-use crate::history::Sought;
+use crate::shop::history::Sought;
 use crate::tests::cart_shop::{WHOLE, void};
 use crate::tests::kit::set_history;
 

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use holdfast_ledger::cart::{BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey};
-use holdfast_ledger::seats::plan::{RowPlaces, RowPlan, SectionRecord};
-use holdfast_ledger::seats::{UnitChoice, UnitIds};
+use holdfast_ledger::shop::cart::{
+    BundlePart, CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey,
+};
+use holdfast_ledger::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
+use holdfast_ledger::shop::seats::{UnitChoice, UnitIds};
 use holdfast_ledger::{
     Answer, Batch, BucketId, Command, Confirm, CopyAnswered, Define, DefineSpread, Definition,
     Found, HoldView, ItemName, ItemRef, ItemSettings, Ledger, Place, Query, RegionPlan, Release,

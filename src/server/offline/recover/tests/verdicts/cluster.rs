@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 
 use futures_util::future::{BoxFuture, poll_fn};
-use holdfast_ledger::order::ArchiveCursor;
+use holdfast_ledger::shop::order::ArchiveCursor;
 use holdfast_ledger::{
     Answer, Command, CommitPoint, DutyCursor, Homes, KeyScope, LeaderId, Ledger, LimitChange,
     LogIndex, NodeId, Precheck, Refusal, RestoredShard, SchemaVersion, SendStock, SetLimits,

@@ -1,0 +1,141 @@
+//! The schema version, which determines the entries and records that the cluster may write.
+//!
+//! A build reads [`SchemaVersion::FIRST`] to [`SchemaVersion::NEWEST`]. The cluster writes its
+//! *active* version, stored in one page on shard 0. Without that page, the first version is active.
+//! A feature may be proposed only once its version is active.
+//!
+//! The version rises by one and never falls. The proposer first verifies that every member of every
+//! shard reads the next version, and passes the roster revision that it used. The upgrade raises
+//! that revision, so a concurrent join is checked again.
+//!
+//! | version | additions |
+//! |---|---|
+//! | 1 | the initial format |
+//! | 2 | `SetSchema` and its page; invitations for one region; manual transfers |
+//! | 3 | packed rows of placements in entries |
+//! | 4 | budgets in entries (`entry/rules.rs`); `buyer_required`; deletion at a revision |
+//! | 5 | tokens and tenants, webhooks, seats, carts, waiting lists, draws |
+//! | 6 | tagged values; shipments, counts, replacements, bundles, seats on request |
+//! | 7 | lasting keys of returns, returns after shipment, successors, paid sales, movements |
+//! | 8 | lasting verdicts, renewals, deadlines of payments, whole orders, history |
+//! | 9 | counts of exchanged units, notes of erased lines, parcels with lines that never ship |
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Ledger;
+
+/// A version of the log and page formats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub struct SchemaVersion(pub u16);
+
+impl SchemaVersion {
+    /// The active version until the first upgrade.
+    pub const FIRST: SchemaVersion = SchemaVersion(1);
+    /// The newest that this build reads and writes.
+    pub const NEWEST: SchemaVersion = SchemaVersion(9);
+    /// The first with Unicode and `/` in items and buyers, `/` in keys, and optional key quotes.
+    pub const WIDE_NAMES: SchemaVersion = SchemaVersion(4);
+    /// The first in which an invitation may be for one region.
+    pub const REGION_INVITED: SchemaVersion = SchemaVersion(2);
+    /// The first with manual transfers.
+    pub const MOVE_BY_HAND: SchemaVersion = SchemaVersion(2);
+    /// The first with packed rows of placements in entries.
+    pub const PLACES_IN_ROWS: SchemaVersion = SchemaVersion(3);
+    /// The first in which an entry carries its [`crate::EntryBudget`].
+    pub const BUDGET_IN_ENTRY: SchemaVersion = SchemaVersion(4);
+    /// The first in which an item may require a buyer.
+    pub const BUYER_REQUIRED: SchemaVersion = SchemaVersion(4);
+    /// The first in which a deletion may depend on a revision.
+    pub const DELETE_AT_REVISION: SchemaVersion = SchemaVersion(4);
+    /// Leaders return the timings of traced requests.
+    #[doc(hidden)]
+    pub const TRACED_FORWARD: SchemaVersion = SchemaVersion(5);
+    /// The first with tokens, webhooks, seats, carts, waiting lists and draws.
+    #[doc(hidden)]
+    pub const FIFTH: SchemaVersion = SchemaVersion(5);
+    /// The first with tagged values, shipments, counts, replacements and bundles.
+    #[doc(hidden)]
+    pub const SIXTH: SchemaVersion = SchemaVersion(6);
+    /// The first with returns after shipment, an item's retention, and paid sales.
+    #[doc(hidden)]
+    pub const SEVENTH: SchemaVersion = SchemaVersion(7);
+    /// The first in which the key of an order keeps its verdict as long as a sale.
+    #[doc(hidden)]
+    pub const EIGHTH: SchemaVersion = SchemaVersion(8);
+    /// The first in which an order knows its exchanged units and its erased lines.
+    #[doc(hidden)]
+    pub const NINTH: SchemaVersion = SchemaVersion(9);
+
+    /// Returns the message for a feature `what` that needs a newer version than this active one.
+    /// `since` describes the consequence of using the feature too early.
+    pub fn lacks(self, what: &str, needs: SchemaVersion, since: &str) -> String {
+        format!(
+            "{what} needs schema version {needs}, and the cluster writes {self}: {since}. Bring \
+             every node to a version that reads {needs}, then run `holdfast cluster upgrade`"
+        )
+    }
+
+    /// Returns the next version.
+    pub fn next(self) -> SchemaVersion {
+        SchemaVersion(self.0.saturating_add(1))
+    }
+}
+
+impl Default for SchemaVersion {
+    fn default() -> SchemaVersion {
+        SchemaVersion::FIRST
+    }
+}
+
+impl fmt::Display for SchemaVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// The versions that a node reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+// Released: its public shape is fixed.
+pub struct SchemaRange {
+    /// The oldest.
+    pub oldest: SchemaVersion,
+    /// The newest.
+    pub newest: SchemaVersion,
+}
+
+impl SchemaRange {
+    /// Returns all versions up to this one.
+    pub fn up_to(newest: SchemaVersion) -> SchemaRange {
+        SchemaRange { oldest: SchemaVersion::FIRST, newest }
+    }
+
+    /// Returns the message for a node that cannot read the active version.
+    pub fn beyond(&self, active: SchemaVersion) -> String {
+        format!(
+            "the cluster's schema version is {active}, and this node reads {self}: the node \
+             takes no part in the cluster. Install a build that reads {active}, check that \
+             `node.schema_max` allows it, and restart the node. Its data is intact"
+        )
+    }
+
+    /// Returns whether the range contains `version`.
+    pub fn has(&self, version: SchemaVersion) -> bool {
+        (self.oldest..=self.newest).contains(&version)
+    }
+}
+
+impl fmt::Display for SchemaRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} to {}", self.oldest, self.newest)
+    }
+}
+
+impl Ledger {
+    /// Returns the active version on shard 0, and the first version on other shards.
+    pub fn schema(&self) -> SchemaVersion {
+        *self.schema.get()
+    }
+}

@@ -1,0 +1,46 @@
+//! The limit on units per buyer (`limit_per_buyer`), and `buyer_required`.
+//!
+//! A buyer's unexpired holds and purchases count against the limit, within one region. All of them
+//! are in one slot of one bucket, so the check is local. `holds/slot/buyer_counts.rs` keeps the counts.
+
+use crate::Refusal;
+use crate::holds::bucket::Bucket;
+use crate::holds::item::StoredItem;
+use crate::holds::key::hashes::SlotHasher;
+use crate::validate::{Checked, invalid, refuse};
+
+/// Returns how many more units a buyer with this usage may take, or refuses if that is less than
+/// `quantity`.
+#[inline]
+pub(crate) fn check_limit(limit: u64, (held, sold): (u64, u64), quantity: u64) -> Checked<u64> {
+    let left = limit.saturating_sub(held.saturating_add(sold));
+    if quantity > left {
+        return refuse(Refusal::BuyerLimit { limit, held, sold });
+    }
+    Ok(left)
+}
+
+/// Refuses to take stock without a buyer if the item requires one.
+pub(crate) fn check_buyer(item: &StoredItem, buyer: Option<&str>) -> Checked<()> {
+    if buyer.is_none() && item.record.definition.terms.buyer_required {
+        return invalid("buyer", "must be given at placement: the item has `buyer_required`");
+    }
+    if buyer.is_none() && item.draw_rules().is_some() {
+        return invalid("buyer", "must be given at placement: the item has a draw");
+    }
+    Ok(())
+}
+
+impl Bucket {
+    /// Returns a buyer's units at `now`: (in unexpired holds, sold).
+    pub(crate) fn usage(
+        &self,
+        slot: u16,
+        buyer: &str,
+        now: u64,
+        hasher: &SlotHasher,
+    ) -> (u64, u64) {
+        let Some(records) = self.slot(slot) else { return (0, 0) };
+        records.usage(hasher.buyer(buyer), buyer, now)
+    }
+}

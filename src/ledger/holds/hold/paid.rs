@@ -1,0 +1,385 @@
+//! Records a sale that a lost log had granted: a placement with the option `paid`.
+//!
+//! The key is checked first and the pause second, both when the entry is applied. The sale window,
+//! the buyer's limit and the waiting list do not apply.
+//!
+//! | the key has | result |
+//! |---|---|
+//! | a sale | a replay |
+//! | a held, waiting or expired hold | that hold is sold |
+//! | a held cart | a replay; the caller confirms it |
+//! | nothing | a new hold is sold; a cart or a line is only held |
+//! | a hold that needs a substitute (`substitutes.rs`) | the same, under another key |
+//! | a released hold, or a void | refused |
+//!
+//! An order is such a cart. The mode of its book does not matter: its new lines need paused items.
+//!
+//! A counted item of one bucket takes the units that it lacks as a deficit. An unrecorded sale
+//! would let the next count, delivery or transfer put its units on sale again.
+
+use super::grant::KeyLocation;
+use super::replace::{Predecessor, ReturnedUnits, Successor};
+use super::substitutes::is_paid_key;
+use super::transitions::{HoldEffect, HoldRef};
+use crate::holds::bucket::Bucket;
+use crate::holds::item::StoredItem;
+use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::shop::cart::line_check::{Exemptions, LineClaim};
+use crate::shop::cart::{CartPart, LinePart, RecordAddress};
+use crate::shop::seats::{UnitChoice, UnitIds};
+use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
+use crate::{
+    Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
+    NameRef, Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef,
+    QUANTITY_MAX, Refusal, ScopeRef, validate,
+};
+
+/// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
+pub const PAID_NOTE: &str = "holdfast --sales";
+
+/// The rule for the `units` of a lost sale in a hall.
+pub(crate) const PAID_SEATS: &str = "is required: name the `seats` that the buyer has paid for";
+
+pub(crate) struct PaidPlan {
+    /// Its location has a sequence if an existing hold is sold.
+    pub(crate) plan: PlacePlan,
+    /// The placement as it is stored.
+    place: Place,
+    /// The hold that the placement is a substitute for.
+    lapsed: Option<RecordAddress>,
+}
+
+impl HoldRecord<'_> {
+    /// Returns whether the record is a sale that may lack fields of its original placement.
+    pub(crate) fn is_recorded_sale(&self) -> bool {
+        self.confirmed > 0 && self.note == Some(PAID_NOTE)
+    }
+}
+
+impl PlaceOptions {
+    pub fn named_seats(&self) -> Option<&UnitIds> {
+        if let Some(UnitChoice::Named(ids)) = &self.choice { Some(ids) } else { None }
+    }
+}
+
+impl KeyScope {
+    /// Returns the scope of an order with this buyer and key.
+    #[doc(hidden)]
+    pub fn in_book(&self) -> KeyScope {
+        KeyScope { name: OrderBook::of(&self.name.tenant).owned(), region: None, ..self.clone() }
+    }
+}
+
+impl HoldView {
+    /// Returns whether `--sales` or `/sales` has sold the hold.
+    pub fn is_recorded_sale(&self) -> bool {
+        self.sells_lines() == Some(true) && self.note.as_deref() == Some(PAID_NOTE)
+    }
+
+    /// Returns whether the hold is a recorded sale that may be one line of a lost cart or order.
+    pub fn is_separate_sale(&self) -> bool {
+        self.is_recorded_sale() && self.requested_lines() == 0
+    }
+
+    /// As [`HoldView::paid_confirm`], but lets the shop's own order be found by `reference`.
+    pub fn paid_confirm_as(&self, reference: Option<&str>) -> Confirm {
+        let is_new =
+            self.is_order() && self.note.is_none() && self.reference.as_deref() != reference;
+        let reference = reference.filter(|_| is_new).unwrap_or(PAID_NOTE);
+        Confirm { reference: Some(reference.to_owned()), ..self.paid_confirm() }
+    }
+
+    /// Returns the confirm that sells all of a held hold or cart as a paid sale.
+    pub fn paid_confirm(&self) -> Confirm {
+        Confirm {
+            hold: self.id,
+            tenant: self.name.tenant.clone(),
+            key: PAID_NOTE.to_owned(),
+            quantity: None,
+            reacquire: false,
+            reference: Some(PAID_NOTE.to_owned()),
+            units: None,
+        }
+    }
+}
+
+impl Ledger {
+    #[inline(never)]
+    pub(crate) fn plan_paid(&self, request: PlaceRef<'_>) -> Checked<PaidPlan> {
+        validate::quantity("quantity", request.quantity)?;
+        validate::reference("reference", request.reference)?;
+        let (place, known, lapsed) = self.resolve_paid(request)?;
+        let plan = match known {
+            Some(hold) => self.plan_known_sale(request, &hold)?,
+            None => self.plan_lost_sale(place.borrowed())?,
+        };
+        Ok(PaidPlan { plan, place, lapsed })
+    }
+
+    /// Returns the placement as it is stored, the hold that it sells, and the one that has lapsed.
+    pub(crate) fn resolve_paid(
+        &self,
+        request: PlaceRef<'_>,
+    ) -> Checked<(Place, Option<HoldRef<'_>>, Option<RecordAddress>)> {
+        let found = self.locate(self.hashes(request.buyer, request.key), request.key_scope())?;
+        let own = HoldRef::at(found);
+        let (mut place, mut lapsed) = (request.owned(), None);
+        // The lapsed hold may be forgotten before its substitute.
+        let mut known = self.substitute_for(request.key_scope(), request.quantity).or(own);
+        if let Some(hold) = known.take_if(|hold| hold.needs_substitute(self.now().0)) {
+            let Some(key) = self.unused_substitute_key(request.key_scope()) else {
+                return self.ended(&hold);
+            };
+            // The shop finds the sale by its reference.
+            let own_key = std::mem::replace(&mut place.key, key);
+            let known = hold.order().and(hold.record.reference);
+            place.reference.get_or_insert(known.map_or(own_key, str::to_owned));
+            if hold.record.parts.has::<Predecessor>() {
+                // The lapsed hold has made that replacement.
+                (place.options.replaces, place.options.returns) = (None, None);
+            }
+            lapsed = Some(hold.address());
+        }
+        let options = &mut place.options;
+        (options.wait_ms, options.confirm) = (None, false);
+        let old = options.predecessor().and_then(|id| self.hold(&id, request.name.tenant).ok());
+        if request.order().is_some() && place.reference.is_none() {
+            place.reference = old.and_then(|old| old.record.reference).map(str::to_owned);
+        }
+        let gives_way = |old: HoldRef<'_>| {
+            use RecordStatus::{Expired, Held, Sold};
+            matches!(old.record.status, Held | Expired | Sold)
+        };
+        if !old.is_some_and(gives_way) {
+            (options.replaces, options.returns) = (None, None);
+        }
+        // A file of sales does not say whether the units had shipped.
+        if let Some((returned, old)) = options.returns.as_mut().zip(old) {
+            returned.after_shipment |=
+                self.has_v7_rules() && returned.quantity > old.record.unshipped();
+        }
+        if let Some(sale) = known.filter(|it| it.record.is_recorded_sale()) {
+            self.check_return_recorded(place.borrowed(), &[own.unwrap_or(sale), sale])?;
+        } else if known.is_none() && is_paid_key(request.key) {
+            // A dormant bucket would take this key for that of a substitute.
+            self.admit_key(found, request.key_scope(), &request.options.referrals)?;
+        }
+        Ok((place, known, lapsed))
+    }
+
+    fn plan_known_sale(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
+        let (record, now) = (&hold.record, self.now().0);
+        let (status, role) = (record.status_at(now), place.options.cart.as_deref());
+        if status == RecordStatus::Voided {
+            return refuse(Refusal::KeyVoided);
+        } else if status == RecordStatus::Released {
+            return self.ended(hold);
+        }
+        let is_sold = record.confirmed > 0;
+        if record.parts.has::<CartPart>() || record.parts.has::<LinePart>() {
+            if !is_sold && record.note != Some(PAID_NOTE) && hold.order().is_none() {
+                check_paused(hold.item)?;
+            }
+            if record.is_gathering(now) {
+                record.check_same_lines(role)?;
+            }
+            return self.already_done(hold);
+        }
+        check_retry((place.quantity > record.quantity).then_some("quantity"))?;
+        let bits = place.options.named_seats().map(|ids| hold.unit_bits(ids, place.quantity));
+        let named = bits.transpose()?.map(|(bits, _)| bits);
+        if is_sold {
+            return self.already_done(hold);
+        }
+        record.check_same_lines(role)?;
+        check_paused(hold.item)?;
+        let parts = hold.sell_units(place.quantity, named, now)?;
+        let units = if status == RecordStatus::Held { 0 } else { place.quantity };
+        let demand = self.paid_demand((hold.location, hold.item, hold.bucket), units)?;
+        let mut plan = PlacePlan::new(hold.location, demand);
+        plan.parts = parts.unwrap_or_default();
+        // An item with named units has no waiting list.
+        if let Some(mut wait) = record.parts.get::<HoldWait>() {
+            wait.offered_at.get_or_insert(now);
+            plan.parts = record.parts.with(&wait);
+        }
+        Ok(plan)
+    }
+
+    fn plan_lost_sale(&self, place: PlaceRef<'_>) -> Checked<PlacePlan> {
+        let found @ (location, item, bucket) =
+            self.locate_placement(self.hashes(place.buyer, place.key), place)?;
+        self.check_cart_role(place, location, item)?;
+        if let Some(order) = place.order() {
+            order.check_form()?;
+            item.check_expanded(place, bucket)?;
+            let mut plan = PlacePlan::new(location, self.paid_demand(found, place.quantity)?);
+            if let Some(role) = &place.options.cart {
+                self.plan_cart_role(place, role, item, &mut plan)?;
+            }
+            return Ok(plan);
+        }
+        check_paused(item)?;
+        require(
+            place.options.named_seats().is_some() || bucket.hall.is_none(),
+            "units",
+            PAID_SEATS,
+        )?;
+        match place.options.predecessor() {
+            Some(predecessor) => self.plan_replacement(place, predecessor, found),
+            None => self.check_line(LineClaim::New(place), (0, 0), None, Exemptions::RecordedSale),
+        }
+    }
+
+    /// Checks that a bucket can give units to a paid sale, if need be as a deficit.
+    pub(crate) fn paid_demand(
+        &self,
+        (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
+        quantity: u64,
+    ) -> Checked<Demand> {
+        let free = if !self.allows_deficit(item, bucket) {
+            self.check_stock(location, bucket, quantity)?
+        } else {
+            let missing = quantity.saturating_sub(bucket.stock.available);
+            let greatest = bucket.units().max(bucket.excess()).saturating_add(missing);
+            if greatest > QUANTITY_MAX || bucket.stock.received.checked_add(missing).is_none() {
+                return infeasible("quantity", Obstacle::LargestTotal);
+            }
+            u64::MAX
+        };
+        Ok(Demand { bucket: Some(location.bucket), quantity, free, buyer: None })
+    }
+
+    fn allows_deficit(&self, item: &StoredItem, bucket: &Bucket) -> bool {
+        item.record.home.as_ref().is_some_and(|home| home.lowering.is_none())
+            && (item.has_only(bucket) || (item.is_collapsed() && !item.is_dormant(bucket.key)))
+            && bucket.hall.is_none()
+            && (self.has_v7_rules() || bucket.is_tracked())
+    }
+
+    #[inline(never)]
+    pub(crate) fn place_paid(&mut self, request: PlaceRef<'_>) -> Answer {
+        let PaidPlan { plan, place, lapsed } = match self.plan_paid(request) {
+            Ok(checked) => checked,
+            Err(answer) => return *answer,
+        };
+        let place = place.borrowed();
+        let (hashes, is_whole) = (self.hashes(place.buyer, place.key), !plan.lines.is_empty());
+        if !is_whole {
+            self.provide_units(&plan);
+        } else if let refused @ Answer::Refused(_) = self.place_whole(place, hashes) {
+            return refused;
+        }
+        let mut parts = Some(&plan.parts).filter(|parts| !parts.borrowed().is_empty());
+        let KeyLocation { bucket, slot, sequence, .. } = plan.location;
+        let sequence = sequence.or_else(|| {
+            parts = None;
+            if !is_whole {
+                self.apply_plan(place, hashes, &plan);
+            }
+            Some(self.hold_of_key(place.key_scope()).ok()??.sequence)
+        });
+        // Versions 1 to 3 store no notes.
+        let note = self.has_v4_rules().then_some(PAID_NOTE);
+        let Some((found, sequence)) = self.buckets.get_mut(&bucket).zip(sequence) else {
+            return Answer::Refused(Refusal::NotOwner);
+        };
+        let revision = self.context.index.0;
+        found.update_with(slot, sequence, note, parts, &mut self.context, |record| {
+            if place.options.cart.is_none() {
+                HoldEffect::Confirm { units: place.quantity }.on(record);
+                record.revision = revision;
+            }
+        });
+        if let Some(old) = lapsed.filter(|_| self.has_v7_rules()) {
+            let parts = self.buckets.get(&bucket).and_then(|found| {
+                let id = self.id_of(found, slot, sequence, self.now().0);
+                Some(self.hold_at(old)?.record.parts.with(&Successor(id)))
+            });
+            self.set_parts(old, parts.as_ref());
+        }
+        let hold = self.view_at((bucket, slot, sequence));
+        hold.map_or(Answer::Settled, |hold| Answer::Hold { hold, replayed: false })
+    }
+
+    /// Takes as a deficit the units that a paid order lacks in a bucket, which must be swept.
+    pub(crate) fn cover_need(&mut self, (key, units): (BucketRef, u64)) {
+        let counted = self.buckets.get(&key).filter(|bucket| bucket.hall.is_none());
+        let missing = counted.map_or(0, |bucket| units.saturating_sub(bucket.stock.available));
+        self.take_deficit((key.home, key.item), missing);
+    }
+
+    /// Answers the retry of a one-command order whose lines a restore has sold separately.
+    /// `service/carts/paid_orders.rs` does the same for an order that is placed in steps.
+    pub(crate) fn check_not_split(&self, order: PlaceRef<'_>) -> Checked<()> {
+        if !self.is_recovered() || order.order().is_none() || order.options.paid {
+            return Ok(());
+        }
+        let sales = order.whole_lines().iter().flat_map(|line| line.items()).filter_map(|item| {
+            let scope = ScopeRef { name: NameRef { item, ..order.name }, ..order.key_scope() };
+            self.hold_of_key(scope).ok()?.filter(|sale| self.full_view(sale).is_separate_sale())
+        });
+        let sales: Vec<_> = sales.collect();
+        let Some(first) = sales.first() else { return Ok(()) };
+        self.check_return_recorded(order, &sales)?;
+        self.ended(first)
+    }
+
+    /// Refuses the repeat of an exchange whose key was recorded as a plain sale, in `records`.
+    /// The usual answer would tell the shop that the old units came back.
+    pub(crate) fn check_return_recorded(
+        &self,
+        place: PlaceRef<'_>,
+        records: &[HoldRef<'_>],
+    ) -> Checked<()> {
+        let Some(ReturnedUnits { hold, quantity, .. }) = place.options.returns.as_deref() else {
+            return Ok(());
+        };
+        if records.iter().any(|it| it.record.has_returned_units())
+            || self.has_given_back(hold, place.name.tenant, *quantity)
+        {
+            return Ok(());
+        }
+        let rule = format!(
+            "is missing from the sale that was recorded for this key. The new units are sold, so \
+             do not refund them. Return {quantity} of hold {hold}, or of the sale that was \
+             recorded in its place"
+        );
+        invalid("returns", &rule)
+    }
+
+    /// Returns whether at least this many units of a sale on this shard came back.
+    pub(crate) fn has_given_back(&self, hold: &HoldId, tenant: &str, units: u64) -> bool {
+        self.hold(hold, tenant)
+            .is_ok_and(|it| it.record.confirmed.saturating_sub(it.record.sold) >= units)
+    }
+
+    /// Makes the plan's units available. Due holds are swept first, the sale's own included, so
+    /// that their units count once.
+    fn provide_units(&mut self, PlacePlan { location, demand, parts, .. }: &PlacePlan) {
+        let Ledger { buckets, context, .. } = self;
+        let Some(bucket) = buckets.get_mut(&location.bucket) else { return };
+        if let Some(sequence) = location.sequence
+            && bucket.record(location.slot, sequence).is_some_and(|it| it.is_due(context.now.0))
+        {
+            bucket.sweep(location.slot, sequence, context);
+        }
+        bucket.reclaim_units(parts.borrowed(), context);
+        bucket.reclaim(demand.quantity, context);
+        if let missing @ 1.. = demand.quantity.saturating_sub(bucket.stock.available) {
+            self.take_deficit(location.item, missing);
+        }
+    }
+}
+
+/// Refuses unless an operator has paused the item. On sale, others could have bought the units.
+pub(crate) fn check_paused(item: &StoredItem) -> Checked<()> {
+    if item.record.invariant_broken {
+        return refuse(Refusal::ItemPaused { reason: PauseReason::Invariant });
+    }
+    match item.record.mode {
+        Mode::Paused => Ok(()),
+        Mode::Open => invalid("item", "must be paused while a paid sale is recorded"),
+        Mode::Closed => refuse(Refusal::ItemClosed),
+    }
+}

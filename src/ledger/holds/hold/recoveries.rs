@@ -1,0 +1,192 @@
+//! Keeps ids and revisions unique across `holdfast recover`, and has the reads that only it needs.
+//!
+//! Recovery from a minority can lose the newest holds, and later holds reuse their sequences.
+//! Callers may still have the lost ids. A tag therefore also covers the last recovery before the
+//! placement, so a lost id never matches a new hold.
+
+use crate::format::page::PageId;
+use crate::format::page::value::encode_value_page;
+use crate::holds::bucket::Bucket;
+use crate::holds::item::lookup::first_bucket;
+use crate::{
+    Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, ItemSummary, Ledger, LogIndex,
+    PlaceOptions, SchemaVersion, UnixMs,
+};
+
+/// The least that a recovery adds to item numbers and revisions.
+const LOST_NUMBERS: u64 = 1_000_000;
+
+/// The sequences below an absent id that may prove its loss. Part of the rules of version 8.
+const NEAR_RECORDS: u64 = 64;
+
+impl Ledger {
+    /// Returns the time of the last recovery before `placed_at`.
+    pub(crate) fn recovery_before(&self, placed_at: u64) -> Option<UnixMs> {
+        self.recoveries.get().iter().rev().find(|moment| moment.0 < placed_at).copied()
+    }
+
+    /// Records a recovery from an incomplete log, so new holds never get the ids of lost ones.
+    /// `moment` must be the same on all shards, not before any shard's ledger time, and different
+    /// for each recovery of the same data. Advances ledger time past `moment`.
+    pub fn set_lost_ids_aside(&mut self, moment: UnixMs) {
+        self.recoveries.update(&mut self.context, |moments| moments.push(moment));
+        let stamp = UnixMs(moment.0.saturating_add(1));
+        let next = LogIndex(self.applied().0.saturating_add(1));
+        self.apply_entry(next, &Batch { stamp, commands: Vec::new() });
+    }
+
+    /// Passes the item numbers and revisions that were given out in the `lost_ms` since the data's
+    /// end, by the lost log or by an earlier recovery. An old count or `ETag` then matches nothing,
+    /// and a recreated item has a new stock id and inherits no copy. Item numbers rise by seconds,
+    /// which keeps hold ids short.
+    #[doc(hidden)]
+    pub fn skip_lost_numbers(&mut self, lost_ms: u64) {
+        let meta = self.meta();
+        self.context.pages.touch(PageId::META, || Some(encode_value_page(&meta)));
+        self.next_item =
+            self.next_item.saturating_add(LOST_NUMBERS).saturating_add(lost_ms / 1_000);
+        let step = LOST_NUMBERS.saturating_add(lost_ms);
+        self.skip_deleted_revisions(step);
+        for entry in self.roll().into_iter().filter(|entry| entry.is_home) {
+            let key = (entry.item.home, entry.item.item);
+            if let Some(item) = self.touch_item(key) {
+                item.record.revision = item.record.revision.saturating_add(step);
+            }
+            if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
+                bucket.skip_section_revisions(step, &mut self.context);
+            }
+        }
+        self.finish_entry();
+    }
+
+    /// Returns whether a recovery or a restore has made this cluster.
+    #[doc(hidden)]
+    pub fn is_recovered(&self) -> bool {
+        !self.recoveries.get().is_empty()
+    }
+
+    /// Returns the time of that recovery.
+    #[doc(hidden)]
+    pub fn recovered_at(&self) -> Option<UnixMs> {
+        self.recoveries.get().last().copied()
+    }
+
+    /// Returns the first recovery after an id was given out.
+    #[doc(hidden)]
+    pub fn recovery_after(&self, id: &HoldId) -> Option<UnixMs> {
+        let (key, ends) = (&self.context.settings.tag_key, self.recoveries.get());
+        let starts = std::iter::once(None).chain(ends.iter().copied().map(Some));
+        starts.zip(ends).find(|(start, _)| id.tag_of(key, *start) == id.tag).map(|(_, end)| *end)
+    }
+
+    /// Returns whether only a lost log has given out the `replaces` of a placement in `bucket`. The
+    /// placement then ignores it, or its payment would be refunded.
+    ///
+    /// An id that the recovered data gave out may be absent too: its hold was forgotten, or renewed
+    /// under another id that can still be sold. So a doubtful id does not count as lost.
+    pub(crate) fn is_lost_predecessor(&self, options: &PlaceOptions, bucket: BucketRef) -> bool {
+        let is_lost = |id: HoldId| {
+            let end = self.recovery_after(&id)?;
+            if (BucketRef { home: id.home, item: id.item, bucket: id.bucket }) != bucket {
+                // The item was lost too, and has been created again.
+                let new = &self.live_item((bucket.home, bucket.item))?.record;
+                let is_new = new.created_at > end;
+                let is_gone = self.items.get(&(id.home, id.item)).is_none();
+                return Some(
+                    is_new && is_gone && self.may_have_numbered(new.name.borrowed(), id.home),
+                );
+            }
+            let slots = &self.buckets.get(&bucket)?.holds.slots;
+            if id.sequence >= slots.next_sequence(id.slot) {
+                return Some(true);
+            }
+            // Sequences rise with time, so a later record at or below the id proves the loss.
+            let near = slots.get(id.slot)?.records_from(id.sequence.saturating_sub(NEAR_RECORDS));
+            Some(near.take_while(|(at, _)| *at <= id.sequence).any(|(_, it)| it.placed_at > end.0))
+        };
+        self.has_v8_rules()
+            && options.returns.is_none()
+            && options.replaces.and_then(is_lost) == Some(true)
+    }
+
+    /// Iterates over the shard's items without the order books.
+    #[doc(hidden)]
+    pub fn stock_items(&self) -> impl Iterator<Item = ItemSummary> + use<> {
+        self.roll().into_iter().filter(|entry| entry.name.stock_item().is_some())
+    }
+
+    /// Returns whether an item that allows a deficit has `units` only if some of its holds end.
+    #[doc(hidden)]
+    pub fn needs_held_units(&self, item: ItemRef, units: u64) -> bool {
+        let key = (item.home, item.item);
+        self.live_item(key).is_some_and(crate::holds::item::StoredItem::is_whole)
+            && self.buckets.get(&first_bucket(key)).is_some_and(|bucket| {
+                bucket.hall.is_none()
+                    && bucket.sellable(self.now().0) < units
+                    && units <= bucket.unsold()
+            })
+    }
+
+    /// Returns the items that have promised units beyond their stock, with those units.
+    #[doc(hidden)]
+    pub fn deficits(&self) -> impl Iterator<Item = (ItemName, u64)> {
+        self.buckets.values().filter_map(|bucket| {
+            let units = bucket.excess().saturating_sub(bucket.free(self.now().0));
+            (units > 0).then(|| Some((self.name_at(bucket.key)?, units)))?
+        })
+    }
+
+    /// Returns the greatest schema version that an entry of this shard has named.
+    #[doc(hidden)]
+    pub fn rules_version(&self) -> SchemaVersion {
+        *self.rules_version.get()
+    }
+
+    /// Returns the number of items that have had a count or an allowance.
+    #[doc(hidden)]
+    pub fn tracked_items(&self) -> usize {
+        self.buckets.values().filter(|it| it.is_tracked() && self.name_at(it.key).is_some()).count()
+    }
+
+    /// Returns each bucket with the units of its forgotten sales, and its remembered sales.
+    #[doc(hidden)]
+    pub fn sales_by_bucket(
+        &self,
+    ) -> impl Iterator<Item = (BucketRef, u64, impl Iterator<Item = Box<HoldView>>)> {
+        self.buckets.values().filter(|bucket| bucket.has_stock()).map(|bucket| {
+            let sold = bucket.records().filter(|(_, record)| record.sold > 0);
+            (bucket.key, bucket.stock.sold_forgotten, sold.filter_map(|(at, _)| self.view_at(at)))
+        })
+    }
+
+    /// Returns the name of a bucket's item, if this shard knows it.
+    #[doc(hidden)]
+    pub fn name_at(&self, bucket: BucketRef) -> Option<ItemName> {
+        Some(self.live_item((bucket.home, bucket.item))?.record.name.clone())
+    }
+
+    pub(crate) fn id_of(
+        &self,
+        bucket: &Bucket,
+        slot: u16,
+        sequence: u64,
+        placed_at: u64,
+    ) -> HoldId {
+        let BucketRef { home, item, bucket: number } = bucket.key;
+        let region = bucket.stock.region;
+        let id = HoldId { home, item, region, bucket: number, slot, sequence, tag: 0 };
+        HoldId { tag: self.tag_of(&id, placed_at), ..id }
+    }
+
+    /// Returns the tag of an id whose hold was placed at this ledger time.
+    pub(crate) fn tag_of(&self, id: &HoldId, placed_at: u64) -> u64 {
+        id.tag_of(&self.context.settings.tag_key, self.recovery_before(placed_at))
+    }
+
+    /// Returns whether this cluster could have issued the id.
+    pub(crate) fn has_tag(&self, id: &HoldId) -> bool {
+        let key = &self.context.settings.tag_key;
+        let after = self.recoveries.get().iter().copied().map(Some);
+        std::iter::once(None).chain(after).any(|moment| id.tag_of(key, moment) == id.tag)
+    }
+}

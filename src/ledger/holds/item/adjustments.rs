@@ -1,0 +1,413 @@
+//! The history of an item's total: how adjustments are stored, forgotten and listed.
+//!
+//! An adjustment is first a receipt, found by its key. From schema version 4 on, an expired
+//! receipt loses only its key while it is among the item's newest [`HISTORY_MAX`]. With history,
+//! the others are filed instead of forgotten, and so are those past the retention of sales.
+//!
+//! A shop may count everything each hour, so consecutive counts that change nothing share one
+//! record. Their revisions make a retry safe without its receipt.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, StoredItem};
+use crate::format::page::varint::{put_bytes, put_u64};
+use crate::format::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
+use crate::validate::{Checked, check_retry, refuse};
+use crate::{
+    Adjust, Change, ItemName, Ledger, NameRef, Refusal, RegionOrdinal, ShelfReport, UnixMs,
+};
+
+/// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
+pub(crate) const HISTORY_MAX: u64 = 1_000;
+/// The adjustments that one step of a search passes. The shard waits for the step.
+const STEP_ADJUSTMENTS: usize = 256;
+
+/// The stored variant number of a count. It follows those of [`Change`], which never grows.
+const COUNT: u32 = 7;
+/// The stored variant number of a removal with `only_free`.
+const ONLY_FREE: u32 = 8;
+/// The stored variant number of one change among several.
+const JOINT: u32 = 9;
+/// The stored variant number of a final refusal.
+const REFUSED: u32 = 10;
+
+/// The request that an adjustment's receipt keeps.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum RecordedChange {
+    Total(Change),
+    /// A removal with `only_free`.
+    OnlyFree(Change),
+    Count(Box<CountReceipt>),
+    /// One change of an `AdjustMany`, and the hash of that request.
+    Joint(Change, u64),
+    /// No change: the key has ended with a refusal.
+    Refused(Box<StoredRefusal>),
+}
+
+impl RecordedChange {
+    fn is_equal_count(&self) -> bool {
+        matches!(self, RecordedChange::Count(count) if count.is_equal)
+    }
+}
+
+/// The refusal with which a `FinalAdjust` has ended its key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredRefusal {
+    /// The item that has refused a change of several.
+    item: Option<String>,
+    why: Box<Refusal>,
+}
+
+impl StoredRefusal {
+    pub(crate) fn of(refusal: Refusal) -> StoredRefusal {
+        if let Refusal::Line { item, why, .. } = refusal {
+            return StoredRefusal { item: Some(item), why };
+        }
+        StoredRefusal { item: None, why: Box::new(refusal) }
+    }
+
+    /// Refuses a request for these items. A retry may list them in another sequence.
+    pub(crate) fn among<'a>(&self, mut names: impl Iterator<Item = NameRef<'a>>) -> Refusal {
+        let why = Refusal::Final { why: self.why.clone() };
+        match names.position(|name| Some(name.item) == self.item.as_deref()).zip(self.item.clone())
+        {
+            Some((line, item)) => Refusal::Line { line, item, why: Box::new(why) },
+            None => why,
+        }
+    }
+}
+
+/// A count, and its effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CountReceipt {
+    pub(crate) if_revision: u64,
+    pub(crate) report: ShelfReport,
+    /// The change of the wanted total.
+    pub(crate) delta: i64,
+    /// Whether the count changed no figure of a tracked item.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_equal: bool,
+}
+
+/// The adjustments in one stretch of an item's list.
+#[derive(Debug)]
+pub struct AdjustmentStep {
+    pub views: Vec<AdjustmentView>,
+    /// The `before` of the next step.
+    pub before: u64,
+}
+
+/// One change of an item's total.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AdjustmentView {
+    /// The position among the item's adjustments and manual transfers, from 0.
+    pub number: u64,
+    pub at: UnixMs,
+    /// Units added or removed. Unknown for a total that was set before schema version 4.
+    pub delta: Option<i64>,
+    pub set_total: Option<u64>,
+    pub region: Option<String>,
+    /// Empty unless the adjustment is a count.
+    pub report: ShelfReport,
+    pub reason: String,
+}
+
+impl AdjustmentRecord {
+    /// Appends the stored form. The previous total, if known, or the count follows the other
+    /// fields.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        let AdjustmentRecord { key, change, reason, at, total_before } = self;
+        match change {
+            RecordedChange::Total(change) => value::encode(&(key, change, reason, at), out),
+            RecordedChange::OnlyFree(change) => {
+                value::encode(&(key, ONLY_FREE, reason, at, change), out);
+            }
+            RecordedChange::Joint(change, request) => {
+                value::encode(&(key, JOINT, reason, at, change, request), out);
+            }
+            RecordedChange::Count(count) => {
+                value::encode(&(key, COUNT, reason, at), out);
+                tagged::encode(count, out);
+            }
+            RecordedChange::Refused(refusal) => {
+                value::encode(&(key, REFUSED, reason, at), out);
+                tagged::encode(refusal, out);
+            }
+        }
+        if let Some(total) = total_before {
+            value::encode(total, out);
+        }
+    }
+
+    /// Reads the stored form.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<AdjustmentRecord> {
+        if let Some(((key, change, reason, at), rest)) = value::split(bytes) {
+            let total_before = if rest.is_empty() { None } else { Some(value::decode(rest)?) };
+            let change = RecordedChange::Total(change);
+            return Some(AdjustmentRecord { key, change, reason, at, total_before });
+        }
+        let ((key, variant, reason, at), rest) = value::split(bytes)?;
+        let change = match variant {
+            COUNT => RecordedChange::Count(tagged::decode(rest)?),
+            REFUSED => RecordedChange::Refused(tagged::decode(rest)?),
+            ONLY_FREE => RecordedChange::OnlyFree(value::decode(rest)?),
+            JOINT => {
+                value::decode(rest).map(|(change, hash)| RecordedChange::Joint(change, hash))?
+            }
+            _ => return None,
+        };
+        Some(AdjustmentRecord { key, change, reason, at, total_before: None })
+    }
+
+    /// Returns whether the adjustment still answers its idempotency key.
+    pub(crate) fn is_receipt(&self) -> bool {
+        !self.key.is_empty()
+    }
+
+    /// Repeats a stored refusal, whatever the request that has its key now.
+    pub(crate) fn check_not_refused(&self) -> Checked<()> {
+        let RecordedChange::Refused(stored) = &self.change else { return Ok(()) };
+        refuse(Refusal::Final { why: stored.why.clone() })
+    }
+
+    /// Returns `None` for a manual transfer or a refusal, which leave the total unchanged.
+    pub(crate) fn view(&self, number: u64, item: &StoredItem) -> Option<AdjustmentView> {
+        let mut report = ShelfReport::default();
+        let (delta, set_total, region) = match &self.change {
+            RecordedChange::Total(change)
+            | RecordedChange::OnlyFree(change)
+            | RecordedChange::Joint(change, _) => self.effect(*change)?,
+            RecordedChange::Count(count) => {
+                report = count.report;
+                (Some(count.delta), None, None)
+            }
+            RecordedChange::Refused(_) => return None,
+        };
+        let region = region.map(|region| (*item.region_name(region)).to_owned());
+        let reason = self.reason.clone();
+        Some(AdjustmentView { number, at: self.at, delta, set_total, region, report, reason })
+    }
+
+    /// Returns the delta, the total that was set, and the region.
+    fn effect(&self, change: Change) -> Option<(Option<i64>, Option<u64>, Option<RegionOrdinal>)> {
+        Some(match change {
+            Change::Raise(units) => (difference(units, 0), None, None),
+            Change::Lower(units) => (difference(0, units), None, None),
+            Change::RaiseIn { units, region } => (difference(units, 0), None, Some(region)),
+            Change::LowerIn { units, region } => (difference(0, units), None, Some(region)),
+            Change::Set { total, .. } => {
+                (self.total_before.and_then(|before| difference(total, before)), Some(total), None)
+            }
+            Change::Claim(_) | Change::Move(_) => return None,
+        })
+    }
+}
+
+fn difference(after: u64, before: u64) -> Option<i64> {
+    i64::try_from(after).ok()?.checked_sub_unsigned(before)
+}
+
+/// Removes the letter case and spacing of a reason. The history's index hashes the result.
+pub fn fold_reason(reason: &str) -> String {
+    // Capitals unite `ß` with `ss`, and `ı` with `i`. A small `İ` has a separate dot.
+    let small = reason.to_lowercase().to_uppercase().to_lowercase().replace("i\u{307}", "i");
+    Vec::from_iter(small.split_whitespace()).join(" ")
+}
+
+/// Iterates over an item's adjustments with these numbers and this reason, newest first.
+fn views_of(
+    item: &StoredItem,
+    numbers: Range<u64>,
+    reason: Option<&str>,
+) -> impl Iterator<Item = AdjustmentView> {
+    let wanted = reason.map(fold_reason);
+    let stored = item.adjustments.range(numbers).rev();
+    stored
+        .filter(move |(_, one)| wanted.iter().all(|it| fold_reason(&one.reason) == *it))
+        .filter_map(move |(number, one)| one.view(*number, item))
+}
+
+impl Ledger {
+    /// Answers the adjustment as a replay or a conflict if its key has a receipt.
+    pub(crate) fn check_adjustment_key(
+        &self,
+        key: ItemKey,
+        item: &StoredItem,
+        adjust: &Adjust,
+    ) -> Checked<()> {
+        let known = self.known_adjustment(item, "", &adjust.key);
+        let Some(known) = known else { return Ok(()) };
+        known.check_not_refused()?;
+        check_retry(self.adjustment_conflict(item, adjust, known))?;
+        self.item_unchanged(key)
+    }
+
+    /// Stores the receipt of an adjustment or a manual transfer.
+    pub(crate) fn remember_adjustment(
+        &mut self,
+        key: ItemKey,
+        adjust: &Adjust,
+        total_before: Option<u64>,
+    ) {
+        let is_set = matches!(adjust.change, Change::Set { .. });
+        let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
+        let change = match adjust.only_free {
+            true => RecordedChange::OnlyFree(adjust.change),
+            false => RecordedChange::Total(adjust.change),
+        };
+        self.remember_change(key, (&adjust.key, &adjust.reason), change, total_before);
+    }
+
+    /// Stores a receipt under the caller's key, with the caller's reason.
+    pub(crate) fn remember_change(
+        &mut self,
+        key: ItemKey,
+        (caller_key, reason): (&str, &str),
+        change: RecordedChange,
+        total_before: Option<u64>,
+    ) {
+        self.forget_adjustments(key);
+        // Even a change without effect raises the item's counter.
+        let Some(item) = self.touch_item(key) else { return };
+        let newest = item.adjustments.range(..u64::MAX).next_back();
+        let shared = newest.filter(|(_, it)| it.change.is_equal_count() && change.is_equal_count());
+        let number = match (shared, &mut item.record.home) {
+            (Some((number, _)), _) => *number,
+            (None, Some(home)) => {
+                let number = home.next_adjustment;
+                home.next_adjustment = number.saturating_add(1);
+                number
+            }
+            // A copy has no counter and continues after its last receipt.
+            (None, None) => {
+                item.adjustments.keys().next_back().map_or(0, |last| last.saturating_add(1))
+            }
+        };
+        let receipt = AdjustmentRecord {
+            key: caller_key.to_owned(),
+            change,
+            reason: reason.to_owned(),
+            at: self.context.now,
+            total_before,
+        };
+        self.set_adjustment(key, number, Some(receipt));
+    }
+
+    /// Writes or forgets the receipt of an adjustment.
+    pub(crate) fn set_adjustment(
+        &mut self,
+        key: ItemKey,
+        number: u64,
+        receipt: Option<AdjustmentRecord>,
+    ) {
+        let Ledger { items, context, .. } = self;
+        let Some(item) = items.get_mut(&key) else { return };
+        let page = number / ADJUSTMENTS_PER_PAGE;
+        let name = PageId::of_item(PageKind::Adjustments, key, page);
+        context.pages.touch(name, || item.encode_adjustments(page));
+        let name = PageId::of_item(PageKind::Adjustments, key, number);
+        if let Some(was) = item.adjustments.remove(&number) {
+            item.keys.remove(&was.index_key());
+            context.remove_from_digest(name, |out| was.encode(out));
+        }
+        if let Some(receipt) = receipt {
+            context.add_to_digest(name, |out| receipt.encode(out));
+            if receipt.is_receipt() {
+                item.keys.insert(receipt.index_key(), number);
+            }
+            item.adjustments.insert(number, receipt);
+        }
+    }
+
+    /// Returns up to `limit` adjustments numbered below `before`, newest first, or `None` if the
+    /// item is not at home on this shard. A `reason` matches after [`fold_reason`].
+    #[doc(hidden)]
+    pub fn adjustments(
+        &self,
+        (name, reason): (&ItemName, Option<&str>),
+        before: u64,
+        limit: usize,
+    ) -> Option<Vec<AdjustmentView>> {
+        let (_, item) = self.item_at_home(name).ok()?;
+        Some(views_of(item, 0..before, reason).take(limit).collect())
+    }
+
+    /// As [`Self::adjustments`], but passes only a bounded number. Returns `None` if no more than
+    /// that are left.
+    #[doc(hidden)]
+    pub fn adjustments_step(
+        &self,
+        (name, reason): (&ItemName, Option<&str>),
+        before: u64,
+        limit: usize,
+    ) -> Option<AdjustmentStep> {
+        let (_, item) = self.item_at_home(name).ok()?;
+        let (oldest, _) = item.adjustments.range(..before).nth_back(STEP_ADJUSTMENTS - 1)?;
+        let views = views_of(item, *oldest..before, reason).take(limit).collect();
+        Some(AdjustmentStep { views, before: *oldest })
+    }
+
+    /// Iterates over an item's oldest adjustments, as far as they are due to be filed at `now`.
+    pub(crate) fn due_adjustments(
+        &self,
+        key: ItemKey,
+        UnixMs(now): UnixMs,
+    ) -> impl Iterator<Item = (u64, &AdjustmentRecord)> {
+        let item = self.live_item(key).filter(|_| self.has_history());
+        let at_home = item.and_then(|item| Some((item, item.record.home.as_ref()?)));
+        at_home.into_iter().flat_map(move |(item, home)| {
+            let all = item.adjustments.iter().map(|(number, record)| (*number, record));
+            all.take_while(move |(number, record)| {
+                let is_surplus = number.saturating_add(HISTORY_MAX) < home.next_adjustment;
+                (is_surplus && !record.is_receipt()) || self.end_of_key(key, record.at.0) <= now
+            })
+        })
+    }
+
+    /// Expires an item's oldest receipts and trims its history, within the entry's budget.
+    pub(crate) fn forget_adjustments(&mut self, key: ItemKey) {
+        let Some(item) = self.items.get(&key) else { return };
+        let budget = self.context.budget.forgotten_adjustments as usize;
+        let retention_ms = self.context.settings.receipt_retention_ms;
+        let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention_ms);
+        let home = item.record.home.as_ref().filter(|_| self.has_v4_rules());
+        let history_from = home.map_or(u64::MAX, |home| {
+            let kept = if self.has_history() { u64::MAX } else { HISTORY_MAX };
+            // The adjustment that is being applied counts too.
+            home.next_adjustment.saturating_add(1).saturating_sub(kept)
+        });
+        let candidates = item.adjustments.iter();
+        let changes: Vec<(u64, Option<AdjustmentRecord>)> = candidates
+            .filter(|(number, old)| old.is_receipt() || **number < history_from)
+            .take(budget)
+            .filter(|(_, old)| old.at.0.saturating_add(keep_ms) <= self.context.now.0)
+            .map(|(number, old)| {
+                let keyless = || AdjustmentRecord { key: String::new(), ..old.clone() };
+                let is_change = !matches!(old.change, RecordedChange::Refused(_));
+                (*number, (is_change && *number >= history_from).then(keyless))
+            })
+            .collect();
+        for (number, kept) in changes {
+            self.set_adjustment(key, number, kept);
+        }
+    }
+}
+
+impl StoredItem {
+    /// Encodes one page of receipts: (number in the page, length, bytes) of each.
+    pub(crate) fn encode_adjustments(&self, page: u64) -> Option<Vec<u8>> {
+        let first = page.saturating_mul(ADJUSTMENTS_PER_PAGE);
+        let last = first.saturating_add(ADJUSTMENTS_PER_PAGE.saturating_sub(1));
+        let mut out = vec![PAGE_VERSION];
+        let mut bytes = Vec::new();
+        for (number, receipt) in self.adjustments.range(first..=last) {
+            bytes.clear();
+            receipt.encode(&mut bytes);
+            put_u64(&mut out, number % ADJUSTMENTS_PER_PAGE);
+            put_bytes(&mut out, &bytes);
+        }
+        (out.len() > 1).then_some(out)
+    }
+}

@@ -1,0 +1,189 @@
+//! An item's regions and buckets.
+//!
+//! Region ordinals and bucket numbers are never reused. A region's buckets and the default region
+//! never change. Bucket 0 is on the home shard. A region's floor is granted to its first bucket,
+//! which owes any floor that is revoked after moving elsewhere. The buckets' shares, minus the
+//! debt, therefore sum to the region's floor.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::lookup::bucket_ref;
+use super::{HomeRecord, ItemKey, RegionRecord};
+use crate::collect::CollectTree;
+use crate::holds::bucket::StockCounters;
+use crate::validate::{Checked, infeasible, invalid, refuse};
+use crate::{
+    BucketId, BucketPlacement, BucketRef, CopyView, Ledger, Obstacle, Operation, Refusal,
+    RegionInfo, RegionOrdinal, RegionPlan, ShardId, validate,
+};
+
+/// The maximum number of regions, closed ones included. Keeps the item's record within a page.
+pub(crate) const REGIONS_MAX: usize = 16;
+pub(crate) const BUCKETS_MAX: usize = 256;
+
+#[derive(Debug, Clone)]
+pub(crate) struct NewRegion {
+    pub(crate) name: String,
+    pub(crate) plan: RegionPlan,
+    pub(crate) shards: Vec<ShardId>,
+}
+
+impl Ledger {
+    pub(crate) fn new_region(
+        &self,
+        name: &str,
+        plan: &RegionPlan,
+        shards: &BTreeMap<String, Vec<ShardId>>,
+    ) -> Checked<NewRegion> {
+        validate::name("regions", name)?;
+        let most = self.context.settings.shards.max(1);
+        let rule = format!("must be from 1 to {most}");
+        require_in(name, (1..=most).contains(&plan.buckets), "buckets", &rule)?;
+        check_floor(name, plan)?;
+        let shards = shards.get(name).cloned().unwrap_or_default();
+        let distinct: BTreeSet<ShardId> = shards.iter().copied().collect_tree();
+        let is_valid = shards.len() == usize::from(plan.buckets)
+            && distinct.len() == shards.len()
+            && distinct.last().is_some_and(|shard| shard.0 < most);
+        require_in(name, is_valid, "shards", "must be as many different shards as buckets")?;
+        Ok(NewRegion { name: name.to_owned(), plan: *plan, shards })
+    }
+
+    /// Stores regions and layout, grants floors and opens this shard's missing buckets. On the home
+    /// shard, also registers new copies. Call `touch_item` first.
+    pub(crate) fn apply_layout(
+        &mut self,
+        key: ItemKey,
+        regions: &[RegionInfo],
+        layout: Vec<BucketPlacement>,
+    ) {
+        let shard = self.context.shard;
+        let Some(item) = self.items.get_mut(&key) else { return };
+        item.record.layout = layout;
+        item.record.layout.shrink_to_fit();
+        if let Some(home) = &mut item.record.home {
+            let known: BTreeSet<ShardId> = home.copies.iter().map(|copy| copy.shard).collect_tree();
+            let all: BTreeSet<ShardId> =
+                item.record.layout.iter().map(|bucket| bucket.shard).collect_tree();
+            let new = all.into_iter().filter(|other| *other != shard && !known.contains(other));
+            let copy = |shard| CopyView { shard, revision: 0, held: 0, broken: false };
+            home.copies.extend(new.map(copy));
+        }
+        for info in regions {
+            self.set_region(key, info);
+        }
+        let Some(item) = self.items.get(&key) else { return };
+        let here = item.record.layout.iter().filter(|bucket| bucket.shard == shard);
+        let missing: Vec<(BucketRef, StockCounters)> = here
+            .map(|placement| (bucket_ref(key, placement.bucket), placement))
+            .filter(|(bucket, _)| !self.buckets.contains_key(bucket))
+            .map(|(bucket, placement)| {
+                let (region, place) = (placement.region, item.place_in_region(placement));
+                let granted = item.region_of(region).filter(|_| place.0 == 0);
+                let floor = granted.map_or(0, |region| region.floor);
+                (bucket, StockCounters { region, place, floor, ..StockCounters::default() })
+            })
+            .collect();
+        for (bucket, stock) in missing {
+            self.add_bucket(bucket, stock);
+        }
+    }
+
+    /// Updates a region. Applies a change of its floor to its first bucket, if that is on this
+    /// shard.
+    fn set_region(&mut self, key: ItemKey, info: &RegionInfo) {
+        let Ledger { items, buckets, context, .. } = self;
+        let Some(item) = items.get_mut(&key) else { return };
+        let first = item.first_of(info.ordinal).map(|first| bucket_ref(key, first.bucket));
+        let known = item.record.regions.iter_mut().find(|known| known.ordinal == info.ordinal);
+        let Some(region) = known else {
+            item.record.regions.reserve_exact(1);
+            item.record.regions.push(RegionRecord::new(info));
+            return;
+        };
+        let was = std::mem::replace(&mut region.floor, info.floor);
+        region.closed = info.closed;
+        let Some(bucket) = first.and_then(|first| buckets.get_mut(&first)) else { return };
+        let (more, less) = (info.floor.saturating_sub(was), was.saturating_sub(info.floor));
+        if more == 0 && less == 0 {
+            return;
+        }
+        bucket.touch(context);
+        let stock = &mut bucket.stock;
+        let paid = more.min(region.owed);
+        region.owed = region.owed.saturating_sub(paid);
+        stock.floor = stock.floor.saturating_add(more.saturating_sub(paid));
+        let lifted = less.min(stock.floor);
+        stock.floor = stock.floor.saturating_sub(lifted);
+        region.owed = region.owed.saturating_add(less.saturating_sub(lifted));
+        // A lower floor frees units for other regions.
+        stock.credits = stock.credits.saturating_add(lifted);
+    }
+
+    /// Refuses while a lowering or a deletion is in progress.
+    pub(crate) fn check_idle(&self, home: &HomeRecord) -> Checked<()> {
+        if home.deleting.is_some() {
+            return refuse(Refusal::UnderWay { operation: Operation::Deletion });
+        }
+        if home.lowering.is_some() {
+            return refuse(Refusal::UnderWay { operation: Operation::Lowering });
+        }
+        Ok(())
+    }
+}
+
+/// Refuses the field `part` of a region with `rule` unless `is_valid`.
+pub(crate) fn require_in(region: &str, is_valid: bool, part: &str, rule: &str) -> Checked<()> {
+    if is_valid { Ok(()) } else { invalid(&format!("regions.{region}.{part}"), rule) }
+}
+
+pub(crate) fn check_floor(region: &str, plan: &RegionPlan) -> Checked<()> {
+    require_in(region, plan.floor <= plan.quota, "floor", "must be at most the quota")
+}
+
+pub(crate) fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
+    let mut sum = 0_u64;
+    for (name, plan) in regions {
+        validate::stock(&format!("regions.{name}.quota"), plan.quota)?;
+        sum = sum.saturating_add(plan.quota);
+    }
+    Ok(sum)
+}
+
+pub(crate) fn check_layout_size(
+    added: &[NewRegion],
+    regions: &[RegionInfo],
+    layout: &[BucketPlacement],
+) -> Checked<()> {
+    let count = added.len().saturating_add(regions.len());
+    if count > REGIONS_MAX {
+        return infeasible("regions", Obstacle::MostRegions);
+    }
+    let count = added.iter().map(|new| new.shards.len()).fold(layout.len(), usize::saturating_add);
+    if count > BUCKETS_MAX { infeasible("regions", Obstacle::MostBuckets) } else { Ok(()) }
+}
+
+/// Returns the regions and layout with `added` appended.
+pub(crate) fn extended(
+    added: &[NewRegion],
+    regions: &[RegionInfo],
+    layout: &[BucketPlacement],
+) -> (Vec<RegionInfo>, Vec<BucketPlacement>) {
+    let (mut regions, mut layout) = (regions.to_vec(), layout.to_vec());
+    for new in added {
+        let count = |len: usize| u16::try_from(len).unwrap_or(u16::MAX);
+        let ordinal = RegionOrdinal(count(regions.len()));
+        regions.push(RegionInfo {
+            ordinal,
+            name: new.name.clone(),
+            default: ordinal == RegionOrdinal(0),
+            closed: false,
+            floor: new.plan.floor,
+        });
+        for shard in &new.shards {
+            let bucket = BucketId(count(layout.len()));
+            layout.push(BucketPlacement { bucket, shard: *shard, region: ordinal });
+        }
+    }
+    (regions, layout)
+}

@@ -1,0 +1,99 @@
+//! Finds items and their buckets on this shard.
+
+use super::{HomeRecord, ItemKey, StoredItem};
+use crate::holds::bucket::Bucket;
+use crate::validate::{Checked, refuse};
+use crate::{
+    Answer, BucketId, BucketRef, ItemName, ItemNumber, ItemView, Ledger, NameRef, Refusal, ShardId,
+    validate,
+};
+
+impl Ledger {
+    pub(crate) fn named(&self, name: NameRef<'_>) -> Option<(ItemKey, &StoredItem)> {
+        self.names.candidates(self.names.hash(name)).find_map(|key| {
+            let item = self.items.get(&key)?;
+            (item.record.name.borrowed() == name).then_some((key, item))
+        })
+    }
+
+    pub(crate) fn live_item(&self, key: ItemKey) -> Option<&StoredItem> {
+        self.items.get(&key).filter(|item| !item.record.retired)
+    }
+
+    /// Refuses a command that belongs to another shard.
+    pub(crate) fn check_shard(&self, shard: ShardId) -> Checked<()> {
+        if shard == self.context.shard { Ok(()) } else { refuse(Refusal::NotOwner) }
+    }
+
+    /// Returns whether `bucket` belongs to the item that now has this name on this shard.
+    #[doc(hidden)]
+    pub fn is_bucket_of(&self, name: NameRef<'_>, bucket: BucketRef) -> bool {
+        self.named(name).is_some_and(|(key, _)| key == (bucket.home, bucket.item))
+    }
+
+    pub(crate) fn item_named(&self, name: NameRef<'_>) -> Checked<(ItemKey, &StoredItem)> {
+        if let Some(found) = self.named(name) {
+            return Ok(found);
+        }
+        if self.homes().of(name) == self.context.shard {
+            refuse(Refusal::ItemNotFound)
+        } else {
+            refuse(Refusal::NotOwner)
+        }
+    }
+
+    pub(crate) fn item_at_home(&self, name: &ItemName) -> Checked<(ItemKey, &StoredItem)> {
+        let name = name.borrowed();
+        validate::item_name(name)?;
+        self.check_shard(self.homes().of(name))?;
+        self.item_named(name)
+    }
+
+    pub(crate) fn buckets_of(&self, item: ItemKey) -> impl Iterator<Item = &Bucket> {
+        self.buckets.of_item(item).iter()
+    }
+
+    pub(crate) fn item_of_number(
+        &self,
+        name: &ItemName,
+        number: ItemNumber,
+    ) -> Checked<(ItemKey, &StoredItem, &HomeRecord)> {
+        let (key, item) = self.item_at_home(name)?;
+        let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
+        if key.1 != number {
+            return refuse(Refusal::ItemNotFound);
+        }
+        Ok((key, item, home))
+    }
+
+    pub(crate) fn answer_item(&self, key: ItemKey, created: bool, replayed: bool) -> Answer {
+        match self.items.get(&key).and_then(|item| item.view(key)) {
+            Some(item) => {
+                let (shelf, untracked_short) = (self.shelf_of(key), self.untracked_short(key));
+                let item = Box::new(ItemView { shelf, untracked_short, ..item });
+                Answer::Item { item, created, replayed }
+            }
+            None => Answer::Refused(Refusal::ItemNotFound),
+        }
+    }
+
+    pub(crate) fn item_unchanged<T>(&self, key: ItemKey) -> Checked<T> {
+        Err(Box::new(self.answer_item(key, false, true)))
+    }
+
+    /// Returns the units of an item's unexpired holds on this shard. The result is positive as long
+    /// as a cart on the item owes its lines an end.
+    pub(crate) fn held_here(&self, key: ItemKey) -> u64 {
+        let held =
+            |it: &Bucket| it.live(self.now().0).max(self.context.carts.unfinished_in(it.key));
+        self.buckets_of(key).map(held).fold(0, u64::saturating_add)
+    }
+}
+
+pub(crate) fn bucket_ref(key: ItemKey, bucket: BucketId) -> BucketRef {
+    BucketRef { home: key.0, item: key.1, bucket }
+}
+
+pub(crate) fn first_bucket(item: ItemKey) -> BucketRef {
+    bucket_ref(item, BucketId(0))
+}

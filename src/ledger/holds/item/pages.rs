@@ -1,0 +1,50 @@
+//! The page of an item.
+//!
+//! The record is encoded by position, with the old form of its definition (`format/frozen/item.rs`). If
+//! that form lacks a setting, the definition follows once more, tagged and without its metadata. So
+//! the pages of versions 1 to 5 keep their bytes, and a later setting needs no change here.
+//! The page of an item that was resumed after a recovery ends with one more byte.
+
+use std::sync::Arc;
+
+use super::ItemRecord;
+use crate::format::page::{PAGE_VERSION, tagged, value};
+use crate::{Definition, SchemaVersion};
+
+/// MessagePack's `true`, which is no tagged definition.
+const REOPENED: u8 = 0xc3;
+
+impl ItemRecord {
+    /// Appends the encoding, which the digest covers.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        value::encode(self, out);
+        if self.definition.terms.since() > SchemaVersion::FIFTH {
+            tagged::encode(&*self.definition.terms, out);
+        }
+        out.extend(self.is_reopened.then_some(REOPENED));
+    }
+
+    pub(crate) fn encode_page(&self) -> Vec<u8> {
+        let mut page = vec![PAGE_VERSION];
+        self.encode(&mut page);
+        page
+    }
+
+    /// Decodes a record from exactly these bytes.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<ItemRecord> {
+        ItemRecord::decode_unmarked(bytes).or_else(|| {
+            let record = ItemRecord::decode_unmarked(bytes.strip_suffix(&[REOPENED])?)?;
+            Some(ItemRecord { is_reopened: true, ..record })
+        })
+    }
+
+    fn decode_unmarked(bytes: &[u8]) -> Option<ItemRecord> {
+        value::decode(bytes).or_else(|| {
+            let (mut record, tail) = value::split::<ItemRecord>(bytes)?;
+            let terms: Definition = tagged::decode(tail)?;
+            let needs_tail = terms.since() > SchemaVersion::FIFTH && terms.metadata.is_empty();
+            record.definition.terms = Arc::new(needs_tail.then_some(terms)?);
+            Some(record)
+        })
+    }
+}

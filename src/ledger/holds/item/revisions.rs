@@ -1,0 +1,96 @@
+//! Keeps revisions increasing when an item is deleted and recreated.
+//!
+//! An item starts above the last revision of every deleted item of its name, so an old `ETag` never
+//! matches a successor. The state is one bounded page, which exists from the shard's first entry of
+//! schema version 4 on.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ItemKey, ItemRecord};
+use crate::holds::key::hashes::item_region_hash;
+use crate::{ItemName, Ledger};
+
+/// Deleted names that are tracked one by one. At 18 bytes each they fit one page.
+const NAMES_MAX: usize = 512;
+/// The revision assumed for items deleted before version 4, which left no record of theirs.
+const UNRECORDED_REVISION: u64 = 1_000_000_000;
+
+/// The last revisions of a shard's deleted items.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DeletedRevisions {
+    /// An upper bound for every name that `by_name` does not list.
+    floor: u64,
+    /// Last revisions by hash of the name. A collision only makes an item start higher.
+    by_name: BTreeMap<u64, u64>,
+}
+
+impl DeletedRevisions {
+    fn last(&self, name: &ItemName) -> u64 {
+        self.by_name.get(&name_hash(name)).copied().unwrap_or(0).max(self.floor)
+    }
+
+    fn insert(&mut self, name: &ItemName, revision: u64) {
+        self.by_name.insert(name_hash(name), revision.max(self.last(name)));
+        self.trim();
+    }
+
+    /// Adds the deleted items of another shard.
+    pub(crate) fn merge(&mut self, other: &DeletedRevisions) {
+        self.floor = self.floor.max(other.floor);
+        for (name, revision) in &other.by_name {
+            let last = self.by_name.entry(*name).or_default();
+            *last = (*last).max(*revision);
+        }
+        self.by_name.retain(|_, last| *last > self.floor);
+        self.trim();
+    }
+
+    fn trim(&mut self) {
+        while self.by_name.len() > NAMES_MAX {
+            self.floor = self.by_name.values().copied().min().unwrap_or(self.floor);
+            self.by_name.retain(|_, last| *last > self.floor);
+        }
+    }
+}
+
+fn name_hash(name: &ItemName) -> u64 {
+    item_region_hash(name.borrowed(), "")
+}
+
+impl Ledger {
+    /// Creates the page.
+    pub(crate) fn start_tracking_revisions(&mut self) {
+        let created = self.next_item.saturating_sub(1);
+        let live = self.names.values().filter(|key| key.0 == self.context.shard).count() as u64;
+        let floor = if created > live { UNRECORDED_REVISION } else { 0 };
+        self.revisions.update(&mut self.context, |revisions| revisions.floor = floor);
+    }
+
+    /// Raises the last revision of every name, also of those that only a lost log has used.
+    pub(crate) fn skip_deleted_revisions(&mut self, step: u64) {
+        if self.has_v4_rules() {
+            self.revisions.update(&mut self.context, |DeletedRevisions { floor, by_name }| {
+                for last in by_name.values_mut().chain([floor]) {
+                    *last = last.saturating_add(step);
+                }
+            });
+        }
+    }
+
+    pub(crate) fn first_revision(&self, name: &ItemName) -> u64 {
+        self.revisions.get().last(name).saturating_add(1)
+    }
+
+    /// Records the revision of an item that is being deleted on its home shard.
+    pub(crate) fn record_last_revision(&mut self, key: ItemKey) {
+        let is_tracked = self.has_v4_rules();
+        let Some(item) = self.items.get(&key).filter(|it| is_tracked && it.record.home.is_some())
+        else {
+            return;
+        };
+        let ItemRecord { name, revision, .. } = &item.record;
+        self.revisions.update(&mut self.context, |revisions| revisions.insert(name, *revision));
+    }
+}

@@ -1,0 +1,85 @@
+//! An item's optional features. They are part of its definition, so they reach every copy.
+
+use serde::{Deserialize, Serialize};
+
+use super::{ItemKey, StoredItem};
+use crate::cluster::capacity::SOLD_RETENTION_MS_MAX;
+use crate::shop::cart::BundlePart;
+use crate::shop::draw::DrawRules;
+use crate::shop::order::PAYMENT_MS_MAX;
+use crate::validate::{Checked, require};
+use crate::{Define, Ledger, WaitingRules};
+
+/// An item's optional features.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ItemSettings {
+    pub draw: Option<DrawRules>,
+    pub waiting: Option<WaitingRules>,
+    /// The parts of a bundle. An empty list makes a bundle an ordinary item, and is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub includes: Option<Vec<BundlePart>>,
+    /// The least time for which sales are remembered, in ms. A [`Define`] without it keeps the
+    /// item's value. Zero removes that, and is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sold_retention_ms: Option<u64>,
+    /// The longest time for which a payment holds an order's units, in ms. Only a book has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold_for_payment_ms: Option<u64>,
+    /// False if the units are never sent. A [`Define`] without it keeps the item's value. True is
+    /// not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ships: Option<bool>,
+    /// Whether every bucket but 0 is dormant. Only `Collapse` sets it, and a [`Define`] keeps it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub collapsed: bool,
+}
+
+impl ItemSettings {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == ItemSettings::default()
+    }
+}
+
+impl StoredItem {
+    #[inline]
+    pub(crate) fn settings(&self) -> &ItemSettings {
+        &self.record.definition.terms.settings
+    }
+
+    pub(crate) fn ships(&self) -> bool {
+        self.settings().ships != Some(false)
+    }
+}
+
+impl Ledger {
+    /// Checks the settings of a new or changed item that has `buckets` buckets.
+    pub(crate) fn check_settings(
+        &self,
+        define: &Define,
+        existing: Option<(ItemKey, &StoredItem)>,
+        buckets: usize,
+    ) -> Checked<()> {
+        let definition = &define.definition;
+        let ItemSettings {
+            draw,
+            waiting,
+            includes: _,
+            sold_retention_ms,
+            hold_for_payment_ms,
+            ships: _,
+            collapsed: _,
+        } = &definition.settings;
+        let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
+        require(fits, "sold_retention_ms", "must be at most 3,660 days")?;
+        let fits = hold_for_payment_ms.is_none_or(|ms| ms <= PAYMENT_MS_MAX);
+        require(fits, "hold_for_payment_ms", "must be at most 60 days")?;
+        self.check_includes(define, existing)?;
+        self.check_draw(draw.as_ref(), definition, existing)?;
+        if let Some(waiting) = waiting {
+            waiting.check(definition, buckets)?;
+            existing.map_or(Ok(()), |(key, _)| self.check_counted(key))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,421 @@
+//! One attempt to place a cart (steps 1 to 3), as a state machine without I/O.
+//!
+//! The caller sends [`CartDriver::pending`] and passes each answer to [`CartDriver::advance`]. An
+//! unanswered command stays pending. The service and the model check run this same code.
+
+use std::collections::BTreeSet;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::{BundleRole, CartRole, CartTerms, LinePart, LineSite, WholeLine, line_key};
+use crate::collect::CollectTree;
+use crate::format::page::value;
+use crate::planted::{Fault, planted};
+use crate::shop::order::placement::{CartLimits, OrderHash};
+use crate::shop::seats::{UnitChoice, UnitIds, UnitWish};
+use crate::{
+    Answer, Command, Gathered, HoldId, HoldState, HoldView, ItemName, MoveLine, Place,
+    PlaceOptions, PlaceRef, Refusal, UnixMs,
+};
+
+impl Place {
+    /// Returns this placement as a step of a cart.
+    fn command(&self, key: &str, role: CartRole) -> Command {
+        let mut place = PlaceRef { key, ..self.borrowed() }.owned();
+        place.options.cart = Some(Box::new(role));
+        Command::Place(place)
+    }
+
+    /// Returns a command that takes nothing, and is refused if this line would be.
+    pub fn probe(&self) -> Command {
+        self.command(super::UNPLACED_LINE_KEY, CartRole::Probe { request: 0 })
+    }
+
+    pub fn wish(&self) -> UnitWish<'_> {
+        UnitWish { choice: self.options.choice.as_ref(), quantity: self.quantity }
+    }
+
+    fn hash(&self, seed: u64) -> u64 {
+        let line = (&self.name.item, &self.region, self.quantity, &self.reference);
+        let mut bytes = Vec::with_capacity(64);
+        value::encode(&line, &mut bytes);
+        PlaceOptions { bundle: None, paid: false, ..self.options.clone() }
+            .write_identity(&mut bytes);
+        xxh3_64_with_seed(&bytes, seed)
+    }
+}
+
+/// A request for a cart. The lines have the cart's buyer, and their keys are ignored.
+#[derive(Debug, Clone)]
+pub struct CartOrder {
+    pub cart: Place,
+    pub lines: Vec<Place>,
+}
+
+impl CartOrder {
+    pub(crate) fn hash(&self) -> u64 {
+        let requested = self.lines.iter().filter(|line| !line.is_part());
+        if self.is_order() {
+            return OrderHash::of(requested.map(|line| line.hash(0))).0;
+        }
+        requested.fold(0, |hash, line| line.hash(hash))
+    }
+
+    pub fn is_order(&self) -> bool {
+        self.cart.borrowed().order().is_some()
+    }
+
+    pub fn limits(&self) -> &'static CartLimits {
+        self.cart.name.borrowed().cart_limits()
+    }
+
+    /// Names the ability for which an order cannot take the steps.
+    pub fn sole_command_for(&self) -> Option<&'static str> {
+        let has_from = self.lines.iter().any(|line| line.options.alternatives.is_some());
+        self.cart.borrowed().sole_command_for(self.lines.len(), has_from)
+    }
+
+    /// Makes the item that has refused a line with `from` its first one, for the caller's message.
+    pub fn prefer(&mut self, line: usize, item: &str) {
+        if let Some(Place { name, options, .. }) = self.lines.get_mut(line)
+            && let Some(other) = options.alternatives.iter_mut().flatten().find(|it| *it == item)
+        {
+            std::mem::swap(&mut name.item, other);
+        }
+    }
+
+    /// Covers the cart's own request too, because its record shows only the units chosen for it.
+    fn seated_hash(&self) -> u64 {
+        self.cart.hash(self.hash())
+    }
+
+    /// Returns the cart's own placement and its lines, each with its number if it is a line.
+    pub fn parts(&self) -> impl Iterator<Item = (Option<usize>, &Place)> {
+        let lines = self.lines.iter().enumerate().map(|(at, line)| (Some(at), line));
+        std::iter::once((None, &self.cart)).chain(lines)
+    }
+
+    /// Returns the command that places the whole cart, if it is local.
+    pub fn whole(&self) -> Command {
+        Command::Place(Place { options: self.whole_options(), ..self.cart.clone() })
+    }
+
+    /// Returns the options of [`CartOrder::whole`].
+    pub fn whole_options(&self) -> PlaceOptions {
+        let lines = self.lines.iter().map(WholeLine::of).collect();
+        let cart = Some(Box::new(CartRole::Whole { request: self.hash(), lines }));
+        PlaceOptions { cart, ..self.cart.options.clone() }
+    }
+
+    /// Returns the items of which one part could take the units that another needs.
+    pub fn contested_items(&self) -> BTreeSet<&ItemName> {
+        let count = |name: &ItemName| self.parts().filter(|(_, it)| it.name == *name).count();
+        let choosing = self.parts().filter(|(_, part)| part.options.choice.is_some());
+        choosing.map(|(_, part)| &part.name).filter(|name| count(name) > 1).collect_tree()
+    }
+
+    /// Returns whether [`CartDriver::seat`] placed `cart` for this order.
+    pub fn was_seated_as(&self, cart: &HoldView) -> bool {
+        cart.cart().is_some_and(|part| part.terms.request == self.seated_hash())
+    }
+
+    /// Returns a probe of a line that, unlike [`Place::probe`], is the buyer's attempt on the
+    /// line's item if it is refused. It avoids the caller's key, which may have a receipt there.
+    pub fn attempt(&self, line: usize) -> Command {
+        let request = self.hash();
+        let key = format!("attempt-{request:016x}");
+        self.lines[line].command(&key, CartRole::Probe { request })
+    }
+}
+
+/// A line's number and its refusal.
+pub type LineRefusal = (usize, Refusal);
+
+/// The driving node's knowledge of the lines before anything is taken. It may be stale.
+#[derive(Debug, Clone)]
+pub struct CartSurvey {
+    /// Each line's bucket. It must have been opened, or step 5 could not void the line's key.
+    pub sites: Vec<LineSite>,
+    /// The longest life that all lines allow, in ms.
+    pub life_ms: u64,
+    /// The lines that will probably be refused. Probing them first saves the key and the entries.
+    pub doubtful: Vec<usize>,
+    /// A definite refusal. With one, `sites` may be incomplete.
+    pub refused: Option<LineRefusal>,
+    /// A time that the cart's shard should have reached if it grants the cart.
+    pub open_by: UnixMs,
+}
+
+/// Identifies a pending command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CartStep {
+    Probe(usize),
+    Cart,
+    Line(usize),
+    /// The `MoveLine` in the cart, or in the bundle with this number.
+    Move(Option<usize>),
+    Decision,
+}
+
+/// The result of an attempt.
+#[derive(Debug, Clone)]
+pub enum CartOutcome {
+    /// This attempt completed the cart.
+    Gathered { cart: Box<HoldView>, lines: Vec<HoldView> },
+    /// The cart was already complete, or has ended.
+    Known(Box<HoldView>),
+    /// A line was refused. If a cart was placed, it has ended and the key is used up.
+    LineRefused { refused: LineRefusal, cart: Option<Box<HoldView>> },
+    /// The cart's own shard refused.
+    Refused(Refusal),
+    /// The key has a gathering cart with other added lines. See [`CartDriver::resume`].
+    OtherParts(Box<HoldView>),
+}
+
+impl CartOutcome {
+    /// Reads the answer to [`CartOrder::whole`]. Returns `None` if the cart needs the steps, also
+    /// if an earlier attempt has left it gathering.
+    pub fn of_whole(answer: Answer) -> Option<CartOutcome> {
+        use Refusal::{HoldConfirmed, HoldExpired, HoldReleased};
+        if let Answer::Hold { hold, .. }
+        | Answer::Refused(
+            HoldConfirmed { hold } | HoldExpired { hold } | HoldReleased { hold },
+        ) = answer
+        {
+            return match hold.attached_lines() {
+                Some(lines) => Some(CartOutcome::Gathered { cart: hold, lines }),
+                None => (!hold.is_gathering()).then_some(CartOutcome::Known(hold)),
+            };
+        }
+        let Answer::Refused(refusal) = answer else { return None };
+        if let Refusal::Line { line, why, .. } = refusal {
+            return Some(CartOutcome::LineRefused { refused: (line, *why), cart: None });
+        }
+        (refusal != Refusal::NotLocal).then_some(CartOutcome::Refused(refusal))
+    }
+}
+
+#[derive(Debug, Clone)]
+pub struct CartDriver<'a> {
+    order: &'a CartOrder,
+    survey: CartSurvey,
+    /// The cart's own placement with the units that were chosen for it, if any were.
+    seated: Option<Place>,
+    /// The lines' numbers in the order of sending, in which a shard serves them.
+    turns: Vec<usize>,
+    /// The gathering cart, once it is placed.
+    cart: Option<Box<HoldView>>,
+    lines: Vec<Option<HoldView>>,
+    /// A line whose bucket has become dormant.
+    referred: Option<usize>,
+}
+
+impl<'a> CartDriver<'a> {
+    pub fn new(order: &'a CartOrder, survey: CartSurvey) -> CartDriver<'a> {
+        let (turns, lines) = ((0..order.lines.len()).collect(), vec![None; order.lines.len()]);
+        CartDriver { order, survey, seated: None, turns, cart: None, lines, referred: None }
+    }
+
+    /// Continues a gathering cart. `refused` is the result of [`CartOrder::expand_as`].
+    pub fn resume(
+        order: &'a CartOrder,
+        cart: Box<HoldView>,
+        refused: Option<LineRefusal>,
+    ) -> CartDriver<'a> {
+        let (sites, doubtful) = (Vec::new(), Vec::new());
+        let survey = CartSurvey { sites, life_ms: 0, doubtful, refused, open_by: cart.now };
+        CartDriver { cart: Some(cart), ..CartDriver::new(order, survey) }
+    }
+
+    /// Sends these lines in this order, after the others.
+    pub fn reorder(&mut self, lines: &[usize]) {
+        self.turns.retain(|at| !lines.contains(at));
+        self.turns.extend(lines);
+    }
+
+    /// Makes the cart itself ask for these units instead of the best ones.
+    pub fn seat(&mut self, units: UnitIds) {
+        let mut own = self.order.cart.clone();
+        own.options.choice = Some(UnitChoice::Named(units));
+        self.seated = Some(own);
+    }
+
+    /// Returns the commands to send now, in parallel.
+    pub fn pending(&self) -> Vec<(CartStep, Command)> {
+        let CartDriver { order, survey, .. } = self;
+        if let Some(cart) = &self.cart {
+            return self.pending_for(cart);
+        }
+        let (own, request) = match &self.seated {
+            Some(own) => (own, order.seated_hash()),
+            None => (&order.cart, order.hash()),
+        };
+        let role = if survey.refused.is_some() || order.lines.is_empty() {
+            // An earlier attempt may hold the line's units, so the key is checked after the line.
+            CartRole::Probe { request }
+        } else if survey.doubtful.is_empty() {
+            let (life_ms, sites) = (survey.life_ms, survey.sites.clone());
+            CartRole::Cart(CartTerms { request, life_ms, sites })
+        } else {
+            let probe = |at: &usize| (CartStep::Probe(*at), order.lines[*at].probe());
+            return survey.doubtful.iter().map(probe).collect();
+        };
+        vec![(CartStep::Cart, own.command(&own.key, role))]
+    }
+
+    fn pending_for(&self, cart: &HoldView) -> Vec<(CartStep, Command)> {
+        if let Some((of, hold, line)) = self.outdated_site(cart) {
+            let moved = MoveLine { hold, tenant: cart.name.tenant.clone(), line };
+            return vec![(CartStep::Move(of), Command::MoveLine(moved))];
+        }
+        let has_all = self.lines.iter().all(Option::is_some);
+        if has_all || self.survey.refused.is_some() {
+            let decision = Gathered { cart: cart.id, tenant: cart.name.tenant.clone(), has_all };
+            return vec![(CartStep::Decision, Command::Gathered(decision))];
+        }
+        // The stored terms count: step 5 goes to their buckets.
+        let CartTerms { life_ms, sites, .. } =
+            cart.cart().map(|it| it.terms.clone()).unwrap_or_default();
+        let latest = UnixMs(cart.placed_at.0.saturating_add(life_ms));
+        let part = LinePart { cart: cart.id, latest };
+        let missing = self.turns.iter().filter(|at| self.lines[**at].is_none());
+        let command = |&at: &usize| {
+            let role = CartRole::Line { part, bucket: sites.get(at)?.bucket, life_ms };
+            let mut command = self.order.lines[at].command(&line_key(&cart.id, at), role);
+            if let Command::Place(place) = &mut command
+                && let Some(BundleRole::Line { parts, .. }) = place.options.bundle.as_deref_mut()
+            {
+                *parts = cart.parts_of(Some(u8::try_from(at).ok()?));
+            }
+            if let Command::Place(Place { reference, options, .. }) = &mut command
+                && cart.is_order()
+            {
+                *reference = reference.take().or_else(|| cart.reference.clone());
+                options.renews = cart.facts.as_ref()?.renews.map(Box::new);
+            }
+            Some((CartStep::Line(at), command))
+        };
+        missing.filter_map(command).collect()
+    }
+
+    /// Returns the cart or a bundle, and a line that it still expects in a dormant bucket.
+    fn outdated_site(&self, cart: &HoldView) -> Option<(Option<usize>, HoldId, usize)> {
+        let of_bundle = |(at, line): (usize, &Option<HoldView>)| {
+            let bundle = line.as_ref().filter(|_| self.survey.refused.is_none())?;
+            let mut parts =
+                bundle.bundle_parts().into_iter().filter(|it| it.site.bucket.bucket.0 != 0);
+            let part = parts.find(|it| cart.sites().nth(it.line.into()) != Some(it.site))?;
+            Some((Some(at), bundle.id, part.line.into()))
+        };
+        let of_cart = self.referred.map(|line| (None, cart.id, line));
+        of_cart.or_else(|| self.lines.iter().enumerate().find_map(of_bundle))
+    }
+
+    /// Takes the answer to a pending command. Returns the outcome if the attempt is over.
+    pub fn advance(&mut self, step: CartStep, answer: Answer) -> Option<CartOutcome> {
+        match step {
+            CartStep::Cart => return self.cart_answered(answer),
+            CartStep::Decision => return self.decided(answer),
+            CartStep::Probe(at) => {
+                self.survey.doubtful.retain(|other| *other != at);
+                self.note_refusal(at, answer);
+                if planted(Fault::OwnLineRefuses) {
+                    return self.line_refused(None);
+                }
+            }
+            CartStep::Move(None) => {
+                let Answer::Hold { hold, .. } = answer else { return self.decided(answer) };
+                if !hold.is_gathering() {
+                    return Some(CartOutcome::Known(hold));
+                }
+                (self.cart, self.referred) = (Some(hold), None);
+            }
+            CartStep::Line(at) if matches!(answer, Answer::Refused(Refusal::Referred(_))) => {
+                self.referred = Some(at);
+            }
+            CartStep::Line(at) | CartStep::Move(Some(at)) => {
+                if let Answer::Hold { hold, .. } = answer {
+                    // A line that is no longer held proves that the decision is already made.
+                    self.lines[at] = Some(*hold);
+                } else {
+                    self.note_refusal(at, answer);
+                }
+            }
+        }
+        None
+    }
+
+    /// Keeps the first definite refusal. A line whose shard has a late clock is asked again.
+    fn note_refusal(&mut self, at: usize, answer: Answer) {
+        let Answer::Refused(refusal) = answer else { return };
+        let now = self.cart.as_ref().map_or(self.survey.open_by, |cart| cart.now);
+        let is_early =
+            matches!(refusal, Refusal::SaleNotOpen { opens_at: Some(opens), .. } if opens <= now);
+        if !matches!(refusal, Refusal::NotOwner | Refusal::Referred(_))
+            && (!is_early || planted(Fault::EarlyLineRefused))
+        {
+            self.survey.refused.get_or_insert((at, refusal));
+        }
+    }
+
+    fn line_refused(&mut self, cart: Option<Box<HoldView>>) -> Option<CartOutcome> {
+        Some(CartOutcome::LineRefused { refused: self.survey.refused.take()?, cart })
+    }
+
+    /// Ends an attempt whose refused line leaves the key with an expired order.
+    fn not_renewed(&mut self, expired: Box<HoldView>) -> Option<CartOutcome> {
+        let Some((line, why)) = self.survey.refused.take_if(|(_, why)| why.stops_renewal()) else {
+            return self.line_refused(None);
+        };
+        let item = self.order.lines.get(line).map(|it| it.name.item.clone()).unwrap_or_default();
+        let why = Refusal::Line { line, item, why: Box::new(why) };
+        Some(CartOutcome::Refused(why.of_renewal(expired)))
+    }
+
+    fn cart_answered(&mut self, answer: Answer) -> Option<CartOutcome> {
+        use Refusal::{HoldConfirmed, HoldExpired, HoldReleased};
+        if let Answer::Hold { hold, .. }
+        | Answer::Refused(
+            HoldConfirmed { hold } | HoldExpired { hold } | HoldReleased { hold },
+        ) = answer
+        {
+            if !hold.is_gathering() {
+                return Some(CartOutcome::Known(hold));
+            }
+            if !self.order.is_expanded_as(&hold) && !planted(Fault::ResumesOtherParts) {
+                return Some(CartOutcome::OtherParts(hold));
+            }
+            (self.cart, self.survey.refused) = (Some(hold), None);
+            None
+        } else if let Answer::Refused(Refusal::Renewable { hold }) = answer {
+            self.not_renewed(hold)
+        } else if let Answer::Refused(refusal) = answer {
+            Some(CartOutcome::Refused(refusal))
+        } else if self.order.lines.is_empty() {
+            // The item was a bundle when the placement was first sent, and is none now.
+            Some(CartOutcome::Refused(Refusal::Unexpanded { includes: Vec::new() }))
+        } else {
+            self.line_refused(None)
+        }
+    }
+
+    fn decided(&mut self, answer: Answer) -> Option<CartOutcome> {
+        use Refusal::{HoldReleased, KeyVoided};
+        if let Answer::Refused(refusal) = answer {
+            return Some(CartOutcome::Refused(refusal));
+        }
+        let Answer::Hold { hold: cart, replayed } = answer else { return None };
+        if cart.state == HoldState::Held && !replayed {
+            let lines = self.lines.drain(..).flatten().collect();
+            return Some(CartOutcome::Gathered { cart, lines });
+        }
+        // These two refusals of a line are an effect of the cart's end, not its cause.
+        let has_cause =
+            !matches!(self.survey.refused, None | Some((_, KeyVoided | HoldReleased { .. })));
+        if has_cause && cart.cart().is_some_and(|part| !part.is_gathered) {
+            let is_open = cart.state == HoldState::Expired && cart.facts.as_ref()?.renews.is_some();
+            return if is_open { self.not_renewed(cart) } else { self.line_refused(Some(cart)) };
+        }
+        Some(CartOutcome::Known(cart))
+    }
+}

@@ -1,0 +1,173 @@
+//! A shard's unfinished carts and lines. Derived from the records, and never stored.
+//!
+//! A line is *unfinished* while it is held, and a cart until its lines have acknowledged its end.
+//! Either is unfinished again until its lines have acknowledged a return (`returns.rs`).
+//! An unfinished record is not forgotten, and its item cannot be deleted.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+
+use super::settle::SETTLED_LINES_MAX;
+use super::{CartProgress, LinePart};
+use crate::holds::bucket::HOUR_MS;
+use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::planted::{Fault, planted};
+use crate::{BucketRef, HoldId, HoldView, Ledger, NameRef, UnixMs};
+
+/// A record's bucket, slot and sequence.
+pub type RecordAddress = (BucketRef, u16, u64);
+
+impl HoldId {
+    /// Returns the place of the hold's record, whether or not the id is genuine.
+    pub(crate) fn address(self) -> RecordAddress {
+        let HoldId { home, item, bucket, slot, sequence, .. } = self;
+        (BucketRef { home, item, bucket }, slot, sequence)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CartIndex {
+    /// The number of unfinished records by bucket and hour of placement.
+    pub(crate) unfinished: BTreeMap<(BucketRef, u64), u64>,
+    /// The holds that owe lines an end or a return, each with the time of its decision or load.
+    pub(crate) owing: BTreeMap<RecordAddress, UnixMs>,
+    /// The holds that have begun to owe during this entry, and await `settle.rs`.
+    pub(super) newly_owing: VecDeque<RecordAddress>,
+    /// The lines that this entry may still settle.
+    pub(super) lines_left: usize,
+}
+
+/// One record's entries in the index.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct CartShare {
+    /// The hour of placement, if the record is unfinished.
+    unfinished: Option<u64>,
+    owes: bool,
+}
+
+impl CartShare {
+    #[inline]
+    pub(crate) fn of(record: &HoldRecord<'_>) -> CartShare {
+        if record.parts.is_empty() {
+            return CartShare::default();
+        }
+        let is_held = record.status == RecordStatus::Held;
+        let is_cart = CartProgress::of(record).is_some_and(|cart| !cart.lines_ended);
+        let owes_returns = record.owes_returns();
+        let is_unfinished = owes_returns
+            || (is_cart && !planted(Fault::ForgetsOwingCart))
+            || (is_held && record.parts.has::<LinePart>() && !planted(Fault::ForgetsHeldLine));
+        CartShare {
+            unfinished: is_unfinished.then_some(record.placed_at / HOUR_MS),
+            owes: owes_returns || (is_cart && (!is_held || planted(Fault::ClockEndsLines))),
+        }
+    }
+}
+
+impl CartIndex {
+    /// Drops the holds that a load or an older entry has listed, and renews the budget.
+    pub(crate) fn begin_entry(&mut self) {
+        self.newly_owing.clear();
+        self.lines_left = SETTLED_LINES_MAX;
+    }
+
+    /// Follows a change of one record. If a record becomes finished or unfinished, its command must
+    /// call `Ledger::schedule_forgetting`.
+    #[inline]
+    pub(crate) fn replace(
+        &mut self,
+        at: RecordAddress,
+        old: CartShare,
+        new: CartShare,
+        now: UnixMs,
+    ) {
+        if old == new {
+            return;
+        }
+        if let Some(hour) = new.unfinished {
+            let count = self.unfinished.entry((at.0, hour)).or_default();
+            *count = count.saturating_add(1);
+        }
+        if let Some(hour) = old.unfinished
+            && let Entry::Occupied(mut count) = self.unfinished.entry((at.0, hour))
+        {
+            match count.get().saturating_sub(1) {
+                0 => count.remove(),
+                fewer => count.insert(fewer),
+            };
+        }
+        if new.owes {
+            self.owing.insert(at, now);
+            self.newly_owing.push_back(at);
+        } else if old.owes {
+            self.owing.remove(&at);
+        }
+    }
+
+    /// Returns whether a generation of a bucket's records must be kept beyond its retention.
+    pub(crate) fn keeps(&self, bucket: BucketRef, hour: u64) -> bool {
+        self.unfinished.contains_key(&(bucket, hour))
+    }
+
+    /// Returns the number of records that forbid deleting a bucket.
+    pub(crate) fn unfinished_in(&self, bucket: BucketRef) -> u64 {
+        if planted(Fault::DeletesOwingCart) {
+            return 0;
+        }
+        let hours = self.unfinished.range((bucket, 0)..=(bucket, u64::MAX));
+        hours.fold(0, |sum, (_, count)| sum.saturating_add(*count))
+    }
+}
+
+#[doc(hidden)]
+impl Ledger {
+    /// Updates a bucket's timer after a live record of `hour` has become unfinished, or finished.
+    /// That matters only for the first or the last such record, and only in the oldest hour.
+    #[inline]
+    pub(crate) fn schedule_after_cart(&mut self, (key, hour): (BucketRef, u64), is_finished: bool) {
+        let unfinished = || self.context.carts.unfinished.get(&(key, hour)).copied().unwrap_or(0);
+        let oldest = self.buckets.get(&key).and_then(|it| it.holds.generations.first_key());
+        if oldest.is_none_or(|oldest| *oldest >= hour) && unfinished() == u64::from(!is_finished) {
+            self.schedule_forgetting(key);
+        }
+    }
+
+    /// Returns the view of a record, unless it is a voided key.
+    pub(crate) fn view_at(&self, at: RecordAddress) -> Option<Box<HoldView>> {
+        let (key, slot, sequence) = at;
+        let (item, bucket) = (self.items.get(&(key.home, key.item))?, self.buckets.get(&key)?);
+        if self.context.unanswered {
+            return (bucket.status(slot, sequence)? != RecordStatus::Voided).then(Box::default);
+        }
+        let record =
+            bucket.record(slot, sequence).filter(|it| it.status != RecordStatus::Voided)?;
+        Some(self.view(item, bucket, slot, sequence, &record))
+    }
+
+    /// Iterates over the holds that owe lines an end or a return, from the one behind `after`.
+    pub fn owing_carts(
+        &self,
+        after: Option<RecordAddress>,
+    ) -> impl Iterator<Item = (RecordAddress, Box<HoldView>)> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let owing = self.context.carts.owing.range((from, Bound::Unbounded));
+        owing.filter_map(|(at, _)| Some((*at, self.view_at(*at)?)))
+    }
+
+    pub fn has_owing_carts(&self) -> bool {
+        !self.context.carts.owing.is_empty()
+    }
+
+    /// Returns the number of [`Ledger::owing_carts`], and the time of the oldest debt.
+    pub fn cart_backlog(&self) -> (usize, Option<UnixMs>) {
+        let owing = &self.context.carts.owing;
+        (owing.len(), owing.values().min().copied())
+    }
+
+    /// Returns whether an item has unfinished carts or lines on this shard.
+    pub fn has_unfinished_carts(&self, name: NameRef<'_>) -> bool {
+        let Some((item, _)) = self.named(name) else { return false };
+        self.buckets_of(item).any(|bucket| self.context.carts.unfinished_in(bucket.key) > 0)
+    }
+}

@@ -1,0 +1,121 @@
+//! The one check of a line that takes units within a command of its cart or order.
+//!
+//! | the line | mode and sale window | buyer's limit | waiting list and stock |
+//! |---|---|---|---|
+//! | new, or expired | on sale | all units | all units |
+//! | with a credit | on sale if it takes more, else not paused | the rest | the rest |
+//! | of a recorded sale | paused | none | a deficit, where one is allowed |
+
+use std::collections::BTreeMap;
+
+use crate::holds::hold::grant::KeyLocation;
+use crate::holds::hold::paid::check_paused;
+use crate::holds::hold::transitions::HoldRef;
+use crate::shop::seats::holds::HoldUnits;
+use crate::validate::{self, Checked};
+use crate::{Demand, Ledger, PlacePlan, PlaceRef, RegionOrdinal};
+
+/// A line that needs units.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum LineClaim<'a> {
+    New(PlaceRef<'a>),
+    /// Takes its own units again.
+    Expired(&'a HoldRef<'a>),
+}
+
+/// The rules that a line need not obey.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Exemptions {
+    None,
+    /// A lost log has granted the units already (`holds/hold/paid.rs`).
+    RecordedSale,
+}
+
+/// The share of one bucket in what a predecessor gives back.
+#[derive(Debug, Default)]
+pub(crate) struct BucketCredit {
+    /// The units that become free.
+    pub(crate) units: u64,
+    /// The units that stop counting against the limit of the order's buyer, by region.
+    pub(crate) allowance: BTreeMap<RegionOrdinal, u64>,
+    /// The same for a collapsed item's dormant buckets, whose count comes with a referral.
+    pub(crate) dormant: BTreeMap<RegionOrdinal, u64>,
+    /// The named units that the order may keep, for each hold that has some.
+    pub(crate) seats: Vec<HoldUnits>,
+}
+
+impl BucketCredit {
+    /// Returns the units that stop counting against a buyer's limit.
+    ///
+    /// A referral may be newer than the reading of a dormant line, and already lack its units. It
+    /// is only certain that the buyer's other units were within the limit together with them.
+    fn freed(&self, at: KeyLocation, limit: u64) -> u64 {
+        let [own, dormant] =
+            [&self.allowance, &self.dormant].map(|it| it.get(&at.region).copied().unwrap_or(0));
+        let referred = at.referred.0.saturating_add(at.referred.1);
+        own.saturating_add(referred.saturating_sub(limit.saturating_sub(dormant)).min(dormant))
+    }
+}
+
+impl Ledger {
+    /// Checks a line, after other lines of its command have taken `earlier` units of its bucket,
+    /// `of_region` of them for its region. The two differ only after a collapse.
+    pub(crate) fn check_line(
+        &self,
+        line: LineClaim<'_>,
+        (earlier, of_region): (u64, u64),
+        credit: Option<&BucketCredit>,
+        exemptions: Exemptions,
+    ) -> Checked<PlacePlan> {
+        let (is_exempt, now) = (exemptions == Exemptions::RecordedSale, self.now().0);
+        // A recorded sale names its seats, as a successor does.
+        let nothing = BucketCredit::default();
+        let credit = credit.or(is_exempt.then_some(&nothing));
+        let (found @ (location, item, bucket), buyer, quantity, exchange) = match line {
+            LineClaim::Expired(it) => {
+                ((it.location, it.item, it.bucket), it.record.buyer, it.record.quantity, None)
+            }
+            LineClaim::New(place) => {
+                validate::quantity("quantity", place.quantity)?;
+                validate::reference("reference", place.reference)?;
+                let found @ (_, item, bucket) =
+                    self.locate_placement(self.hashes(place.buyer, place.key), place)?;
+                item.check_expanded(place, bucket)?;
+                let seats = credit.map_or(Ok(None), |it| bucket.units_of_line(place, &it.seats))?;
+                (found, place.buyer, place.quantity, seats)
+            }
+        };
+        let (wanted, given) = (earlier.saturating_add(quantity), credit.unwrap_or(&nothing));
+        let extra = wanted.saturating_sub(given.units);
+        if is_exempt {
+            check_paused(item)?;
+        } else {
+            let takes_more = exchange.as_ref().map_or(extra > 0, |seats| seats.takes_others());
+            self.check_successor_mode(item, location, takes_more)?;
+        }
+        let demand = Demand { bucket: Some(location.bucket), quantity, ..Demand::default() };
+        let mut plan = PlacePlan::new(location, demand);
+        match (line, exchange) {
+            (_, Some(seats)) => plan.parts = seats.into_parts(bucket, now)?,
+            (LineClaim::New(place), None) => plan.take(self.choose_units(place, bucket)?),
+            (LineClaim::Expired(hold), None) => {
+                plan.parts = hold.sell_units(quantity, None, now)?.unwrap_or_default();
+            }
+        }
+        let limit = item.rules.limit.filter(|_| !is_exempt);
+        let freed = limit.map_or(0, |limit| given.freed(location, limit));
+        let counted = of_region.saturating_add(quantity).saturating_sub(freed);
+        self.check_allowance(location, bucket, buyer, limit, counted)?;
+        plan.demand.free = match extra {
+            0 => 0,
+            _ if is_exempt => self.paid_demand(found, extra)?.free,
+            _ => self.check_extra_stock(location, bucket, extra)?,
+        };
+        if let LineClaim::New(place) = line
+            && let Some(role) = &place.options.cart
+        {
+            self.plan_cart_role(place, role, item, &mut plan)?;
+        }
+        Ok(plan)
+    }
+}

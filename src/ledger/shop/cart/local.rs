@@ -1,0 +1,190 @@
+//! Decides whether a cart is *local*, so that one command can place it.
+//!
+//! A cart is local if each of its items has one bucket, on the cart's shard; no line's item has a
+//! draw; and several wishes for one hall all name their seats. The ledger decides that when it
+//! applies the entry, after the key and the cart's own item.
+//!
+//! A line's item may also be collapsed. An order that cannot take the steps may also have a line
+//! whose region has only bucket 0.
+
+use super::new_lines::NewLines;
+use super::{CartOrder, CartTerms, LINES_MAX, LineSite};
+use crate::holds::item::StoredItem;
+use crate::holds::item::lookup::first_bucket;
+use crate::shop::seats::UnitChoice;
+use crate::validate::{Checked, refuse, require};
+use crate::{Answer, BucketRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal};
+
+/// The reason why an item keeps a cart from being local.
+#[derive(Debug, Clone, Copy)]
+enum Distance {
+    NotHere,
+    Spread,
+    Draw,
+    OpenWishes,
+}
+
+impl Distance {
+    /// Refuses a line of an order that cannot take the steps because of `ability`.
+    fn refusal(self, (field, item): (&str, &str), ability: &str) -> Refusal {
+        let cause = match self {
+            Distance::NotHere => return Refusal::ItemNotFound,
+            Distance::Spread => "has several buckets or regions",
+            Distance::Draw => "has a draw",
+            Distance::OpenWishes => "is in several lines, and not all name their `units`",
+        };
+        let or = if matches!(self, Distance::Spread) { ", or collapse the item" } else { "" };
+        let rule = format!(
+            "cannot be in an order with {ability}, because `{item}` {cause}. Put it into a new \
+             order of its own{or}"
+        );
+        Refusal::invalid(field, &rule)
+    }
+}
+
+/// The items of a cart that were found to be local so far.
+pub(crate) struct LocalItems<'a> {
+    ledger: &'a Ledger,
+    /// The longest life that all of them allow, in ms.
+    life_ms: u64,
+    /// Each wish for a hall, and whether it names its seats.
+    halls: Vec<(BucketRef, bool)>,
+    has_no_steps: bool,
+    has_bundle: bool,
+}
+
+impl LocalItems<'_> {
+    pub(crate) fn of(ledger: &Ledger) -> LocalItems<'_> {
+        let (life_ms, halls) = (u64::MAX, Vec::new());
+        LocalItems { ledger, life_ms, halls, has_no_steps: false, has_bundle: false }
+    }
+
+    fn add(
+        &mut self,
+        (name, region): (NameRef<'_>, Option<&str>),
+        choice: Option<&UnitChoice>,
+        is_line: bool,
+    ) -> Result<BucketRef, Distance> {
+        let (key, item) = self.ledger.named(name).ok_or(Distance::NotHere)?;
+        let bucket = self.ledger.buckets.get(&first_bucket(key)).ok_or(Distance::Spread)?;
+        let is_at_home = || {
+            self.has_no_steps
+                && self.ledger.sells_at_home(
+                    item,
+                    item.region(region).map(|it| it.ordinal).unwrap_or_default(),
+                )
+        };
+        if item.record.layout.len() != 1 && !(is_line && item.is_collapsed()) && !is_at_home() {
+            return Err(Distance::Spread);
+        } else if is_line && item.draw_rules().is_some() {
+            // Only the gate enforces a draw, and only that of the cart's own item.
+            return Err(Distance::Draw);
+        }
+        if bucket.hall.is_some() {
+            let is_named = matches!(choice, Some(UnitChoice::Named(_)));
+            if self
+                .halls
+                .iter()
+                .any(|&(hall, was_named)| hall == bucket.key && !(was_named && is_named))
+            {
+                return Err(Distance::OpenWishes);
+            }
+            self.halls.push((bucket.key, is_named));
+        }
+        self.has_bundle |= item.is_bundle();
+        self.life_ms = self.life_ms.min(item.rules.hold.lifetime_ms_max);
+        Ok(bucket.key)
+    }
+
+    /// Adds the items of lines. `ability` is the reason why they cannot take the steps.
+    pub(crate) fn terms_of(
+        mut self,
+        new: NewLines<'_>,
+        ability: Option<&str>,
+    ) -> Checked<CartTerms> {
+        let (shard, mut sites) = (self.ledger.context.shard, Vec::with_capacity(new.lines.len()));
+        self.has_no_steps = ability.is_some();
+        for (number, line) in new.lines.iter().enumerate() {
+            for (at, item) in line.items().enumerate() {
+                let name = NameRef { tenant: new.tenant, item };
+                match (
+                    self.add((name, line.region.as_deref()), line.choice.as_ref(), true),
+                    ability,
+                ) {
+                    (Ok(bucket), _) => {
+                        sites.extend((at == 0).then_some(LineSite { shard, bucket }))
+                    }
+                    (Err(_), None) => return refuse(Refusal::NotLocal),
+                    (Err(why), Some(ability)) => {
+                        let field = if line.has_from() { "from" } else { "item" };
+                        let why = why.refusal((field, item), ability);
+                        return Err(Answer::Refused(why).of_line(number, item));
+                    }
+                }
+            }
+        }
+        Ok(CartTerms { life_ms: self.life_ms, sites, ..CartTerms::default() })
+    }
+}
+
+impl Ledger {
+    /// Returns whether bucket 0 takes all new holds of a region.
+    pub(crate) fn sells_at_home(&self, item: &StoredItem, region: RegionOrdinal) -> bool {
+        let mut others = item.record.layout.iter().skip(1);
+        item.is_whole() || (self.has_v9_rules() && others.all(|it| it.region != region))
+    }
+
+    /// Returns whether this replica would take an expanded order by one command.
+    #[doc(hidden)]
+    pub fn is_local(&self, order: &CartOrder) -> bool {
+        self.add_all(order, &mut LocalItems::of(self))
+    }
+
+    /// As [`Ledger::is_local`], for an order that must also have no bundle to expand.
+    #[doc(hidden)]
+    pub fn is_local_as_requested(&self, order: &CartOrder) -> bool {
+        let mut items = LocalItems::of(self);
+        self.add_all(order, &mut items) && !items.has_bundle
+    }
+
+    /// Adds an order's items while they are local. Returns whether the order is.
+    fn add_all(&self, order: &CartOrder, items: &mut LocalItems<'_>) -> bool {
+        // A lagging replica may lack the hall. The steps of another node may have chosen the cart's
+        // own seats, and one command would then be refused as another request with that key.
+        let may_be_seated = !matches!(order.cart.options.choice, Some(UnitChoice::Named(_)))
+            && order.contested_items().contains(&order.cart.name);
+        self.has_v7_rules()
+            && !may_be_seated
+            && (!order.cart.options.paid || order.cart.borrowed().order().is_some())
+            && (1..=LINES_MAX).contains(&order.lines.len())
+            && order.parts().all(|(line, it)| {
+                let name = (it.name.borrowed(), it.region.as_deref());
+                items.add(name, it.options.choice.as_ref(), line.is_some()).is_ok()
+            })
+    }
+
+    /// Returns the terms of a whole cart's lines. A line with `from` has its first item's site.
+    pub(super) fn local_terms(&self, cart: PlaceRef<'_>, request: u64) -> Checked<CartTerms> {
+        let lines = cart.whole_lines();
+        let has_from = lines.iter().any(|line| line.has_from());
+        let ability = cart.sole_command_for(lines.len(), has_from);
+        let order = cart.order();
+        require(!has_from || order.is_some(), "from", "can only be used in a line of an order")?;
+        require(
+            ability.is_none() || self.keeps_tenants_whole(),
+            "lines",
+            "need a cluster founded with --shop",
+        )?;
+        let mut items = LocalItems::of(self);
+        if items.add((cart.name, cart.region), cart.options.choice.as_ref(), false).is_err()
+            || (cart.options.paid && order.is_none())
+        {
+            return refuse(Refusal::NotLocal);
+        }
+        // An edit continues the life that the book's earlier rules have allowed.
+        if order.is_some() {
+            items.life_ms = u64::MAX;
+        }
+        Ok(CartTerms { request, ..items.terms_of(cart.new_lines(), ability)? })
+    }
+}

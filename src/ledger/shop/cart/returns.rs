@@ -1,0 +1,327 @@
+//! Returns that reach further lines: from a bundle to its parts, and from a cart that is returned
+//! whole to its requested lines.
+//!
+//! | step | entry | shard |
+//! |---|---|---|
+//! | 1 | the return, which raises the hold's running totals | the hold's |
+//! | 2 | `ReturnLine` for each line, with its share of the totals | the line's |
+//! | 3 | `LinesReturned`, if the totals are still the same | the hold's |
+//!
+//! The hold's leader repeats steps 2 and 3, and keeps the hold until then. A line always
+//! acknowledges, even if it can return nothing. A line that is a bundle passes its returns on in
+//! the same way. Only it knows how many of its units have shipped, and so must keep their parts.
+//!
+//! The units of a bundle that come back after shipment are a second pair of running totals.
+
+use serde::{Deserialize, Serialize};
+
+use super::bundle::{BundleFacts, PartSite};
+use super::{LinePart, LineRef, LineSet, line_key};
+use crate::holds::record::parts::{PartTag, RecordPart};
+use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::shop::order::distant::DistantLines;
+use crate::validate::{Checked, refuse};
+use crate::{
+    Answer, Command, HoldId, HoldState, HoldView, LineNote, LinesReturned, NoteLines, PartParcels,
+    Refusal, ReturnLine, ReturnOptions, ShardId,
+};
+
+/// Running totals of returned units. Neither ever falls.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReturnTotals {
+    pub(crate) restocked: u64,
+    pub(crate) written_off: u64,
+}
+
+impl ReturnTotals {
+    pub(crate) fn of(units: u64, is_written_off: bool) -> ReturnTotals {
+        let written_off = if is_written_off { units } else { 0 };
+        ReturnTotals { restocked: units.saturating_sub(written_off), written_off }
+    }
+
+    pub(crate) fn units(self) -> u64 {
+        self.restocked.saturating_add(self.written_off)
+    }
+
+    /// Iterates over the totals above zero, each with whether it is written off.
+    pub(crate) fn by_write_off(self) -> impl Iterator<Item = (u64, bool)> {
+        [(self.written_off, true), (self.restocked, false)].into_iter().filter(|it| it.0 > 0)
+    }
+
+    /// Combines each total with its counterpart.
+    pub(crate) fn with(self, other: ReturnTotals, combine: fn(u64, u64) -> u64) -> ReturnTotals {
+        ReturnTotals {
+            restocked: combine(self.restocked, other.restocked),
+            written_off: combine(self.written_off, other.written_off),
+        }
+    }
+
+    /// Combines each total with a part's units for one unit of its bundle.
+    pub(super) fn scaled(self, each: u64, scale: fn(u64, u64) -> u64) -> ReturnTotals {
+        self.with(ReturnTotals { restocked: each, written_off: each }, scale)
+    }
+}
+
+/// The returns that a hold passes on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OwedReturns {
+    /// The hold's own returned units, if it is one of a bundle.
+    pub(super) own: ReturnTotals,
+    /// Present once a cart was returned whole: whether its lines are written off.
+    pub(super) whole: Option<bool>,
+}
+
+/// The record part of a hold that has passed on a return.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReturnDebt {
+    pub(crate) owed: OwedReturns,
+    /// Whether every line has acknowledged `owed`.
+    pub(crate) is_delivered: bool,
+    /// The lines of the cart that have kept units which they were to return.
+    pub(crate) stayed_sold: LineSet,
+}
+
+impl RecordPart for ReturnDebt {
+    const TAG: PartTag = PartTag::ReturnDebt;
+}
+
+impl BundleFacts {
+    /// Returns whether a return has not reached all its lines yet.
+    pub fn is_returning(&self) -> bool {
+        self.returns.is_some_and(|debt| !debt.is_delivered)
+    }
+
+    /// Returns the numbers of the lines that have kept units which they were to return.
+    pub fn stayed_sold(&self) -> Vec<usize> {
+        let of_change = self.distant.as_ref().map(|lines| lines.missed);
+        self.returns
+            .map(|debt| debt.stayed_sold)
+            .or(of_change)
+            .unwrap_or_default()
+            .lines()
+            .collect()
+    }
+}
+
+impl HoldRecord<'_> {
+    /// Returns whether the hold's leader has a return, or the totals of distant lines, to deliver.
+    pub(crate) fn owes_returns(&self) -> bool {
+        self.is_returning() || self.parts.get::<DistantLines>().is_some_and(|lines| lines.is_owed)
+    }
+
+    pub(crate) fn is_returning(&self) -> bool {
+        self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.is_delivered)
+    }
+
+    pub(crate) fn may_have_sold_lines(&self) -> bool {
+        self.has_requested_lines() || self.has_kept_lines()
+    }
+
+    /// Returns whether a return has left units with some of the hold's lines.
+    pub(crate) fn has_kept_lines(&self) -> bool {
+        self.parts.get::<ReturnDebt>().is_some_and(|debt| !debt.stayed_sold.is_empty())
+    }
+
+    /// Returns the hold's debt after a return of its own `units`, if lines must hear of it.
+    pub(crate) fn debt_after(
+        &self,
+        units: ReturnTotals,
+        options: ReturnOptions,
+    ) -> Option<ReturnDebt> {
+        let before = self.parts.get::<ReturnDebt>().unwrap_or_default();
+        let (mut owed, is_bundle) = (before.owed, self.has_bundle_parts());
+        if is_bundle && !options.after_shipment {
+            owed.own = owed.own.with(units, u64::saturating_add);
+        }
+        if options.lines && self.has_requested_lines() {
+            owed.whole = owed.whole.or(Some(options.write_off));
+        }
+        let is_new =
+            owed != before.owed || ((is_bundle || options.lines) && options.after_shipment);
+        is_new.then_some(ReturnDebt { owed, is_delivered: false, ..before })
+    }
+
+    /// Refuses a return that only the line's bundle or cart can make.
+    pub(crate) fn check_own_return(&self, options: ReturnOptions, is_orphan: bool) -> Checked<()> {
+        let Some(LinePart { cart, .. }) = self.parts.get() else { return Ok(()) };
+        if self.is_part() {
+            return if is_orphan { Ok(()) } else { refuse(Refusal::PartOfBundle { cart }) };
+        }
+        if options.lines { refuse(Refusal::PartOfCart { cart }) } else { Ok(()) }
+    }
+
+    /// Returns whether these options return a cart whose own units have all come back or shipped.
+    pub(crate) fn returns_only_lines(&self, options: ReturnOptions) -> bool {
+        options.lines
+            && matches!(self.status, RecordStatus::Sold | RecordStatus::Returned)
+            && self.unshipped() == 0
+            && self.debt_after(ReturnTotals::default(), options).is_some()
+    }
+}
+
+/// A line's answer to step 2.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LineReceipt {
+    Returned,
+    StayedSold,
+    /// The line is forgotten or lost, or its item was deleted.
+    Absent,
+}
+
+impl ReturnLine {
+    /// Reads the answer to this command. Returns `None` unless it is an acknowledgement.
+    pub(crate) fn receipt(&self, answer: &Answer) -> Option<LineReceipt> {
+        let Answer::Hold { hold, .. } = answer else {
+            return (*answer == Answer::Noted).then_some(LineReceipt::Absent);
+        };
+        let returned = self.totals.units().saturating_add(self.parcels.came_back.units());
+        // The successor of an exchange is outside the cart, so the return does not reach it.
+        let has_kept = hold.sold > hold.quantity.saturating_sub(returned) || hold.is_exchanged();
+        Some(if has_kept { LineReceipt::StayedSold } else { LineReceipt::Returned })
+    }
+}
+
+/// Steps 2 and 3 for one hold.
+#[derive(Debug, Clone)]
+pub struct ReturnDelivery {
+    /// Each line's number in its cart, and its command.
+    pub lines: Vec<(usize, ReturnLine)>,
+    hold: HoldId,
+    tenant: String,
+    owed: OwedReturns,
+    came_back: u64,
+    /// Present if the messages are those of a round of `shop/order/distant.rs`.
+    round: Option<u64>,
+}
+
+impl HoldView {
+    /// Returns whether the buyer of a returned cart or bundle may still have some of its units.
+    /// `lines` are those that exist, or `None` if a shard did not answer.
+    pub fn may_be_sold(&self, lines: Option<&[HoldView]>) -> bool {
+        let Some(lines) = lines else { return true };
+        // An unshipped part stays sold only for a write-off that its item cannot make.
+        let is_sold = |line: &HoldView| match line.is_part() {
+            true => line.sold > line.unshipped(),
+            false => line.state == HoldState::Sold || line.is_exchanged(),
+        };
+        // A line's item may forget its sales before the cart's does.
+        let lacks_line = lines.iter().filter(|it| !it.is_part()).count() < self.requested_lines();
+        let debt = self.bundle().and_then(|facts| facts.returns).unwrap_or_default();
+        let is_all_back =
+            debt.owed.whole.is_some() && debt.is_delivered && debt.stayed_sold.is_empty();
+        self.pays_for_others() || lines.iter().any(is_sold) || (lacks_line && !is_all_back)
+    }
+
+    /// Returns the hold's next delivery, unless its lines have acknowledged everything.
+    pub fn owed_returns(&self) -> Option<ReturnDelivery> {
+        let facts = self.bundle()?;
+        if facts.distant.as_ref().is_some_and(|lines| lines.is_owed) {
+            return self.all_totals();
+        }
+        facts.is_returning().then(|| self.all_returns())?
+    }
+
+    /// Returns the delivery of an order's totals to its distant lines.
+    pub(super) fn all_totals(&self) -> Option<ReturnDelivery> {
+        let (DistantLines { round, totals, .. }, all) =
+            (self.bundle()?.distant.as_ref()?, self.lines());
+        let message = |&(at, totals): &(usize, _)| {
+            Some((
+                at,
+                ReturnLine { of_order: Some(totals), ..ReturnLine::of(all.get(at)?.clone()) },
+            ))
+        };
+        let (lines, round) = (totals.iter().filter_map(message).collect(), Some(*round));
+        let (hold, tenant, owed) = (self.id, self.name.tenant.clone(), OwedReturns::default());
+        Some(ReturnDelivery { lines, hold, tenant, owed, came_back: 0, round })
+    }
+
+    /// Returns the delivery of all returns that the hold has ever passed on.
+    pub(super) fn all_returns(&self) -> Option<ReturnDelivery> {
+        let (owed, came_back) = (self.bundle()?.returns?.owed, self.bundle()?.came_back);
+        let mut lines = Vec::new();
+        if let Some(is_written_off) = owed.whole {
+            let totals = ReturnTotals::of(u64::MAX, is_written_off);
+            let requested =
+                self.lines().into_iter().enumerate().filter(|it| self.has_requested(it.0));
+            let mut parcels = PartParcels::default();
+            if !self.has_own_units() {
+                parcels.came_back = came_back.scaled(u64::MAX, u64::saturating_mul);
+            }
+            lines
+                .extend(requested.map(|(at, line)| {
+                    (at, ReturnLine { totals, parcels, ..ReturnLine::of(line) })
+                }));
+        }
+        let shipped = if came_back.units() > 0 { self.shipped().max(came_back.units()) } else { 0 };
+        for part in self.bundle_parts().into_iter().filter(|_| owed.own.units() > 0 || shipped > 0)
+        {
+            let [totals, came_back] =
+                [owed.own, came_back].map(|it| it.scaled(part.each, u64::saturating_mul));
+            let parcels = PartParcels { shipped: shipped.saturating_mul(part.each), came_back };
+            let empty = ReturnLine::of(self.line_of(part));
+            let message =
+                ReturnLine { totals, parcels, bundle_never_ships: !self.ships(), ..empty };
+            lines.push((usize::from(part.line), message));
+        }
+        let (tenant, came_back) = (self.name.tenant.clone(), came_back.units());
+        Some(ReturnDelivery { lines, hold: self.id, tenant, owed, came_back, round: None })
+    }
+
+    /// Identifies the line that holds one of this hold's [`HoldView::bundle_parts`].
+    pub fn line_of(&self, part: PartSite) -> LineRef {
+        let line = self.facts.as_ref().and_then(|facts| facts.line);
+        let key = line_key(&line.map_or(self.id, |line| line.cart), usize::from(part.line));
+        LineRef { site: part.site, buyer: self.buyer.clone().unwrap_or_default(), key }
+    }
+}
+
+impl ReturnDelivery {
+    /// Returns the commands of step 2, each with its shard.
+    pub fn messages(&self) -> impl Iterator<Item = (ShardId, Command)> {
+        self.lines.iter().map(|(_, it)| (it.line.site.shard, Command::ReturnLine(it.clone())))
+    }
+
+    /// Returns the command of step 3 if `answers` acknowledge all [`Self::messages`].
+    pub fn conclusion_from(&self, answers: &[Option<Answer>]) -> Option<Command> {
+        let last = self.conclusion(|at, command| command.receipt(answers.get(at)?.as_ref()?))?;
+        let Some(round) = self.round else { return Some(last) };
+        let (mut done, mut missed) = (LineSet::default(), LineSet::default());
+        for ((line, _), answer) in self.lines.iter().zip(answers) {
+            let Some(Answer::Hold { hold, .. }) = answer else { continue };
+            if hold.units_to_ship() == 0 {
+                done.insert(*line);
+            }
+            if hold.bundle().is_some_and(|facts| facts.has_missed) {
+                missed.insert(*line);
+            }
+        }
+        let note = LineNote::Delivered { round, done, missed };
+        Some(Command::NoteLines(NoteLines { order: self.hold, tenant: self.tenant.clone(), note }))
+    }
+
+    /// Returns the command of step 3 if `receipt_at` has a receipt for each message.
+    pub(crate) fn conclusion(
+        &self,
+        receipt_at: impl Fn(usize, &ReturnLine) -> Option<LineReceipt>,
+    ) -> Option<Command> {
+        let (mut stayed_sold, mut absent) = (LineSet::default(), LineSet::default());
+        for (at, (line, command)) in self.lines.iter().enumerate() {
+            match receipt_at(at, command)? {
+                LineReceipt::Returned => {}
+                LineReceipt::StayedSold => stayed_sold.insert(*line),
+                LineReceipt::Absent => absent.insert(*line),
+            }
+        }
+        let ReturnDelivery { hold, owed, came_back, .. } = *self;
+        let tenant = self.tenant.clone();
+        Some(Command::LinesReturned(LinesReturned {
+            hold,
+            tenant,
+            owed,
+            came_back,
+            stayed_sold,
+            absent,
+        }))
+    }
+}

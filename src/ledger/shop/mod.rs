@@ -1,0 +1,23 @@
+//! The features that a shop builds on holds.
+//!
+//! | folder | content |
+//! |---|---|
+//! | `cart/` | holds on several items that end together |
+//! | `order/` | carts on the order book: search, edits, exchanges, late confirms |
+//! | `seats/` | distinct items: sections, named and best units, the map |
+//! | `shelf/` | shipments, counts, allowances, write-offs |
+//! | `waiting/` | waiting lists |
+//! | `draw/` | draws: buyers' numbers and the mark |
+//! | `paid/` | the comparison of a shop's paid sales with all shards |
+//! | `history/` | the sales that have left memory for files, and their recall |
+//! | `link/` | stock that clusters in several regions trade |
+
+pub mod cart;
+pub mod draw;
+pub mod history;
+pub mod link;
+pub mod order;
+pub mod paid;
+pub mod seats;
+pub(crate) mod shelf;
+pub(crate) mod waiting;

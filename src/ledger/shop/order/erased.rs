@@ -1,0 +1,137 @@
+//! The paid units that an order has lost, because their item was deleted before they shipped.
+//!
+//! The entries after a deletion erase its item's lines. From schema version 9 on, each unshipped
+//! one leaves a note in its order's head. The order is then on the list to ship until its next
+//! shipment or its return, even if no line is left.
+//!
+//! A shop's bucket on another shard keeps its records until its leader has sent those notes.
+
+use serde::{Deserialize, Serialize};
+
+use super::shipping::ShippedLines;
+use crate::holds::record::parts::{PartTag, RecordPart};
+use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::shop::cart::{BundleLine, LinePart, LineSet, check_size, line_number};
+use crate::shop::shelf::shipments::Shipped;
+use crate::{BucketRef, Command, HoldId, HoldView, Ledger, LineNote, NoteLines};
+
+/// The record part of an order that has lost unshipped lines.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ErasedLines {
+    /// Each line's item and unshipped units. A bundle stands for its parts.
+    pub goods: Vec<(String, u64)>,
+    /// Whether the record had no room for some of the goods.
+    pub is_incomplete: bool,
+    /// The bundles that have lost a part, and the parts that have lost their bundle.
+    pub(crate) broken: LineSet,
+}
+
+impl RecordPart for ErasedLines {
+    const TAG: PartTag = PartTag::ErasedLines;
+}
+
+/// A line between its erasure and the note in its order.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ErasedLine {
+    order: HoldId,
+    pub(crate) number: u8,
+    unshipped: u64,
+    role: Option<BundleLine>,
+}
+
+impl ErasedLine {
+    /// Returns `None` unless the record is a line with units to ship.
+    pub(crate) fn of(record: &HoldRecord<'_>) -> Option<ErasedLine> {
+        Some(ErasedLine {
+            order: record.parts.get::<LinePart>()?.cart,
+            number: line_number(record.key)?,
+            unshipped: Some(record.on_shelf()).filter(|units| *units > 0 && record.ships())?,
+            role: record.parts.get(),
+        })
+    }
+}
+
+impl HoldView {
+    /// Returns an order's note of its erased lines.
+    pub fn erased_lines(&self) -> Option<&ErasedLines> {
+        self.facts.as_ref()?.erased.as_deref()
+    }
+}
+
+impl Ledger {
+    /// Returns whether a bucket's deleted item still has records, so that notes may be missing.
+    #[doc(hidden)]
+    pub fn is_erasing(&self, key: BucketRef) -> bool {
+        self.live_item((key.home, key.item)).is_none()
+            && self.buckets_of((key.home, key.item)).any(|bucket| !bucket.is_forgotten())
+    }
+
+    /// Returns whether orders may wait for the notes of the next entries.
+    #[doc(hidden)]
+    pub fn is_erasing_unshipped(&self) -> bool {
+        // The timers of deleted items come first.
+        let erasing = self.context.forget.iter().take_while(|(_, key)| self.is_erasing(*key));
+        let mut buckets = erasing.filter_map(|(_, key)| self.buckets.get(key));
+        self.has_v9_rules() && buckets.any(|it| it.shipped() < it.stock.sold)
+    }
+
+    pub(crate) fn set_must_tell_orders(&mut self, key: BucketRef, must_tell: bool) {
+        if let Some(bucket) = self.buckets.get_mut(&key) {
+            bucket.touch(&mut self.context);
+            bucket.stock.must_tell_orders = must_tell;
+        }
+        self.schedule_forgetting(key);
+    }
+
+    /// Returns the notes for the lines in one slot of such a bucket, or `None` after the last slot.
+    #[doc(hidden)]
+    pub fn notes_of_erasure(&self, key: BucketRef, slot: u16) -> Option<Vec<Command>> {
+        let name = &self.items.get(&(key.home, key.item))?.record.name;
+        let records =
+            self.buckets.get(&key)?.slot(slot).into_iter().flat_map(|it| it.records_from(0));
+        let notes = records.filter_map(|(_, record)| ErasedLine::of(&record)).map(|line| {
+            let (order, note) = (line.order, LineNote::Erased { item: name.item.clone(), line });
+            Command::NoteLines(NoteLines { order, tenant: name.tenant.clone(), note })
+        });
+        (slot < self.context.settings.slots).then(|| notes.collect())
+    }
+
+    /// Notes an erased line of `item` in its order. Returns `None` if there is no such paid order.
+    pub(crate) fn note_erased_line(&mut self, item: &str, line: &ErasedLine) -> Option<()> {
+        let head = self.head_at(line.order.address()).filter(|it| it.record.confirmed > 0)?;
+        let (order, mut parts) = (head.order()?, head.record.parts.owned());
+        // The order may have shipped between the deletion and this entry.
+        if let (RecordStatus::Sold, shipped @ 1..) = (head.record.status, order.shipped_lines()) {
+            parts = parts.borrowed().without::<Shipped>();
+            parts.set(&ShippedLines(shipped));
+        }
+        let mut note: ErasedLines = head.record.parts.get().unwrap_or_default();
+        if let Some(BundleLine::Bundle(sites)) = &line.role {
+            sites.iter().for_each(|part| note.broken.insert(part.line.into()));
+        }
+        if let Some(BundleLine::Part(_)) = line.role {
+            let view = self.full_view(&head);
+            for (number, bundle) in (0..=u8::MAX).zip(view.lines()) {
+                let sites = match self.line_hold(&bundle) {
+                    Some(bundle) => self.full_view(&bundle).bundle_parts(),
+                    None if bundle.site.shard == self.context.shard => continue,
+                    None => view.parts_of(Some(number)),
+                };
+                if sites.iter().any(|part| part.line == line.number) {
+                    note.broken.insert(number.into());
+                }
+            }
+        } else {
+            note.goods.push((item.to_owned(), line.unshipped));
+            parts.set(&note);
+            let grown = HoldRecord { parts: parts.borrowed(), ..head.record };
+            if !grown.has_room_for_change() || check_size(&parts).is_err() {
+                note.goods.pop();
+                note.is_incomplete = true;
+            }
+        }
+        parts.set(&note);
+        self.set_parts(line.order.address(), Some(&parts));
+        Some(())
+    }
+}

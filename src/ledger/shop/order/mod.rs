@@ -1,0 +1,57 @@
+//! Orders: carts on the *order book*, a hidden item that each tenant gets with its first order.
+//!
+//! A key belongs to an item. The book keeps an order's key in one place, whatever its lines become.
+//! It has the largest total, and each order's *head* stores one unit, so its record, id, receipts
+//! and events have the form of a cart's. That unit is no stock: only the lines have any.
+//!
+//! | file | job | needs the tenant's items on one shard |
+//! |---|---|---|
+//! | `book.rs` | the ways in which a book differs from an item | no |
+//! | `typed.rs` | an order and its lines, as the rules see them | for the lines |
+//! | `placement.rs` | the placement of an order, and its retry | no |
+//! | `references.rs` | the search by `reference` | no |
+//! | `payment.rs` | the deadline of a payment | no |
+//! | `renewal.rs` | the repeat of an expired order | no |
+//! | `rows.rs` | the records that are forgotten together | for the lines |
+//! | `handover.rs` | edits and exchanges | yes |
+//! | `late.rs` | the confirm of an expired order | yes |
+//! | `locations.rs` | a line's choice among items | yes |
+//! | `change.rs` | the change of a paid order | yes |
+//! | `lost_change.rs` | the repeat of a change after a restore | yes |
+//! | `shipping.rs`, `returns.rs` | the shipment and the return of an order | for one command |
+//! | `carried.rs`, `distant.rs` | the lines on other shards, after the sale | no |
+//! | `unshipped.rs` | the list of the orders to ship | yes |
+//! | `erased.rs` | the unshipped lines of deleted items | yes |
+//! | `billing.rs` | the units that the buyer pays for | no |
+
+pub(crate) mod billing;
+mod book;
+mod carried;
+pub(crate) mod change;
+pub(crate) mod distant;
+pub(crate) mod erased;
+pub(crate) mod handover;
+mod late;
+mod locations;
+mod lost_change;
+pub(crate) mod payment;
+pub(crate) mod placement;
+pub(crate) mod references;
+pub(crate) mod renewal;
+mod returns;
+mod rows;
+mod shipping;
+pub(crate) mod typed;
+pub(crate) mod unshipped;
+
+pub use self::book::OrderBook;
+pub use self::carried::Carried;
+pub use self::locations::LOCATIONS_MAX;
+pub use self::lost_change::ChangeObstacle;
+pub use self::payment::PAYMENT_MS_MAX;
+pub use self::references::{FoundOrders, OrderPosition};
+pub use self::rows::ArchiveCursor;
+pub use crate::shop::shelf::cover::ShelfCover;
+
+/// The most lines of one order, parts included. A line's key has two digits.
+pub const ORDER_LINES_MAX: usize = 100;

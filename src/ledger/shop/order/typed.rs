@@ -1,0 +1,200 @@
+//! The kinds of holds, and an order with its lines. A rule of orders takes an [`OrderRef`], so it
+//! cannot be given another kind of hold.
+
+use super::carried::CarriedLine;
+use super::change::OrderChanges;
+use crate::holds::hold::transitions::HoldRef;
+use crate::holds::item::StoredItem;
+use crate::holds::record::HoldRecord;
+use crate::holds::record::summary::RecordSummary;
+use crate::shop::cart::{BundleLine, CartPart, LinePart, LineRef, RecordAddress, line_key};
+use crate::{HoldId, Ledger, UnixMs};
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum HoldKind<'a> {
+    Single,
+    /// A hold with units of its own, and with lines.
+    Cart,
+    /// A line of this cart or order.
+    Line(HoldId),
+    /// Also the void of an order's key, which has no lines.
+    Order(OrderRef<'a>),
+}
+
+/// An order. Its lines are records of their own items.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OrderRef<'a> {
+    pub(crate) head: &'a HoldRef<'a>,
+}
+
+/// A line or a part, wherever it is.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LineRecord<'a> {
+    pub(crate) number: usize,
+    pub(crate) id: HoldId,
+    pub(crate) record: HoldRecord<'a>,
+}
+
+/// A line that the shop has asked for, or a part whose bundle is gone.
+#[derive(Debug)]
+pub(crate) struct OrderedLine<'a> {
+    pub(crate) own: LineRecord<'a>,
+    /// The parts of a bundle, each with its units in one unit of the bundle.
+    pub(crate) parts: Vec<(LineRecord<'a>, u64)>,
+}
+
+impl<'a> LineRecord<'a> {
+    /// Returns the hold with this record, unless the line is distant.
+    pub(crate) fn local(&self, ledger: &'a Ledger) -> Option<HoldRef<'a>> {
+        Some(HoldRef { record: self.record, ..ledger.hold_at(self.id.address())? })
+    }
+}
+
+impl HoldRef<'_> {
+    pub(crate) fn kind(&self) -> HoldKind<'_> {
+        if let Some(order) = self.order() {
+            HoldKind::Order(order)
+        } else if let Some(LinePart { cart, .. }) = self.record.parts.get() {
+            HoldKind::Line(cart)
+        } else if self.record.parts.has::<CartPart>() {
+            HoldKind::Cart
+        } else {
+            HoldKind::Single
+        }
+    }
+
+    #[inline]
+    pub(crate) fn order(&self) -> Option<OrderRef<'_>> {
+        self.bucket.is_book.then_some(OrderRef { head: self })
+    }
+}
+
+impl<'a> OrderedLine<'a> {
+    /// Iterates over the line and its parts.
+    pub(crate) fn holds(&self) -> impl Iterator<Item = &LineRecord<'a>> {
+        std::iter::once(&self.own).chain(self.parts.iter().map(|(part, _)| part))
+    }
+}
+
+impl OrderRef<'_> {
+    /// Identifies every line and part, in the sequence of their numbers.
+    pub(crate) fn line_refs(self, ledger: &Ledger) -> impl Iterator<Item = LineRef> {
+        let (id, record) = (self.head.id(ledger), &self.head.record);
+        let placed = record.parts.get::<CartPart>().into_iter().flat_map(|cart| cart.terms.sites);
+        let sites = placed.chain(self.changes().lines.into_iter().map(|line| line.site));
+        sites.enumerate().map(move |(number, site)| LineRef {
+            site,
+            buyer: record.buyer.unwrap_or_default().to_owned(),
+            key: line_key(&id, number),
+        })
+    }
+
+    /// Iterates over the lines and parts that this shard has.
+    pub(crate) fn holds(self, ledger: &Ledger) -> impl Iterator<Item = HoldRef<'_>> {
+        self.line_refs(ledger).filter_map(|line| ledger.line_hold(&line))
+    }
+
+    /// Returns the lines that this shard has and the carried ones, each with its parts.
+    pub(crate) fn lines<'a>(
+        self,
+        ledger: &'a Ledger,
+        carried: &'a [CarriedLine],
+    ) -> Vec<OrderedLine<'a>> {
+        let find = |(number, line): (usize, LineRef)| {
+            if line.site.shard == ledger.context.shard {
+                let hold = ledger.line_hold(&line)?;
+                return Some(LineRecord { number, id: hold.id(ledger), record: hold.record });
+            }
+            let CarriedLine { id, record, .. } = carried.iter().find(|it| it.number == number)?;
+            let record = HoldRecord::decode(record)?;
+            (id.address().0 == line.site.bucket).then_some(LineRecord { number, id: *id, record })
+        };
+        let mut holds = Vec::from_iter(self.line_refs(ledger).enumerate().map(find));
+        let line = |number: usize| {
+            let own = holds[number].take()?;
+            let mut parts = Vec::new();
+            if let Some(BundleLine::Bundle(sites)) = own.record.parts.get() {
+                // A bundle precedes its parts.
+                parts.extend(sites.iter().filter_map(|part| {
+                    Some((holds.get_mut(usize::from(part.line))?.take()?, part.each))
+                }));
+            }
+            Some(OrderedLine { own, parts })
+        };
+        (0..self.line_count()).filter_map(line).collect()
+    }
+
+    /// Returns the number of lines and parts, including those that are gone.
+    pub(crate) fn line_count(self) -> usize {
+        self.placed_lines().saturating_add(self.changes().lines.len())
+    }
+
+    pub(super) fn changes(self) -> OrderChanges {
+        self.head.record.parts.get().unwrap_or_default()
+    }
+
+    /// Returns the number of lines and parts that the order was paid with.
+    pub(super) fn placed_lines(self) -> usize {
+        self.head.record.parts.get::<CartPart>().map_or(0, |cart| cart.terms.sites.len())
+    }
+
+    /// Returns whether this shard has all lines, and would have them for any buyer.
+    pub(crate) fn is_local(self, ledger: &Ledger) -> bool {
+        let record = &self.head.record;
+        let is_here =
+            |it: &StoredItem| it.record.layout.iter().all(|it| it.shard == ledger.context.shard);
+        ledger.keeps_tenants_whole()
+            && record.parts.get().is_none_or(|cart| ledger.has_all_lines(&cart))
+            && ledger.items_of_local_lines(record).all(is_here)
+    }
+
+    /// Returns whether one command changes or returns all lines. Under schema version 8, a spread
+    /// item prevents that unless the order was changed before.
+    pub(crate) fn acts_at_once(self, ledger: &Ledger) -> bool {
+        if ledger.has_v9_rules() {
+            return ledger.keeps_tenants_whole();
+        }
+        ledger.has_v8_rules()
+            && (self.head.record.parts.has::<OrderChanges>() || self.is_local(ledger))
+    }
+
+    /// Returns whether the gate cannot judge a command, because its entry settles the lines first.
+    pub(crate) fn settles_first(self, ledger: &Ledger) -> bool {
+        !self.is_settled(ledger) && !self.has_distant_lines(ledger)
+    }
+
+    /// Returns false if a sale or a return has not reached all lines within its entry's budget.
+    fn is_settled(self, ledger: &Ledger) -> bool {
+        let owing = &ledger.context.carts.owing;
+        let owes = |hold: HoldRef<'_>| owing.contains_key(&hold.address());
+        owing.is_empty() || !(owes(*self.head) || self.holds(ledger).any(owes))
+    }
+}
+
+impl Ledger {
+    /// Lets the lines of a local order, and their parts, catch up with it.
+    pub(crate) fn settle_order(&mut self, at: RecordAddress) {
+        let Some(head) = &self.head_at(at) else { return };
+        let order = OrderRef { head };
+        if !order.is_settled(self) {
+            let lines = Vec::from_iter(order.holds(self).map(|line| line.address()));
+            std::iter::once(at).chain(lines).for_each(|at| self.settle_at_once(at));
+        }
+    }
+
+    /// Returns the deadline of the order with this id, unless that is filed or on another shard.
+    #[doc(hidden)]
+    pub fn deadline_of_order(&self, id: HoldId) -> Option<UnixMs> {
+        self.head_summary_at(id.address()).map(|head| UnixMs(head.expires_at))
+    }
+
+    /// As [`Ledger::head_at`], and decodes only the summary.
+    pub(crate) fn head_summary_at(&self, at: RecordAddress) -> Option<RecordSummary> {
+        self.buckets.get(&at.0).filter(|bucket| bucket.is_book)?.slot(at.1)?.summary(at.2)
+    }
+
+    /// Finds the head of an order. Reads no record of any other bucket.
+    pub(crate) fn head_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
+        self.buckets.get(&at.0).filter(|bucket| bucket.is_book).and_then(|_| self.hold_at(at))
+    }
+}

@@ -1,0 +1,57 @@
+//! Visits the keys of one tenant's records on a shard, in steps. No index knows other spellings.
+
+use std::ops::Bound;
+
+use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::{BucketId, HoldView, Ledger, SearchPoint};
+
+/// The work of one step, in records read. The shard waits for the step.
+const STEP_COST_MAX: usize = 2_048;
+/// The cost of a wanted hold, whose view takes several allocations.
+const HOLD_COST: usize = 32;
+
+impl Ledger {
+    /// Returns the wanted holds of one page with their keys, and the start of the next page.
+    /// `is_wanted` gets each record with the name of its item.
+    pub(crate) fn search_keys(
+        &self,
+        tenant: &str,
+        from: &SearchPoint,
+        is_wanted: impl Fn(&str, &HoldRecord<'_>) -> bool,
+    ) -> (Vec<(String, HoldView)>, Option<SearchPoint>) {
+        let (mut found, mut left) = (Vec::new(), STEP_COST_MAX);
+        for (name, key) in self.names.with_book(tenant, Bound::Included(&from.item)) {
+            let stop_at = |(bucket, slot), sequence| {
+                Some(SearchPoint { item: name.into(), bucket, slot, sequence })
+            };
+            if left == 0 {
+                return (found, stop_at((BucketId(0), 0), 0));
+            }
+            left = left.saturating_sub(1);
+            let start = (name == from.item).then_some((from.bucket, from.slot));
+            for bucket in self.buckets_of(key) {
+                for (slot, records) in bucket.holds.slots.iter() {
+                    let here = (bucket.key.bucket, slot);
+                    if Some(here) < start {
+                        continue;
+                    }
+                    let first = if Some(here) == start { from.sequence } else { 0 };
+                    for (sequence, record) in records.records_from(first) {
+                        if left == 0 {
+                            return (found, stop_at(here, sequence));
+                        }
+                        left = left.saturating_sub(1);
+                        if record.status != RecordStatus::Voided
+                            && is_wanted(name, &record)
+                            && let Some(hold) = self.view_at((bucket.key, slot, sequence))
+                        {
+                            left = left.saturating_sub(HOLD_COST);
+                            found.push((record.key.to_owned(), *hold));
+                        }
+                    }
+                }
+            }
+        }
+        (found, None)
+    }
+}

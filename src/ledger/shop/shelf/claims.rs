@@ -1,0 +1,211 @@
+//! Keeps a queue of *claims*, the unshipped units of sales, for each bucket whose shelf may lack
+//! some.
+//!
+//! The index is derived from the records, is never stored, and decides no entry. A bucket gets its
+//! queue once it is short or sells pre-orders, by one pass over its unshipped sales. It keeps the
+//! queue until all have shipped, so a shelf that is short now and then does not repeat that pass.
+//! Other buckets note nothing.
+//!
+//! A line's rank depends on its order's head, which its bucket cannot read. So an entry notes the
+//! changed claims, and ranks them at its end.
+
+use std::collections::BTreeMap;
+
+use super::claim_queue::{ClaimQueue, ClaimRank, FirstUncovered};
+use crate::holds::bucket::Bucket;
+use crate::holds::record::HoldRecord;
+use crate::shop::cart::{LinePart, RecordAddress};
+use crate::{BucketRef, Ledger};
+
+#[derive(Debug, Default)]
+pub(crate) struct ClaimIndex {
+    queues: BTreeMap<BucketRef, ClaimQueue>,
+    /// By order and line, the lines whose head is absent or has another time than they have. Only
+    /// their ranks can change when a head is forgotten or recalled.
+    movable: BTreeMap<(RecordAddress, RecordAddress), RankedClaim>,
+    noted: Vec<ClaimChange>,
+    /// The orders with movable lines whose heads have come or gone.
+    noted_heads: Vec<RecordAddress>,
+}
+
+/// A sale's demand on the shelf.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(super) placed_at: u64,
+    /// The order or cart, if the sale is a line.
+    pub(super) order: Option<RecordAddress>,
+    pub(super) units: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct RankedClaim {
+    claim: Claim,
+    rank: ClaimRank,
+}
+
+#[derive(Debug)]
+struct ClaimChange {
+    at: RecordAddress,
+    old: Option<Claim>,
+    new: Option<Claim>,
+}
+
+impl Claim {
+    /// Returns `None` unless the record waits for units of the shelf.
+    pub(crate) fn of(record: &HoldRecord<'_>) -> Option<Claim> {
+        if !record.awaits_shipment() || record.on_shelf() == 0 {
+            return None;
+        }
+        let order = record.parts.get::<LinePart>().map(|line| line.cart.address());
+        Some(Claim { placed_at: record.placed_at, order, units: record.on_shelf() })
+    }
+
+    /// Returns the time of the claim's order, if this shard has its head.
+    pub(super) fn ordered_at(self, ledger: &Ledger) -> Option<u64> {
+        Some(ledger.head_summary_at(self.order?)?.placed_at)
+    }
+
+    pub(super) fn rank(self, at: RecordAddress, ordered_at: Option<u64>) -> ClaimRank {
+        let (_, slot, sequence) = at;
+        ClaimRank {
+            placed_at: ordered_at.unwrap_or(self.placed_at),
+            order_slot: self.order.map(|(_, slot, _)| slot),
+            order_sequence: self.order.map_or(0, |(_, _, sequence)| sequence),
+            slot,
+            sequence,
+        }
+    }
+}
+
+impl ClaimIndex {
+    /// Notes a changed record of a bucket that has a queue.
+    pub(crate) fn note(&mut self, at: RecordAddress, old: Option<Claim>, new: Option<Claim>) {
+        if old != new {
+            self.noted.push(ClaimChange { at, old, new });
+        }
+    }
+
+    /// Notes that a book has gained or lost a record.
+    #[inline]
+    pub(crate) fn note_head(&mut self, order: RecordAddress) {
+        if !self.movable.is_empty() && self.movable_lines(order).next().is_some() {
+            self.noted_heads.push(order);
+        }
+    }
+
+    pub(super) fn first_uncovered(&self, bucket: BucketRef) -> Option<FirstUncovered> {
+        self.queues.get(&bucket)?.first_uncovered()
+    }
+
+    fn movable_lines(&self, order: RecordAddress) -> impl Iterator<Item = (RecordAddress, Claim)> {
+        let from_order = self.movable.range((order, RecordAddress::default())..);
+        let lines = from_order.take_while(move |((other, _), _)| *other == order);
+        lines.map(|((_, line), ranked)| (*line, ranked.claim))
+    }
+
+    fn insert(&mut self, at: RecordAddress, claim: Claim, ordered_at: Option<u64>) {
+        let (bucket, _, _) = at;
+        let Some(queue) = self.queues.get_mut(&bucket) else { return };
+        let rank = claim.rank(at, ordered_at);
+        queue.insert(rank, claim.units);
+        if let Some(order) = claim.order
+            && ordered_at != Some(claim.placed_at)
+        {
+            self.movable.insert((order, at), RankedClaim { claim, rank });
+        }
+    }
+
+    fn remove(&mut self, at: RecordAddress, claim: Claim) {
+        let (bucket, _, _) = at;
+        let movable = claim.order.and_then(|order| self.movable.remove(&(order, at)));
+        let rank = movable.map_or_else(|| claim.rank(at, None), |ranked| ranked.rank);
+        if let Some(queue) = self.queues.get_mut(&bucket) {
+            queue.remove(rank);
+        }
+    }
+}
+
+impl Bucket {
+    fn needs_claim_queue(&self) -> bool {
+        let may_lack_units = self.shelf_allowance() > 0 || self.has_oversold_shelf();
+        (self.has_claim_queue || may_lack_units) && self.shipped() < self.stock.sold
+    }
+
+    /// Reads the claims from the records.
+    fn claims(&self) -> Vec<(RecordAddress, Claim)> {
+        let mut claims = Vec::new();
+        for (number, slot) in self.holds.slots.iter() {
+            if slot.shipped >= slot.units.1 {
+                continue;
+            }
+            for (sequence, record) in slot.records_from(slot.unshipped_from()) {
+                let at = (self.key, number, sequence);
+                claims.extend(Claim::of(&record).map(|claim| (at, claim)));
+            }
+        }
+        claims
+    }
+}
+
+impl Ledger {
+    /// Builds the queues of a freshly loaded ledger. Its order books must be marked.
+    pub(crate) fn load_claim_queues(&mut self) {
+        let in_need = self.buckets.values().filter(|bucket| bucket.needs_claim_queue());
+        for key in Vec::from_iter(in_need.map(|bucket| bucket.key)) {
+            self.cover_claims(key);
+        }
+    }
+
+    /// Moves the claims that an entry has noted. [`Ledger::cover_claims`] must follow for each
+    /// bucket that the entry has changed.
+    pub(crate) fn rank_noted_claims(&mut self) {
+        for ClaimChange { at, old, new } in std::mem::take(&mut self.context.claims.noted) {
+            if let Some(claim) = old {
+                self.context.claims.remove(at, claim);
+            }
+            if let Some(claim) = new {
+                self.insert_claim(at, claim);
+            }
+        }
+        for order in std::mem::take(&mut self.context.claims.noted_heads) {
+            for (at, claim) in Vec::from_iter(self.context.claims.movable_lines(order)) {
+                let (bucket, _, _) = at;
+                self.context.claims.remove(at, claim);
+                self.insert_claim(at, claim);
+                self.cover_claims(bucket);
+            }
+        }
+    }
+
+    /// Builds or drops a bucket's queue as needed, and finds its first uncovered sale.
+    pub(crate) fn cover_claims(&mut self, key: BucketRef) {
+        let Some(bucket) = self.buckets.get_mut(&key) else {
+            self.context.claims.queues.remove(&key);
+            return;
+        };
+        let had_queue = bucket.has_claim_queue;
+        bucket.has_claim_queue = bucket.needs_claim_queue();
+        if !bucket.has_claim_queue {
+            if had_queue {
+                self.context.claims.queues.remove(&key);
+            }
+            return;
+        }
+        let on_hand = bucket.units_on_shelf();
+        if !had_queue {
+            let claims = bucket.claims();
+            self.context.claims.queues.insert(key, ClaimQueue::default());
+            for (at, claim) in claims {
+                self.insert_claim(at, claim);
+            }
+        }
+        if let Some(queue) = self.context.claims.queues.get_mut(&key) {
+            queue.cover(on_hand);
+        }
+    }
+
+    fn insert_claim(&mut self, at: RecordAddress, claim: Claim) {
+        let ordered_at = claim.ordered_at(self);
+        self.context.claims.insert(at, claim, ordered_at);
+    }
+}

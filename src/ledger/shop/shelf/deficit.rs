@@ -1,0 +1,96 @@
+//! Deficits: units that were paid for, and that an item does not have.
+//!
+//! A deficit raises the total and the bucket's excess together, so it puts no unit on sale. Units
+//! that come back stay off sale up to that number. On a tracked item it is like any other excess.
+//! On another item, new units pay it off before they raise the total, and it ends once free units
+//! cover it. Until then that item keeps its one bucket, and refuses an absolute total, which would
+//! make the missing units real.
+
+use crate::command::TotalDelta;
+use crate::holds::bucket::Bucket;
+use crate::holds::item::ItemKey;
+use crate::holds::item::lookup::first_bucket;
+use crate::validate::{Checked, invalid};
+use crate::{BucketRef, Ledger};
+
+impl Bucket {
+    /// Returns the excess of an item that is not tracked.
+    pub(crate) fn deficit(&self) -> u64 {
+        if self.is_tracked() { 0 } else { self.excess() }
+    }
+
+    /// Returns the held and sold units that an untracked item lacks, if it has a deficit. Of its
+    /// units, `held` count as held.
+    pub(crate) fn untracked_short(&self, held: u64) -> Option<u64> {
+        let promised = held.saturating_add(self.stock.sold);
+        (self.deficit() > 0).then(|| promised.saturating_sub_signed(self.wanted()))
+    }
+
+    /// Returns the promised units that the item lacks, tracked or not.
+    pub(crate) fn short(&self, held: u64) -> u64 {
+        let tracked = self.shelf_figures(held).map(|shelf| shelf.short);
+        tracked.or_else(|| self.untracked_short(held)).unwrap_or(0)
+    }
+}
+
+impl Ledger {
+    /// Adds `units` to the total, the available units and the excess of a counted item of one
+    /// bucket. The caller sells them in the same command, and keeps the total within its limit.
+    /// An untracked item needs schema version 7.
+    pub(crate) fn take_deficit(&mut self, item: ItemKey, units: u64) {
+        let bucket = self.buckets.get_mut(&first_bucket(item));
+        let Some(bucket) = bucket.filter(|_| units > 0) else { return };
+        bucket.touch(&mut self.context);
+        bucket.stock.excess = bucket.excess().saturating_add(units);
+        self.shift_sole_total(item, units, 0);
+    }
+
+    /// Pays off an untracked item's deficit from a raise. Returns the rest of the change.
+    pub(crate) fn pay_deficit(&mut self, item: ItemKey, delta: TotalDelta) -> TotalDelta {
+        let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return delta };
+        let paid = bucket.deficit().min(delta.raise);
+        if paid > 0 {
+            bucket.touch(&mut self.context);
+            bucket.stock.excess = bucket.excess().saturating_sub(paid);
+        }
+        TotalDelta { raise: delta.raise.saturating_sub(paid), ..delta }
+    }
+
+    /// Takes an untracked item's deficit out of its total, if it has as many available units.
+    #[inline]
+    pub(crate) fn end_covered_deficit(&mut self, key: BucketRef) {
+        let Some(bucket) = self.buckets.get(&key) else { return };
+        let (item, units) = ((key.home, key.item), bucket.deficit());
+        if !(1..=bucket.stock.available).contains(&units) || self.live_item(item).is_none() {
+            return;
+        }
+        self.shift_sole_total(item, 0, units);
+        if let Some(Bucket { stock, .. }) = self.buckets.get_mut(&key) {
+            // These units never existed, so they were neither received nor written off.
+            stock.received = stock.received.saturating_sub(units);
+            stock.written_off = stock.written_off.saturating_sub(units);
+            stock.excess = 0;
+        }
+    }
+
+    /// Refuses a change that an untracked item cannot have until its deficit is paid off.
+    pub(crate) fn check_no_deficit(&self, item: ItemKey, field: &str) -> Checked<()> {
+        let deficit = self.buckets.get(&first_bucket(item)).map_or(0, Bucket::deficit);
+        if deficit == 0 {
+            return Ok(());
+        }
+        let short = self.untracked_short(item).unwrap_or(0);
+        let rule = format!(
+            "cannot be used while the total includes a deficit of {deficit}, from paid sales that \
+             found no stock: it is short of {short}, until units come back or a `delta` reports a \
+             delivery"
+        );
+        invalid(field, &rule)
+    }
+
+    /// Returns [`Bucket::untracked_short`] of an item.
+    pub(crate) fn untracked_short(&self, item: ItemKey) -> Option<u64> {
+        let bucket = self.buckets.get(&first_bucket(item))?;
+        bucket.untracked_short(bucket.live(self.context.now.0))
+    }
+}
