@@ -136,8 +136,10 @@ async fn show_all(client: &Client, global: &GlobalArgs) -> Result<(), CliError> 
     let (console, mut audits) = (global.console(), Vec::new());
     let visit = async |item: &Value| {
         let ListedName { item } = decode(item)?;
-        let audit = read(client, &item).await?;
-        audits.push((item, audit));
+        // An item may have been deleted since it was listed.
+        if let Some(audit) = client.find(&item_path(&item, "/audit")).await? {
+            audits.push((item, audit));
+        }
         Ok(())
     };
     for_each_listed(client, &format!("/v1/items?limit={PAGE_SIZE}"), visit).await?;

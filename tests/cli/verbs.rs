@@ -412,6 +412,18 @@ fn an_audit_exits_1_when_a_law_is_broken() {
 }
 
 #[test]
+fn an_audit_of_all_items_passes_over_one_that_is_deleted_meanwhile() {
+    let server = Scripted::start(vec![
+        json(200, r#"{"items":[{"item":"gone"},{"item":"x"}]}"#),
+        problem(404, "not-found"),
+        json(200, r#"{"item":"x","conserved":true,"total":3,"held":1,"sold":2}"#),
+    ]);
+    let output = holdfast(&server.url(), &["audit", "--json"]);
+    assert_eq!(code(&output), 0, "{}", stderr(&output));
+    assert_eq!(stdout_json(&output)["items"].as_array().map(Vec::len), Some(1));
+}
+
+#[test]
 fn an_audit_reads_every_page() {
     let sums = r#"{"item":"x","conserved":true,"total":3,"held":1,"sold":2}"#;
     let server = Scripted::start(vec![
