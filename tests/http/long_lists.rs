@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use crate::backend::{JSON, Shop};
 
-#[tokio::test]
-async fn pages_of_a_rare_state_have_each_of_its_holds_once() {
+/// Returns a shop with 5,000 holds of `cap`, and the ids of the five that are sold.
+async fn shop_with_few_sales() -> (Shop, Vec<String>) {
     let (shop, mut sold) = (Shop::selling("cap", 9_000).await, Vec::new());
     for batch in 0..5 {
         let keys = (0..1_000).map(|n| format!("{batch}-{n}"));
@@ -16,7 +16,12 @@ async fn pages_of_a_rare_state_have_each_of_its_holds_once() {
         assert_eq!(shop.post(&format!("/v1/holds/{id}/confirm"), "pay", "{}").await.status, 200);
         sold.push(id.to_owned());
     }
+    (shop, sold)
+}
 
+#[tokio::test]
+async fn pages_of_a_rare_state_have_each_of_its_holds_once() {
+    let (shop, mut sold) = shop_with_few_sales().await;
     let (mut listed, mut sizes, mut cursor) = (Vec::new(), Vec::new(), String::new());
     loop {
         let page = shop.get(&format!("/v1/holds?item=cap&state=sold&limit=2{cursor}")).await.json();
@@ -29,4 +34,20 @@ async fn pages_of_a_rare_state_have_each_of_its_holds_once() {
     listed.sort();
     sold.sort();
     assert_eq!((listed, sizes), (sold, vec![2, 2, 1]));
+}
+
+#[tokio::test]
+async fn list_of_an_item_that_is_deleted_between_two_steps_is_not_cut_off() {
+    let (shop, _) = shop_with_few_sales().await;
+    shop.backend.pass(3_600_000);
+    let reads_before = shop.backend.replica_reads();
+    let deletion = async {
+        while shop.backend.replica_reads() == reads_before {
+            tokio::task::yield_now().await;
+        }
+        shop.call("DELETE", "/v1/items/cap", &[], "").await
+    };
+    let (list, deleted) = tokio::join!(shop.get("/v1/holds?item=cap&state=sold"), deletion);
+    assert!(deleted.status.is_success(), "{deleted:?}");
+    assert_eq!(list.slug(), "not-found");
 }

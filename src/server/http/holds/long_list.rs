@@ -3,8 +3,9 @@
 //! A leader would pass all of them while its shard waits. This node's replicas therefore catch up
 //! with their leaders, and are then read in short steps. A node that lags asks the leaders instead.
 
-use holdfast_ledger::{Found, HoldListing, NameRef, Query, ShardId};
+use holdfast_ledger::{Found, HoldListing, ItemView, NameRef, Query, ShardId};
 
+use crate::http::items::spread::shards_of;
 use crate::http::problem::{HttpError, Origin};
 use crate::http::request::HttpCall;
 use crate::http::state::HttpState;
@@ -39,11 +40,13 @@ pub(in crate::http) async fn local_origins(
 pub(super) async fn pages(
     state: &HttpState,
     call: &HttpCall,
-    shards: &[ShardId],
+    item: &ItemView,
     listing: HoldListing<'_>,
     consistency: Consistency,
 ) -> Result<Option<Vec<(Found, Origin)>>, HttpError> {
-    let Some(origins) = local_origins(state, call, shards, listing.name, consistency).await? else {
+    let shards = shards_of(item);
+    let Some(origins) = local_origins(state, call, &shards, listing.name, consistency).await?
+    else {
         return Ok(None);
     };
     let with_next = HoldListing { limit: listing.limit + 1, ..listing };
@@ -51,6 +54,10 @@ pub(super) async fn pages(
     for (shard, origin) in shards.iter().zip(origins) {
         let holds = state.gateway.list_holds(*shard, with_next, call.deadline()?).await;
         let holds = holds.ok_or_else(HttpError::late_read)?;
+        // A deletion ends the steps early.
+        if !state.gateway.has_same_item(*shard, item) {
+            return Ok(None);
+        }
         pages.push((Found::page_of_holds(holds, listing.limit), origin));
     }
     Ok(Some(pages))

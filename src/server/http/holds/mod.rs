@@ -520,7 +520,8 @@ async fn page(
         };
         return seats::holder(state, call, parameters, &name, is_wanted).await;
     }
-    let shards = spread::find_shards(state, call, &name, consistency).await?;
+    let (item, _) = state.find_item(call, &name, consistency).await?;
+    let shards = spread::shards_of(&item);
     let omits_old_sales = buyer.is_none()
         && matches!(wanted, None | Some(HoldState::Sold | HoldState::Returned))
         && state.gateway.has_old_sales(&shards, name.borrowed());
@@ -532,13 +533,17 @@ async fn page(
     });
     let pages = if let Some(listing) = listing
         && let Some(pages) =
-            Box::pin(long_list::pages(state, call, &shards, listing, consistency)).await?
+            Box::pin(long_list::pages(state, call, &item, listing, consistency)).await?
     {
         pages
     } else {
         let query = Query::Holds { name, buyer, state: wanted, after, limit };
         state.find_in(call, &shards, &query, consistency).await?
     };
+    // The home shard has deleted the item since the first read.
+    if let Some((Found::NotFound, origin)) = pages.first() {
+        return Err(origin.not_found("item"));
+    }
     let mut all: Vec<HoldView> = Vec::new();
     let mut any_more = false;
     let mut last_origin = Origin::default();

@@ -48,7 +48,7 @@ pub(crate) async fn read(
     Ok(state.item_steps(call)?.read(name).await?)
 }
 
-/// Reads an item and returns its shards in the order of its buckets, the home shard first.
+/// Reads an item and returns [`shards_of`] it.
 pub(crate) async fn find_shards(
     state: &HttpState,
     call: &HttpCall,
@@ -56,11 +56,16 @@ pub(crate) async fn find_shards(
     consistency: Consistency,
 ) -> Result<Vec<ShardId>, HttpError> {
     let (item, _) = state.find_item(call, name, consistency).await?;
+    Ok(shards_of(&item))
+}
+
+/// Returns an item's shards in the order of its buckets, the home shard first.
+pub(crate) fn shards_of(item: &ItemView) -> Vec<ShardId> {
     let mut shards = vec![item.home_shard()];
     for place in &item.buckets {
         if !shards.contains(&place.shard) {
             shards.push(place.shard);
         }
     }
-    Ok(shards)
+    shards
 }

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::shop::cart::BundlePart;
 use holdfast_ledger::{
-    AdjustmentView, Availability, Found, ItemView, Ledger, NameRef, Query, RegionInfo, ShardId,
-    SoldOutStep, UnixMs, WaitingTotals,
+    AdjustmentView, Availability, BucketId, BucketRef, Found, ItemView, Ledger, NameRef, Query,
+    RegionInfo, ShardId, SoldOutStep, UnixMs, WaitingTotals,
 };
 
 use super::history::failure;
@@ -80,7 +80,16 @@ impl Gateway {
             let filed = hits.iter().filter_map(|hit| history.adjustment(name, hit));
             Some(views?.into_iter().chain(filed).collect())
         });
-        Ok(older.await?.map(|older| [newer, older].concat()))
+        // Another item may have taken the name between two steps.
+        let older = older.await?.filter(|_| self.has_same_item(home, item));
+        Ok(older.map(|older| [newer, older].concat()))
+    }
+
+    /// Returns whether the replica has this very item, and not a later one of the same name.
+    pub(crate) fn has_same_item(&self, shard: ShardId, item: &ItemView) -> bool {
+        let first = BucketRef { home: item.home_shard(), item: item.number, bucket: BucketId(0) };
+        let read = |ledger: &Ledger| ledger.is_bucket_of(item.name.borrowed(), first);
+        self.read_local(shard, read) == Some(true)
     }
 
     /// Returns the time up to which a result of [`Gateway::adjustments`] may lack forgotten ones.
