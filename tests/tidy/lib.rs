@@ -15,7 +15,6 @@ mod manual;
 mod markers;
 mod names;
 mod operations;
-mod order_book;
 #[path = "../tools/ladder/patch.rs"]
 mod patch;
 mod planted;
