@@ -64,8 +64,9 @@ pub(super) struct LedgerContext {
     pub(super) touched_items: Vec<ItemKey>,
     /// A copy of `Ledger::has_v8_rules`, for the buckets.
     pub(super) has_v8_rules: bool,
-    /// Whether an emptied slot gives up its own floor in this entry (`holds/bucket/floors.rs`).
-    pub(super) shares_floors: bool,
+    /// Whether an emptied slot gives up its own watermark in this entry
+    /// (`holds/bucket/watermarks.rs`).
+    pub(super) shares_watermarks: bool,
     /// The budget of the entry being applied.
     pub(super) budget: EntryBudget,
     /// Holds that this entry's commands may still sweep because they need the units.
@@ -118,7 +119,7 @@ impl LedgerContext {
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
             has_v8_rules: false,
-            shares_floors: false,
+            shares_watermarks: false,
             budget: EntryBudget::implied(0),
             sweeps_left: SWEPT_FOR_COMMANDS_MAX,
             swept: 0,

@@ -6,6 +6,7 @@
 //!
 //! | folder | content |
 //! |---|---|
+//! | `stock/` | the counters of a bucket, escrow transfers, quotas and floors; begin here |
 //! | `holds/` | items, their buckets and holds, keys, records, the collapse |
 //! | `shop/` | carts, orders, seats, shelves, waiting lists, draws, paid sales, history, links |
 //! | `cluster/` | the roster, access, webhooks, limits, schema versions, homes |
@@ -52,6 +53,7 @@ mod printable;
 mod query;
 mod refusal;
 pub mod shop;
+mod stock;
 #[cfg(test)]
 #[path = "tests/unit/mod.rs"]
 mod tests;
@@ -78,7 +80,7 @@ pub(crate) use holds::hold::substitutes::paid_key;
 pub use holds::hold::substitutes::paid_line_key;
 pub use holds::hold::view::{HoldState, HoldView};
 pub use holds::item::adjustments::{AdjustmentStep, AdjustmentView, fold_reason};
-pub use holds::item::definition::{DEFAULT_REGION, Definition, HoldRules, Mode, RegionPlan};
+pub use holds::item::definition::{DEFAULT_REGION, Definition, HoldRules, Mode};
 pub use holds::item::listing::{ItemCursor, ItemSummary};
 pub use holds::item::settings::ItemSettings;
 pub use holds::item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
@@ -100,6 +102,7 @@ pub use shop::shelf::ShelfFigures;
 pub(crate) use shop::waiting::HoldWait;
 pub use shop::waiting::rules::WaitingRules;
 pub use shop::waiting::{WaitingFigures, WaitingTotals};
+pub use stock::RegionPlan;
 pub use validate::REFERENCE_BYTES_MAX;
 
 use serde::{Deserialize, Serialize};
@@ -299,7 +302,7 @@ impl Ledger {
         let Some(bucket) = self.buckets_of(*key).next().map(|bucket| bucket.key) else { return };
         let Some(bucket) = self.buckets.get_mut(&bucket) else { return };
         bucket.touch(&mut self.context);
-        bucket.stock.available = bucket.stock.available.saturating_add(units);
+        bucket.stock.corrupt(units);
     }
 
     fn meta(&self) -> LedgerMeta {

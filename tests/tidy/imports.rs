@@ -136,6 +136,39 @@ fn import_that_climbs_is_noticed() {
     finds(imports_that_climb, "src/server/compat/shard.rs", "use crate::service::Service;", 0);
 }
 
+/// The ledger's counters, which must stay readable without the rest of it.
+const STOCK: &str = "src/ledger/stock/";
+/// The only modules of the ledger that they may import.
+const BELOW_STOCK: [&str; 5] = ["stock", "ids", "compact", "planted", "format::page::varint"];
+
+fn imports_above_stock(file: &Source) -> Vec<String> {
+    let is_below = |path: &[String]| {
+        let path = format!("{}::", path.join("::"));
+        BELOW_STOCK.iter().any(|module| path.starts_with(&format!("crate::{module}::")))
+    };
+    let advice = "`stock/` knows no hold, order or `Ledger`; take what you need as an argument";
+    let above = file.imports().filter(|name| !is_below(&name.segments));
+    above.map(|name| file.fault(name.at, advice)).collect()
+}
+
+#[test]
+fn stock_imports_no_hold_order_or_ledger() {
+    enforce(imports_above_stock, &[STOCK]);
+}
+
+#[test]
+fn import_above_stock_is_noticed() {
+    for (text, count) in [
+        ("use crate::Ledger;", 1),
+        ("use crate::{holds::bucket::Bucket, ids::BucketId, shop::order};", 2),
+        ("use super::super::context::LedgerContext;", 1),
+        ("fn f(page: crate::format::page::PageId) {}", 1),
+        ("use super::BucketStock; use crate::format::page::varint::put_all;", 0),
+    ] {
+        finds(imports_above_stock, &format!("{STOCK}escrow.rs"), text, count);
+    }
+}
+
 fn crates_out_of_place(file: &Source) -> Vec<String> {
     let mut faults = Vec::new();
     for (name, places) in CRATES.into_iter().filter(|(_, places)| !file.is_in(places)) {

@@ -17,20 +17,23 @@ const LIST: &str = "tests/formats/tagged-names.txt";
 
 /// The files that write or read tagged values, with the types that they name first.
 const ROOTS: [(&str, &[&str]); 14] = [
-    ("bucket/pages.rs", &["Shelf"]),
+    ("holds/bucket/pages.rs", &["Shelf"]),
     ("events/figures.rs", &["ShelfFigures"]),
     ("events/form.rs", &[]),
     ("events/reader.rs", &[]),
     ("events/recorder.rs", &["HoldFacts", "ItemView"]),
-    ("frozen/codec.rs", &["Command", "FormerCommand", "Answer", "Query", "Found", "FormerFound"]),
-    ("item/adjustments.rs", &["CountReceipt", "StoredRefusal"]),
-    ("item/pages.rs", &["Definition"]),
-    ("link/pages.rs", &["PeerLink"]),
+    (
+        "format/frozen/codec.rs",
+        &["Command", "FormerCommand", "Answer", "Query", "Found", "FormerFound"],
+    ),
+    ("holds/item/adjustments.rs", &["CountReceipt", "StoredRefusal"]),
+    ("holds/item/pages.rs", &["Definition"]),
+    ("shop/link/pages.rs", &["PeerLink"]),
     ("lib.rs", &["StoredLimits"]),
-    ("page/load.rs", &["Shelf"]),
-    ("page/tagged/mod.rs", &[]),
-    ("page/tagged/reader.rs", &[]),
-    ("seats/pages.rs", &["SectionTail"]),
+    ("format/page/load.rs", &["Shelf"]),
+    ("format/page/tagged/mod.rs", &[]),
+    ("format/page/tagged/reader.rs", &[]),
+    ("shop/seats/pages.rs", &["SectionTail"]),
 ];
 
 /// The ways to a tagged value.

@@ -7,10 +7,11 @@ use super::manual_transfer::move_of;
 use super::prelude::*;
 use super::send_stock::SendPlan;
 use crate::events::MovementKind;
-use crate::holds::bucket::{Bucket, shift};
+use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::lowering::receipt_of;
 use crate::shop::shelf::{ShelfChange, signed};
+use crate::stock::sum_of_quotas;
 
 /// Changes an item's total.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -203,11 +204,11 @@ impl Ledger {
         };
         let (now, stock) = (self.context.now.0, &bucket.stock);
         let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
-        let Some(raised) = raised.filter(|_| stock.received.checked_add(raise).is_some()) else {
+        let Some(raised) = raised.filter(|_| stock.received().checked_add(raise).is_some()) else {
             return infeasible("delta", Obstacle::LargestTotal);
         };
         // A bucket that accepted units that were never sent can exceed the item's total.
-        let taken = bucket.live(now).saturating_add(stock.sold);
+        let taken = bucket.live(now).saturating_add(stock.sold());
         let free = bucket.reachable(now, lower, self.context.sweeps_left);
         let free = free.min(raised.saturating_sub(taken));
         if lower > free {
@@ -215,7 +216,7 @@ impl Ledger {
                 needed: lower,
                 available: self.reported_stock(bucket, free).min(raised.saturating_sub(taken)),
                 held: bucket.live(now),
-                sold: stock.sold,
+                sold: stock.sold(),
             });
         }
         let demand = Demand { bucket: Some(bucket.key), quantity: lower, free, buyer: None };
@@ -259,7 +260,7 @@ impl Ledger {
             let units = change.wanted.saturating_sub(before);
             self.note_adjustment(change.item, cause, units, &adjust.reason);
         }
-        let elsewhere = self.tracked(change.item).map_or(0, Bucket::units_elsewhere);
+        let elsewhere = self.tracked(change.item).map_or(0, |it| it.stock.units_elsewhere());
         StockEffect { total_before: elsewhere.checked_add_signed(before), is_no_op }
     }
 
@@ -304,19 +305,15 @@ impl Ledger {
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
             bucket.reclaim(lower, &mut self.context);
             bucket.touch(&mut self.context);
-            let Bucket { stock, fault, .. } = bucket;
-            shift(&mut stock.available, raise, lower, fault);
-            stock.received = stock.received.saturating_add(raise);
-            stock.credits = stock.credits.saturating_add(raise);
-            stock.written_off = stock.written_off.saturating_add(lower);
+            bucket.stock.receive(raise);
+            bucket.stock.write_off(lower);
         }
-        let changed = |units: u64| units.saturating_add(raise).saturating_sub(lower);
         let home = self.touch_item(key).and_then(|item| item.record.home.as_mut());
         let total_before = home.as_ref().map(|home| home.total);
         if let Some(home) = home {
-            home.total = changed(home.total);
+            home.total = home.total.saturating_add(raise).saturating_sub(lower);
             if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
-                plan.quota = changed(plan.quota);
+                plan.shift_quota(raise, lower);
             }
         }
         if lower > 0 && self.has_v9_rules() {
@@ -344,7 +341,8 @@ impl Ledger {
 
 /// Refuses to take more units from a tracked item than lie on its shelf and are available.
 fn check_free(bucket: &Bucket, needed: u64, UnixMs(now): UnixMs) -> Checked<()> {
-    let (available, held, sold) = (bucket.free_on_shelf(now), bucket.live(now), bucket.stock.sold);
+    let (available, held, sold) =
+        (bucket.free_on_shelf(now), bucket.live(now), bucket.stock.sold());
     if needed > available {
         return refuse(Refusal::StockCommitted { needed, available, held, sold });
     }
@@ -371,7 +369,7 @@ fn shelf_change(
         }
         Change::Set { total, if_revision } => {
             check_revision(if_revision, item.record.revision)?;
-            ("set_total", signed(total).saturating_sub_unsigned(bucket.units_elsewhere()))
+            ("set_total", signed(total).saturating_sub_unsigned(bucket.stock.units_elsewhere()))
         }
         Change::Claim(_) | Change::Move(_) => return invalid("delta", "must change the total"),
     };
@@ -420,11 +418,11 @@ pub(crate) fn total_delta(
         Some(Some(region)) if region.closed => return infeasible("region", Obstacle::ClosedRegion),
         Some(Some(region)) => Some((*region.name).to_owned()),
     };
-    let quotas = home.plans.values().fold(0_u64, |sum, plan| sum.saturating_add(plan.quota));
+    let quotas = sum_of_quotas(home.plans.values());
     let of_region = region.as_ref().and_then(|region| home.plans.get(region));
     // The total must still cover the quotas, and the region's quota its floor.
     let spare = match of_region {
-        Some(plan) if ordinal.is_some() => plan.quota.saturating_sub(plan.floor),
+        Some(plan) if ordinal.is_some() => plan.quota_above_floor(),
         Some(_) => u64::MAX,
         None => home.total.saturating_sub(quotas),
     };

@@ -1,5 +1,5 @@
-//! Files or forgets whole rows (`shop/order/rows.rs`). The leader finds them, and each replica checks
-//! them. The command also forgets the volumes that are older than the history.
+//! Files or forgets whole rows (`shop/order/rows.rs`). The leader finds them, and each replica
+//! checks them. The command also forgets the volumes that are older than the history.
 
 use super::prelude::*;
 use crate::format::page::tagged::is_default;

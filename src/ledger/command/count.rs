@@ -145,7 +145,8 @@ impl Count {
         };
         let dormant = ledger.buckets_of(key).filter(|it| it.key.bucket != BucketId(0));
         let shipped = dormant.map(Bucket::shipped).fold(read, u64::saturating_add);
-        let left = ledger.live_bucket(first_bucket(key))?.units_elsewhere().saturating_sub(shipped);
+        let left =
+            ledger.live_bucket(first_bucket(key))?.stock.units_elsewhere().saturating_sub(shipped);
         let rule = format!(
             "must wait for {left} of the units from before the collapse, which are held, unshipped \
              or on their way home. Until then, or if they never ship, adjust by `delta`"
@@ -171,7 +172,7 @@ impl Count {
 
 impl ShelfReport {
     fn change_of(self, item: ItemKey, bucket: &Bucket) -> Checked<ShelfChange> {
-        let elsewhere = bucket.units_elsewhere();
+        let elsewhere = bucket.stock.units_elsewhere();
         let most = bucket.shipped().saturating_add(elsewhere);
         let real_units = match self.counted {
             None => bucket.wanted().saturating_sub(bucket.shelf_allowance()),

@@ -8,6 +8,7 @@ use crate::holds::item::definition::{DEFAULT_REGION, StoredDefinition};
 use crate::holds::item::layout::{NewRegion, check_floor, extended, require_in};
 use crate::holds::item::lookup::first_bucket;
 use crate::shop::shelf::signed;
+use crate::stock::sum_of_quotas;
 
 /// Creates an item, or configures the one that has this name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,7 +150,7 @@ impl Ledger {
         let key: ItemKey = (shard, ItemNumber(self.next_item));
         self.next_item = self.next_item.saturating_add(1);
         let (regions, layout) = extended(&added, &[], &[]);
-        let total = added.iter().fold(0_u64, |sum, new| sum.saturating_add(new.plan.quota));
+        let total = sum_of_quotas(added.iter().map(|new| &new.plan));
         let revision = self.first_revision(&define.name);
         let mut record = ItemRecord::new(&define.name, &define.definition, revision, self.now());
         let plans = added.into_iter().map(|new| (new.name, new.plan)).collect();
@@ -157,9 +158,7 @@ impl Ledger {
         self.add_item(key, record);
         self.apply_layout(key, &regions, layout);
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
-            bucket.stock.received = total;
-            bucket.stock.available = total;
-            bucket.stock.credits = total;
+            bucket.stock.receive(total);
         }
         self.note_adjustment(key, MovementKind::Created, signed(total), "");
         key

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::define::DefinePlan;
 use super::prelude::*;
 use crate::holds::item::definition::DEFAULT_REGION;
-use crate::holds::item::layout::{NewRegion, check_layout_size, sum_of_quotas};
+use crate::holds::item::layout::{NewRegion, check_layout_size, check_quotas};
 
 /// Creates an item over several buckets, or configures the one that has this name (home shard).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ impl Handler for DefineSpread {
             let Some(default) = default else {
                 return invalid("regions", "are needed, with the shards of their buckets");
             };
-            let quotas = sum_of_quotas(regions)?;
+            let quotas = check_quotas(regions)?;
             require(quotas == total, "regions", "the quotas must sum to the total")?;
             let others = regions.iter().filter(|other| other.0 != default.0);
             let added: Vec<NewRegion> = std::iter::once(default)

@@ -33,7 +33,7 @@ impl Handler for EraseCopy {
         let erase_after = ledger.now().0.saturating_add(ledger.sold_retention_ms());
         ledger.retire_item(key, UnixMs(erase_after));
         if ledger.has_v9_rules() && ledger.keeps_tenants_whole() {
-            let unshipped = ledger.buckets_of(key).filter(|it| it.shipped() < it.stock.sold);
+            let unshipped = ledger.buckets_of(key).filter(|it| it.shipped() < it.stock.sold());
             for bucket in Vec::from_iter(unshipped.map(|it| it.key)) {
                 ledger.set_must_tell_orders(bucket, true);
             }

@@ -19,10 +19,9 @@ impl Handler<LowerEnd> for LowerAbort {
     fn apply(_: &LowerEnd, key: Self::Plan, ledger: &mut Ledger) -> Answer {
         let now = ledger.context.now.0;
         if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(key)) {
-            // The earmarked units can be sold again.
-            let earmarked = bucket.earmarked(now);
+            let due = bucket.due(now);
             bucket.touch(&mut ledger.context);
-            bucket.stock.credits = bucket.stock.credits.saturating_add(earmarked);
+            bucket.stock.lift_earmark(due);
         }
         ledger.set_lowering(key, None);
         ledger.answer_item(key, false, false)

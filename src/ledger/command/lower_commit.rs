@@ -39,7 +39,7 @@ impl Handler<LowerEnd> for LowerCommit {
                 needed: units,
                 available: earmarked.min(reach),
                 held: bucket.live(now),
-                sold: bucket.stock.sold,
+                sold: bucket.stock.sold(),
             });
         }
         let demand = Demand { bucket: Some(bucket.key), quantity: units, free: reach, buyer: None };

@@ -86,7 +86,7 @@ impl Ledger {
         let Some(item) = item.filter(|item| item.record.name == adjust.name) else {
             return refuse(Refusal::NotOwner);
         };
-        let pair = bucket.pair(send.to);
+        let pair = bucket.stock.pair(send.to);
         let known = self.known_move(item, &adjust.key, send)?;
         if let Some(RecordedChange::Total(Change::Move(was))) = known.map(|it| &it.change) {
             return answer_now(Answer::Moved {

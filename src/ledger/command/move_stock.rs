@@ -17,7 +17,7 @@ impl Handler<SendStock> for MoveStock {
         let to = BucketRef { bucket: send.to, ..send.from };
         let pair = ledger.pair(send.from, send.to);
         let sent = pair.sent.saturating_add(send.quantity);
-        let floor_sent = pair.floor_sent.saturating_add(plan.floor);
+        let floor_sent = pair.floor_sent.saturating_add(plan.parcel.floor);
         AcceptStock::check(&AcceptStock { to, from: send.from.bucket, sent, floor_sent }, ledger)?;
         Ok(plan)
     }

@@ -1,7 +1,7 @@
-//! Takes the units that another bucket has written off out of the total (`shop/shelf/write_off.rs`).
+//! Takes the units that another bucket has written off out of the total
+//! (`shop/shelf/write_off.rs`).
 
 use super::prelude::*;
-use crate::holds::bucket::shift;
 
 /// Raises a bucket's counter of reported write-offs: first at bucket 0, and then at the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ impl Handler for NoteWriteOffs {
     }
 
     fn check(note: &Self, ledger: &Ledger) -> Checked<u64> {
-        let known = ledger.live_bucket(note.at)?.reported_by(note.from);
+        let known = ledger.live_bucket(note.at)?.stock.reported_by(note.from);
         let is_new = note.units > known || (note.may_fall && note.units < known);
         if is_new && note.from != BucketId(0) { Ok(known) } else { answer_now(Answer::Noted) }
     }
@@ -33,16 +33,16 @@ impl Handler for NoteWriteOffs {
         let key = (note.at.home, note.at.item);
         let Some(bucket) = ledger.buckets.get_mut(&note.at) else { return Answer::Noted };
         bucket.touch(&mut ledger.context);
-        bucket.reported.insert(note.from.0, note.units);
+        bucket.stock.note_report(note.from, note.units);
         if note.at.bucket == BucketId(0)
             && let Some(item) = ledger.touch_item(key)
         {
             item.revise();
             let region = item.placement(note.from).map(|it| item.region_name(it.region));
             let Some(home) = &mut item.record.home else { return Answer::Noted };
-            let quota = region.and_then(|it| home.plans.get_mut(&(*it).to_owned()));
-            for units in quota.map(|plan| &mut plan.quota).into_iter().chain([&mut home.total]) {
-                shift(units, known, note.units, &mut false);
+            home.total = home.total.saturating_add(known).saturating_sub(note.units);
+            if let Some(plan) = region.and_then(|name| home.plans.get_mut(&(*name).to_owned())) {
+                plan.shift_quota(known, note.units);
             }
             ledger.fit_quotas(key);
         }

@@ -1,8 +1,9 @@
 //! Opens a single bucket. Nodes use `Configure` instead; only tests propose this command.
 
 use super::prelude::*;
-use crate::holds::bucket::StockCounters;
-use crate::holds::bucket::escrow::refuse_transfer_if;
+use crate::holds::bucket::transfers::refuse_transfer_if;
+use crate::holds::bucket::{Bucket, PlaceInRegion};
+use crate::stock::StockCounters;
 
 /// Opens an empty bucket. Its definition is a copy of the home shard's.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,9 +92,10 @@ impl Handler for OpenBucket {
                 ledger.redefine(item, &open.definition);
             }
         }
-        let OpenBucket { region, place, floor, .. } = *open;
-        let stock = StockCounters { region, place, floor, ..StockCounters::default() };
-        ledger.add_bucket(open.bucket, stock);
+        let (position, buckets) = open.place;
+        let place = PlaceInRegion { position, buckets };
+        let stock = StockCounters::with_floor(open.floor);
+        ledger.add_bucket(Bucket::new(open.bucket, open.region, place, stock));
         Answer::BucketOpen
     }
 }

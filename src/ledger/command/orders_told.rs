@@ -13,7 +13,7 @@ impl Handler for OrdersTold {
     }
 
     fn check(told: &Self, ledger: &Ledger) -> Checked<()> {
-        let is_waiting = ledger.buckets.get(&told.0).is_some_and(|it| it.stock.must_tell_orders);
+        let is_waiting = ledger.buckets.get(&told.0).is_some_and(|it| it.must_tell_orders);
         if is_waiting { Ok(()) } else { answer_now(Answer::Noted) }
     }
 

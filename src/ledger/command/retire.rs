@@ -25,7 +25,7 @@ impl Handler for Retire {
         let (key, item) = ledger.item_at_home(&retire.name)?;
         ledger.check_no_open_holds(key)?;
         let is_sole = item.record.layout.len() == 1
-            && ledger.buckets_of(key).all(|bucket| bucket.pairs.is_empty());
+            && ledger.buckets_of(key).all(|bucket| bucket.stock.pairs().is_empty());
         require(is_sole, "item", "an item of several buckets is deleted in steps")?;
         if let Some(home) = &item.record.home {
             ledger.check_idle(home)?;

@@ -1,8 +1,9 @@
-//! The first step of a transfer: the donor gives up units. See `holds/bucket/escrow.rs`.
+//! The first step of a transfer: the donor gives up units. `stock/escrow.rs` has the rules.
 
 use super::prelude::*;
-use crate::holds::bucket::escrow::{in_transit, refuse_transfer, refuse_transfer_if};
-use crate::holds::bucket::{Bucket, shift};
+use crate::holds::bucket::Bucket;
+use crate::holds::bucket::transfers::{refuse_transfer, refuse_transfer_if};
+use crate::stock::{Parcel, SendRequest};
 
 /// Sends stock to another bucket of the item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,9 +15,10 @@ pub struct SendStock {
     pub to: BucketId,
     /// The number of units.
     pub quantity: u64,
-    /// Cumulative units that the receiver has acknowledged: A := max(A, acked).
+    /// Cumulative units that the receiver has acknowledged. They settle earlier transfers.
     pub acked: u64,
-    /// The receiver's R. The donor sends only if S equals it.
+    /// Cumulative units that the receiver has accepted. The donor sends only if it has sent as
+    /// many.
     pub if_sent: u64,
     /// Whether the receiver belongs to the donor's region.
     pub same_region: bool,
@@ -24,11 +26,16 @@ pub struct SendStock {
     pub bound: u64,
 }
 
+impl SendStock {
+    fn request(&self) -> SendRequest {
+        let SendStock { from: _, to, quantity, acked, if_sent, same_region, bound } = *self;
+        SendRequest { to, quantity, acked, if_sent, is_same_region: same_region, bound }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct SendPlan {
-    /// Floor carried along.
-    pub(crate) floor: u64,
-    acked: u64,
+    pub(crate) parcel: Parcel,
     pub(crate) demand: Demand,
 }
 
@@ -48,36 +55,11 @@ impl Handler for SendStock {
         refuse_transfer_if(is_broken, "the donor is paused by a broken invariant")?;
         refuse_transfer_if(send.to == send.from.bucket, "a bucket does not send to itself")?;
         ledger.check_receiver(bucket, send)?;
-        let pair = bucket.pair(send.to);
-        let acked = pair.acked.max(send.acked);
-        refuse_transfer_if(acked > pair.sent, "more was accepted than was sent")?;
-        if send.if_sent != pair.sent {
-            return refuse_transfer("the receiver's and the donor's transfer counters differ");
-        }
-        let Some(sent) = pair.sent.checked_add(send.quantity) else {
-            return refuse_transfer("the transfer counter would overflow");
-        };
-        // The bound covers all receivers together: it limits the units that a partition can strand.
-        let is_too_large = send.quantity > send.bound;
-        refuse_transfer_if(is_too_large, "that is more than may be in transit at once")?;
-        let others = in_transit(bucket).saturating_sub(pair.sent.saturating_sub(pair.acked));
-        let unacked = others.saturating_add(sent.saturating_sub(acked));
-        refuse_transfer_if(unacked > send.bound, "too much is in transit")?;
-        let (now, sweeps) = (ledger.context.now.0, ledger.context.sweeps_left);
-        let free = bucket.reachable(now, send.quantity, sweeps);
-        refuse_transfer_if(free < send.quantity, "the donor has too few available units")?;
-        // The part of the floor that the remaining units would not cover, earmarked units excluded.
-        let stays = bucket.units().saturating_sub(bucket.earmarked(now));
-        let short = bucket.stock.floor.saturating_sub(stays.saturating_sub(send.quantity));
-        let takes_floor = !send.same_region && short > 0 && !planted(Fault::FloorIgnored);
-        refuse_transfer_if(takes_floor, "the donor would fall below its region's floor")?;
-        // If the floor already exceeds the units, send no more floor than units. Otherwise the
-        // receiver's shortfall would grow.
-        let short = short.min(send.quantity);
-        let overflows = pair.floor_sent.checked_add(short).is_none();
-        refuse_transfer_if(overflows, "the transfer counter would overflow")?;
+        let now = ledger.context.now.0;
+        let free = bucket.reachable(now, send.quantity, ledger.context.sweeps_left);
+        let parcel = bucket.stock.check_send(&send.request(), free, bucket.due(now))?;
         let demand = Demand { bucket: Some(send.from), quantity: send.quantity, free, buyer: None };
-        Ok(SendPlan { floor: short, acked, demand })
+        Ok(SendPlan { parcel, demand })
     }
 
     fn demand(plan: &Self::Plan) -> Demand {
@@ -89,15 +71,8 @@ impl Handler for SendStock {
             return Answer::Refused(Refusal::NotOwner);
         };
         bucket.reclaim(send.quantity, &mut ledger.context);
-        bucket.touch(&mut ledger.context);
-        let Bucket { stock, fault, .. } = bucket;
-        shift(&mut stock.available, 0, send.quantity, fault);
-        shift(&mut stock.floor, 0, plan.floor, fault);
-        bucket.sent = bucket.sent.saturating_add(send.quantity);
-        let pair = ledger.set_pair(send.from, send.to, |pair| {
-            pair.sent = pair.sent.saturating_add(send.quantity);
-            pair.floor_sent = pair.floor_sent.saturating_add(plan.floor);
-            pair.acked = plan.acked;
+        let pair = ledger.apply_transfer_step(send.from, send.to, |stock| {
+            stock.send(&send.request(), plan.parcel);
         });
         Answer::Sent { sent: pair.sent, floor_sent: pair.floor_sent }
     }
@@ -112,7 +87,7 @@ impl Ledger {
         let Some(to) = item.placement(send.to) else {
             return refuse_transfer("the item has no such bucket");
         };
-        let differs = (to.region == bucket.stock.region) != send.same_region;
+        let differs = (to.region == bucket.region) != send.same_region;
         refuse_transfer_if(differs, "`same_region` does not match the layout")
     }
 }

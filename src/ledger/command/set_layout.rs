@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::prelude::*;
 use crate::holds::item::layout::{
-    NewRegion, check_floor, check_layout_size, extended, sum_of_quotas,
+    NewRegion, check_floor, check_layout_size, check_quotas, extended,
 };
 
 /// Changes quotas and floors, adds regions, closes and reopens them (home shard).
@@ -51,7 +51,7 @@ impl Handler for SetLayout {
         if let Some(rule) = breach.filter(|_| item.is_collapsed()) {
             return invalid("regions", rule);
         }
-        let quotas = sum_of_quotas(&set.regions)?;
+        let quotas = check_quotas(&set.regions)?;
         require(quotas <= home.total, "regions", "the quotas must sum to at most the total")?;
         let mut regions: Vec<RegionInfo> =
             item.record.regions.iter().map(RegionRecord::info).collect();
@@ -126,12 +126,12 @@ impl Ledger {
         plan: &RegionPlan,
     ) -> Checked<()> {
         let now = self.context.now.0;
-        let here = self.buckets_of(key).filter(|bucket| bucket.stock.region == region);
+        let here = self.buckets_of(key).filter(|bucket| bucket.region == region);
         let (held, sold) = here.fold((0_u64, 0_u64), |(held, sold), bucket| {
-            (held.saturating_add(bucket.live(now)), sold.saturating_add(bucket.stock.sold))
+            (held.saturating_add(bucket.live(now)), sold.saturating_add(bucket.stock.sold()))
         });
         let needed = held.saturating_add(sold);
-        if plan.quota == 0 || plan.quota >= was.quota || needed <= plan.quota {
+        if was.may_set_quota(plan.quota, needed) {
             return Ok(());
         }
         refuse(Refusal::StockCommitted { needed, available: plan.quota, held, sold })

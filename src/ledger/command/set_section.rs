@@ -81,21 +81,18 @@ impl Handler for SetSection {
     fn apply(_: &Self, change: Self::Plan, ledger: &mut Ledger) -> Answer {
         let SectionChange { item, number, section, is_new } = change;
         let added = if is_new { section.unit_count() as u64 } else { 0 };
-        let raise = |units: &mut u64| *units = units.saturating_add(added);
         let record = section.record.clone();
         if let Some(item) = ledger.touch_item(item) {
             item.record.revision = record.revision;
             if let Some(home) = &mut item.record.home {
-                raise(&mut home.total);
-                home.plans.values_mut().for_each(|plan| raise(&mut plan.quota));
+                home.total = home.total.saturating_add(added);
+                home.plans.values_mut().for_each(|plan| plan.shift_quota(added, 0));
             }
         }
         if let Some(bucket) = ledger.buckets.get_mut(&first_bucket(item)) {
             bucket
                 .write_section(number, &mut ledger.context, |hall, index| hall.put(section, index));
-            raise(&mut bucket.stock.received);
-            raise(&mut bucket.stock.available);
-            raise(&mut bucket.stock.credits);
+            bucket.stock.receive(added);
         }
         Answer::Section(Box::new(SectionReply::Stored { record, created: is_new }))
     }
@@ -138,7 +135,7 @@ fn check_first_section(item: &StoredItem, bucket: &Bucket, slots: u16) -> Checke
     // An expired hold of counted units could be reacquired, even after the total went back to 0.
     // A hold may also have waited for units that never came. A voided key has no quantity.
     let mut records = (0..slots).filter_map(|at| bucket.slot(at)).flat_map(|it| it.records_from(0));
-    let was_counted = bucket.stock.received > 0 || records.any(|(_, record)| record.quantity > 0);
+    let was_counted = bucket.stock.received() > 0 || records.any(|(_, record)| record.quantity > 0);
     let rule = "has had counted units or holds. Sections need a new item with a total of 0";
     require(!was_counted || planted(Fault::CountedGetsSeats), "item", rule)
 }

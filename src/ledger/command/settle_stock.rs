@@ -1,7 +1,6 @@
 //! The last step of a transfer: the donor records the acknowledgement. Idempotent.
 
 use super::prelude::*;
-use crate::holds::bucket::escrow::refuse_transfer_if;
 
 /// Records how many units the receiver has accepted (the donor's shard).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,16 +22,17 @@ impl Handler for SettleStock {
     }
 
     fn check(settle: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
-        let pair = ledger.live_bucket(settle.from)?.pair(settle.to);
-        refuse_transfer_if(settle.accepted > pair.sent, "more was accepted than was sent")?;
-        if settle.accepted <= pair.acked {
+        let stock = &ledger.live_bucket(settle.from)?.stock;
+        if !stock.check_settle(settle.to, settle.accepted)? {
             return answer_now(Answer::Settled);
         }
         Ok(())
     }
 
     fn apply(settle: &Self, (): Self::Plan, ledger: &mut Ledger) -> Answer {
-        ledger.set_pair(settle.from, settle.to, |pair| pair.acked = settle.accepted);
+        ledger.apply_transfer_step(settle.from, settle.to, |stock| {
+            stock.settle(settle.to, settle.accepted);
+        });
         Answer::Settled
     }
 }

@@ -8,13 +8,14 @@ use std::sync::Arc;
 
 use crate::context::LedgerContext;
 use crate::format::page::{PageId, PageKind};
-use crate::holds::bucket::{Bucket, Contribution, HOUR_MS, shift};
+use crate::holds::bucket::{Bucket, Contribution, HOUR_MS, PlaceInRegion};
 use crate::holds::hold::buyer_limit::check_limit;
 use crate::holds::hold::grant::new_hold;
 use crate::holds::hold::id::Tagger;
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::holds::record::encoding::RecordTemplate;
 use crate::planted::{Fault, planted};
+use crate::stock::shift;
 use crate::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
     Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
@@ -273,7 +274,7 @@ impl Ledger {
     fn start_run<'a>(&self, first: PlaceRef<'a>) -> Option<PlacementRun<'a>> {
         let (key, item) = self.item_named(first.name).ok().filter(|it| !it.1.is_collapsed())?;
         let region = item.region(first.region)?;
-        let mut buckets = self.buckets_of(key).filter(|it| it.stock.region == region.ordinal);
+        let mut buckets = self.buckets_of(key).filter(|it| it.region == region.ordinal);
         let (bucket, None) = (buckets.next()?, buckets.next()) else { return None };
         self.check_on_sale(item, region.ordinal).ok()?;
         if !planted(Fault::RunSkipsWindow) {
@@ -284,8 +285,8 @@ impl Ledger {
         // waiting lists, named units and bundles.
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.holds.generations.is_empty()
-            || bucket.earmark > 0
-            || (bucket.excess() > 0 && !planted(Fault::RunSellsExcess))
+            || bucket.stock.has_earmark()
+            || (bucket.stock.excess() > 0 && !planted(Fault::RunSellsExcess))
             || bucket.hall.is_some()
             || (item.is_bundle() && !planted(Fault::RunSkipsParts))
             || (self.context.waiting.has(bucket.key) && !planted(Fault::RunPassesList))
@@ -308,7 +309,7 @@ impl Ledger {
             id,
             terms: self.hold_terms(item, region.ordinal, hold.expires_at),
             tagger: Tagger::new(&id, &self.context.settings.tag_key, self.recovery_before(now)),
-            available: bucket.stock.available,
+            available: bucket.stock.available(),
             free: bucket.free(now),
             sold: (0, 0),
         })
@@ -352,9 +353,10 @@ impl Bucket {
         context: &LedgerContext,
     ) -> Option<Option<u64>> {
         let RunMember { buyer, key, quantity, hashes, .. } = *member;
-        let ((at, places), owner) = (self.stock.place, buyer.unwrap_or(key));
+        let PlaceInRegion { position, buckets } = self.place;
+        let owner = buyer.unwrap_or(key);
         let is_own =
-            places <= 1 || owner_position(self.key.item, self.stock.region, owner, places) == at;
+            buckets <= 1 || owner_position(self.key.item, self.region, owner, buckets) == position;
         if !is_own || quantity > run.available || (run.buyer_required && buyer.is_none()) {
             return None;
         }
@@ -407,10 +409,8 @@ impl Bucket {
 
     fn add_run_totals(&mut self, run: &PlacementRun<'_>, context: &LedgerContext) {
         let (units, holds) = run.sold;
-        let Bucket { stock, fault, .. } = self;
-        shift(&mut stock.available, 0, units, fault);
-        shift(&mut stock.held, units, 0, fault);
-        shift(&mut self.holds.counts.held, holds, 0, fault);
+        self.stock.hold(units);
+        shift(&mut self.holds.counts.held, holds, 0, &mut self.fault);
         self.holds.deadlines.add(run.terms.expires_at.0, units);
         let placed = self.holds.generations.or_default(context.now.0 / HOUR_MS);
         *placed = placed.saturating_add(holds);

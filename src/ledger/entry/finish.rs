@@ -9,25 +9,16 @@ use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::{ItemKey, StoredItem};
 use crate::{BucketId, Ledger};
 
-/// Checks conservation: received + accepted = available + held + sold + written off + sent, and no
-/// counter underflowed. For bucket 0, also held + sold ≤ total = received − written off. A hall
-/// must mark exactly the held and sold units, and only sold units ship.
+/// Checks a bucket's equation, and that its item's total, its seats and its shipments agree with
+/// its counters.
 pub(crate) fn is_conserved(bucket: &Bucket, item: &StoredItem) -> bool {
     let stock = &bucket.stock;
-    let sum = |units: &[u64]| units.iter().fold(0_u128, |sum, n| sum.saturating_add((*n).into()));
-    let inflow = sum(&[stock.received, bucket.accepted]);
-    let outflow = sum(&[stock.available, stock.held, stock.sold, stock.written_off, bucket.sent]);
     let home = item.record.home.as_ref().filter(|_| bucket.key.bucket == BucketId(0));
-    let total_holds = home.is_none_or(|home| {
-        sum(&[home.total, stock.written_off, bucket.all_reported()]) == u128::from(stock.received)
-            && sum(&[stock.held, stock.sold]) <= u128::from(home.total)
-    });
-    let hall_holds = bucket.hall.as_ref().is_none_or(|it| it.taken() == (stock.held, stock.sold));
-    inflow == outflow
-        && total_holds
-        && hall_holds
+    stock.is_conserved()
+        && home.is_none_or(|home| stock.agrees_with_total(home.total))
+        && bucket.hall.as_ref().is_none_or(|hall| hall.taken() == (stock.held(), stock.sold()))
+        && bucket.shipped() <= stock.sold()
         && !bucket.fault
-        && bucket.shipped() <= stock.sold
 }
 
 impl Ledger {
@@ -74,9 +65,10 @@ impl Ledger {
                 context.unsettled.remove(&key);
             }
             context.totals.count_change(bucket, &item.record.name.tenant, context.now);
-            // `fault` is not stored, so clear it to match a replica that loads from pages.
             let holds = is_conserved(bucket, item);
+            // Faults are not stored, so clear them to match a replica that loads from pages.
             bucket.fault = false;
+            bucket.stock.end_entry();
             let must_pause = !holds && !item.record.invariant_broken && !item.record.retired;
             if must_pause && let Some(item) = self.touch_item(item_key) {
                 item.record.invariant_broken = true;

@@ -98,13 +98,13 @@ impl Ledger {
                 regions.len(),
                 home.is_some(),
             ));
-            black_box((item.rules.limit, stock.available, *digest_share, *touched));
+            black_box((item.rules.limit, stock.available(), *digest_share, *touched));
         }
         for (item, Bucket { holds, .. }, _) in &found {
             let ItemRecord { name, regions, .. } = &item.record;
             black_box((name.tenant.bytes().next(), name.item.bytes().next()));
             black_box((regions.first().map(|region| region.default), holds.counts.held));
-            black_box((holds.due_order.len(), holds.forget_at, holds.slots.floors.len()));
+            black_box((holds.due_order.len(), holds.forget_at, holds.slots.watermarks.len()));
         }
         for (_, bucket @ Bucket { holds, .. }, _) in &found {
             black_box((bucket.next_due(), holds.generations.first_key().copied()));

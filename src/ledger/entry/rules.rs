@@ -39,7 +39,7 @@
 //! | the shipment of a local order | marks its head; the caller ships the lines | ships the lines |
 //! | its return | reaches parts only through their bundles | reaches every part |
 //! | a sale that must be kept | keeps the later sales of its item | is retained alone |
-//! | the floors of empty slots | one for each | one for the bucket |
+//! | the watermarks of empty slots | one for each | one for the bucket |
 //! | the buyer of an edit | that of the old order | any |
 //! | `from` and the credit of a short item | takes it in its turn | takes it last |
 //!
@@ -137,7 +137,7 @@ impl Ledger {
             let stopped = self.buckets.values().filter(|it| it.has_kept_sales()).map(|it| it.key);
             Vec::from_iter(stopped).into_iter().for_each(|key| self.schedule_forgetting(key));
         }
-        self.context.shares_floors = self.shares_floors();
+        self.context.shares_watermarks = self.shares_watermarks();
         self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
         self.context.sweeps_left = self.context.budget.swept_holds;
         self.context.carts.begin_entry();

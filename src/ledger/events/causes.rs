@@ -116,7 +116,7 @@ impl PendingCauses {
         };
         let units = rest(now.units.saturating_sub(before.units), MovementKind::is_adjustment);
         let shipped = rest(before.shipped.saturating_sub(now.shipped), MovementKind::is_shipping);
-        let kind = match (&bucket.hall, bucket.pairs.is_empty()) {
+        let kind = match (&bucket.hall, bucket.stock.pairs().is_empty()) {
             (Some(_), _) => MovementKind::Seats,
             (None, false) => MovementKind::Transfer,
             (None, true) => MovementKind::Unknown,

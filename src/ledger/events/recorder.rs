@@ -102,10 +102,10 @@ impl ItemMark {
 }
 
 fn figures(bucket @ Bucket { stock, hall, .. }: &Bucket) -> StockFigures {
-    let off_sale = hall.as_ref().map_or(bucket.excess(), |hall| hall.blocked());
-    let available = stock.available.saturating_sub(off_sale);
-    let (shelf, short) = (bucket.shelf_figures(stock.held), bucket.untracked_short(stock.held));
-    StockFigures { available, held: stock.held, sold: stock.sold, shelf, short }
+    let off_sale = hall.as_ref().map_or(bucket.stock.excess(), |hall| hall.blocked());
+    let available = stock.available().saturating_sub(off_sale);
+    let (shelf, short) = (bucket.shelf_figures(stock.held()), bucket.untracked_short(stock.held()));
+    StockFigures { available, held: stock.held(), sold: stock.sold(), shelf, short }
 }
 
 /// The notes of the current entry.
@@ -290,8 +290,8 @@ impl Ledger {
         let (out, name) = (&mut events.summaries, &item.record.name);
         out.push(tag::BUCKET);
         put_bucket(out, key);
-        put_u64(out, bucket.stock.region.0.into());
-        let region = item.region_of(bucket.stock.region).map_or("", |region| &*region.name);
+        put_u64(out, bucket.region.0.into());
+        let region = item.region_of(bucket.region).map_or("", |region| &*region.name);
         for text in [&*name.tenant, &*name.item, region] {
             put_bytes(out, text.as_bytes());
         }

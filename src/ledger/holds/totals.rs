@@ -53,9 +53,10 @@ impl TotalsShare {
 }
 
 fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 7] {
-    let (available, counts) = (stock.available.saturating_sub(bucket.excess()), holds.counts);
+    let (available, counts) =
+        (stock.available().saturating_sub(bucket.stock.excess()), holds.counts);
     let [available, held, sold] =
-        if bucket.has_stock() { [available, stock.held, stock.sold] } else { [0; 3] };
+        if bucket.has_stock() { [available, stock.held(), stock.sold()] } else { [0; 3] };
     [available, held, sold, counts.held, counts.sold, counts.ended, counts.retained]
 }
 
@@ -77,7 +78,7 @@ impl Bucket {
 impl RunningTotals {
     pub(crate) fn count_change(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
         let [_, counted_sold, ..] = bucket.holds.totals_share.counters;
-        let sold = bucket.stock.sold.saturating_sub(counted_sold);
+        let sold = bucket.stock.sold().saturating_sub(counted_sold);
         if sold > 0 && bucket.has_stock() {
             self.sales.record((bucket.key.home, bucket.key.item), tenant, sold, now);
         }

@@ -46,7 +46,7 @@ impl Ledger {
             None => {
                 let buckets = self
                     .buckets_of(key)
-                    .filter(|it| it.stock.region == region.ordinal || item.is_collapsed());
+                    .filter(|it| it.region == region.ordinal || item.is_collapsed());
                 buckets.map(Bucket::unsold).fold(0, u64::saturating_add)
             }
         };
@@ -66,7 +66,8 @@ impl Ledger {
     /// Returns whether any buyer can get any unit of the item that comes back.
     pub fn are_units_alike(&self, name: NameRef<'_>) -> bool {
         self.named(name).is_some_and(|(key, item)| {
-            self.hall(key).is_none() && item.record.regions.iter().all(|region| region.floor == 0)
+            self.hall(key).is_none()
+                && item.record.regions.iter().all(|region| region.floor.units() == 0)
         })
     }
 }

@@ -3,9 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::entry::finish::is_conserved;
-use crate::holds::bucket::{Bucket, TransferCounters};
+use crate::holds::bucket::Bucket;
 use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::slot::HoldSlot;
+use crate::stock::TransferCounters;
 use crate::{BucketId, Found, ItemNumber, Ledger, NameRef, UnixMs};
 
 /// After this many holds, the query stops at the end of the current slot. Each query may cost a
@@ -184,31 +185,31 @@ impl Ledger {
             AuditSource::SlotSums => slot.shipped,
         });
         let (stock, shipped) = (&bucket.stock, shipped.fold(0, u64::saturating_add));
-        let counted = held == stock.held
+        let counted = held == stock.held()
             && shipped == bucket.holds.shipped
             && due == bucket.due(now)
-            && sold.saturating_add(stock.sold_forgotten) == stock.sold;
+            && sold.saturating_add(stock.sold_forgotten()) == stock.sold();
         let pairs = |units: fn(&TransferCounters) -> u64| {
-            let all = bucket.pairs.iter().map(|(peer, pair)| (BucketId(*peer), units(pair)));
+            let all = bucket.stock.pairs().iter().map(|(peer, pair)| (*peer, units(pair)));
             all.filter(|(_, units)| *units > 0).collect()
         };
         BucketAudit {
             bucket: bucket.key.bucket,
-            region: (*item.region_name(stock.region)).to_owned(),
+            region: (*item.region_name(bucket.region)).to_owned(),
             received: bucket.received_with_lost(),
             accepted: pairs(|pair| pair.accepted),
-            available: stock.available,
-            held: stock.held,
+            available: stock.available(),
+            held: stock.held(),
             due: bucket.due(now),
-            sold: stock.sold,
+            sold: stock.sold(),
             written_off: bucket.lost(),
             sent: pairs(|pair| pair.sent),
             held_counted: held,
             sold_counted: sold,
-            sold_forgotten: stock.sold_forgotten,
+            sold_forgotten: stock.sold_forgotten(),
             shipped: bucket.holds.shipped,
             shipped_counted: shipped,
-            excess: bucket.excess(),
+            excess: bucket.stock.excess(),
             holds: counted && is_conserved(bucket, item),
         }
     }

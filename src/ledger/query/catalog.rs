@@ -74,7 +74,7 @@ impl Ledger {
             is_selling: is_open && self.check_sale_window(item).is_ok(),
             available: units(Bucket::sellable),
             held,
-            sold: bucket.map_or(0, |it| it.stock.sold),
+            sold: bucket.map_or(0, |it| it.stock.sold()),
             short: bucket.map_or(0, |it| it.short(held)),
             has_deficit: bucket
                 .is_some_and(|it| CatalogFigures::is_deficit(it.short(held), it.shelf_allowance())),

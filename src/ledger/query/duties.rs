@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use crate::holds::bucket::escrow::in_transit;
-use crate::holds::bucket::{Bucket, TransferCounters};
+use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::bucket_ref;
 use crate::holds::item::{ItemKey, StoredItem};
+use crate::stock::TransferCounters;
 use crate::{
     AcceptStock, BucketId, BucketRef, CopyView, Duty, EraseCopy, Found, ItemRef, Ledger, Level,
     Levels, NoteWriteOffs, PairLevel,
@@ -41,13 +41,13 @@ impl DutyCursor {
 impl Bucket {
     /// Returns whether [`Ledger::next_duties`] must visit the bucket.
     pub(crate) fn has_duties(&self, item: &StoredItem) -> bool {
-        self.stock.must_tell_orders
+        self.must_tell_orders
             || (!item.record.retired
-                && (in_transit(self) > 0 || self.owes_write_offs() || self.must_drain(item)))
+                && (self.stock.in_transit() > 0 || self.owes_write_offs() || self.must_drain(item)))
     }
 
     fn must_drain(&self, item: &StoredItem) -> bool {
-        item.is_dormant(self.key) && self.stock.available > 0
+        item.is_dormant(self.key) && self.stock.available() > 0
     }
 }
 
@@ -72,26 +72,25 @@ impl Ledger {
 
     fn level(&self, item: &StoredItem, bucket: &Bucket) -> Level {
         let (now, stock) = (self.context.now.0, &bucket.stock);
-        let pairs = bucket.pairs.iter().map(|(peer, pair)| {
+        let pairs = bucket.stock.pairs().iter().map(|(peer, pair)| {
             let TransferCounters { sent, floor_sent, acked, accepted, floor_accepted } = *pair;
-            PairLevel { peer: BucketId(*peer), sent, floor_sent, acked, accepted, floor_accepted }
+            PairLevel { peer: *peer, sent, floor_sent, acked, accepted, floor_accepted }
         });
         let (free, earmarked) = (bucket.sellable(now), bucket.earmarked(now));
-        let above = bucket.units().saturating_sub(earmarked).saturating_sub(stock.floor);
         Level {
             bucket: bucket.key.bucket,
-            region: stock.region,
+            region: bucket.region,
             free,
-            lendable: free.min(above),
+            lendable: stock.lendable(bucket.due(now)),
             earmarked,
             held: bucket.live(now),
-            sold: stock.sold,
-            floor: stock.floor,
-            floor_owed: item.floor_owed(bucket.key.bucket, stock.region),
-            received: stock.received,
-            written_off: stock.written_off,
-            credits: stock.credits,
-            in_transit: in_transit(bucket),
+            sold: stock.sold(),
+            floor: stock.floor(),
+            floor_owed: item.floor_owed(bucket.key.bucket, bucket.region),
+            received: stock.received(),
+            written_off: stock.written_off(),
+            credits: stock.credits(),
+            in_transit: stock.in_transit(),
             pairs: pairs.collect(),
         }
     }
@@ -129,16 +128,16 @@ impl Ledger {
     fn deliveries_of(&self, bucket: &Bucket, duties: &mut Vec<Duty>) {
         let (from, item) = (bucket.key.bucket, self.items.get(&(bucket.key.home, bucket.key.item)));
         let home = item.map(|it| self.homes().of(it.record.name.borrowed())).unwrap_or_default();
-        if bucket.stock.must_tell_orders {
+        if bucket.must_tell_orders {
             return duties.push(Duty::TellOrders { bucket: bucket.key, home });
         } else if bucket.owes_write_offs() {
-            let units = bucket.stock.written_off;
+            let units = bucket.stock.written_off();
             let note = NoteWriteOffs { at: bucket.key, from, units, may_fall: false };
             duties.push(Duty::ReportWriteOffs { note, home });
         }
         duties.extend(item.filter(|it| bucket.must_drain(it)).map(|_| Duty::Drain(bucket.key)));
-        for (peer, pair) in bucket.pairs.iter().filter(|(_, pair)| pair.sent > pair.acked) {
-            let to = BucketRef { bucket: BucketId(*peer), ..bucket.key };
+        for (peer, pair) in bucket.stock.pairs().iter().filter(|(_, pair)| pair.sent > pair.acked) {
+            let to = BucketRef { bucket: *peer, ..bucket.key };
             let shard = item.and_then(|item| item.placement(to.bucket)).map(|place| place.shard);
             let accept = AcceptStock { to, from, sent: pair.sent, floor_sent: pair.floor_sent };
             duties.push(Duty::Deliver { accept, shard });

@@ -8,7 +8,6 @@ use std::ops::Bound;
 use super::audit::{AuditSource, RECOUNT_HOLDS_MAX};
 use crate::collect::CollectTree;
 use crate::holds::bucket::Bucket;
-use crate::holds::bucket::escrow::in_transit;
 use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::record::HoldRecord;
 use crate::holds::slot::HoldSlot;
@@ -153,11 +152,11 @@ impl Ledger {
         let now = self.context.now.0;
         let buckets = self.buckets_of(key).map(|bucket| BucketStock {
             bucket: bucket.key.bucket,
-            region: (*item.region_name(bucket.stock.region)).to_owned(),
+            region: (*item.region_name(bucket.region)).to_owned(),
             available: bucket.sellable(now),
             held: bucket.live(now),
-            sold: bucket.stock.sold,
-            in_transit_out: in_transit(bucket),
+            sold: bucket.stock.sold(),
+            in_transit_out: bucket.stock.in_transit(),
             earmarked: bucket.earmarked(now),
         });
         Availability {

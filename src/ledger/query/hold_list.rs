@@ -81,7 +81,7 @@ impl Ledger {
     ) -> HoldListStep {
         let mut buckets =
             Vec::from_iter(self.buckets_of(key).filter(|it| wanted.may_be_in(it, self)));
-        buckets.sort_by_key(|bucket| (bucket.stock.region, bucket.key.bucket));
+        buckets.sort_by_key(|bucket| (bucket.region, bucket.key.bucket));
         let mut holds = Vec::new();
         for bucket in buckets {
             let start = start_of(bucket);
@@ -111,7 +111,7 @@ impl Ledger {
 
 /// Returns the position before a bucket's first hold.
 fn start_of(bucket: &Bucket) -> HoldId {
-    let (home, item, region) = (bucket.key.home, bucket.key.item, bucket.stock.region);
+    let (home, item, region) = (bucket.key.home, bucket.key.item, bucket.region);
     HoldId { home, item, region, bucket: bucket.key.bucket, slot: 0, sequence: 0, tag: 0 }
 }
 

@@ -1,8 +1,8 @@
 //! Finds a buyer's holds, or the unshipped sales, among a tenant's items on this shard, in steps.
 //!
-//! A buyer's records lie in one slot of each bucket that `holds/bucket/buyers.rs` lists, and a slot's
-//! sums show whether it has unshipped units. A step reads such slots in the order of their items'
-//! names. It never reads another tenant's records.
+//! A buyer's records lie in one slot of each bucket that `holds/bucket/buyers.rs` lists, and a
+//! slot's sums show whether it has unshipped units. A step reads such slots in the order of their
+//! items' names. It never reads another tenant's records.
 
 use std::ops::Bound;
 
@@ -83,7 +83,8 @@ impl Ledger {
             let start = (name == from.item).then_some((from.bucket, from.slot));
             for bucket in self.buckets_of(key) {
                 left = left.saturating_sub(BUCKET_COST);
-                if only_unshipped && (!bucket.has_stock() || bucket.shipped() == bucket.stock.sold)
+                if only_unshipped
+                    && (!bucket.has_stock() || bucket.shipped() == bucket.stock.sold())
                 {
                     continue;
                 }

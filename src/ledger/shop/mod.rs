@@ -1,6 +1,6 @@
 //! The features that a shop builds on holds.
 //!
-//! | folder | content |
+//! | module | content |
 //! |---|---|
 //! | `cart/` | holds on several items that end together |
 //! | `order/` | carts on the order book: search, edits, exchanges, late confirms |
@@ -11,6 +11,7 @@
 //! | `paid/` | the comparison of a shop's paid sales with all shards |
 //! | `history/` | the sales that have left memory for files, and their recall |
 //! | `link/` | stock that clusters in several regions trade |
+//! | `record_indexes.rs` | the calls by which a bucket tells these features of a changed record |
 
 pub mod cart;
 pub mod draw;
@@ -18,6 +19,7 @@ pub mod history;
 pub mod link;
 pub mod order;
 pub mod paid;
+mod record_indexes;
 pub mod seats;
 pub(crate) mod shelf;
 pub(crate) mod waiting;

@@ -1,8 +1,9 @@
 //! Sends events to tenants' HTTP endpoints, signed as Standard Webhooks specify.
 //!
-//! Shard 0 stores the webhooks (`ledger/cluster/webhooks.rs`), and its leader runs one `sender` for each
-//! (`node/webhooks.rs`). A sender reads a page of events, makes a `delivery` of it, checks the URL
-//! against the operator's `origins`, adds the `signature` and hands the request to the `transport`.
+//! Shard 0 stores the webhooks (`ledger/cluster/webhooks.rs`), and its leader runs one `sender` for
+//! each (`node/webhooks.rs`). A sender reads a page of events, makes a `delivery` of it, checks the
+//! URL against the operator's `origins`, adds the `signature` and hands the request to the
+//! `transport`.
 
 mod delivery;
 mod origins;

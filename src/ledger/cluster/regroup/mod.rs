@@ -171,7 +171,7 @@ impl Ledger {
                 | Kind::Adjustments
                 | Kind::Bucket
                 | Kind::Pairs
-                | Kind::Floors
+                | Kind::Watermarks
                 | Kind::Records
                 | Kind::Section => (shard_of((page.home, page.item))?, key),
                 Kind::Draw | Kind::Links => {

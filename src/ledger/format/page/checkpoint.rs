@@ -7,9 +7,9 @@ use super::dirty::CutStatus;
 use super::value::encode_value_page;
 use super::{PageId, PageKind};
 use crate::holds::bucket::Bucket;
-use crate::holds::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE};
+use crate::holds::bucket::pages::{PAIRS_PER_PAGE, WATERMARKS_PER_PAGE};
 use crate::holds::item::{ADJUSTMENTS_PER_PAGE, ItemKey};
-use crate::{Ledger, PageKey, Turn};
+use crate::{BucketId, Ledger, PageKey, Turn};
 
 impl Ledger {
     /// Begins a checkpoint into database `turn`. The cut contains the pages changed since that
@@ -62,7 +62,7 @@ impl Ledger {
             PageKind::Adjustments => item()?.encode_adjustments(page.number),
             PageKind::Bucket => bucket().map(Bucket::encode_page),
             PageKind::Pairs => bucket()?.encode_pairs(number?),
-            PageKind::Floors => bucket()?.encode_floors(number?),
+            PageKind::Watermarks => bucket()?.encode_watermarks(number?),
             PageKind::Records => bucket()?.encode_records(page.slot, page.number),
             PageKind::Section => bucket()?.encode_section(page.number),
             PageKind::Draw => self.draws.encode(page),
@@ -131,7 +131,7 @@ impl Ledger {
                 return Some(PageId::of_item(PageKind::Adjustments, key, number));
             }
         }
-        let kinds = [PageKind::Bucket, PageKind::Pairs, PageKind::Floors];
+        let kinds = [PageKind::Bucket, PageKind::Pairs, PageKind::Watermarks];
         kinds.into_iter().filter(|kind| *kind >= page.kind).find_map(|kind| {
             let after = (kind == page.kind).then_some(page);
             self.page_in_buckets(key, kind, after)
@@ -188,19 +188,19 @@ impl Bucket {
         })
     }
 
-    /// Returns the number of the next page of `kind`, which is `Bucket`, `Pairs` or `Floors`.
+    /// Returns the number of the next page of `kind`, which is `Bucket`, `Pairs` or `Watermarks`.
     fn page_after(&self, kind: PageKind, after: Option<u64>) -> Option<u64> {
         let next = after.map_or(0, |number| number.saturating_add(1));
         if kind == PageKind::Bucket {
             after.is_none().then_some(0)
         } else if kind == PageKind::Pairs {
             let first = u16::try_from(next.checked_mul(PAIRS_PER_PAGE.into())?).ok()?;
-            let (peer, _) = self.pairs.range(first..).next()?;
-            Some(u64::from(peer / PAIRS_PER_PAGE))
+            let (peer, _) = self.stock.pairs().range(BucketId(first)..).next()?;
+            Some(u64::from(peer.0 / PAIRS_PER_PAGE))
         } else {
-            let first = u16::try_from(next.checked_mul(FLOORS_PER_PAGE.into())?).ok()?;
-            let (slot, _) = self.holds.slots.floors.range(first..).next()?;
-            Some(u64::from(slot / FLOORS_PER_PAGE))
+            let first = u16::try_from(next.checked_mul(WATERMARKS_PER_PAGE.into())?).ok()?;
+            let (slot, _) = self.holds.slots.watermarks.range(first..).next()?;
+            Some(u64::from(slot / WATERMARKS_PER_PAGE))
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tracks the dirty pages of both checkpoint databases, and the cut in progress.
 //!
-//! Record pages are numerous, so their dirty bits are in `holds/slot/marks.rs` and only their buckets
-//! are listed here. All other pages, and deleted record pages, are listed individually.
+//! Record pages are numerous, so their dirty bits are in `holds/slot/marks.rs` and only their
+//! buckets are listed here. All other pages, and deleted record pages, are listed individually.
 //!
 //! A cut contains each page as it was when the cut began, because writers call
 //! [`DirtyPages::touch`] or its equivalent before a change. Writing a page to one database leaves

@@ -7,16 +7,17 @@ use super::digest::DigestSum;
 use super::dirty::DirtyPages;
 use super::varint::VarintReader;
 use super::{PAGE_VERSION, PageId, PageKind, tagged, value};
-use crate::holds::bucket::floors::EMPTY_SLOTS;
-use crate::holds::bucket::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
-use crate::holds::bucket::{Bucket, StockCounters, TransferCounters};
+use crate::holds::bucket::pages::{PAIRS_PER_PAGE, WATERMARKS_PER_PAGE, watermark_hash};
+use crate::holds::bucket::watermarks::EMPTY_SLOTS;
+use crate::holds::bucket::{Bucket, PlaceInRegion};
 use crate::holds::item::{ADJUSTMENTS_PER_PAGE, AdjustmentRecord, ItemKey, ItemRecord, StoredItem};
 use crate::planted::{Fault, planted};
 use crate::shop::seats::plan::SectionRecord;
 use crate::shop::shelf::Shelf;
+use crate::stock::{StockCounters, TransferCounters};
 use crate::{
-    BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion, Settings,
-    ShardId,
+    BucketId, BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion,
+    Settings, ShardId,
 };
 
 fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
@@ -105,7 +106,7 @@ impl PageLoader {
             PageKind::Adjustments => self.load_adjustments(page, body),
             PageKind::Bucket => self.load_bucket(page, body),
             PageKind::Pairs => self.load_pairs(page, body),
-            PageKind::Floors => self.load_floors(page, body),
+            PageKind::Watermarks => self.load_watermarks(page, body),
             PageKind::Records => self.load_records(page, body),
             PageKind::Section => {
                 SectionRecord::decode(body).map(|it| self.sections.push((page, it)))
@@ -200,25 +201,13 @@ impl PageLoader {
         }
         let mut reader = VarintReader::new(body);
         let mut small = || u16::try_from(reader.u64()?).ok();
-        let (region, place, places) = (RegionOrdinal(small()?), small()?, small()?);
-        let stock = StockCounters {
-            region,
-            place: (place, places),
-            floor: reader.u64()?,
-            received: reader.u64()?,
-            written_off: reader.u64()?,
-            available: reader.u64()?,
-            held: reader.u64()?,
-            sold: reader.u64()?,
-            sold_forgotten: reader.u64()?,
-            credits: reader.u64()?,
-            ..StockCounters::default()
-        };
-        let mut bucket = Bucket::new(key, stock);
+        let region = RegionOrdinal(small()?);
+        let place = PlaceInRegion { position: small()?, buckets: small()? };
+        let mut bucket = Bucket::new(key, region, place, StockCounters::decode(&mut reader)?);
         if !reader.is_done() {
             tagged::decode::<Shelf>(reader.rest())?.load_into(&mut bucket);
         }
-        if place >= places {
+        if place.position >= place.buckets {
             return None;
         }
         let context = &mut self.ledger.context;
@@ -240,30 +229,20 @@ impl PageLoader {
         let mut reader = VarintReader::new(body);
         while !reader.is_done() {
             let peer = u16::try_from(reader.u64()?).ok()?;
-            let mut next = || reader.u64();
-            let pair = TransferCounters {
-                sent: next()?,
-                floor_sent: next()?,
-                acked: next()?,
-                accepted: next()?,
-                floor_accepted: next()?,
-            };
-            let is_valid =
-                u64::from(peer / PAIRS_PER_PAGE) == page.number && pair.acked <= pair.sent;
-            if !is_valid || bucket.pairs.insert(peer, pair).is_some() {
+            let pair = TransferCounters::decode(&mut reader)?;
+            if u64::from(peer / PAIRS_PER_PAGE) != page.number {
                 return None;
             }
-            bucket.sent = bucket.sent.checked_add(pair.sent)?;
-            bucket.accepted = bucket.accepted.checked_add(pair.accepted)?;
+            bucket.stock.load_pair(BucketId(peer), pair)?;
             let name = PageId::of_bucket(PageKind::Pairs, key, 0, u64::from(peer));
             context.add_to_digest(name, |out| pair.encode(out));
         }
         Some(())
     }
 
-    fn load_floors(&mut self, page: PageId, body: &[u8]) -> Option<()> {
+    fn load_watermarks(&mut self, page: PageId, body: &[u8]) -> Option<()> {
         let key = page.bucket_ref();
-        if page != PageId::of_bucket(PageKind::Floors, key, 0, page.number) {
+        if page != PageId::of_bucket(PageKind::Watermarks, key, 0, page.number) {
             return None;
         }
         let Ledger { buckets, context, .. } = &mut self.ledger;
@@ -271,7 +250,7 @@ impl PageLoader {
         let mut reader = VarintReader::new(body);
         while !reader.is_done() {
             let number = u16::try_from(reader.u64()?).ok()?;
-            let floor = reader.u64().filter(|floor| *floor > 1)?;
+            let watermark = reader.u64().filter(|watermark| *watermark > 1)?;
             let (slots, is_shared) = (&mut bucket.holds.slots, number == EMPTY_SLOTS);
             if planted(Fault::IdsReused) {
                 for slot in (0..context.settings.slots).filter(|it| is_shared || *it == number) {
@@ -279,12 +258,12 @@ impl PageLoader {
                 }
             }
             let is_valid = (is_shared || number < context.settings.slots)
-                && u64::from(number / FLOORS_PER_PAGE) == page.number;
-            if !is_valid || slots.floors.insert(number, floor).is_some() {
+                && u64::from(number / WATERMARKS_PER_PAGE) == page.number;
+            if !is_valid || slots.watermarks.insert(number, watermark).is_some() {
                 return None;
             }
-            let name = PageId::of_bucket(PageKind::Floors, key, number, 0);
-            let hash = floor_hash(name, floor, context);
+            let name = PageId::of_bucket(PageKind::Watermarks, key, number, 0);
+            let hash = watermark_hash(name, watermark, context);
             context.digest.replace(0, hash);
         }
         Some(())
@@ -376,7 +355,7 @@ fn earmark(ledger: &mut Ledger) {
             context.unsettled.insert(key);
         }
         let Some(home) = item.record.home.as_ref().filter(|_| key.bucket.0 == 0) else { continue };
-        bucket.earmark = home.lowering.as_ref().map_or(0, |lowering| lowering.units);
+        bucket.stock.set_earmark(home.lowering.as_ref().map_or(0, |lowering| lowering.units));
     }
 }
 
@@ -389,14 +368,14 @@ fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
     if !items.contains_key(&(key.home, key.item)) {
         return error(format!("the bucket {key:?} belongs to no item"));
     }
-    let (mut held, mut sold) = (0_u64, bucket.stock.sold_forgotten);
+    let (mut held, mut sold) = (0_u64, bucket.stock.sold_forgotten());
     for (_, slot) in bucket.holds.allocated().into_iter().flat_map(|it| it.slots.iter_mut_from(0)) {
         held = held.saturating_add(slot.units.0);
         sold = sold.saturating_add(slot.units.1);
         slot.first_receipt();
         slot.first_sale();
     }
-    let counted = held == bucket.stock.held && sold == bucket.stock.sold && !bucket.fault;
+    let counted = held == bucket.stock.held() && sold == bucket.stock.sold() && !bucket.fault;
     if !counted {
         return error(format!("the counters of {key:?} do not match its holds"));
     }

@@ -32,8 +32,8 @@ pub(crate) enum PageKind {
     Bucket = 3,
     /// A bucket's transfer counters by peer.
     Pairs = 4,
-    /// The sequence floors of a bucket's slots.
-    Floors = 5,
+    /// The watermarks of a bucket's slots.
+    Watermarks = 5,
     /// Holds and voids of a slot.
     Records = 6,
     /// The roster of nodes, on shard 0.
@@ -150,7 +150,7 @@ impl PageId {
             PageKind::Adjustments,
             PageKind::Bucket,
             PageKind::Pairs,
-            PageKind::Floors,
+            PageKind::Watermarks,
             PageKind::Records,
             PageKind::Roster,
             PageKind::Schema,

@@ -8,7 +8,8 @@
 //! first, so a later version can change everything before them.
 //!
 //! A command without an old form is written in the long form too, as a tagged value
-//! (`ledger/format/frozen/codec.rs`). From version 8 on, the usual order is a [`PlainCart`] instead.
+//! (`ledger/format/frozen/codec.rs`). From version 8 on, the usual order is a [`PlainCart`]
+//! instead.
 //!
 //! [`BatchOf`]: crate::format::frozen::BatchOf
 

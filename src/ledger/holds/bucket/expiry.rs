@@ -24,36 +24,22 @@ impl Bucket {
 
     /// Returns available plus due units.
     pub(crate) fn free(&self, now: u64) -> u64 {
-        self.stock.available.saturating_add(self.due(now))
+        self.stock.free(self.due(now))
     }
 
-    /// Returns available plus held plus sold units.
-    pub(crate) fn units(&self) -> u64 {
-        let stock = &self.stock;
-        stock.available.saturating_add(stock.held).saturating_add(stock.sold)
-    }
-
-    /// Returns the free units that are off sale. A bucket keeps its excess. A lowering takes
-    /// at most the units that it needs, and none that the floor protects.
+    /// Returns the free units that are off sale.
     pub(crate) fn earmarked(&self, now: u64) -> u64 {
-        if let excess @ 1.. = self.excess() {
-            return excess.min(self.free(now));
-        }
-        if self.earmark == 0 {
-            return 0;
-        }
-        let above = self.units().saturating_sub(self.stock.floor);
-        self.earmark.min(self.free(now)).min(above)
+        self.stock.off_sale(self.due(now))
     }
 
     /// Returns the units that a placement or a transfer within the region may take.
     pub(crate) fn sellable(&self, now: u64) -> u64 {
-        self.free(now).saturating_sub(self.earmarked(now))
+        self.stock.sellable(self.due(now))
     }
 
     /// Returns the units held by holds that are not due.
     pub(crate) fn live(&self, now: u64) -> u64 {
-        self.stock.held.saturating_sub(self.due(now))
+        self.stock.held().saturating_sub(self.due(now))
     }
 
     /// Returns the earliest deadline of a live hold, due ones included.
@@ -73,13 +59,13 @@ impl Bucket {
     }
 
     fn within(&self, free: u64, now: u64, units: u64, sweeps: u32) -> u64 {
-        let needed = units.saturating_sub(self.stock.available);
+        let needed = units.saturating_sub(self.stock.available());
         // A due hold has at least one unit.
         if units > free || needed <= u64::from(sweeps) {
             return free;
         }
         let swept = self.first_due(now, needed, sweeps);
-        if swept >= needed { free } else { self.stock.available.saturating_add(swept) }
+        if swept >= needed { free } else { self.stock.available().saturating_add(swept) }
     }
 
     /// Sums the earliest due holds, stopping after `holds` holds or on reaching `units`.
@@ -138,7 +124,8 @@ impl Bucket {
 
     /// Sweeps for a command until `units` are available; see [`Bucket::reachable`].
     pub(crate) fn reclaim(&mut self, units: u64, context: &mut LedgerContext) {
-        while self.stock.available < units && context.sweeps_left > 0 && self.sweep_first(context) {
+        while self.stock.available() < units && context.sweeps_left > 0 && self.sweep_first(context)
+        {
             context.sweeps_left = context.sweeps_left.saturating_sub(1);
         }
     }
@@ -152,7 +139,7 @@ impl Ledger {
         let mut needs_any = false;
         for (key, units) in needs {
             if let Some(bucket) = self.buckets.get_mut(&key) {
-                needs_any |= bucket.stock.available < units;
+                needs_any |= bucket.stock.available() < units;
                 bucket.reclaim(units, &mut self.context);
             }
         }

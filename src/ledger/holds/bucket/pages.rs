@@ -1,6 +1,7 @@
 //! Marks and encodes a bucket's pages. The bytes depend only on stored state, never on indexes.
 
-use super::{Bucket, TransferCounters};
+use super::{Bucket, PlaceInRegion};
+use crate::BucketId;
 use crate::context::LedgerContext;
 use crate::format::page::varint::{put_all, put_u64};
 use crate::format::page::{PAGE_VERSION, PageId, PageKind, tagged};
@@ -9,8 +10,8 @@ use crate::shop::shelf::Shelf;
 
 /// Transfer counters per page.
 pub(crate) const PAIRS_PER_PAGE: u16 = 128;
-/// Sequence floors per page.
-pub(crate) const FLOORS_PER_PAGE: u16 = 512;
+/// Watermarks per page.
+pub(crate) const WATERMARKS_PER_PAGE: u16 = 512;
 
 impl Bucket {
     /// Marks a record's page dirty. Call this before changing the record.
@@ -44,21 +45,9 @@ impl Bucket {
 
     /// Appends the counters' bytes, and then the shelf of a tracked item or a deficit.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        let stock = &self.stock;
-        let counters = [
-            u64::from(stock.region.0),
-            u64::from(stock.place.0),
-            u64::from(stock.place.1),
-            stock.floor,
-            stock.received,
-            stock.written_off,
-            stock.available,
-            stock.held,
-            stock.sold,
-            stock.sold_forgotten,
-            stock.credits,
-        ];
-        put_all(out, counters);
+        let PlaceInRegion { position, buckets } = self.place;
+        put_all(out, [self.region.0, position, buckets].map(u64::from));
+        self.stock.encode(out);
         if let Some(shelf) = &Shelf::of(self) {
             tagged::encode(shelf, out);
         }
@@ -80,39 +69,32 @@ impl Bucket {
         let first = number.saturating_mul(PAIRS_PER_PAGE);
         let last = first.saturating_add(PAIRS_PER_PAGE.saturating_sub(1));
         let mut page = vec![PAGE_VERSION];
-        for (peer, pair) in self.pairs.range(first..=last) {
-            put_u64(&mut page, u64::from(*peer));
+        for (peer, pair) in self.stock.pairs().range(BucketId(first)..=BucketId(last)) {
+            put_u64(&mut page, u64::from(peer.0));
             pair.encode(&mut page);
         }
         (page.len() > 1).then_some(page)
     }
 
-    /// Encodes one page of floors.
-    pub(crate) fn encode_floors(&self, number: u16) -> Option<Vec<u8>> {
-        let first = number.saturating_mul(FLOORS_PER_PAGE);
-        let last = first.saturating_add(FLOORS_PER_PAGE.saturating_sub(1));
+    /// Encodes one page of watermarks.
+    pub(crate) fn encode_watermarks(&self, number: u16) -> Option<Vec<u8>> {
+        let first = number.saturating_mul(WATERMARKS_PER_PAGE);
+        let last = first.saturating_add(WATERMARKS_PER_PAGE.saturating_sub(1));
         let mut page = vec![PAGE_VERSION];
-        for (slot, floor) in self.holds.slots.floors.range(first..=last) {
+        for (slot, watermark) in self.holds.slots.watermarks.range(first..=last) {
             put_u64(&mut page, u64::from(*slot));
-            put_u64(&mut page, *floor);
+            put_u64(&mut page, *watermark);
         }
         (page.len() > 1).then_some(page)
     }
 }
 
-impl TransferCounters {
-    /// Appends the encoding to `out`.
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        put_all(out, [self.sent, self.floor_sent, self.acked, self.accepted, self.floor_accepted]);
-    }
-}
-
-/// Hashes a slot's sequence floor. The initial floor is not stored and hashes to zero.
-pub(crate) fn floor_hash(name: PageId, floor: u64, context: &mut LedgerContext) -> u128 {
-    if floor <= 1 {
+/// Hashes a slot's watermark. The initial watermark is not stored and hashes to zero.
+pub(crate) fn watermark_hash(name: PageId, watermark: u64, context: &mut LedgerContext) -> u128 {
+    if watermark <= 1 {
         return 0;
     }
-    context.hash(name, |out| put_u64(out, floor))
+    context.hash(name, |out| put_u64(out, watermark))
 }
 
 pub(crate) fn chunk_page(chunk: &[u8]) -> Vec<u8> {

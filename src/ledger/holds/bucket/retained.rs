@@ -17,7 +17,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::retention::KeptUntil;
-use super::{Bucket, Contribution, HOUR_MS, shift};
+use super::{Bucket, Contribution, HOUR_MS};
 use crate::context::LedgerContext;
 use crate::format::page::{PageId, PageKind};
 use crate::holds::item::ItemKey;
@@ -101,7 +101,7 @@ impl Bucket {
         let slot = hashes.slot;
         if self.slot(slot).is_none() {
             // A load would otherwise continue the slot after this record.
-            self.set_floor(slot, Some(self.holds.slots.next_sequence(slot)), context);
+            self.set_watermark(slot, Some(self.holds.slots.next_sequence(slot)), context);
         }
         self.touch(context);
         self.mark(slot, sequence, context);
@@ -109,7 +109,7 @@ impl Bucket {
         context.add_to_digest(name, |out| record.encode(out));
         self.holds.slots.get_or_new(slot).insert(sequence, context.last_encoded());
         let contribution = Contribution::of(&record);
-        shift(&mut self.stock.sold_forgotten, 0, record.sold, &mut self.fault);
+        self.stock.recall_sold(record.sold);
         self.count(Contribution::default(), contribution);
         self.index_record(hashes, sequence, &record, contribution, context);
     }

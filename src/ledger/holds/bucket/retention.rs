@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::pages::{FLOORS_PER_PAGE, PAIRS_PER_PAGE, floor_hash};
+use super::pages::{PAIRS_PER_PAGE, WATERMARKS_PER_PAGE, watermark_hash};
 use super::retained::RetainRule;
 use super::{Bucket, HOUR_MS};
 use crate::compact::SmallMap;
@@ -215,7 +215,7 @@ impl Ledger {
     /// Returns whether this shard counts sold units of an item whose records are gone.
     pub fn has_forgotten_sales(&self, name: NameRef<'_>) -> bool {
         self.named(name)
-            .is_some_and(|(key, _)| self.buckets_of(key).any(|it| it.stock.sold_forgotten > 0))
+            .is_some_and(|(key, _)| self.buckets_of(key).any(|it| it.stock.sold_forgotten() > 0))
     }
 
     /// Returns whether this shard may have filed or forgotten a sale that was paid at `paid_at`.
@@ -233,7 +233,7 @@ impl Ledger {
         // The retention may have been raised after the bucket forgot.
         let is_before_records = |bucket: &Bucket| {
             let first = bucket.holds.sales.first_key().map(|hour| hour.saturating_mul(HOUR_MS));
-            bucket.stock.sold_forgotten > 0
+            bucket.stock.sold_forgotten() > 0
                 && first.is_none_or(|first| paid_at.0 <= first.saturating_add(receipts_ms))
         };
         let shortest_ms = self.shortest_retention_ms().max(settings.receipt_retention_ms);
@@ -304,7 +304,7 @@ impl Ledger {
         let receipts = first(&bucket.holds.generations, false);
         let sales = first(&bucket.holds.sales, true);
         match retention.retired {
-            true if bucket.stock.must_tell_orders => None,
+            true if bucket.must_tell_orders => None,
             true if bucket.is_forgotten() => Some(retention.erase_after),
             true => Some(0),
             false => receipts.into_iter().chain(sales).min(),
@@ -495,19 +495,19 @@ impl Bucket {
     fn erase(&mut self, context: &mut LedgerContext) {
         self.touch(context);
         context.digest.replace(self.digest_share, 0);
-        for (peer, pair) in self.pairs.iter() {
-            let page = peer / PAIRS_PER_PAGE;
+        for (peer, pair) in self.stock.pairs().iter() {
+            let page = peer.0 / PAIRS_PER_PAGE;
             let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(page));
             context.pages.touch(name, || self.encode_pairs(page));
-            let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(*peer));
+            let name = PageId::of_bucket(PageKind::Pairs, self.key, 0, u64::from(peer.0));
             context.remove_from_digest(name, |out| pair.encode(out));
         }
-        for (&slot, &floor) in self.holds.slots.floors.iter() {
-            let page = slot / FLOORS_PER_PAGE;
-            let name = PageId::of_bucket(PageKind::Floors, self.key, 0, u64::from(page));
-            context.pages.touch(name, || self.encode_floors(page));
-            let name = PageId::of_bucket(PageKind::Floors, self.key, slot, 0);
-            let hash = floor_hash(name, floor, context);
+        for (&slot, &watermark) in self.holds.slots.watermarks.iter() {
+            let page = slot / WATERMARKS_PER_PAGE;
+            let name = PageId::of_bucket(PageKind::Watermarks, self.key, 0, u64::from(page));
+            context.pages.touch(name, || self.encode_watermarks(page));
+            let name = PageId::of_bucket(PageKind::Watermarks, self.key, slot, 0);
+            let hash = watermark_hash(name, watermark, context);
             context.digest.replace(hash, 0);
         }
         reschedule(&mut context.forget, self.key, self.holds.forget_at, None);

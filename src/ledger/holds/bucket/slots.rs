@@ -1,6 +1,6 @@
-//! A bucket's slots. A slot exists only while it has records; its sequence floor outlives it.
+//! A bucket's slots. A slot exists only while it has records; its watermark outlives it.
 
-use super::floors::EMPTY_SLOTS;
+use super::watermarks::EMPTY_SLOTS;
 use crate::compact::SmallMap;
 use crate::holds::slot::HoldSlot;
 
@@ -10,13 +10,13 @@ pub(crate) struct Slots {
     used: Vec<(u16, Box<HoldSlot>)>,
     /// The greatest number that was ever used.
     greatest: u16,
-    /// Lower bounds, above 1, for the slots' next sequences (`floors.rs`).
-    pub(crate) floors: SmallMap<u16, u64>,
+    /// Lower bounds, above 1, for the slots' next sequences (`watermarks.rs`).
+    pub(crate) watermarks: SmallMap<u16, u64>,
 }
 
 impl Slots {
     pub(super) const fn new() -> Slots {
-        Slots { used: Vec::new(), greatest: 0, floors: SmallMap::new() }
+        Slots { used: Vec::new(), greatest: 0, watermarks: SmallMap::new() }
     }
 
     #[inline]
@@ -32,25 +32,26 @@ impl Slots {
 
     #[inline]
     pub(crate) fn get_or_new(&mut self, number: u16) -> &mut HoldSlot {
-        let at =
-            self.position(number).unwrap_or_else(|at| self.insert(at, number, self.floor(number)));
+        let at = self
+            .position(number)
+            .unwrap_or_else(|at| self.insert(at, number, self.watermark(number)));
         &mut self.used[at].1
     }
 
-    /// Returns a slot for its stored records. The floor of the empty slots may have risen since it
-    /// was opened, and does not apply.
+    /// Returns a slot for its stored records. The watermark of the empty slots may have risen since
+    /// it was opened, and does not apply.
     pub(super) fn get_or_loaded(&mut self, number: u16) -> &mut HoldSlot {
-        let own = self.floors.get(&number).copied().unwrap_or(1);
+        let own = self.watermarks.get(&number).copied().unwrap_or(1);
         let at = self.position(number).unwrap_or_else(|at| self.insert(at, number, own));
         &mut self.used[at].1
     }
 
     pub(crate) fn next_sequence(&self, number: u16) -> u64 {
-        self.get(number).map_or_else(|| self.floor(number), |slot| slot.next)
+        self.get(number).map_or_else(|| self.watermark(number), |slot| slot.next)
     }
 
-    fn floor(&self, number: u16) -> u64 {
-        self.floors.get(&number).or(self.floors.get(&EMPTY_SLOTS)).copied().unwrap_or(1)
+    fn watermark(&self, number: u16) -> u64 {
+        self.watermarks.get(&number).or(self.watermarks.get(&EMPTY_SLOTS)).copied().unwrap_or(1)
     }
 
     fn insert(&mut self, at: usize, number: u16, next: u64) -> usize {
@@ -59,7 +60,7 @@ impl Slots {
         at
     }
 
-    /// Frees a slot that has no records. The caller must store its floor.
+    /// Frees a slot that has no records. The caller must store its watermark.
     pub(super) fn free_if_empty(&mut self, number: u16) {
         if let Some(at) = self.position(number).ok().filter(|at| self.used[*at].1.is_empty()) {
             self.used.remove(at);
@@ -108,10 +109,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_found_and_resume_at_their_floors_however_many_exist() {
+    fn slots_are_found_and_resume_at_their_watermarks_however_many_exist() {
         let mut random = crate::tests::Random(3);
         let (mut slots, mut used) = (Slots::new(), BTreeSet::new());
-        slots.floors = (0..40).map(|number| (number, u64::from(number) + 2)).collect();
+        slots.watermarks = (0..40).map(|number| (number, u64::from(number) + 2)).collect();
         for step in 0..1_200 {
             let number = random.below(40) as u16;
             if step / 300 % 2 == 0 {

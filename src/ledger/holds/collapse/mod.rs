@@ -21,7 +21,7 @@ mod regions;
 pub use self::referral::Referral;
 pub(crate) use self::regions::ReferredHold;
 use crate::holds::bucket::Bucket;
-use crate::holds::item::{ItemKey, StoredItem};
+use crate::holds::item::StoredItem;
 use crate::{BucketId, BucketRef, ItemView, Ledger, NameRef};
 
 impl ItemView {
@@ -43,7 +43,7 @@ impl StoredItem {
 
     /// Returns whether this bucket has always had all of the item's units.
     pub(crate) fn has_only(&self, bucket: &Bucket) -> bool {
-        self.record.layout.len() <= 1 && bucket.pairs.is_empty()
+        self.record.layout.len() <= 1 && bucket.stock.pairs().is_empty()
     }
 
     #[inline]
@@ -52,28 +52,9 @@ impl StoredItem {
     }
 }
 
-impl Bucket {
-    /// Returns, for bucket 0, the units of the total that are in other buckets or in transit.
-    pub(crate) fn units_elsewhere(&self) -> u64 {
-        self.sent.saturating_sub(self.accepted).saturating_sub(self.all_reported())
-    }
-}
-
 impl Ledger {
     #[doc(hidden)]
     pub fn is_collapsed(&self, name: NameRef<'_>) -> bool {
         self.named(name).is_some_and(|(_, item)| item.is_collapsed())
-    }
-
-    /// Ends a touched item's floors on this shard. Its dormant buckets begin to send their stock.
-    pub(crate) fn end_floors(&mut self, key: ItemKey) {
-        let regions = self.items.get_mut(&key).into_iter().flat_map(|it| &mut it.record.regions);
-        regions.for_each(|region| (region.floor, region.owed) = (0, 0));
-        for key in Vec::from_iter(self.buckets_of(key).map(|bucket| bucket.key)) {
-            let Some(bucket) = self.buckets.get_mut(&key) else { continue };
-            bucket.touch(&mut self.context);
-            let lifted = std::mem::take(&mut bucket.stock.floor);
-            bucket.stock.credits = bucket.stock.credits.saturating_add(lifted);
-        }
     }
 }

@@ -34,7 +34,7 @@ impl ReferredHold {
     #[inline]
     pub(crate) fn of(at: KeyLocation, item: &StoredItem, bucket: &Bucket) -> Option<ReferredHold> {
         let (region, units) = (at.region, at.referred);
-        (region != bucket.stock.region || units != (0, 0)).then(|| ReferredHold {
+        (region != bucket.region || units != (0, 0)).then(|| ReferredHold {
             region,
             name: (*item.region_name(region)).to_owned(),
             units,
@@ -45,7 +45,7 @@ impl ReferredHold {
 impl Bucket {
     #[inline]
     pub(crate) fn location_at(&self, at: (u16, u64), record: &HoldRecord<'_>) -> KeyLocation {
-        let own = (self.stock.region, (0, 0));
+        let own = (self.region, (0, 0));
         let (region, referred) =
             record.parts.get().map_or(own, |it: ReferredHold| (it.region, it.units));
         let (item, bucket) = ((self.key.home, self.key.item), self.key);
@@ -53,7 +53,7 @@ impl Bucket {
     }
 
     pub(crate) fn region_of(&self, record: &HoldRecord<'_>) -> RegionOrdinal {
-        record.parts.get().map_or(self.stock.region, |it: ReferredHold| it.region)
+        record.parts.get().map_or(self.region, |it: ReferredHold| it.region)
     }
 }
 

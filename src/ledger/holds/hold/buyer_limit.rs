@@ -1,7 +1,8 @@
 //! The limit on units per buyer (`limit_per_buyer`), and `buyer_required`.
 //!
 //! A buyer's unexpired holds and purchases count against the limit, within one region. All of them
-//! are in one slot of one bucket, so the check is local. `holds/slot/buyer_counts.rs` keeps the counts.
+//! are in one slot of one bucket, so the check is local. `holds/slot/buyer_counts.rs` keeps the
+//! counts.
 
 use crate::Refusal;
 use crate::holds::bucket::Bucket;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::buyer_limit::check_limit;
 use crate::context::LedgerContext;
-use crate::holds::bucket::Bucket;
+use crate::holds::bucket::{Bucket, PlaceInRegion};
 use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::key::hashes::{KeyHashes, buyer_in_region, owner_position};
 use crate::holds::record::{EXTENSIONS_MAX, HoldRecord, RecordStatus};
@@ -35,7 +35,7 @@ impl Bucket {
     #[inline]
     pub(crate) fn location_of(&self, hashes: KeyHashes, known: Option<(u16, u64)>) -> KeyLocation {
         let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
-        let (item, region) = ((self.key.home, self.key.item), self.stock.region);
+        let (item, region) = ((self.key.home, self.key.item), self.region);
         KeyLocation { item, bucket: self.key, region, referred: (0, 0), slot, sequence }
     }
 }
@@ -83,8 +83,8 @@ impl Ledger {
         }
         let owner = buyer.unwrap_or(key);
         let bucket = self.buckets_of(item_key).find(|bucket| {
-            let (place, places) = bucket.stock.place;
-            bucket.stock.region == region
+            let PlaceInRegion { position: place, buckets: places } = bucket.place;
+            bucket.region == region
                 && (owner_position(item_key.1, region, owner, places) == place
                     || planted(Fault::ForeignBuyer))
         });
@@ -198,7 +198,7 @@ impl Ledger {
         if let Some(item) = self.items.get(&item)
             && item.record.home.is_some()
             && item.record.layout.len() == 1
-            && bucket.pairs.is_empty()
+            && bucket.stock.pairs().is_empty()
             && bucket.sellable(self.context.now.0) == 0
         {
             self.sold_out(item, bucket)

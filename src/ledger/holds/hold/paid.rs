@@ -240,9 +240,9 @@ impl Ledger {
         let free = if !self.allows_deficit(item, bucket) {
             self.check_stock(location, bucket, quantity)?
         } else {
-            let missing = quantity.saturating_sub(bucket.stock.available);
-            let greatest = bucket.units().max(bucket.excess()).saturating_add(missing);
-            if greatest > QUANTITY_MAX || bucket.stock.received.checked_add(missing).is_none() {
+            let missing = quantity.saturating_sub(bucket.stock.available());
+            let greatest = bucket.stock.units().max(bucket.stock.excess()).saturating_add(missing);
+            if greatest > QUANTITY_MAX || bucket.stock.received().checked_add(missing).is_none() {
                 return infeasible("quantity", Obstacle::LargestTotal);
             }
             u64::MAX
@@ -305,7 +305,7 @@ impl Ledger {
     /// Takes as a deficit the units that a paid order lacks in a bucket, which must be swept.
     pub(crate) fn cover_need(&mut self, (key, units): (BucketRef, u64)) {
         let counted = self.buckets.get(&key).filter(|bucket| bucket.hall.is_none());
-        let missing = counted.map_or(0, |bucket| units.saturating_sub(bucket.stock.available));
+        let missing = counted.map_or(0, |bucket| units.saturating_sub(bucket.stock.available()));
         self.take_deficit((key.home, key.item), missing);
     }
 
@@ -366,7 +366,7 @@ impl Ledger {
         }
         bucket.reclaim_units(parts.borrowed(), context);
         bucket.reclaim(demand.quantity, context);
-        if let missing @ 1.. = demand.quantity.saturating_sub(bucket.stock.available) {
+        if let missing @ 1.. = demand.quantity.saturating_sub(bucket.stock.available()) {
             self.take_deficit(location.item, missing);
         }
     }

@@ -131,7 +131,7 @@ impl Ledger {
     #[doc(hidden)]
     pub fn deficits(&self) -> impl Iterator<Item = (ItemName, u64)> {
         self.buckets.values().filter_map(|bucket| {
-            let units = bucket.excess().saturating_sub(bucket.free(self.now().0));
+            let units = bucket.stock.excess().saturating_sub(bucket.free(self.now().0));
             (units > 0).then(|| Some((self.name_at(bucket.key)?, units)))?
         })
     }
@@ -155,7 +155,7 @@ impl Ledger {
     ) -> impl Iterator<Item = (BucketRef, u64, impl Iterator<Item = Box<HoldView>>)> {
         self.buckets.values().filter(|bucket| bucket.has_stock()).map(|bucket| {
             let sold = bucket.records().filter(|(_, record)| record.sold > 0);
-            (bucket.key, bucket.stock.sold_forgotten, sold.filter_map(|(at, _)| self.view_at(at)))
+            (bucket.key, bucket.stock.sold_forgotten(), sold.filter_map(|(at, _)| self.view_at(at)))
         })
     }
 
@@ -173,7 +173,7 @@ impl Ledger {
         placed_at: u64,
     ) -> HoldId {
         let BucketRef { home, item, bucket: number } = bucket.key;
-        let region = bucket.stock.region;
+        let region = bucket.region;
         let id = HoldId { home, item, region, bucket: number, slot, sequence, tag: 0 };
         HoldId { tag: self.tag_of(&id, placed_at), ..id }
     }

@@ -272,7 +272,7 @@ impl Ledger {
         }
         let old = self.hold(&id, place.name.tenant)?;
         // Two buyers may share a bucket by chance. A shop must not come to rely on that.
-        let (_, buckets) = old.bucket.stock.place;
+        let buckets = old.bucket.place.buckets;
         let is_other = place.buyer.is_none() || place.buyer != old.record.buyer;
         if (buckets > 1 && is_other && !old.item.is_collapsed())
             || old.location.region != location.region

@@ -11,8 +11,9 @@
 //! | the same, and an item may be lost | that pause lasts on any item of the tenant |
 //! | an undecided record | the book is paused, or it is old and that pause lasts on its items |
 //!
-//! `shop/order/lost_change.rs` has the rules for changes. The calls that record sales and refunds always
-//! pass. Only the gate applies these rules, so they change no log and hold in every schema version.
+//! `shop/order/lost_change.rs` has the rules for changes. The calls that record sales and refunds
+//! always pass. Only the gate applies these rules, so they change no log and hold in every schema
+//! version.
 
 use super::paid::PAID_NOTE;
 use super::transitions::HoldRef;

@@ -104,7 +104,7 @@ impl Ledger {
         let record = bucket.record(id.slot, id.sequence);
         let is_match = |record: &HoldRecord<'_>| {
             record.status != RecordStatus::Voided
-                && bucket.stock.region == id.region
+                && bucket.region == id.region
                 // Without a recovery, `has_tag` has checked the only tag.
 && (self.recoveries.get().is_empty() || self.tag_of(id, record.placed_at) == id.tag)
         };
@@ -256,7 +256,7 @@ impl Ledger {
         {
             let units = record.quantity;
             bucket.touch(context);
-            bucket.stock.available = bucket.stock.available.saturating_add(units);
+            bucket.stock.corrupt(units);
         }
         bucket.update_with(slot, sequence, note, change.parts.as_ref(), context, |record| {
             if effect.on(record) {

@@ -77,7 +77,8 @@ pub struct HoldView {
 }
 
 impl HoldView {
-    /// Returns the first schema version whose nodes can read the view. See `format/frozen/codec.rs`.
+    /// Returns the first schema version whose nodes can read the view. See
+    /// `format/frozen/codec.rs`.
     pub(crate) fn since(&self) -> SchemaVersion {
         // Exhaustive, so that a new field must state its version here.
         let HoldView {
@@ -199,7 +200,7 @@ impl Ledger {
         record: &HoldRecord<'_>,
     ) -> Box<HoldView> {
         let id = self.id_of(bucket, slot, sequence, record.placed_at);
-        let region = item.region_name(bucket.stock.region);
+        let region = item.region_name(bucket.region);
         let mut view = hold_view(id, item.record.name.clone(), &region, record, self.context.now);
         if !record.parts.is_empty() {
             view.set_facts(self.facts_of(bucket, record));

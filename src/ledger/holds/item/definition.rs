@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{ItemKey, ItemRecord, StoredItem};
 use crate::compact::SmallMap;
 use crate::format::page::{PageId, PageKind};
-use crate::holds::bucket::{Bucket, StockCounters};
+use crate::holds::bucket::Bucket;
 use crate::{BucketRef, ItemNumber, ItemSettings, Ledger, SchemaVersion, UnixMs};
 
 /// The region of an item that names none.
@@ -54,18 +54,6 @@ impl HoldRules {
             ..defaults
         }
     }
-}
-
-/// A region of an item at its creation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-// Released: its public shape is fixed.
-pub struct RegionPlan {
-    /// Units of the total that the region starts with; the quotas of all regions sum to the total.
-    pub quota: u64,
-    /// Units that other regions may not take.
-    pub floor: u64,
-    /// The number of buckets, from 1 to the number of shards. More than one needs `DefineSpread`.
-    pub buckets: u16,
 }
 
 /// The settings of an item, apart from its total and regions.
@@ -210,10 +198,10 @@ impl Ledger {
         self.items.insert(key, item);
     }
 
-    pub(crate) fn add_bucket(&mut self, key: BucketRef, stock: StockCounters) {
+    pub(crate) fn add_bucket(&mut self, mut bucket: Bucket) {
+        let key = bucket.key;
         let page = PageId::of_bucket(PageKind::Bucket, key, 0, 0);
         self.context.pages.touch(page, || None);
-        let mut bucket = Bucket::new(key, stock);
         if let Some(item) = self.items.get(&(key.home, key.item)) {
             bucket.belongs_to(&item.record.name);
             bucket.tenant_hash = self.context.tenant_hash(&item.record.name.tenant);

@@ -1,20 +1,19 @@
 //! An item's regions and buckets.
 //!
 //! Region ordinals and bucket numbers are never reused. A region's buckets and the default region
-//! never change. Bucket 0 is on the home shard. A region's floor is granted to its first bucket,
-//! which owes any floor that is revoked after moving elsewhere. The buckets' shares, minus the
-//! debt, therefore sum to the region's floor.
+//! never change. Bucket 0 is on the home shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::lookup::bucket_ref;
-use super::{HomeRecord, ItemKey, RegionRecord};
+use super::{HomeRecord, ItemKey};
 use crate::collect::CollectTree;
-use crate::holds::bucket::StockCounters;
+use crate::holds::bucket::Bucket;
+use crate::stock::{StockCounters, sum_of_quotas};
 use crate::validate::{Checked, infeasible, invalid, refuse};
 use crate::{
-    BucketId, BucketPlacement, BucketRef, CopyView, Ledger, Obstacle, Operation, Refusal,
-    RegionInfo, RegionOrdinal, RegionPlan, ShardId, validate,
+    BucketId, BucketPlacement, CopyView, Ledger, Obstacle, Operation, Refusal, RegionInfo,
+    RegionOrdinal, RegionPlan, ShardId, validate,
 };
 
 /// The maximum number of regions, closed ones included. Keeps the item's record within a page.
@@ -74,50 +73,21 @@ impl Ledger {
         }
         let Some(item) = self.items.get(&key) else { return };
         let here = item.record.layout.iter().filter(|bucket| bucket.shard == shard);
-        let missing: Vec<(BucketRef, StockCounters)> = here
-            .map(|placement| (bucket_ref(key, placement.bucket), placement))
-            .filter(|(bucket, _)| !self.buckets.contains_key(bucket))
-            .map(|(bucket, placement)| {
-                let (region, place) = (placement.region, item.place_in_region(placement));
-                let granted = item.region_of(region).filter(|_| place.0 == 0);
-                let floor = granted.map_or(0, |region| region.floor);
-                (bucket, StockCounters { region, place, floor, ..StockCounters::default() })
-            })
-            .collect();
-        for (bucket, stock) in missing {
-            self.add_bucket(bucket, stock);
+        let mut missing = Vec::new();
+        for placement in here {
+            let bucket = bucket_ref(key, placement.bucket);
+            if self.buckets.contains_key(&bucket) {
+                continue;
+            }
+            let place = item.place_in_region(placement);
+            // A region's floor is granted to its first bucket.
+            let granted = item.region_of(placement.region).filter(|_| place.position == 0);
+            let stock = StockCounters::with_floor(granted.map_or(0, |region| region.floor.units()));
+            missing.push(Bucket::new(bucket, placement.region, place, stock));
         }
-    }
-
-    /// Updates a region. Applies a change of its floor to its first bucket, if that is on this
-    /// shard.
-    fn set_region(&mut self, key: ItemKey, info: &RegionInfo) {
-        let Ledger { items, buckets, context, .. } = self;
-        let Some(item) = items.get_mut(&key) else { return };
-        let first = item.first_of(info.ordinal).map(|first| bucket_ref(key, first.bucket));
-        let known = item.record.regions.iter_mut().find(|known| known.ordinal == info.ordinal);
-        let Some(region) = known else {
-            item.record.regions.reserve_exact(1);
-            item.record.regions.push(RegionRecord::new(info));
-            return;
-        };
-        let was = std::mem::replace(&mut region.floor, info.floor);
-        region.closed = info.closed;
-        let Some(bucket) = first.and_then(|first| buckets.get_mut(&first)) else { return };
-        let (more, less) = (info.floor.saturating_sub(was), was.saturating_sub(info.floor));
-        if more == 0 && less == 0 {
-            return;
+        for bucket in missing {
+            self.add_bucket(bucket);
         }
-        bucket.touch(context);
-        let stock = &mut bucket.stock;
-        let paid = more.min(region.owed);
-        region.owed = region.owed.saturating_sub(paid);
-        stock.floor = stock.floor.saturating_add(more.saturating_sub(paid));
-        let lifted = less.min(stock.floor);
-        stock.floor = stock.floor.saturating_sub(lifted);
-        region.owed = region.owed.saturating_add(less.saturating_sub(lifted));
-        // A lower floor frees units for other regions.
-        stock.credits = stock.credits.saturating_add(lifted);
     }
 
     /// Refuses while a lowering or a deletion is in progress.
@@ -138,16 +108,15 @@ pub(crate) fn require_in(region: &str, is_valid: bool, part: &str, rule: &str) -
 }
 
 pub(crate) fn check_floor(region: &str, plan: &RegionPlan) -> Checked<()> {
-    require_in(region, plan.floor <= plan.quota, "floor", "must be at most the quota")
+    require_in(region, plan.covers_floor(), "floor", "must be at most the quota")
 }
 
-pub(crate) fn sum_of_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
-    let mut sum = 0_u64;
+/// Validates the quotas, and returns their sum.
+pub(crate) fn check_quotas(regions: &BTreeMap<String, RegionPlan>) -> Checked<u64> {
     for (name, plan) in regions {
         validate::stock(&format!("regions.{name}.quota"), plan.quota)?;
-        sum = sum.saturating_add(plan.quota);
     }
-    Ok(sum)
+    Ok(sum_of_quotas(regions.values()))
 }
 
 pub(crate) fn check_layout_size(

@@ -22,7 +22,7 @@ impl Ledger {
             }
         }
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)) {
-            bucket.earmark = units;
+            bucket.stock.set_earmark(units);
         }
     }
 

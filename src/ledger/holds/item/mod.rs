@@ -15,6 +15,7 @@ pub(crate) mod map;
 pub(crate) mod names;
 mod pages;
 pub(crate) mod recovery_pause;
+mod regions;
 pub(crate) mod revisions;
 pub(crate) mod sale_window;
 pub(crate) mod settings;
@@ -27,7 +28,9 @@ use serde::{Deserialize, Serialize};
 use self::adjustments::RecordedChange;
 use self::definition::StoredDefinition;
 use crate::compact::{LazyBox, SmallMap};
+use crate::holds::bucket::PlaceInRegion;
 use crate::holds::record::RuleSet;
+use crate::stock::RegionFloor;
 use crate::{
     BucketId, BucketPlacement, Configure, CopyView, Definition, ItemName, ItemNumber, ItemRef,
     ItemView, LowerBegin, Mode, RegionInfo, RegionOrdinal, RegionPlan, ShardId, UnixMs,
@@ -76,22 +79,18 @@ pub(crate) struct RegionRecord {
     pub(crate) default: bool,
     /// Whether the region refuses new holds. Existing holds and keys remain valid.
     pub(crate) closed: bool,
-    /// The floor granted to the region's first bucket.
-    pub(crate) floor: u64,
-    /// Floor that was revoked while in other buckets. The first bucket cancels it on arrival. Zero
-    /// unless that bucket is on this shard.
-    pub(crate) owed: u64,
+    pub(crate) floor: RegionFloor,
 }
 
 impl RegionRecord {
     pub(crate) fn new(info: &RegionInfo) -> RegionRecord {
         let RegionInfo { ordinal, name, default, closed, floor } = info.clone();
-        RegionRecord { ordinal, name: name.into(), default, closed, floor, owed: 0 }
+        RegionRecord { ordinal, name: name.into(), default, closed, floor: RegionFloor::new(floor) }
     }
 
     pub(crate) fn info(&self) -> RegionInfo {
-        let RegionRecord { ordinal, name, default, closed, floor, owed: _ } = self.clone();
-        RegionInfo { ordinal, name: (*name).to_owned(), default, closed, floor }
+        let RegionRecord { ordinal, name, default, closed, floor } = self.clone();
+        RegionInfo { ordinal, name: (*name).to_owned(), default, closed, floor: floor.units() }
     }
 }
 
@@ -216,16 +215,18 @@ impl StoredItem {
     /// Returns the floor that a bucket owes. Only a region's first bucket can owe any.
     pub(crate) fn floor_owed(&self, bucket: BucketId, region: RegionOrdinal) -> u64 {
         let first = self.first_of(region).filter(|first| first.bucket == bucket);
-        first.and_then(|_| self.region_of(region)).map_or(0, |region| region.owed)
+        first.and_then(|_| self.region_of(region)).map_or(0, |region| region.floor.owed())
     }
 
-    /// Returns a bucket's position among its region's buckets, and their number.
-    pub(crate) fn place_in_region(&self, placement: &BucketPlacement) -> (u16, u16) {
-        let of_region = self.record.layout.iter().filter(|other| other.region == placement.region);
-        of_region.fold((0_u16, 0_u16), |(place, places), other| {
-            let before = u16::from(other.bucket < placement.bucket);
-            (place.saturating_add(before), places.saturating_add(1))
-        })
+    pub(crate) fn place_in_region(&self, placement: &BucketPlacement) -> PlaceInRegion {
+        let mut place = PlaceInRegion { position: 0, buckets: 0 };
+        for other in self.record.layout.iter().filter(|other| other.region == placement.region) {
+            place.buckets = place.buckets.saturating_add(1);
+            if other.bucket < placement.bucket {
+                place.position = place.position.saturating_add(1);
+            }
+        }
+        place
     }
 
     /// Returns whether the home shard's leader has pending work for the item.

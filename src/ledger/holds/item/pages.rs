@@ -1,9 +1,10 @@
 //! The page of an item.
 //!
-//! The record is encoded by position, with the old form of its definition (`format/frozen/item.rs`). If
-//! that form lacks a setting, the definition follows once more, tagged and without its metadata. So
-//! the pages of versions 1 to 5 keep their bytes, and a later setting needs no change here.
-//! The page of an item that was resumed after a recovery ends with one more byte.
+//! The record is encoded by position, with the old form of its definition
+//! (`format/frozen/item.rs`). If that form lacks a setting, the definition follows once more,
+//! tagged and without its metadata. So the pages of versions 1 to 5 keep their bytes, and a later
+//! setting needs no change here. The page of an item that was resumed after a recovery ends with
+//! one more byte.
 
 use std::sync::Arc;
 

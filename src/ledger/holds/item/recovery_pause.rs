@@ -59,7 +59,7 @@ impl Ledger {
             return Some(item.has_first_pause());
         }
         let is_empty =
-            item.record.layout.len() == 1 && self.buckets_of(key).all(|it| it.units() == 0);
+            item.record.layout.len() == 1 && self.buckets_of(key).all(|it| it.stock.units() == 0);
         (!item.has_first_pause() && !is_empty).then_some(false)
     }
 

@@ -21,14 +21,14 @@ const UNRECORDED_REVISION: u64 = 1_000_000_000;
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DeletedRevisions {
     /// An upper bound for every name that `by_name` does not list.
-    floor: u64,
+    unlisted: u64,
     /// Last revisions by hash of the name. A collision only makes an item start higher.
     by_name: BTreeMap<u64, u64>,
 }
 
 impl DeletedRevisions {
     fn last(&self, name: &ItemName) -> u64 {
-        self.by_name.get(&name_hash(name)).copied().unwrap_or(0).max(self.floor)
+        self.by_name.get(&name_hash(name)).copied().unwrap_or(0).max(self.unlisted)
     }
 
     fn insert(&mut self, name: &ItemName, revision: u64) {
@@ -38,19 +38,19 @@ impl DeletedRevisions {
 
     /// Adds the deleted items of another shard.
     pub(crate) fn merge(&mut self, other: &DeletedRevisions) {
-        self.floor = self.floor.max(other.floor);
+        self.unlisted = self.unlisted.max(other.unlisted);
         for (name, revision) in &other.by_name {
             let last = self.by_name.entry(*name).or_default();
             *last = (*last).max(*revision);
         }
-        self.by_name.retain(|_, last| *last > self.floor);
+        self.by_name.retain(|_, last| *last > self.unlisted);
         self.trim();
     }
 
     fn trim(&mut self) {
         while self.by_name.len() > NAMES_MAX {
-            self.floor = self.by_name.values().copied().min().unwrap_or(self.floor);
-            self.by_name.retain(|_, last| *last > self.floor);
+            self.unlisted = self.by_name.values().copied().min().unwrap_or(self.unlisted);
+            self.by_name.retain(|_, last| *last > self.unlisted);
         }
     }
 }
@@ -64,15 +64,15 @@ impl Ledger {
     pub(crate) fn start_tracking_revisions(&mut self) {
         let created = self.next_item.saturating_sub(1);
         let live = self.names.values().filter(|key| key.0 == self.context.shard).count() as u64;
-        let floor = if created > live { UNRECORDED_REVISION } else { 0 };
-        self.revisions.update(&mut self.context, |revisions| revisions.floor = floor);
+        let last = if created > live { UNRECORDED_REVISION } else { 0 };
+        self.revisions.update(&mut self.context, |revisions| revisions.unlisted = last);
     }
 
     /// Raises the last revision of every name, also of those that only a lost log has used.
     pub(crate) fn skip_deleted_revisions(&mut self, step: u64) {
         if self.has_v4_rules() {
-            self.revisions.update(&mut self.context, |DeletedRevisions { floor, by_name }| {
-                for last in by_name.values_mut().chain([floor]) {
+            self.revisions.update(&mut self.context, |DeletedRevisions { unlisted, by_name }| {
+                for last in by_name.values_mut().chain([unlisted]) {
                     *last = last.saturating_add(step);
                 }
             });

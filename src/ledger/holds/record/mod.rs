@@ -1,7 +1,7 @@
 //! A record: a hold, which is also its placement's receipt, or a voided key.
 //!
-//! Records are stored encoded (`holds/record/encoding.rs`) in chunks (`holds/slot/chunk.rs`). [`HoldRecord`] is
-//! the decoded form, which borrows its strings.
+//! Records are stored encoded (`holds/record/encoding.rs`) in chunks (`holds/slot/chunk.rs`).
+//! [`HoldRecord`] is the decoded form, which borrows its strings.
 
 pub(crate) mod encoding;
 pub(crate) mod parts;

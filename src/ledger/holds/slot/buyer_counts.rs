@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use smallvec::SmallVec;
 
 use super::table::{ProbeTable, TableEntry};
-use crate::holds::bucket::shift;
+use crate::stock::shift;
 
 /// A buyer's hash, with the lowest bit reserved for a flag. Never zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -326,7 +326,7 @@ impl Ledger {
         let rule = "cannot be added to an item of several buckets: create the item with it";
         require(item.record.layout.len() == 1, "includes", rule)?;
         let is_unused =
-            self.buckets_of(key).all(|it| (it.live(self.now().0), it.stock.sold) == (0, 0))
+            self.buckets_of(key).all(|it| (it.live(self.now().0), it.stock.sold()) == (0, 0))
                 && self.context.waiting.totals(first_bucket(key)).units == 0;
         require(is_unused, "includes", "cannot be added while units are held, sold or waited for")
     }

@@ -224,6 +224,12 @@ pub fn is_line_key(key: &str) -> bool {
 }
 
 impl HoldRecord<'_> {
+    /// Returns whether the record is a line of a cart.
+    #[inline]
+    pub(crate) fn is_line(&self) -> bool {
+        self.parts.has::<LinePart>()
+    }
+
     /// Returns whether the record is a live cart that does not have all its lines yet.
     pub(crate) fn is_gathering(&self, now: u64) -> bool {
         self.status_at(now) == RecordStatus::Held

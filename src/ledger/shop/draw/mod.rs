@@ -102,7 +102,7 @@ impl<'a> DrawRef<'a> {
         buckets.fold(DrawStock { total, held: 0, sold: 0 }, |sum, bucket| DrawStock {
             total: sum.total.saturating_sub(bucket.earmarked(now)),
             held: sum.held.saturating_add(bucket.live(now)),
-            sold: sum.sold.saturating_add(bucket.stock.sold),
+            sold: sum.sold.saturating_add(bucket.stock.sold()),
         })
     }
 
@@ -145,13 +145,14 @@ impl Bucket {
     fn earlier_use(&self) -> ItemUse {
         let slots = &self.holds.slots;
         let mut records = slots.iter().flat_map(|(_, slot)| slot.summaries_from(0));
-        // A forgotten record leaves a floor or a gap. If it was a hold, its units were credited.
+        // A forgotten record leaves a watermark or a gap. If it was a hold, its units were
+        // credited.
         let has_gap = |slot: &HoldSlot| slot.summaries_from(0).next().is_some_and(|it| it.0 > 1);
-        let has_forgotten = !slots.floors.is_empty() || slots.iter().any(|it| has_gap(it.1));
-        let accepted = self.pairs.iter().map(|(_, pair)| pair.accepted);
-        let came_in = accepted.fold(self.stock.received, u64::saturating_add);
-        let has_forgotten_holds = has_forgotten && self.stock.credits > came_in;
-        if self.stock.sold > 0
+        let has_forgotten = !slots.watermarks.is_empty() || slots.iter().any(|it| has_gap(it.1));
+        let accepted = self.stock.pairs().iter().map(|(_, pair)| pair.accepted);
+        let came_in = accepted.fold(self.stock.received(), u64::saturating_add);
+        let has_forgotten_holds = has_forgotten && self.stock.credits() > came_in;
+        if self.stock.sold() > 0
             || has_forgotten_holds
             || records.any(|(_, record)| record.status != RecordStatus::Voided)
         {
@@ -227,7 +228,7 @@ impl Ledger {
         let Some((key, StoredItem { record, .. })) = existing else { return Ok(()) };
         let is_unused = self.buckets_of(key).all(|bucket| match self.has_v6_rules() {
             true => bucket.earlier_use() != ItemUse::Holds,
-            false => bucket.is_forgotten() && bucket.stock.sold == 0,
+            false => bucket.is_forgotten() && bucket.stock.sold() == 0,
         });
         require(is_unused, "draw", "cannot be added to an item that has had holds")?;
         // The home shard does not know the holds of the other shards.

@@ -1,7 +1,7 @@
 //! History: the sales that have left memory, and can come back.
 //!
-//! Where the ledger would forget a row (`shop/order/rows.rs`), `Archive` *files* it into a *volume*. A
-//! call that may change a filed row first brings it back through the log, by `Recall`.
+//! Where the ledger would forget a row (`shop/order/rows.rs`), `Archive` *files* it into a
+//! *volume*. A call that may change a filed row first brings it back through the log, by `Recall`.
 //!
 //! | law | kept by |
 //! |---|---|

@@ -30,6 +30,11 @@ impl RecordPart for Recalled {
 }
 
 impl HoldRecord<'_> {
+    #[inline]
+    pub(crate) fn is_recalled(&self) -> bool {
+        self.parts.has::<Recalled>()
+    }
+
     /// Returns whether the record answers its placing key.
     #[inline]
     pub(crate) fn has_key(&self) -> bool {
@@ -58,7 +63,7 @@ impl Ledger {
                 continue;
             }
             let bucket = self.buckets.get(&key)?;
-            let left = forgotten.entry(key).or_insert(bucket.stock.sold_forgotten);
+            let left = forgotten.entry(key).or_insert(bucket.stock.sold_forgotten());
             *left = left.checked_sub(record.sold)?;
             let was_filed = record.is_retained()
                 && !record.status.is_live()

@@ -200,7 +200,7 @@ impl Ledger {
             total: home.total.saturating_sub(bucket.deficit()),
             free: bucket.sellable(now.0),
             held: bucket.live(now.0),
-            sold: bucket.stock.sold,
+            sold: bucket.stock.sold(),
             links,
             obstacle: first_link.err().and_then(refusal),
         })

@@ -72,13 +72,13 @@ impl Ledger {
         // The timers of deleted items come first.
         let erasing = self.context.forget.iter().take_while(|(_, key)| self.is_erasing(*key));
         let mut buckets = erasing.filter_map(|(_, key)| self.buckets.get(key));
-        self.has_v9_rules() && buckets.any(|it| it.shipped() < it.stock.sold)
+        self.has_v9_rules() && buckets.any(|it| it.shipped() < it.stock.sold())
     }
 
     pub(crate) fn set_must_tell_orders(&mut self, key: BucketRef, must_tell: bool) {
         if let Some(bucket) = self.buckets.get_mut(&key) {
             bucket.touch(&mut self.context);
-            bucket.stock.must_tell_orders = must_tell;
+            bucket.must_tell_orders = must_tell;
         }
         self.schedule_forgetting(key);
     }

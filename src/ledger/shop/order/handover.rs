@@ -1,7 +1,7 @@
 //! Edits and exchanges: an order that takes over units of a predecessor in the same command.
 //!
-//! `holds/hold/replace.rs` has the predecessor's half. Its units are *credited* to the order by bucket,
-//! and the rules of a replacement then apply to each item alone.
+//! `holds/hold/replace.rs` has the predecessor's half. Its units are *credited* to the order by
+//! bucket, and the rules of a replacement then apply to each item alone.
 //!
 //! | predecessor | credit |
 //! |---|---|

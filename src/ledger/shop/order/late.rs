@@ -60,7 +60,7 @@ impl Ledger {
         order.head.record.parts.get::<CartPart>().filter(|cart| cart.is_gathered)?;
         let is_unchanged = |HoldRef { item, bucket, record, .. }: &HoldRef<'_>| {
             matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
-                && self.sells_at_home(item, bucket.stock.region)
+                && self.sells_at_home(item, bucket.region)
                 && !item.is_dormant(bucket.key)
                 && item.draw_rules().is_none()
                 && bucket.hall.is_some() == record.parts.has::<HoldUnits>()

@@ -1,5 +1,5 @@
-//! The return of a whole order. `shop/cart/returns.rs` passes it on to the lines, which a local order
-//! does within the command.
+//! The return of a whole order. `shop/cart/returns.rs` passes it on to the lines, which a local
+//! order does within the command.
 
 use super::Carried;
 use super::shipping::awaits_shipment;

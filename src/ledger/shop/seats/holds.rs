@@ -111,7 +111,7 @@ impl Bucket {
         if let Some(after) = after {
             hall.occupy(after, hold, context.index);
         }
-        self.earmark = hall.blocked();
+        self.stock.set_earmark(hall.blocked());
         if let Some(sale) = before.filter(|it| it.is_sold && !planted(Fault::ResellsReturned)) {
             self.block_returned(sale, false, context);
         }

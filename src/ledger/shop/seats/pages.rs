@@ -84,7 +84,7 @@ impl Bucket {
         if let Some(new) = hall.record(number) {
             context.add_to_digest(page, |out| new.encode(out));
         }
-        self.earmark = hall.blocked();
+        self.stock.set_earmark(hall.blocked());
     }
 
     /// Raises the revision of every section.
@@ -159,7 +159,7 @@ fn load_hall(
             }
         }
     }
-    bucket.earmark = hall.blocked();
+    bucket.stock.set_earmark(hall.blocked());
     bucket.hall = Some(Box::new(hall));
     Some(())
 }

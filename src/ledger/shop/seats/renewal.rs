@@ -1,5 +1,5 @@
-//! The seats of a renewed order (`shop/order/renewal.rs`). The buyer has seen them, so a wish for the
-//! best ones gets those of its expired line or none, while that line is remembered.
+//! The seats of a renewed order (`shop/order/renewal.rs`). The buyer has seen them, so a wish for
+//! the best ones gets those of its expired line or none, while that line is remembered.
 
 use super::holds::HoldUnits;
 use super::rules::fingerprint;

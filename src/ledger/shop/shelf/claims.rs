@@ -128,7 +128,7 @@ impl ClaimIndex {
 impl Bucket {
     fn needs_claim_queue(&self) -> bool {
         let may_lack_units = self.shelf_allowance() > 0 || self.has_oversold_shelf();
-        (self.has_claim_queue || may_lack_units) && self.shipped() < self.stock.sold
+        (self.has_claim_queue || may_lack_units) && self.shipped() < self.stock.sold()
     }
 
     /// Reads the claims from the records.

@@ -76,7 +76,7 @@ impl HoldSlot {
 impl Bucket {
     /// Returns whether more units are sold than have shipped or are on the shelf.
     pub(super) fn has_oversold_shelf(&self) -> bool {
-        self.real_units() < self.stock.sold
+        self.real_units() < self.stock.sold()
     }
 
     pub(super) fn units_on_shelf(&self) -> u64 {

@@ -16,13 +16,13 @@ use crate::{BucketRef, Ledger};
 impl Bucket {
     /// Returns the excess of an item that is not tracked.
     pub(crate) fn deficit(&self) -> u64 {
-        if self.is_tracked() { 0 } else { self.excess() }
+        if self.is_tracked() { 0 } else { self.stock.excess() }
     }
 
     /// Returns the held and sold units that an untracked item lacks, if it has a deficit. Of its
     /// units, `held` count as held.
     pub(crate) fn untracked_short(&self, held: u64) -> Option<u64> {
-        let promised = held.saturating_add(self.stock.sold);
+        let promised = held.saturating_add(self.stock.sold());
         (self.deficit() > 0).then(|| promised.saturating_sub_signed(self.wanted()))
     }
 
@@ -41,7 +41,7 @@ impl Ledger {
         let bucket = self.buckets.get_mut(&first_bucket(item));
         let Some(bucket) = bucket.filter(|_| units > 0) else { return };
         bucket.touch(&mut self.context);
-        bucket.stock.excess = bucket.excess().saturating_add(units);
+        bucket.stock.set_excess(bucket.stock.excess().saturating_add(units));
         self.shift_sole_total(item, units, 0);
     }
 
@@ -51,7 +51,7 @@ impl Ledger {
         let paid = bucket.deficit().min(delta.raise);
         if paid > 0 {
             bucket.touch(&mut self.context);
-            bucket.stock.excess = bucket.excess().saturating_sub(paid);
+            bucket.stock.set_excess(bucket.stock.excess().saturating_sub(paid));
         }
         TotalDelta { raise: delta.raise.saturating_sub(paid), ..delta }
     }
@@ -61,15 +61,14 @@ impl Ledger {
     pub(crate) fn end_covered_deficit(&mut self, key: BucketRef) {
         let Some(bucket) = self.buckets.get(&key) else { return };
         let (item, units) = ((key.home, key.item), bucket.deficit());
-        if !(1..=bucket.stock.available).contains(&units) || self.live_item(item).is_none() {
+        if !(1..=bucket.stock.available()).contains(&units) || self.live_item(item).is_none() {
             return;
         }
         self.shift_sole_total(item, 0, units);
         if let Some(Bucket { stock, .. }) = self.buckets.get_mut(&key) {
             // These units never existed, so they were neither received nor written off.
-            stock.received = stock.received.saturating_sub(units);
-            stock.written_off = stock.written_off.saturating_sub(units);
-            stock.excess = 0;
+            stock.annul_write_off(units);
+            stock.set_excess(0);
         }
     }
 

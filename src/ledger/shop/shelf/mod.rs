@@ -22,11 +22,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::TotalDelta;
 use crate::format::page::tagged::is_default;
-use crate::holds::bucket::{Bucket, StockCounters};
+use crate::holds::bucket::Bucket;
 use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
 use crate::validate::{Checked, infeasible, require};
-use crate::{Ledger, Obstacle, QUANTITY_MAX};
+use crate::{BucketId, Ledger, Obstacle, QUANTITY_MAX};
 
 /// The most units that count as lost. Any total can be added to it.
 const LOST_MAX: u64 = u64::MAX - QUANTITY_MAX;
@@ -59,21 +59,23 @@ pub(crate) struct Shelf {
 impl Shelf {
     /// Returns `None` if the bucket has nothing to store.
     pub(crate) fn of(bucket: &Bucket) -> Option<Shelf> {
-        let StockCounters { shelf, excess, must_tell_orders, .. } = bucket.stock;
+        let Bucket { shelf, must_tell_orders, .. } = *bucket;
+        let excess = bucket.stock.excess();
         let (allowance, lost) = shelf.map_or((0, None), |shelf| (shelf.allowance, shelf.lost));
         let untracked = shelf.is_none();
-        (!untracked || excess > 0 || must_tell_orders || !bucket.reported.is_empty()).then(|| {
-            let reported = bucket.reported.iter().map(|(from, units)| (*from, *units)).collect();
+        (!untracked || excess > 0 || must_tell_orders || bucket.stock.has_reports()).then(|| {
+            let reported = bucket.stock.reports().map(|(from, units)| (from.0, units)).collect();
             Shelf { allowance, excess, lost, untracked, reported, must_tell_orders }
         })
     }
 
-    pub(crate) fn load_into(self, Bucket { stock, reported, .. }: &mut Bucket) {
+    pub(crate) fn load_into(self, bucket: &mut Bucket) {
         let tracked = TrackedShelf { allowance: self.allowance, lost: self.lost };
-        (stock.shelf, stock.excess) = ((!self.untracked).then_some(tracked), self.excess);
-        stock.must_tell_orders = self.must_tell_orders;
+        bucket.shelf = (!self.untracked).then_some(tracked);
+        bucket.must_tell_orders = self.must_tell_orders;
+        bucket.stock.set_excess(self.excess);
         for (from, units) in self.reported {
-            reported.insert(from, units);
+            bucket.stock.note_report(BucketId(from), units);
         }
     }
 }
@@ -104,22 +106,16 @@ pub(crate) fn signed(units: u64) -> i64 {
 impl Bucket {
     /// Returns whether the item has had a count or an allowance.
     pub(crate) fn is_tracked(&self) -> bool {
-        self.stock.shelf.is_some()
-    }
-
-    /// Returns the number of free units that must stay off sale.
-    #[inline]
-    pub(crate) fn excess(&self) -> u64 {
-        self.stock.excess
+        self.shelf.is_some()
     }
 
     pub(crate) fn shelf_allowance(&self) -> i64 {
-        self.stock.shelf.map_or(0, |shelf| shelf.allowance)
+        self.shelf.map_or(0, |shelf| shelf.allowance)
     }
 
     /// Returns the wanted total of an item's only bucket. It is the total less the excess.
     pub(crate) fn wanted(&self) -> i64 {
-        signed(self.units()).saturating_sub_unsigned(self.excess())
+        signed(self.stock.units()).saturating_sub_unsigned(self.stock.excess())
     }
 
     /// Returns the units of a tracked item that are both available and on its shelf.
@@ -129,13 +125,13 @@ impl Bucket {
 
     /// Returns the units that were written off, without changes of the allowance.
     pub(crate) fn lost(&self) -> u64 {
-        self.stock.shelf.and_then(|shelf| shelf.lost).unwrap_or(self.stock.written_off)
+        self.shelf.and_then(|shelf| shelf.lost).unwrap_or(self.stock.written_off())
     }
 
     /// Returns the received units that go with [`Bucket::lost`].
     pub(crate) fn received_with_lost(&self) -> u64 {
-        let StockCounters { received, written_off, shelf, .. } = self.stock;
-        let lost = shelf.and_then(|shelf| shelf.lost);
+        let (received, written_off) = (self.stock.received(), self.stock.written_off());
+        let lost = self.shelf.and_then(|shelf| shelf.lost);
         lost.map_or(received, |lost| received.saturating_sub(written_off).saturating_add(lost))
     }
 
@@ -147,7 +143,7 @@ impl Bucket {
 
     /// Returns the units that would be for sale if every hold ended unsold.
     pub(crate) fn unsold(&self) -> u64 {
-        self.stock.available.saturating_add(self.stock.held).saturating_sub(self.excess())
+        self.stock.available().saturating_add(self.stock.held()).saturating_sub(self.stock.excess())
     }
 
     /// Returns whether the end of a live hold can put a unit on sale.
@@ -157,9 +153,9 @@ impl Bucket {
 
     /// Returns the figures of a tracked item, of whose units `held` count as held.
     pub(crate) fn shelf_figures(&self, held: u64) -> Option<ShelfFigures> {
-        let (allowance, shipped) = (self.stock.shelf?.allowance, self.shipped());
+        let (allowance, shipped) = (self.shelf?.allowance, self.shipped());
         let on_hand = self.wanted().saturating_sub(allowance).saturating_sub_unsigned(shipped);
-        let promised = held.saturating_add(self.stock.sold).saturating_sub(shipped);
+        let promised = held.saturating_add(self.stock.sold()).saturating_sub(shipped);
         let short = signed(promised).saturating_sub(on_hand).max(0).unsigned_abs();
         Some(ShelfFigures { shipped, on_hand, allowance, short })
     }
@@ -173,13 +169,13 @@ impl Bucket {
     /// Refuses a change after which a figure would exceed what callers can read exactly.
     pub(crate) fn check_shelf(&self, field: &str, change: ShelfChange) -> Checked<()> {
         let ShelfChange { wanted, allowance, .. } = change;
-        let raise = wanted.saturating_sub_unsigned(self.units()).max(0).unsigned_abs();
-        if wanted > signed(QUANTITY_MAX) || self.stock.received.checked_add(raise).is_none() {
+        let raise = wanted.saturating_sub_unsigned(self.stock.units()).max(0).unsigned_abs();
+        if wanted > signed(QUANTITY_MAX) || self.stock.received().checked_add(raise).is_none() {
             return infeasible(field, Obstacle::LargestTotal);
         }
         // The shelf is fullest now, and emptiest once every unit that can be sold has shipped.
         let unshipped = wanted.saturating_sub(allowance);
-        let most = signed(self.units()).max(wanted);
+        let most = signed(self.stock.units()).max(wanted);
         let figures = [unshipped, unshipped.saturating_sub(most), wanted.saturating_sub(most)];
         let fits = figures.iter().all(|figure| figure.unsigned_abs() <= QUANTITY_MAX);
         require(fits, field, "must keep `on_hand` and `short` within 9007199254740991 of zero")
@@ -196,7 +192,10 @@ impl Ledger {
     pub(crate) fn shelf_of(&self, item: ItemKey) -> Option<ShelfFigures> {
         let bucket = self.tracked(item)?;
         let own = bucket.shelf_figures(bucket.live(self.context.now.0))?;
-        Some(ShelfFigures { shipped: own.shipped.saturating_add(bucket.units_elsewhere()), ..own })
+        Some(ShelfFigures {
+            shipped: own.shipped.saturating_add(bucket.stock.units_elsewhere()),
+            ..own
+        })
     }
 
     /// Makes an item tracked, and brings its total as near to the wanted one as its holds allow.
@@ -205,13 +204,14 @@ impl Ledger {
         let ShelfChange { item, wanted, allowance } = change;
         let counts_losses = self.has_v7_rules();
         let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
-        let (old, promised) = (bucket.units(), bucket.stock.held.saturating_add(bucket.stock.sold));
+        let (old, promised) =
+            (bucket.stock.units(), bucket.stock.held().saturating_add(bucket.stock.sold()));
         let total = signed(promised).max(wanted);
         let excess = total.abs_diff(wanted);
         bucket.touch(&mut self.context);
         let lost = counts_losses.then(|| bucket.lost_after(change));
-        bucket.stock.shelf = Some(TrackedShelf { allowance, lost });
-        bucket.stock.excess = excess;
+        bucket.shelf = Some(TrackedShelf { allowance, lost });
+        bucket.stock.set_excess(excess);
         let total = total.unsigned_abs();
         self.shift_sole_total(item, total.saturating_sub(old), old.saturating_sub(total));
     }

@@ -63,7 +63,7 @@ impl Ledger {
             && bucket.has_stock()
             && !bucket.is_tracked()
             && bucket.hall.is_none()
-            && bucket.shipped() < bucket.stock.sold
+            && bucket.shipped() < bucket.stock.sold()
             && self.live_item(item).is_some_and(|it| it.ships());
         let slots = holds.slots.iter().take_while(move |_| is_searched);
         slots.filter(move |(number, _)| *number >= first_slot).flat_map(move |(number, slot)| {

@@ -11,13 +11,14 @@ use serde::{Deserialize, Serialize};
 use crate::Ledger;
 use crate::compact::SmallMap;
 use crate::holds::bucket::retention::KeptUntil;
-use crate::holds::bucket::{Bucket, HOUR_MS, shift};
+use crate::holds::bucket::{Bucket, HOUR_MS};
 use crate::holds::item::ItemKey;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::planted::{Fault, planted};
 use crate::shop::cart::ReturnTotals;
 use crate::shop::history::Recalled;
+use crate::stock::shift;
 
 /// The record part with the running total of a hold's shipped units.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -139,7 +140,7 @@ impl ShipShare {
 impl Bucket {
     /// Returns the units that have left, including those of forgotten sales.
     pub(crate) fn shipped(&self) -> u64 {
-        self.holds.shipped.saturating_add(self.stock.sold_forgotten)
+        self.holds.shipped.saturating_add(self.stock.sold_forgotten())
     }
 
     /// Returns whether a count would find sold units of this record.

@@ -44,7 +44,7 @@ impl Ledger {
     pub(crate) fn check_not_promised(&self, bucket: &Bucket) -> Checked<()> {
         let Some(list) = self.context.waiting.lists.get(&bucket.key) else { return Ok(()) };
         let free = bucket.sellable(self.context.now.0);
-        let promised = if planted(Fault::DueUnitsSniped) { bucket.stock.available } else { free };
+        let promised = if planted(Fault::DueUnitsSniped) { bucket.stock.available() } else { free };
         if list.first_covered_by(promised).is_none() {
             return Ok(());
         }

@@ -98,7 +98,7 @@ impl Ledger {
     fn prefetch_offers(&self, key: BucketRef, steps: u32) {
         let found = self.context.waiting.lists.get(&key).zip(self.buckets.get(&key));
         let Some((list, bucket)) = found else { return };
-        let count = bucket.stock.available.min(steps.into()) as usize;
+        let count = bucket.stock.available().min(steps.into()) as usize;
         let holds = list.oldest_of_smallest_quantity().take(count);
         let chunks = holds.filter_map(|it| bucket.slot(it.slot)?.chunk(chunk_of(it.sequence)));
         let chunks: SmallVec<[_; STEPS_AT_START as usize]> = chunks.collect();
@@ -143,7 +143,7 @@ impl Ledger {
 impl Bucket {
     /// Gives a waiting hold its units, which must be free.
     fn offer(&mut self, hold: WaitListEntry, context: &mut LedgerContext) {
-        while self.stock.available < hold.quantity.into() && self.sweep_first(context) {
+        while self.stock.available() < hold.quantity.into() && self.sweep_first(context) {
             context.waiting.steps = context.waiting.steps.saturating_add(1);
         }
         let (now, revision) = (context.now.0, context.index.0);

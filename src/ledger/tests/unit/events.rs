@@ -73,7 +73,7 @@ impl Fold {
         assert_eq!(self.items[&name()], (item.revision, item.total, item.mode));
         for bucket in ledger.buckets_of((item.home, item.number)) {
             let stock = &bucket.stock;
-            assert_eq!(self.stock[&bucket.key], [stock.available, stock.held, stock.sold]);
+            assert_eq!(self.stock[&bucket.key], [stock.available(), stock.held(), stock.sold()]);
         }
         let all =
             Query::Holds { name: name(), buyer: None, state: None, after: None, limit: 9_999 };

@@ -1,8 +1,9 @@
 //! One shard's history on this node: the files of its volumes, and their index.
 //!
-//! The ledger's list says which volumes exist (`ledger/shop/history/`). The files never change, and any
-//! member's copy is as good as another. The index and the filter are derived from them, and may be
-//! lost at any time; each says which volumes it covers, so that no lookup is silently incomplete.
+//! The ledger's list says which volumes exist (`ledger/shop/history/`). The files never change, and
+//! any member's copy is as good as another. The index and the filter are derived from them, and may
+//! be lost at any time; each says which volumes it covers, so that no lookup is silently
+//! incomplete.
 //!
 //! Nothing here can reach the ledger's state. A node with damaged history keeps voting and selling.
 

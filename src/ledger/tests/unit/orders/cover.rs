@@ -21,7 +21,7 @@ fn shortages_by_sorting(ledger: &Ledger, bucket: &Bucket) -> Vec<(RecordAddress,
         (placed_at, order.map(|id| (id.slot, id.sequence)), *at)
     });
     let real = (bucket.wanted() - bucket.shelf_allowance()).max(0).unsigned_abs();
-    let is_short = real < bucket.stock.sold;
+    let is_short = real < bucket.stock.sold();
     let mut left = real.saturating_sub(bucket.shipped());
     let mut has_run_out = left == 0;
     let mut shortages = Vec::new();

@@ -198,7 +198,7 @@ fn final_refusal_survives_a_reload_and_names_its_item_in_any_sequence() {
     assert_eq!((shop.free("a"), shop.free("b")), (18, 9));
 }
 
-/// The holds of another buyer raised the floor of all empty slots past the lost id.
+/// The holds of another buyer raised the watermark of all empty slots past the lost id.
 #[test]
 fn lost_hold_is_ignored_whenever_other_slots_are_emptied() {
     for is_emptied_first in [false, true] {

@@ -1,6 +1,7 @@
 //! One test for each rule of distinct items.
 
 use super::*;
+use crate::stock::TakenUnits;
 
 #[test]
 fn named_units_are_held_all_or_none() {
@@ -249,7 +250,7 @@ fn bitmaps_that_contradict_the_counters_pause_the_item() {
     let mut hall = Theatre::of_one_row(4);
     let key = holds::item::lookup::first_bucket((ShardId(0), ItemNumber(1)));
     let stock = &mut hall.shard.ledger.buckets.get_mut(&key).expect("its bucket").stock;
-    (stock.available, stock.sold) = (3, 1);
+    stock.replace_taken(TakenUnits::default(), TakenUnits { held: 0, sold: 1 });
     hall.shard.one(1, place("ann", "k", 1));
     assert_eq!(hall.shard.ledger.figures().invariant_broken, 1);
 }

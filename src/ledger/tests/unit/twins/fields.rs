@@ -84,7 +84,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         touched_buckets: _,
         touched_items: _,
         erased_lines: _,
-        shares_floors: _,
+        shares_watermarks: _,
         budget: _,
         swept: _,
         unanswered: _,
@@ -121,13 +121,12 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
     let Bucket {
         // Stored.
         key: _,
-        stock: _,
-        pairs: _,
-        reported: _,
+        region: _,
+        place: _,
+        shelf: _,
+        must_tell_orders: _,
         // Derived. The slots' indexes of keys, buyers and deadlines are compared by their readers.
-        accepted,
-        sent,
-        earmark,
+        stock,
         is_book,
         tenant_hash,
         hall,
@@ -157,9 +156,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
     let slots = 0..several_shards().slots;
     let counts = (counts, Vec::from_iter(slots.map(|slot| holds.slots.next_sequence(slot))));
     (
-        accepted,
-        sent,
-        earmark,
+        stock.derived(),
         (is_book, tenant_hash),
         hall,
         counts,
@@ -182,17 +179,17 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ledger.items.iter().any(|(key, it)| key.0 != shard && !it.record.retired && is(it))
     };
     vec![
-        ("holds on a copy", bucket(&|it| it.key.home != shard && it.stock.held > 0)),
-        ("sales on a copy", bucket(&|it| it.key.home != shard && it.stock.sold > 0)),
+        ("holds on a copy", bucket(&|it| it.key.home != shard && it.stock.held() > 0)),
+        ("sales on a copy", bucket(&|it| it.key.home != shard && it.stock.sold() > 0)),
         ("a due hold", context.due.first().is_some_and(|first| first.0 <= now)),
         ("an unfinished clean-up", context.forget.first().is_some_and(|first| first.0 <= now)),
         ("sales without receipts", bucket(&|it| !it.holds.sales.is_empty())),
-        ("forgotten sales", bucket(&|it| it.stock.sold_forgotten > 0)),
+        ("forgotten sales", bucket(&|it| it.stock.sold_forgotten() > 0)),
         ("shipped units", bucket(&|it| it.holds.shipped > 0)),
         ("a parcel that came back", bucket(&|it| it.records().any(|(_, it)| it.came_back() > 0))),
         ("a sale that is kept for a retry", bucket(&|it| !it.holds.kept_until.is_empty())),
         ("a retention on a copy", copy(|it| it.settings().sold_retention_ms.is_some())),
-        ("a short item", bucket(&|it| it.excess() > 0)),
+        ("a short item", bucket(&|it| it.stock.excess() > 0)),
         (
             "a kept pre-order",
             bucket(&|it| it.records().any(|(_, sale)| sale.compacted && it.has_on_shelf(&sale))),
@@ -203,7 +200,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("a draw on a copy", copy(|it| it.draw_rules().is_some())),
         ("a manual transfer from a copy", copy(|it| !it.keys.is_empty())),
         ("an added region", item(|it| it.record.regions.len() > 2)),
-        ("a floor on a copy", bucket(&|it| it.key.home != shard && it.stock.floor > 0)),
+        ("a floor on a copy", bucket(&|it| it.key.home != shard && it.stock.floor() > 0)),
         ("stock in transit from a copy", context.unsettled.iter().any(|it| it.home != shard)),
         ("a copy that is behind", duty(|it| matches!(it, Duty::Configure { .. }))),
         ("a dormant bucket with stock", duty(|it| matches!(it, Duty::Drain(_)))),
@@ -211,7 +208,7 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
             "a referred hold",
             bucket(&|it| it.records().any(|(_, it)| it.parts.has::<ReferredHold>())),
         ),
-        ("a reported write-off", bucket(&|it| it.all_reported() > 0)),
+        ("a reported write-off", bucket(&|it| it.stock.reports().any(|(_, units)| units > 0))),
         ("a lowering", duty(|it| matches!(it, Duty::Lower { .. }))),
         ("a deletion", duty(|it| matches!(it, Duty::Delete { .. }))),
         ("a copy to erase", duty(|it| matches!(it, Duty::Erase { .. }))),
@@ -219,9 +216,9 @@ pub(super) fn states(ledger: &Ledger) -> Vec<(&'static str, bool)> {
         ("adjustments", item(|it| it.record.layout.len() == 1 && !it.adjustments.is_empty())),
         ("a paused item", item(|it| it.record.mode == Mode::Paused)),
         ("a broken invariant", ledger.figures().invariant_broken > 0),
-        ("held seats", bucket(&|it| it.hall.is_some() && it.stock.held > 0)),
-        ("sold seats", bucket(&|it| it.hall.is_some() && it.stock.sold > 0)),
-        ("blocked seats", bucket(&|it| it.hall.is_some() && it.earmark > 0)),
+        ("held seats", bucket(&|it| it.hall.is_some() && it.stock.held() > 0)),
+        ("sold seats", bucket(&|it| it.hall.is_some() && it.stock.sold() > 0)),
+        ("blocked seats", bucket(&|it| it.hall.is_some() && it.stock.has_earmark())),
         ("a successor", bucket(&|it| it.records().any(|(_, it)| it.parts.has::<Predecessor>()))),
         (
             "seats on request",

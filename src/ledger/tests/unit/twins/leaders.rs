@@ -45,8 +45,8 @@ impl Market {
             Duty::Drain(from) => {
                 let ledger = self.ledger(own);
                 let Some(bucket) = ledger.buckets.get(&from) else { return };
-                let (to, quantity) = (BucketId(0), bucket.stock.available);
-                let (if_sent, same_region) = (bucket.pair(to).sent, bucket.stock.region.0 == 0);
+                let (to, quantity) = (BucketId(0), bucket.stock.available());
+                let (if_sent, same_region) = (bucket.stock.pair(to).sent, bucket.region.0 == 0);
                 let send =
                     SendStock { from, to, quantity, acked: 0, if_sent, same_region, bound: 90 };
                 self.send(own, Command::SendStock(send));
@@ -118,7 +118,7 @@ impl Market {
         let from = BucketRef { home: item.home, item: item.number, bucket: donor.bucket };
         let Some(bucket) = self.ledger(donor.shard).buckets.get(&from) else { return };
         let (to, same_region) = (receiver.bucket, donor.region == receiver.region);
-        let if_sent = bucket.pair(to).sent;
+        let if_sent = bucket.stock.pair(to).sent;
         let send = SendStock { from, to, quantity, acked: 0, if_sent, same_region, bound: 90 };
         let command = match key {
             Some(key) => {

@@ -9,9 +9,9 @@ pub(super) type BucketSums = BTreeMap<BucketRef, [i64; 4]>;
 
 pub(super) fn sums_of(ledger: &Ledger) -> BucketSums {
     let sums = |bucket @ Bucket { stock, hall, .. }: &Bucket| {
-        let off_sale = hall.as_ref().map_or(bucket.excess(), |hall| hall.blocked());
-        let unsold = (stock.available + stock.held) as i64 - off_sale as i64;
-        [unsold, stock.sold as i64, bucket.shipped() as i64, bucket.shelf_allowance()]
+        let off_sale = hall.as_ref().map_or(bucket.stock.excess(), |hall| hall.blocked());
+        let unsold = (stock.available() + stock.held()) as i64 - off_sale as i64;
+        [unsold, stock.sold() as i64, bucket.shipped() as i64, bucket.shelf_allowance()]
     };
     ledger.buckets.values().map(|bucket| (bucket.key, sums(bucket))).collect()
 }

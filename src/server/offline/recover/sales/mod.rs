@@ -1,7 +1,7 @@
 //! Records the sales that a shop knows to be paid, so that their units are not sold again.
 //!
-//! `ledger/shop/paid/` compares the rows with the ledgers. This folder confirms, places, ends and ships
-//! the missing ones.
+//! `ledger/shop/paid/` compares the rows with the ledgers. This folder confirms, places, ends and
+//! ships the missing ones.
 //!
 //! The law: every paid unit is recorded exactly once, or a row is listed and every item that it
 //! needs stays off sale. A row that could mean two things is therefore listed.

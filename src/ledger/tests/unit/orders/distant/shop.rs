@@ -353,7 +353,7 @@ impl DistantShop {
         let Some(ItemView { home, number, total, .. }) = self.item(item) else { return [0; 4] };
         let buckets = self.ledgers.iter().flat_map(|it| it.buckets_of((home, number)));
         buckets.fold([total, 0, 0, 0], |[total, free, sold, shipped], it| {
-            [total, free + it.stock.available, sold + it.stock.sold, shipped + it.shipped()]
+            [total, free + it.stock.available(), sold + it.stock.sold(), shipped + it.shipped()]
         })
     }
 

@@ -1,16 +1,16 @@
-//! A sale that leaves memory waits for no other, and leaves no floor of its own behind.
+//! A sale that leaves memory waits for no other, and leaves no watermark of its own behind.
 
 use super::*;
-use crate::holds::bucket::floors::EMPTY_SLOTS;
+use crate::holds::bucket::watermarks::EMPTY_SLOTS;
 use crate::holds::item::lookup::first_bucket;
 
 fn of_version_7() -> FilingShop {
     FilingShop::of(OrderShop::of_version(SchemaVersion::SEVENTH, 99, &unlimited()))
 }
 
-fn floors(shop: &FilingShop) -> BTreeMap<u16, u64> {
+fn watermarks(shop: &FilingShop) -> BTreeMap<u16, u64> {
     let (item, _) = shop.ledger.named(named("a").borrowed()).expect("an item");
-    shop.ledger.buckets.get(&first_bucket(item)).expect("a bucket").holds.slots.floors.to_tree()
+    shop.ledger.buckets.get(&first_bucket(item)).expect("a bucket").holds.slots.watermarks.to_tree()
 }
 
 #[test]
@@ -81,14 +81,14 @@ fn sales_that_version_7_has_kept_wait_a_week_for_the_choice_of_a_history() {
 }
 
 #[test]
-fn empty_slots_share_one_floor_from_the_upgrade_on_and_no_id_comes_twice() {
+fn empty_slots_share_one_watermark_from_the_upgrade_on_and_no_id_comes_twice() {
     let (mut shop, mut ids) = (of_version_7(), std::collections::BTreeSet::new());
     let mut abandon = |shop: &mut FilingShop, buyers: u64, day| {
         for buyer in 0..buyers {
             assert!(ids.insert(shop.grant(shop.single(&buyer.to_string(), "a", false)).id));
         }
         shop.reach_day(day);
-        Vec::from_iter(floors(shop).into_keys())
+        Vec::from_iter(watermarks(shop).into_keys())
     };
     assert_eq!(abandon(&mut shop, 20, 2), [0, 1, 2, 3]);
     shop.plain.version = SchemaVersion::EIGHTH;
@@ -99,13 +99,13 @@ fn empty_slots_share_one_floor_from_the_upgrade_on_and_no_id_comes_twice() {
 }
 
 #[test]
-fn loaded_slot_ignores_the_floor_that_has_risen_since_it_was_opened() {
+fn loaded_slot_ignores_the_watermark_that_has_risen_since_it_was_opened() {
     let mut shop = FilingShop::new();
     let sale = shop.buy(shop.single("ann", "a", false));
     let slot_of = |buyer: &str| shop.ledger.hashes(Some(buyer), "").slot;
     let other = ["bob", "cy", "di", "ed"].into_iter().find(|it| slot_of(it) != sale.id.slot);
     (0..5).for_each(|_| _ = shop.grant(shop.single(other.expect("a buyer"), "a", false)));
     shop.reach_day(2);
-    assert_eq!(floors(&shop), [(EMPTY_SLOTS, 6)].into());
+    assert_eq!(watermarks(&shop), [(EMPTY_SLOTS, 6)].into());
     assert_eq!(shop.grant(shop.single("ann", "a", false)).id.sequence, 2);
 }

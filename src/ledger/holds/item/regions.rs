@@ -1,0 +1,88 @@
+//! Applies changes of quotas and floors to an item's regions and buckets on this shard.
+//! `stock/quota.rs` and `stock/floor.rs` have the rules.
+
+use super::lookup::bucket_ref;
+use super::{ItemKey, RegionRecord};
+use crate::stock::RegionFloor;
+use crate::{BucketRef, Ledger, RegionInfo, RegionOrdinal};
+
+impl Ledger {
+    /// Adds or updates a region of a touched item. A change of the floor reaches the region's first
+    /// bucket, if that is on this shard.
+    pub(super) fn set_region(&mut self, key: ItemKey, info: &RegionInfo) {
+        let Ledger { items, buckets, context, .. } = self;
+        let Some(item) = items.get_mut(&key) else { return };
+        let first = item.first_of(info.ordinal).map(|first| bucket_ref(key, first.bucket));
+        let known = item.record.regions.iter_mut().find(|known| known.ordinal == info.ordinal);
+        let Some(region) = known else {
+            item.record.regions.reserve_exact(1);
+            item.record.regions.push(RegionRecord::new(info));
+            return;
+        };
+        region.closed = info.closed;
+        if region.floor.units() == info.floor {
+            return;
+        }
+        let mut first = first.and_then(|first| buckets.get_mut(&first));
+        if let Some(bucket) = &mut first {
+            bucket.touch(context);
+        }
+        region.floor.set(info.floor, first.map(|bucket| &mut bucket.stock));
+    }
+
+    /// Cancels floor that arrives in a bucket against that bucket's debt. Returns the rest.
+    pub(crate) fn pay_floor_debt(
+        &mut self,
+        bucket: BucketRef,
+        ordinal: RegionOrdinal,
+        floor: u64,
+    ) -> u64 {
+        let key = (bucket.home, bucket.item);
+        let owed = self.items.get(&key).map_or(0, |item| item.floor_owed(bucket.bucket, ordinal));
+        if owed == 0 || floor == 0 {
+            return floor;
+        }
+        let Some(item) = self.touch_item(key) else { return floor };
+        let region = item.record.regions.iter_mut().find(|region| region.ordinal == ordinal);
+        region.map_or(floor, |region| region.floor.pay_debt(floor))
+    }
+
+    /// Lowers the quotas of a spread item to its total, and each floor to its quota. A region may
+    /// have written off units that it had borrowed. The item must be touched.
+    pub(crate) fn fit_quotas(&mut self, key: ItemKey) {
+        let item = self.items.get_mut(&key).filter(|item| item.record.layout.len() > 1);
+        let Some(item) = item else { return };
+        let Some(home) = &mut item.record.home else { return };
+        let mut regions = Vec::from_iter(item.record.regions.iter().map(RegionRecord::info));
+        let mut units_left = home.total;
+        let mut has_lower_floor = false;
+        for region in &mut regions {
+            let Some(plan) = home.plans.get_mut(&region.name) else { continue };
+            if plan.fit_into(units_left) {
+                region.floor = plan.floor;
+                has_lower_floor = true;
+            }
+            units_left = units_left.saturating_sub(plan.quota);
+        }
+        if has_lower_floor {
+            item.revise_copies();
+            let layout = item.record.layout.clone();
+            self.apply_layout(key, &regions, layout);
+        }
+    }
+
+    /// Ends a touched item's floors on this shard, at its collapse. Its dormant buckets then begin
+    /// to send their stock.
+    pub(super) fn end_floors(&mut self, key: ItemKey) {
+        if let Some(item) = self.items.get_mut(&key) {
+            for region in &mut item.record.regions {
+                region.floor = RegionFloor::default();
+            }
+        }
+        for key in Vec::from_iter(self.buckets_of(key).map(|bucket| bucket.key)) {
+            let Some(bucket) = self.buckets.get_mut(&key) else { continue };
+            bucket.touch(&mut self.context);
+            bucket.stock.end_floor();
+        }
+    }
+}
