@@ -61,7 +61,7 @@ impl BuyerAttempts {
         &self,
         scope: AttemptScope<'_>,
         attempt: AttemptKind,
-        quota: u32,
+        limit: u32,
         now: Duration,
     ) -> Result<(), Throttled> {
         let all = self.counters.get_or_init(|| (0..COUNTERS).map(|_| Mutex::default()).collect());
@@ -80,8 +80,8 @@ impl BuyerAttempts {
         if cart.is_some() && counter.carts.contains(&cart) {
             return Ok(());
         }
-        if counter.attempts >= quota {
-            return Err(throttled_for(LimitPolicy::Buyer, quota.into(), counter.until - now));
+        if counter.attempts >= limit {
+            return Err(throttled_for(LimitPolicy::Buyer, limit.into(), counter.until - now));
         }
         counter.attempts += u32::from(attempt != AttemptKind::Probe);
         if cart.is_some() {

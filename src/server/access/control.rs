@@ -97,7 +97,7 @@ struct AccessTable {
     stored: AccessMark,
     /// The revision known at startup. No token is accepted below it: a replica starts from a
     /// checkpoint, in which a revoked token may still be active.
-    floor: u64,
+    revision_min: u64,
     lease_from: Option<Instant>,
     /// Whether the node is empty or removed, and so cannot know which tokens exist.
     lacks_replica: bool,
@@ -107,7 +107,7 @@ impl AccessTable {
     fn is_current(&self) -> bool {
         let is_fresh =
             |from| suspend::elapsed(from, suspend::now()) < LEASE || planted(Fault::RevokedSells);
-        self.revision >= self.floor && self.lease_from.is_some_and(is_fresh)
+        self.revision >= self.revision_min && self.lease_from.is_some_and(is_fresh)
     }
 }
 
@@ -161,7 +161,7 @@ impl AccessControl {
     /// Starts from the mark on disk, before the node takes part in a cluster.
     pub(crate) fn reset(&self, mark: AccessMark) {
         let mut table = self.table.write();
-        (table.known, table.stored, table.floor) = (mark, mark, mark.revision);
+        (table.known, table.stored, table.revision_min) = (mark, mark, mark.revision);
         let generation = if mark == AccessMark::default() { 0 } else { self.generation() + 1 };
         self.generation.store(generation, Ordering::Release);
     }
@@ -178,7 +178,7 @@ impl AccessControl {
     /// Accepts no token until the replica has reached the newest revision heard of so far.
     pub(crate) fn await_known_revision(&self) {
         let mut table = self.table.write();
-        table.floor = table.known.revision;
+        table.revision_min = table.known.revision;
     }
 
     /// Adopts a peer's mode if it is newer, so that a lagging replica does not leave a node open.
@@ -319,7 +319,7 @@ impl AccessControl {
             TokenState::Revoked => Err(Denial::Revoked),
             TokenState::Suspended => unless_stale(Denial::Suspended),
             TokenState::Active if token.is_expired(self.now()) => unless_stale(Denial::Expired),
-            TokenState::Active if table.revision < table.floor => Err(Denial::Stale),
+            TokenState::Active if table.revision < table.revision_min => Err(Denial::Stale),
             TokenState::Active if is_change && !table.is_current() => Err(Denial::Stale),
             TokenState::Active => Ok(Arc::clone(token)),
         }
@@ -363,13 +363,13 @@ impl AccessControl {
         self.limits_placements() && self.limits_of(tenant).buyer_attempts_per_minute.is_some()
     }
 
-    /// Counts a buyer's attempt against `quota` per minute.
+    /// Counts a buyer's attempt against `limit` per minute.
     pub(crate) fn count_attempt(
         &self,
         scope: AttemptScope<'_>,
         attempt: AttemptKind,
-        quota: u32,
+        limit: u32,
     ) -> Result<(), Throttled> {
-        self.buyers.count(scope, attempt, quota, self.uptime())
+        self.buyers.count(scope, attempt, limit, self.uptime())
     }
 }

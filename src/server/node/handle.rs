@@ -12,7 +12,7 @@ use holdfast_ledger::{
 };
 
 use super::controller::{NodeController, NodePhase};
-use super::health::full_disk::floor_bytes;
+use super::health::full_disk::free_bytes_min;
 use super::health::log_status::{log_status, sync_seconds};
 use super::limits;
 use super::running::run_on;
@@ -140,7 +140,7 @@ impl NodeApi for NodeHandle {
         let (disk, dir) = (self.0.disk(), self.0.dir());
         status.log.disk_free_bytes = disk.free_bytes(dir).unwrap_or(0);
         status.log.disk_total_bytes = disk.total_bytes(dir).unwrap_or(0);
-        status.log.disk_floor_bytes = floor_bytes(&self.0.config);
+        status.log.disk_floor_bytes = free_bytes_min(&self.0.config);
         status
     }
 

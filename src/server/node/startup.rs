@@ -208,8 +208,8 @@ impl NodeStartup<'_> {
 
     /// Returns the free space at which events, history and backups give way to the log.
     fn spare_bytes_min(&self) -> u64 {
-        let floor_bytes = full_disk::floor_bytes(&self.controller.config);
-        floor_bytes.saturating_add(floor_bytes / 2)
+        let free_bytes_min = full_disk::free_bytes_min(&self.controller.config);
+        free_bytes_min.saturating_add(free_bytes_min / 2)
     }
 
     /// Learns what changed while the node was down, and checks for a duplicate. Only then may the

@@ -65,7 +65,8 @@ impl Router {
         statements: Vec<Addressed>,
         deadline: Instant,
     ) -> Routed {
-        let has_limits = self.shards().first().is_some_and(|shard| shard.quotas.active().is_some());
+        let has_limits =
+            self.shards().first().is_some_and(|shard| shard.tenant_limits.active().is_some());
         if !has_limits && statements.iter().all(Addressed::needs_shard_thread) {
             return self.submit_all(statements, deadline).await;
         }

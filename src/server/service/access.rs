@@ -32,7 +32,7 @@ impl Service {
     /// Connects the service and its shards to the node's access state.
     pub(crate) fn attach_access(&self, access: &Arc<AccessControl>) {
         self.access.get_or_init(|| Arc::clone(access));
-        self.router.shards().iter().for_each(|shard| shard.quotas.attach(access));
+        self.router.shards().iter().for_each(|shard| shard.tenant_limits.attach(access));
         self.follow_access();
     }
 

@@ -16,7 +16,7 @@ use holdfast_ledger::{
 };
 use parking_lot::{Mutex, MutexGuard};
 
-use super::quotas::refuses_new_attempt;
+use super::tenant_limits::refuses_new_attempt;
 use crate::raft::{AppliedState, PackedCommand, Replica};
 use crate::runtime::{self, Instant};
 

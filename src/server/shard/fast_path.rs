@@ -12,8 +12,8 @@ use super::gate::{fenced_reply, flight_key, reply_at};
 use super::handle::ShardHandle;
 use super::history::{needs_lookup, outcome_of};
 use super::in_flight::FlightKey;
-use super::quotas::{AttemptedItems, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
+use super::tenant_limits::{AttemptedItems, change_of};
 use crate::runtime::Instant;
 
 /// The keys of one call that have counted as a buyer's attempts, and are about to be granted. Their
@@ -66,8 +66,9 @@ impl ShardHandle {
         let applied = state.applied;
         drop(state);
         // Only the leader counts a buyer's attempts.
-        let may_refuse_early =
-            |home| self.admission.may_refuse_early(home) && !self.quotas.limits_buyer(command);
+        let may_refuse_early = |home| {
+            self.admission.may_refuse_early(home) && !self.tenant_limits.limits_buyer(command)
+        };
         if self.fence.may_answer(applied).is_err() && !far_on.is_some_and(may_refuse_early) {
             return None;
         }
@@ -80,9 +81,10 @@ impl ShardHandle {
     pub(crate) fn count_refusal(&self, statement: &Statement, reply: &mut Reply) {
         if let (Statement::Command(command), Outcome::Answered(answer)) =
             (statement, &reply.outcome)
-            && let Some(over) = self
-                .quotas
-                .throttle_buyer((command, None), &self.fence, || AttemptedItems::refused_by(answer))
+            && let Some(over) =
+                self.tenant_limits.throttle_buyer((command, None), &self.fence, || {
+                    AttemptedItems::refused_by(answer)
+                })
         {
             *reply = over;
         }
@@ -92,20 +94,21 @@ impl ShardHandle {
     /// several times. Returns the refusal above the limit.
     fn count_attempt(&self, statement: &Statement, counted: &mut CountedKeys) -> Option<Reply> {
         let Statement::Command(command) = statement else { return None };
-        let change = self.quotas.active().and(change_of(command));
+        let change = self.tenant_limits.active().and(change_of(command));
         let owner = change.and_then(|it| it.buyer(&self.replica.read().ledger).map(str::to_owned));
         let mut granted = None;
-        let over = self.quotas.throttle_buyer((command, owner.as_deref()), &self.fence, || {
-            let state = self.replica.read();
-            let key = flight_key(&state.ledger, command.scope());
-            let precheck = command.precheck(&state.ledger);
-            let excluded = self.admission.exclude(command, &precheck, &state);
-            key.filter(|key| !self.filter.may_hold(*key) && !counted.0.contains(key))?;
-            let precheck = excluded.map_or(precheck, |it| Precheck::Answer(it.answer));
-            granted = key.filter(|_| matches!(precheck, Precheck::Admit(_)));
-            AttemptedItems::after(command, &precheck)
-                .filter(|_| self.fence.may_answer(state.applied).is_ok())
-        });
+        let over =
+            self.tenant_limits.throttle_buyer((command, owner.as_deref()), &self.fence, || {
+                let state = self.replica.read();
+                let key = flight_key(&state.ledger, command.scope());
+                let precheck = command.precheck(&state.ledger);
+                let excluded = self.admission.exclude(command, &precheck, &state);
+                key.filter(|key| !self.filter.may_hold(*key) && !counted.0.contains(key))?;
+                let precheck = excluded.map_or(precheck, |it| Precheck::Answer(it.answer));
+                granted = key.filter(|_| matches!(precheck, Precheck::Admit(_)));
+                AttemptedItems::after(command, &precheck)
+                    .filter(|_| self.fence.may_answer(state.applied).is_ok())
+            });
         counted.0.extend(granted.filter(|_| over.is_none()));
         over
     }

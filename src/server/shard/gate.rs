@@ -26,8 +26,8 @@ use super::history::{MAY_BE_FILED, key_of_archive, outcome_of, use_by};
 use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
 use super::limits::ShardLimits;
 use super::meter::Meter;
-use super::quotas::{HoldEstimates, Quotas, change_of};
 use super::request::{Consistency, Outcome, Reply, Statement};
+use super::tenant_limits::{HoldEstimates, LeaderLimits, change_of};
 use super::unit_claims::{NamedUnits, UnitClaims};
 use crate::raft::{AppliedState, Group, PackedCommand, Replica};
 use crate::storage::LogPosition;
@@ -92,7 +92,7 @@ pub(crate) struct Gate {
     pub(crate) fence: Arc<Fence>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
-    pub(crate) quotas: Quotas,
+    pub(crate) tenant_limits: LeaderLimits,
     pub(crate) admission: Arc<GateAdmission>,
     holds: HoldEstimates,
     pub(crate) in_flight: InFlightTable,
@@ -129,7 +129,7 @@ impl Gate {
             fence: Arc::new(Fence::new(group.clone(), limits.pause_after, limits.lease)),
             meter: Arc::default(),
             filter: Arc::default(),
-            quotas: Quotas::default(),
+            tenant_limits: LeaderLimits::default(),
             admission: Arc::new(GateAdmission::new(group.shard())),
             holds: HoldEstimates::default(),
             in_flight: InFlightTable::default(),
@@ -220,7 +220,7 @@ impl Gate {
             return too_new;
         }
         let leader = state.applied.map(|at| at.leader);
-        self.holds.throttle(self.quotas.active()?, command, &state.ledger, leader)
+        self.holds.throttle(self.tenant_limits.active()?, command, &state.ledger, leader)
     }
 
     /// An older replica would refuse a command of version 5 as invalid and diverge, and would stop

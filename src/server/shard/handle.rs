@@ -20,8 +20,8 @@ use super::leadership::Fitness;
 use super::limits::ShardLimits;
 use super::meter::{LaneLimits, Meter};
 use super::pending_calls::ShardSender;
-use super::quotas::Quotas;
 use super::status::{DigestStatus, ShardStatus};
+use super::tenant_limits::LeaderLimits;
 use crate::raft::{Group, Replica};
 use crate::runtime::{self, Instant};
 
@@ -37,7 +37,7 @@ pub struct ShardHandle {
     pub(crate) fence: Arc<Fence>,
     pub(crate) meter: Arc<Meter>,
     pub(crate) filter: Arc<InFlightFilter>,
-    pub(crate) quotas: Quotas,
+    pub(crate) tenant_limits: LeaderLimits,
     pub(crate) admission: Arc<GateAdmission>,
     pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
@@ -93,7 +93,7 @@ pub(super) fn assemble(
         fence: Arc::clone(&gate.fence),
         meter: Arc::clone(&gate.meter),
         filter: Arc::clone(&gate.filter),
-        quotas: gate.quotas.clone(),
+        tenant_limits: gate.tenant_limits.clone(),
         admission: Arc::clone(&gate.admission),
         sender: ShardSender {
             shard: gate.shard,

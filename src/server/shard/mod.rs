@@ -23,9 +23,9 @@ mod ledger_time;
 mod limits;
 mod meter;
 mod pending_calls;
-mod quotas;
 mod request;
 mod status;
+mod tenant_limits;
 mod unit_claims;
 
 pub use batcher::AgreedClock;

@@ -26,7 +26,7 @@ use crate::runtime::{Instant, now, sleep};
 /// The most consecutive redirects that are followed without a backoff.
 const REDIRECTS_MAX: u32 = 3;
 /// The least remaining time that justifies another attempt.
-const ATTEMPT_FLOOR: Duration = Duration::from_millis(2);
+const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(2);
 /// The failure of a request that found no slot in time.
 const NEVER_LEFT: &str = "not sent: earlier requests of this client are still unanswered";
 
@@ -164,7 +164,7 @@ impl Client {
         let (started, mut redirects, mut failures) = (now(), 0, 0_u32);
         let mut node = self.shared.addresses.first(request.route.as_deref());
         let mut state = RetryState::default();
-        while now() + ATTEMPT_FLOOR <= until {
+        while now() + ATTEMPT_TIME_MIN <= until {
             let lane = Lane::of(request, state.unanswered);
             let passage = if let Some(operation) = operation.take().filter(|_| self.is_batching) {
                 Passage::Batch(operation)
@@ -268,7 +268,7 @@ impl Client {
         until: Instant,
     ) -> Option<Slot<'_>> {
         let reserve = match lane {
-            Lane::Settling => ATTEMPT_FLOOR,
+            Lane::Settling => ATTEMPT_TIME_MIN,
             Lane::New | Lane::LongPoll => {
                 self.shared.config.attempt_within.min((until - started) / 4)
             }

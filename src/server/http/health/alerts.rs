@@ -139,7 +139,7 @@ pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<NodeAlert> {
 fn disk_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let (log, own) = (&status.log, status.node);
     let mib = |bytes: u64| bytes >> 20;
-    let (free, floor) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
+    let (free, free_min) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
     let mut found = Vec::new();
     if let Some(why) = &log.failed {
         found.push(broken(
@@ -151,19 +151,21 @@ fn disk_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
         found.push(broken(
             format!("node {own}: the disk is full: the log waits for room ({free} MiB free)"),
             "the node neither leads nor replicates; acknowledged writes are safe",
-            format!("free {floor} MiB on the data disk; the node resumes without a restart"),
+            format!("free {free_min} MiB on the data disk; the node resumes without a restart"),
         ));
     } else if log.disk_full {
         found.push(broken(
             format!("node {own}: the disk is nearly full ({free} MiB free): new holds are shed"),
             "confirm, release and extend still work; leadership moves to nodes with free space",
-            format!("free space until more than {floor} MiB are free; the node then resumes"),
+            format!("free space until more than {free_min} MiB are free; the node then resumes"),
         ));
     } else if log.ballast_released {
         found.push(warning(
             format!("node {own}: the ballast file is missing"),
             "a full disk would have no room for a checkpoint",
-            format!("free space until more than {floor} MiB are free; the file is then recreated"),
+            format!(
+                "free space until more than {free_min} MiB are free; the file is then recreated"
+            ),
         ));
     }
     if log.failed.is_none()

@@ -218,9 +218,9 @@ fn write_disk_and_clock(status: &NodeStatus, text: &mut String) {
     if log.disk_total_bytes == 0 {
         let _ = write!(text, "free space unknown");
     } else {
-        let [free, total, floor] =
+        let [free, total, free_min] =
             [log.disk_free_bytes, log.disk_total_bytes, log.disk_floor_bytes].map(|n| n >> 20);
-        let _ = write!(text, "{free} MiB free of {total}, placements are shed below {floor}");
+        let _ = write!(text, "{free} MiB free of {total}, placements are shed below {free_min}");
     }
     // A node without a log has no sync times.
     if log.syncs > 0 {

@@ -2,7 +2,7 @@
 //!
 //! Free space is checked once a second, and event files are deleted first when it runs short.
 //!
-//! Below [`floor_bytes`] the node sheds new placements,
+//! Below [`free_bytes_min`] the node sheds new placements,
 //! deletes its ballast file and checkpoints every shard so that the log can be purged. The health
 //! monitor meanwhile transfers leaderships to members with space, and a log that runs out of space
 //! waits instead of failing. When space returns, the node restores the ballast and accepts
@@ -35,7 +35,7 @@ enum DiskSpace {
 /// The thresholds of the disk watch.
 pub(super) struct SpaceLimits {
     /// The free bytes below which placements are shed.
-    pub(super) floor_bytes: u64,
+    pub(super) free_bytes_min: u64,
     pub(super) ballast_bytes: u64,
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn ballast(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Ballast {
 }
 
 /// Returns the free bytes below which placements are shed: two segments plus the ballast.
-pub(crate) fn floor_bytes(config: &NodeConfig) -> u64 {
+pub(crate) fn free_bytes_min(config: &NodeConfig) -> u64 {
     config.log.segment_bytes.saturating_mul(2).saturating_add(config.log.ballast_bytes)
 }
 
@@ -90,11 +90,11 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
 /// Classifies `free` bytes, given whether the disk was full and whether the ballast exists.
 fn classify_space(free: u64, full: bool, holds_ballast: bool, limits: &SpaceLimits) -> DiskSpace {
     let ballast = if holds_ballast { 0 } else { limits.ballast_bytes };
-    // Recovery needs a quarter more than the floor, to prevent flapping.
-    let enough = limits.floor_bytes.saturating_add(limits.floor_bytes / 4);
+    // Recovery needs a quarter more than the minimum, to prevent flapping.
+    let enough = limits.free_bytes_min.saturating_add(limits.free_bytes_min / 4);
     // The ballast is restored only if twice its size is free.
     let back = enough.saturating_add(ballast.saturating_mul(2));
-    match (free < limits.floor_bytes, free >= back) {
+    match (free < limits.free_bytes_min, free >= back) {
         (true, _) => DiskSpace::Full,
         (false, true) if full || !holds_ballast => DiskSpace::Recovered,
         (false, true | false) => DiskSpace::Enough,
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_full_disk_sheds_until_there_is_room_for_the_ballast_and_a_quarter_more() {
-        let limits = SpaceLimits { floor_bytes: 100, ballast_bytes: 50 };
+        let limits = SpaceLimits { free_bytes_min: 100, ballast_bytes: 50 };
         for (free, full, held, expected) in [
             (1_000, false, true, DiskSpace::Enough),
             (100, false, true, DiskSpace::Enough),

@@ -249,8 +249,8 @@ impl BackupWriter {
     /// is empty unless the file needs one.
     fn create(&mut self, cut: &CutFile) -> Result<(StoredFile, String), FileFault> {
         let (store, is_base, end) = (&self.directory.store, cut.is_base(), cut.end.clone());
-        let floor = self.last_named.filter(|_| !is_base).map_or(0, |last| last.0 + 1);
-        let (mut named, sum) = (UnixMs(end.to.0.max(floor)), Cell::default());
+        let earliest = self.last_named.filter(|_| !is_base).map_or(0, |last| last.0 + 1);
+        let (mut named, sum) = (UnixMs(end.to.0.max(earliest)), Cell::default());
         let copy = |out: &mut dyn Write| cut.copy_to(&store.keys, out);
         // Each attempt encrypts with a new key, and the last one is stored.
         let content = |out: &mut dyn Write| match is_base && store.keys.encrypts() {

@@ -346,13 +346,13 @@ impl DirectoryScan<'_> {
         let log = self.log.as_ref()?;
         let free = self.disk.free_bytes?;
         let ballast = self.disk.ballast_bytes.max(BALLAST_DEFAULT);
-        let floor = log.segment_bytes.saturating_mul(SEGMENTS_FREE_MIN).saturating_add(ballast);
-        (log.segment_bytes > 0 && free < floor).then(|| {
+        let free_min = log.segment_bytes.saturating_mul(SEGMENTS_FREE_MIN).saturating_add(ballast);
+        (log.segment_bytes > 0 && free < free_min).then(|| {
             Severity::Warning.finding(
                 format!("the disk has {} MiB free", free >> 20),
                 format!(
                     "below {} MiB (two segments and the ballast) the node sheds new holds",
-                    floor >> 20
+                    free_min >> 20
                 ),
                 format!("free space on the disk of {}", self.dir.display()),
             )

@@ -22,8 +22,8 @@ use super::gate::{AdmittedCommand, Gate, receipt_of, reply_at};
 use super::in_flight::InFlightClaim;
 use super::ledger_time::StampSource;
 use super::limits::ShardLimits;
-use super::quotas::change_of;
 use super::request::{Outcome, Reply, Statement};
+use super::tenant_limits::change_of;
 use crate::raft::{Applied, EntryBuilder, Group, Payload, ProposeError};
 use crate::runtime::{self, Instant, suspend};
 

@@ -26,9 +26,9 @@ const HOLDS_WAIT: Duration = Duration::from_secs(60);
 
 /// A shard's reference to the node's access state. Without one, no limit applies.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Quotas(Arc<OnceLock<Arc<AccessControl>>>);
+pub(crate) struct LeaderLimits(Arc<OnceLock<Arc<AccessControl>>>);
 
-impl Quotas {
+impl LeaderLimits {
     pub(crate) fn attach(&self, access: &Arc<AccessControl>) {
         self.0.get_or_init(|| Arc::clone(access));
     }
@@ -59,14 +59,14 @@ impl Quotas {
             Some(place) => (place.buyer.filter(|_| !place.options.paid)?, attempt_of(place)?),
             None => (owner?, AttemptKind::Single),
         };
-        let quota = access.limits_of(wish.tenant).buyer_attempts_per_minute?;
+        let limit = access.limits_of(wish.tenant).buyer_attempts_per_minute?;
         let items = if attempt == AttemptKind::Probe { AttemptedItems::Own } else { counts()? };
         let leadership = fence.leadership().map(|leadership| leadership.id);
         let count = |(line, item), attempt| {
             let scope =
                 AttemptScope { item: NameRef { item, tenant: wish.tenant }, buyer, leadership };
             access
-                .count_attempt(scope, attempt, quota.get())
+                .count_attempt(scope, attempt, limit.get())
                 .err()
                 .map(|over| refusal(over, line, item))
         };
@@ -204,7 +204,7 @@ impl HoldEstimates {
         leader: Option<LeaderId>,
     ) -> Option<Reply> {
         let StockWish { tenant, lines, .. } = StockWish::of(command)?;
-        let quota = ledger.homes().effective(access.limits_of(tenant).holds?.get());
+        let limit = ledger.homes().effective(access.limits_of(tenant).holds?.get());
         let valid_for = Some((leader, access.generation()));
         if self.valid_for != valid_for {
             *self = HoldEstimates { valid_for, tenants: BTreeMap::new() };
@@ -213,19 +213,19 @@ impl HoldEstimates {
         let own = u64::from(command.is_place());
         let wanted = own + expanded.as_deref().unwrap_or(lines).len() as u64;
         let is_due = |&(holds, at): &(u64, Instant)| {
-            holds + wanted > quota && runtime::now() - at >= RECOUNT_AFTER
+            holds + wanted > limit && runtime::now() - at >= RECOUNT_AFTER
         };
         if self.tenants.get(tenant).is_none_or(is_due) {
             let counted = (ledger.remembered_holds(tenant), runtime::now());
             self.tenants.insert(tenant.to_owned(), counted);
         }
         let (holds, _) = self.tenants.get_mut(tenant)?;
-        if *holds + wanted <= quota {
+        if *holds + wanted <= limit {
             *holds += wanted;
             return None;
         }
-        let throttled = throttled_for(LimitPolicy::Holds, quota, HOLDS_WAIT);
-        let first_line_over = quota
+        let throttled = throttled_for(LimitPolicy::Holds, limit, HOLDS_WAIT);
+        let first_line_over = limit
             .checked_sub(*holds + own)
             .map(|line| line as usize)
             .filter(|at| *at < lines.len());
