@@ -8,6 +8,7 @@ use super::{Source, assert_none};
 /// The calls of `planted` in the product. This number may only fall.
 const HOOKS: usize = 135;
 const KNOWN_TESTS: &str = "tests/tools/ladder/known.txt";
+const LAWS: &str = "docs/internals/laws.md";
 
 fn hooks(file: &Source) -> usize {
     let calls = file.uses("planted").filter(|name| name.is_called() && name.before != "fn");
@@ -30,7 +31,7 @@ fn hook_is_counted() {
 }
 
 #[test]
-fn every_patch_applies_and_names_its_laws_and_its_test() {
+fn every_patch_applies_and_names_its_test() {
     let (known, mut faults) = (read(KNOWN_TESTS), Vec::new());
     let patches = texts(|path| path.starts_with(FOLDER) && path.ends_with(".patch"));
     assert!(!patches.is_empty(), "no patch in {FOLDER}");
@@ -39,15 +40,37 @@ fn every_patch_applies_and_names_its_laws_and_its_test() {
         if let Err(why) = plant([(&*path, &*text)], read) {
             faults.push(format!("{why}; plant the same bug in today's code"));
         }
-        if !text.starts_with(|c: char| c.is_ascii_digit()) {
-            faults.push(format!("{path}: begin with the broken law, as in `2: the bug`"));
-        }
         let mut names = known.lines().filter_map(|line| line.split(' ').next());
         if !names.any(|name| path == format!("{FOLDER}/{name}.patch")) {
             faults.push(format!("{path}: name its test in {KNOWN_TESTS}"));
         }
     }
     assert_none(faults);
+}
+
+#[test]
+fn every_bug_cites_a_law_of_the_list() {
+    let (laws, table) = (read(LAWS), read("src/ledger/planted/table.rs"));
+    let patches = texts(|path| path.starts_with(FOLDER) && path.ends_with(".patch"));
+    let of_hooks = Vec::from_iter(table.lines().filter_map(|line| line.split('"').nth(3)));
+    assert!(!of_hooks.is_empty(), "the table has no hook");
+    let of_patches = patches.iter().filter_map(|(_, text)| text.lines().next());
+    let is_listed = |number: &str| laws.contains(&format!("\n| {number} | **"));
+    let cites_laws = |bug: &str| {
+        bug.split_once(':').is_some_and(|(numbers, _)| numbers.split(", ").all(is_listed))
+    };
+    let faulty = of_patches.chain(of_hooks).filter(|bug| !cites_laws(bug));
+    assert_none(faulty.map(|bug| format!("`{bug}`: begin with a law of {LAWS}, as in `2: …`")));
+}
+
+#[test]
+fn every_guarantee_of_the_readme_is_a_law() {
+    let (laws, readme) = (read(LAWS), read("README.md"));
+    let numbers = readme.lines().filter_map(|line| Some(line.split_once(". **")?.0));
+    let guarantees = Vec::from_iter(numbers.filter(|number| number.parse::<u8>().is_ok()));
+    assert!(!guarantees.is_empty(), "the README lists no guarantee");
+    let missing = guarantees.iter().filter(|number| !laws.contains(&format!("| {number} |\n")));
+    assert_none(missing.map(|number| format!("{LAWS}: guarantee {number} has no law")));
 }
 
 #[test]

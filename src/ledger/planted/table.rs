@@ -1,5 +1,5 @@
 //! The table of planted faults. A line gives the variant, the name that selects it, and the broken
-//! laws with a description of the bug.
+//! laws (`docs/internals/laws.md`) with a description of the bug.
 
 macro_rules! faults {
     ($($name:ident $text:literal $rule:literal,)*) => {
@@ -136,13 +136,13 @@ faults! {
     PullKept "pull-kept" "4: a pull that ends with its leadership still counts as running",
 
     // Guards and limits at every door.
-    PlainBatchUnlimited "plain-batch-unlimited" "5: the plain parser takes a batch of any size",
+    PlainBatchUnlimited "plain-batch-unlimited" "11: the plain parser takes a batch of any size",
     TemplateUnchecked "template-unchecked" "3: a template's key and buyer skip their rule",
-    UnreadBatchIsFree "unread-batch-is-free" "5: a batch that is too large counts as no call",
+    UnreadBatchIsFree "unread-batch-is-free" "11: a batch that is too large counts as no call",
     RunSkipsWindow "run-skips-window" "2: a run of placements ignores the sale window",
     RunNeedsNoBuyer "run-needs-no-buyer" "4: a run lets a hold without a buyer pass a draw",
-    LocalRefusalIsFree "local-refusal-is-free" "5: the leader's own refusal is no attempt",
-    ForwardedRefusalIsFree "forwarded-refusal-is-free" "5: a forwarded refusal is no attempt",
+    LocalRefusalIsFree "local-refusal-is-free" "11: the leader's own refusal is no attempt",
+    ForwardedRefusalIsFree "forwarded-refusal-is-free" "11: a forwarded refusal is no attempt",
     WaitSkipsLimit "wait-skips-limit" "4: a placement with a wait ignores the buyer's limit",
     ReacquireSkipsWindow "reacquire-skips-window" "2: a reacquire ignores the sale window",
 
@@ -172,8 +172,8 @@ faults! {
     OnRequestDropped "on-request-dropped" "2: a plan from an older client lifts `on_request`",
 
     // Backups.
-    MarkUnconfirmed "mark-unconfirmed" "4: a backup of a cut-off node claims to be current",
-    MarkSkipsReplica "mark-skips-replica" "4: a backup's mark does not wait for its replica",
+    MarkUnconfirmed "mark-unconfirmed" "5: a backup of a cut-off node claims to be current",
+    MarkSkipsReplica "mark-skips-replica" "5: a backup's mark does not wait for its replica",
 
     // Shipments and counts.
     ShipFalls "ship-falls" "9: a late shipment lowers a hold's running total",
