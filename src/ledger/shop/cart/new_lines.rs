@@ -192,7 +192,7 @@ impl Ledger {
         }
         for (number, line) in new.lines.iter().enumerate().filter(|(_, line)| line.has_from()) {
             let own =
-                self.choose_location(new.tenant, (number, line), plan, |name, bucket, credit| {
+                self.choose_location(new.tenant, number, line, plan, |name, bucket, credit| {
                     let options = &self.options_of_line(new, number, bucket, terms);
                     let place =
                         PlaceRef { name, options, ..new.placement(line, UNPLACED_LINE_KEY) };

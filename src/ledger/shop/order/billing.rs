@@ -22,10 +22,18 @@ impl RecordPart for ExchangedUnits {
     const TAG: PartTag = PartTag::Exchanged;
 }
 
-/// Returns the exchanged ones among the units that a line has `given_back`. Schema version 8 stored
-/// only the successor, which took at least one.
+/// Returns how many of the units that a line has `given_back` went to exchanges, if that is known.
+/// `counted` is the line's [`ExchangedUnits`].
 fn exchanged(has_successor: bool, counted: Option<u64>, given_back: u64) -> Option<u64> {
-    if has_successor { counted.or((given_back == 1).then_some(1)) } else { Some(0) }
+    if !has_successor {
+        return Some(0);
+    }
+    if counted.is_some() {
+        return counted;
+    }
+    // Schema version 8 stored only the successor, which took at least one unit. The count is
+    // therefore known only if no other unit has come back.
+    (given_back == 1).then_some(1)
 }
 
 impl HoldRecord<'_> {
@@ -43,21 +51,38 @@ impl HoldView {
     pub fn billable(&self, line: &HoldView) -> Option<u64> {
         if matches!(self.state, HoldState::Released | HoldState::Expired) {
             return Some(0);
-        } else if let Some(BundleLine::Part(due)) = line.bundle().and_then(|it| it.line.as_ref()) {
-            let cancelled = line.quantity.saturating_sub(line.shippable());
-            let kept = due.units().saturating_sub(cancelled).min(line.with_buyer());
-            return Some(if line.ships() { kept } else { 0 });
         }
-        let is_returning = self.bundle().is_some_and(|facts| facts.is_returning());
-        let kept = match (line.state, self.state) {
-            (HoldState::Held, _) => line.quantity,
-            // Under schema version 8, a spread line stays sold when it is written off.
-            (_, HoldState::Returned) if !is_returning && self.came_back() > 0 => 0,
-            (_, HoldState::Returned) if !is_returning => line.with_buyer(),
-            (_, _) => line.sold,
-        };
+        let role = line.bundle().and_then(|facts| facts.line.as_ref());
+        if let Some(BundleLine::Part(asked_back)) = role {
+            return Some(line.kept_without_bundle(asked_back.units()));
+        }
         let counted = line.facts.as_ref().and_then(|facts| facts.exchanged);
         let given_back = line.quantity.saturating_sub(line.sold);
-        Some(kept.saturating_add(exchanged(line.is_exchanged(), counted, given_back)?))
+        let exchanged_units = exchanged(line.is_exchanged(), counted, given_back)?;
+        Some(self.kept_units(line).saturating_add(exchanged_units))
+    }
+
+    /// Returns the shipped units of a part that the buyer keeps, although the returns of its bundle
+    /// have asked for `asked_back` units of it.
+    fn kept_without_bundle(&self, asked_back: u64) -> u64 {
+        if !self.ships() {
+            return 0;
+        }
+        let cancelled = self.quantity.saturating_sub(self.shippable());
+        asked_back.saturating_sub(cancelled).min(self.with_buyer())
+    }
+
+    /// Returns the units of one of the order's lines that are held for the buyer, or stay sold.
+    fn kept_units(&self, line: &HoldView) -> u64 {
+        if line.state == HoldState::Held {
+            return line.quantity;
+        }
+        let is_returning = self.bundle().is_some_and(|facts| facts.is_returning());
+        if self.state != HoldState::Returned || is_returning {
+            return line.sold;
+        }
+        // The whole order has come back. `line.sold` cannot be used: under schema version 8, the
+        // line of a spread item stays sold when it is written off.
+        if self.came_back() > 0 { 0 } else { line.with_buyer() }
     }
 }

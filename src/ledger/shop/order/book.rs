@@ -28,7 +28,7 @@ impl<'a> NameRef<'a> {
     #[inline]
     #[doc(hidden)]
     pub fn stock_item(self) -> Option<&'a str> {
-        Some(self.item).filter(|item| !OrderBook::is_named(item))
+        if OrderBook::is_named(self.item) { None } else { Some(self.item) }
     }
 }
 
@@ -42,6 +42,7 @@ impl ItemName {
 }
 
 impl HoldView {
+    /// Returns whether the hold is the head of an order.
     pub fn is_order(&self) -> bool {
         OrderBook::is_named(&self.name.item)
     }

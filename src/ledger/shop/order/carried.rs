@@ -1,9 +1,11 @@
 //! The *distant* lines of an order, those on other shards, as a command carries them to its head.
 //!
 //! The ledger refuses a shipment, return or change without them as `LinesUnread`. The caller's node
-//! then delivers all that the order owes, reads the lines, and repeats the command. A reading is
-//! valid until the head's next decision. Only a return by a line's own id can outdate it earlier,
-//! and `distant.rs` reports the units that such a return has taken first.
+//! then delivers the order's earlier decisions to those lines, reads the lines, and repeats the
+//! command with that reading.
+//!
+//! A reading is valid until the head's next decision. Only a return by a line's own id can outdate
+//! it earlier, and `distant.rs` reports the units that such a return has taken first.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +23,8 @@ use crate::{Command, HoldId, HoldRules, HoldView, Ledger, Refusal};
 pub enum Carried {
     /// The distant lines that existed after the head's decision with this revision and round.
     Lines { revision: u64, round: u64, lines: Vec<CarriedLine> },
-    /// The hold acts alone: a line that has no order, or a whole return whose lines are silent.
+    /// The command acts without other shards. Examples are a line whose order is gone, and the
+    /// return of a whole order whose distant lines could not be read.
     Nothing,
 }
 
@@ -34,33 +37,24 @@ pub struct CarriedLine {
 }
 
 impl Carried {
-    /// Takes the lines that exist of a paid order. Neither may owe anything.
+    /// Builds the reading of a paid order's `lines`. The order and its lines must have delivered
+    /// all their earlier decisions.
     pub fn of(order: &HoldView, lines: &[HoldView]) -> Carried {
-        let numbered = order.numbers_of(lines).into_iter().zip(lines);
-        let line = |(number, line): (_, &HoldView)| CarriedLine {
-            number,
-            id: line.id,
-            record: record_of(line),
-        };
-        let round = order.bundle().and_then(|it| it.distant.as_ref()).map_or(0, |it| it.round);
-        Carried::Lines { revision: order.revision, round, lines: numbered.map(line).collect() }
+        let mut carried = Vec::new();
+        for (number, line) in order.numbers_of(lines).into_iter().zip(lines) {
+            carried.push(CarriedLine { number, id: line.id, record: record_of(line) });
+        }
+        let distant = order.bundle().and_then(|facts| facts.distant.as_ref());
+        let round = distant.map_or(0, |distant| distant.round);
+        Carried::Lines { revision: order.revision, round, lines: carried }
     }
 }
 
+/// Encodes a line's view as a record, so that the same rules can read local and distant lines.
 fn record_of(line: &HoldView) -> Vec<u8> {
-    let (mut parts, bundle) = (OwnedParts::default(), line.bundle().cloned().unwrap_or_default());
-    let unsent = bundle.came_back.units().saturating_sub(line.came_back());
-    parts.set(&Shipped(line.shipped()));
-    parts.set(&CameBack(ReturnTotals::of(line.came_back(), false)));
-    parts.set(&Unsent(ReturnTotals::of(unsent, false)));
-    line.facts.iter().flat_map(|facts| &facts.line).for_each(|part| parts.set(part));
-    line.replaced_by().into_iter().for_each(|id| parts.set(&Successor(id)));
-    bundle.line.iter().for_each(|role| parts.set(role));
-    if !line.ships() {
-        parts.set(&NeverShips);
-    }
+    let parts = record_parts_of(line);
     let status = if line.sold > 0 { RecordStatus::Sold } else { RecordStatus::Returned };
-    let (rules, mut bytes) = (RuleSet { hold: HoldRules::default(), limit: None }, Vec::new());
+    let rules = RuleSet { hold: HoldRules::default(), limit: None };
     let record = HoldRecord {
         parts: parts.borrowed(),
         quantity: line.quantity,
@@ -71,8 +65,31 @@ fn record_of(line: &HoldView) -> Vec<u8> {
         revision: line.revision,
         ..HoldRecord::of(UNPLACED_LINE_KEY, None, None, rules, status)
     };
+    let mut bytes = Vec::new();
     record.encode(&mut bytes);
     bytes
+}
+
+fn record_parts_of(line: &HoldView) -> OwnedParts {
+    let bundle = line.bundle().cloned().unwrap_or_default();
+    let unsent = bundle.came_back.units().saturating_sub(line.came_back());
+    let mut parts = OwnedParts::default();
+    parts.set(&Shipped(line.shipped()));
+    parts.set(&CameBack(ReturnTotals::of(line.came_back(), false)));
+    parts.set(&Unsent(ReturnTotals::of(unsent, false)));
+    if let Some(link) = line.facts.as_ref().and_then(|facts| facts.line) {
+        parts.set(&link);
+    }
+    if let Some(successor) = line.replaced_by() {
+        parts.set(&Successor(successor));
+    }
+    if let Some(role) = &bundle.line {
+        parts.set(role);
+    }
+    if !line.ships() {
+        parts.set(&NeverShips);
+    }
+    parts
 }
 
 impl Command {
@@ -103,17 +120,29 @@ impl OrderRef<'_> {
         ledger: &Ledger,
         carried: Option<&'c Carried>,
     ) -> Checked<&'c [CarriedLine]> {
-        let head = &self.head.record;
         if !self.has_distant_lines(ledger) {
-            Ok(&[])
-        } else if let Some(Carried::Lines { revision, round, lines }) = carried
-            && (*revision, *round) == (head.revision, self.distant().round)
-            && !head.owes_returns()
-            && self.holds(ledger).all(|it| !it.record.owes_returns() && it.record.open() == 0)
-        {
-            Ok(lines)
-        } else {
-            refuse(Refusal::LinesUnread { hold: ledger.view_of(self.head) })
+            return Ok(&[]);
         }
+        if let Some(Carried::Lines { revision, round, lines }) = carried
+            && self.is_unchanged_since(*revision, *round)
+            && self.has_delivered_decisions(ledger)
+        {
+            return Ok(lines);
+        }
+        refuse(Refusal::LinesUnread { hold: ledger.view_of(self.head) })
+    }
+
+    /// Returns whether the head has decided nothing since a reading at this revision and round.
+    fn is_unchanged_since(self, revision: u64, round: u64) -> bool {
+        revision == self.head.record.revision && round == self.distant().round
+    }
+
+    /// Returns whether the sale has reached every local line, and no local record has a return or
+    /// new totals to deliver.
+    fn has_delivered_decisions(self, ledger: &Ledger) -> bool {
+        if self.head.record.owes_returns() {
+            return false;
+        }
+        self.holds(ledger).all(|line| !line.record.owes_returns() && line.record.open() == 0)
     }
 }

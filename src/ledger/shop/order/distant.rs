@@ -6,7 +6,11 @@
 //! | 2 | `ReturnLine` brings each line its totals | the line's |
 //! | 3 | `NoteLines` ends the round, unless another has begun | the order's |
 //!
-//! The totals only grow, and a line applies each once, apart from the calls by its own id. The
+//! Each raise of a line's totals begins a new *round*, so that step 3 cannot acknowledge totals
+//! that step 2 has not delivered.
+//!
+//! The totals only grow, and a line applies only their growth since the last delivery, so a
+//! delivery can be repeated. Returns by the line's own id do not count towards the totals. The
 //! return of the whole order waits for step 3, so that it finds the lines as the head saw them.
 
 use serde::{Deserialize, Serialize};
@@ -24,8 +28,10 @@ const PARTS_BYTES_MAX: usize = 1_020;
 /// The running totals that an order has decided for one line.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LineTotals {
+    /// The units that were returned before their shipment.
     pub(crate) cancelled: ReturnTotals,
     pub(crate) shipped: u64,
+    /// The units that were returned after their shipment.
     pub(crate) came_back: ReturnTotals,
 }
 
@@ -53,6 +59,7 @@ impl LineTotals {
 pub(crate) struct DistantLines {
     /// The number of decisions that have concerned those lines.
     pub(crate) round: u64,
+    /// Whether the totals of this round still have to be delivered.
     pub(crate) is_owed: bool,
     /// The totals by the number of their line.
     pub(crate) totals: Vec<(usize, LineTotals)>,
@@ -70,17 +77,19 @@ impl RecordPart for DistantLines {
 
 impl DistantLines {
     pub(crate) fn totals_of(&self, line: usize) -> LineTotals {
-        self.totals.iter().find(|it| it.0 == line).map(|it| it.1).unwrap_or_default()
+        let found = self.totals.iter().find(|(number, _)| *number == line);
+        found.map(|(_, totals)| *totals).unwrap_or_default()
     }
 
-    /// Raises a line's totals in a new round.
+    /// Raises a line's totals in a new round. No total falls, whatever `raise` does.
     pub(crate) fn raise(&mut self, line: usize, raise: impl FnOnce(&mut LineTotals)) {
         let before = self.totals_of(line);
         let mut totals = before;
         raise(&mut totals);
-        self.totals.retain(|it| it.0 != line);
+        self.totals.retain(|(number, _)| *number != line);
         self.totals.push((line, totals.max(before)));
-        (self.round, self.is_owed) = (self.round.saturating_add(1), true);
+        self.round = self.round.saturating_add(1);
+        self.is_owed = true;
     }
 
     /// Writes a new round into the head's parts, unless they have no room for it.
@@ -119,25 +128,36 @@ impl OrderRef<'_> {
 }
 
 impl Ledger {
-    /// Runs step 2 for a sold line.
+    /// Runs step 2 for a sold line: cancels, ships and takes back units, in that sequence, until
+    /// the line has caught up with `totals`.
     pub(crate) fn follow_order(&mut self, at: RecordAddress, totals: LineTotals) -> Option<()> {
         let before = self.hold_at(at)?.record;
-        let (seen, sold) = (before.seen_totals(), before.sold);
+        let seen = before.seen_totals();
+        let sold_before = before.sold;
+        // An older delivery may arrive after a newer one.
         let totals = totals.max(seen);
-        self.take_due(at, totals.cancelled.with(seen.cancelled, u64::saturating_sub), false);
+
+        let newly_cancelled = totals.cancelled.with(seen.cancelled, u64::saturating_sub);
+        self.take_due(at, newly_cancelled, false);
+
         let line = self.hold_at(at)?;
         let shipped = totals.shipped.min(line.record.shippable());
         if shipped > line.record.shipped() {
             self.record_shipment(self.plan_shipment(&line, shipped));
         }
-        self.take_due(at, totals.came_back.with(seen.came_back, u64::saturating_sub), true);
+
+        let newly_back = totals.came_back.with(seen.came_back, u64::saturating_sub);
+        self.take_due(at, newly_back, true);
+
         let after = self.hold_at(at)?.record;
-        let due = totals.returned().saturating_sub(seen.returned());
-        let has_missed = sold.saturating_sub(after.sold) < due;
-        self.set_parts(at, Some(&after.parts.with(&SeenTotals { totals, has_missed })));
+        let units_due = totals.returned().saturating_sub(seen.returned());
+        let units_taken = sold_before.saturating_sub(after.sold);
+        let seen = SeenTotals { totals, has_missed: units_taken < units_due };
+        self.set_parts(at, Some(&after.parts.with(&seen)));
         Some(())
     }
 
+    /// Returns as many of the `due` units as the line still has.
     fn take_due(&mut self, at: RecordAddress, due: ReturnTotals, after_shipment: bool) {
         for (units, write_off) in due.by_write_off() {
             self.take_up_to(at, units, ReturnOptions { write_off, after_shipment, lines: false });

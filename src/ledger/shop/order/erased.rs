@@ -4,11 +4,13 @@
 //! one leaves a note in its order's head. The order is then on the list to ship until its next
 //! shipment or its return, even if no line is left.
 //!
-//! A shop's bucket on another shard keeps its records until its leader has sent those notes.
+//! If a bucket is on another shard than the orders, it keeps its records until its leader has sent
+//! those notes as commands.
 
 use serde::{Deserialize, Serialize};
 
 use super::shipping::ShippedLines;
+use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::{BundleLine, LinePart, LineSet, check_size, line_number};
@@ -42,12 +44,13 @@ pub(crate) struct ErasedLine {
 impl ErasedLine {
     /// Returns `None` unless the record is a line with units to ship.
     pub(crate) fn of(record: &HoldRecord<'_>) -> Option<ErasedLine> {
-        Some(ErasedLine {
-            order: record.parts.get::<LinePart>()?.cart,
-            number: line_number(record.key)?,
-            unshipped: Some(record.on_shelf()).filter(|units| *units > 0 && record.ships())?,
-            role: record.parts.get(),
-        })
+        let LinePart { cart: order, .. } = record.parts.get()?;
+        let number = line_number(record.key)?;
+        let unshipped = record.on_shelf();
+        if unshipped == 0 || !record.ships() {
+            return None;
+        }
+        Some(ErasedLine { order, number, unshipped, role: record.parts.get() })
     }
 }
 
@@ -62,19 +65,23 @@ impl Ledger {
     /// Returns whether a bucket's deleted item still has records, so that notes may be missing.
     #[doc(hidden)]
     pub fn is_erasing(&self, key: BucketRef) -> bool {
-        self.live_item((key.home, key.item)).is_none()
-            && self.buckets_of((key.home, key.item)).any(|bucket| !bucket.is_forgotten())
+        let item = (key.home, key.item);
+        self.live_item(item).is_none() && self.buckets_of(item).any(|bucket| !bucket.is_forgotten())
     }
 
     /// Returns whether orders may wait for the notes of the next entries.
     #[doc(hidden)]
     pub fn is_erasing_unshipped(&self) -> bool {
+        if !self.has_v9_rules() {
+            return false;
+        }
         // The timers of deleted items come first.
         let erasing = self.context.forget.iter().take_while(|(_, key)| self.is_erasing(*key));
         let mut buckets = erasing.filter_map(|(_, key)| self.buckets.get(key));
-        self.has_v9_rules() && buckets.any(|it| it.shipped() < it.stock.sold())
+        buckets.any(|bucket| bucket.shipped() < bucket.stock.sold())
     }
 
+    /// Sets whether a deleted item's bucket keeps its records until their orders have the notes.
     pub(crate) fn set_must_tell_orders(&mut self, key: BucketRef, must_tell: bool) {
         if let Some(bucket) = self.buckets.get_mut(&key) {
             bucket.touch(&mut self.context);
@@ -87,40 +94,46 @@ impl Ledger {
     #[doc(hidden)]
     pub fn notes_of_erasure(&self, key: BucketRef, slot: u16) -> Option<Vec<Command>> {
         let name = &self.items.get(&(key.home, key.item))?.record.name;
-        let records =
-            self.buckets.get(&key)?.slot(slot).into_iter().flat_map(|it| it.records_from(0));
-        let notes = records.filter_map(|(_, record)| ErasedLine::of(&record)).map(|line| {
-            let (order, note) = (line.order, LineNote::Erased { item: name.item.clone(), line });
-            Command::NoteLines(NoteLines { order, tenant: name.tenant.clone(), note })
-        });
-        (slot < self.context.settings.slots).then(|| notes.collect())
+        let bucket = self.buckets.get(&key)?;
+        if slot >= self.context.settings.slots {
+            return None;
+        }
+        let mut notes = Vec::new();
+        let Some(records) = bucket.slot(slot) else { return Some(notes) };
+        for (_, record) in records.records_from(0) {
+            let Some(line) = ErasedLine::of(&record) else { continue };
+            notes.push(Command::NoteLines(NoteLines {
+                order: line.order,
+                tenant: name.tenant.clone(),
+                note: LineNote::Erased { item: name.item.clone(), line },
+            }));
+        }
+        Some(notes)
     }
 
     /// Notes an erased line of `item` in its order. Returns `None` if there is no such paid order.
     pub(crate) fn note_erased_line(&mut self, item: &str, line: &ErasedLine) -> Option<()> {
-        let head = self.head_at(line.order.address()).filter(|it| it.record.confirmed > 0)?;
-        let (order, mut parts) = (head.order()?, head.record.parts.owned());
-        // The order may have shipped between the deletion and this entry.
-        if let (RecordStatus::Sold, shipped @ 1..) = (head.record.status, order.shipped_lines()) {
-            parts = parts.borrowed().without::<Shipped>();
-            parts.set(&ShippedLines(shipped));
+        let head = self.head_at(line.order.address())?;
+        if head.record.confirmed == 0 {
+            return None;
         }
+        let mut parts = head.record.parts.owned();
+        // The order may have shipped between the deletion and this entry. It must get back on the
+        // list to ship, and still know which of its lines have left.
+        let shipped_lines = head.order()?.shipped_lines();
+        if head.record.status == RecordStatus::Sold && shipped_lines > 0 {
+            parts = parts.borrowed().without::<Shipped>();
+            parts.set(&ShippedLines(shipped_lines));
+        }
+
         let mut note: ErasedLines = head.record.parts.get().unwrap_or_default();
         if let Some(BundleLine::Bundle(sites)) = &line.role {
-            sites.iter().for_each(|part| note.broken.insert(part.line.into()));
+            for part in sites {
+                note.broken.insert(part.line.into());
+            }
         }
         if let Some(BundleLine::Part(_)) = line.role {
-            let view = self.full_view(&head);
-            for (number, bundle) in (0..=u8::MAX).zip(view.lines()) {
-                let sites = match self.line_hold(&bundle) {
-                    Some(bundle) => self.full_view(&bundle).bundle_parts(),
-                    None if bundle.site.shard == self.context.shard => continue,
-                    None => view.parts_of(Some(number)),
-                };
-                if sites.iter().any(|part| part.line == line.number) {
-                    note.broken.insert(number.into());
-                }
-            }
+            self.mark_bundle_broken(&head, line.number, &mut note);
         } else {
             note.goods.push((item.to_owned(), line.unshipped));
             parts.set(&note);
@@ -133,5 +146,22 @@ impl Ledger {
         parts.set(&note);
         self.set_parts(line.order.address(), Some(&parts));
         Some(())
+    }
+
+    /// Finds the order's bundle that has the part with this line number, and marks it in `note`.
+    fn mark_bundle_broken(&self, head: &HoldRef<'_>, part_number: u8, note: &mut ErasedLines) {
+        let view = self.full_view(head);
+        for (number, line) in (0..=u8::MAX).zip(view.lines()) {
+            let sites = match self.line_hold(&line) {
+                Some(local) => self.full_view(&local).bundle_parts(),
+                // The line was local, and is gone.
+                None if line.site.shard == self.context.shard => continue,
+                // The line is distant, but the head knows the parts that it was placed with.
+                None => view.parts_of(Some(number)),
+            };
+            if sites.iter().any(|part| part.line == part_number) {
+                note.broken.insert(number.into());
+            }
+        }
     }
 }

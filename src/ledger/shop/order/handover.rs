@@ -1,7 +1,8 @@
 //! Edits and exchanges: an order that takes over units of a predecessor in the same command.
 //!
-//! `holds/hold/replace.rs` has the predecessor's half. Its units are *credited* to the order by
-//! bucket, and the rules of a replacement then apply to each item alone.
+//! The units that the predecessor gives back are a *credit*: the new order may count on them,
+//! although they are not free yet when it is checked. Credits are summed by bucket, and the rules
+//! of a replacement then apply to each item alone. `holds/hold/replace.rs` ends the predecessor.
 //!
 //! | predecessor | credit |
 //! |---|---|
@@ -31,7 +32,8 @@ const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart o
 const OF_ONE_BUCKET: &str = "must be on an item of one bucket, also at the time of its sale: \
     change its order, or return it and place the order without it";
 
-/// The life that an order continues. Times are ledger times.
+/// The lifetime that an edit takes over from a held order, so that edits cannot keep units for
+/// ever. Times are ledger times.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct InheritedLife {
     pub(crate) held_since: u64,
@@ -50,7 +52,7 @@ pub(crate) struct OrderHandover {
 }
 
 impl InheritedLife {
-    /// Returns whether the book's `hold_for_payment_ms` has moved the deadline beyond the latest.
+    /// Returns whether the book's `hold_for_payment_ms` has moved the deadline beyond `longest_ms`.
     pub(crate) fn is_lengthened(self) -> bool {
         self.expires_at.saturating_sub(self.held_since) > self.longest_ms
     }
@@ -62,6 +64,8 @@ impl OrderHandover {
         OrderHandover { reference: old.reference.map(str::to_owned), ..OrderHandover::default() }
     }
 
+    /// Credits the units that `hold` gives back to an order of `buyer`, and returns the credit of
+    /// its bucket. Only restocked units add stock. All units free the limit of the same buyer.
     pub(super) fn add(
         &mut self,
         hold: &HoldRef<'_>,
@@ -104,60 +108,85 @@ impl Ledger {
         id: HoldId,
         plan: &mut PlacePlan,
     ) -> Checked<()> {
-        let (options, now) = (order.options, self.now().0);
-        let is_alone = options.replaces.is_none() || options.returns.is_none();
-        require(is_alone, "returns", "cannot be combined with `replaces`")?;
+        let options = order.options;
+        let now = self.now().0;
+        if options.replaces.is_some() && options.returns.is_some() {
+            return invalid("returns", "cannot be combined with `replaces`");
+        }
         if self.is_lost_predecessor(options, plan.location.bucket) {
+            // A restore has lost the predecessor, so there is nothing to end or to credit.
             plan.parts.set(&Predecessor::new(id, now, options));
             return Ok(());
         }
-        let old = self.hold(&id, order.name.tenant).or_else(|answer| {
-            // `NotOwner` would route the placement again.
-            let is_elsewhere = *answer == Answer::Refused(Refusal::NotOwner)
-                && self.live_item((id.home, id.item)).is_some();
-            require(!is_elsewhere || options.returns.is_none(), "returns.hold", OF_ONE_BUCKET)?;
-            require(!is_elsewhere, "replaces", OF_AN_ORDER)?;
-            refuse(Refusal::HoldNotFound)
-        })?;
+        let old = self.find_predecessor(order, id)?;
         let mut handover = OrderHandover::of_reference(&old.record);
         let succession = match options.returns.as_deref() {
             Some(returned) => self.plan_exchange(order, &old, returned, &mut handover)?,
-            None => self.plan_edit(order, (&old, id), &mut handover)?,
+            None => self.plan_edit(order, &old, id, &mut handover)?,
         };
         let held_since = handover.life.map_or(now, |life| life.held_since);
         plan.parts.set(&Predecessor::new(id, held_since, options));
-        (plan.succession, plan.handover) = (Some(Box::new(succession)), Some(Box::new(handover)));
+        plan.succession = Some(Box::new(succession));
+        plan.handover = Some(Box::new(handover));
         Ok(())
     }
 
+    /// Finds an order's predecessor. Never refuses with `NotOwner`, which would make the node route
+    /// the placement again.
+    fn find_predecessor(&self, order: PlaceRef<'_>, id: HoldId) -> Checked<HoldRef<'_>> {
+        let refusal = match self.hold(&id, order.name.tenant) {
+            Ok(hold) => return Ok(hold),
+            Err(refusal) => refusal,
+        };
+        let is_on_other_shard = *refusal == Answer::Refused(Refusal::NotOwner)
+            && self.live_item((id.home, id.item)).is_some();
+        if !is_on_other_shard {
+            return refuse(Refusal::HoldNotFound);
+        }
+        if order.options.returns.is_some() {
+            return invalid("returns.hold", OF_ONE_BUCKET);
+        }
+        invalid("replaces", OF_AN_ORDER)
+    }
+
+    /// Plans the release of the order `old`, and credits the lines that it still holds.
     fn plan_edit(
         &self,
         order: PlaceRef<'_>,
-        (old, id): (&HoldRef<'_>, HoldId),
+        old: &HoldRef<'_>,
+        old_id: HoldId,
         handover: &mut OrderHandover,
     ) -> Checked<Succession> {
-        let (record, now) = (&old.record, self.now().0);
+        let record = &old.record;
+        let now = self.now().0;
         let Some(edited) = old.order() else { return invalid("replaces", OF_AN_ORDER) };
-        let may_take = order.buyer == record.buyer || self.has_v8_rules();
-        require(may_take, "buyer", "must be that of the order in `replaces`")?;
+        if order.buyer != record.buyer && !self.has_v8_rules() {
+            return invalid("buyer", "must be that of the order in `replaces`");
+        }
         if record.is_gathering(now) {
             return refuse(Refusal::Gathering);
-        } else if let Some(sale) = self.sale_instead_of(old)? {
-            // A restore has sold the order under another id.
-            return self.plan_release_half(&sale, id);
         }
-        let succession = self.plan_release_half(old, id)?;
+        if let Some(sale) = self.sale_instead_of(old)? {
+            // A restore has sold the order under another id, and that sale explains the refusal.
+            return self.plan_release_half(&sale, old_id);
+        }
+        let succession = self.plan_release_half(old, old_id)?;
+
         if record.status_at(now) == RecordStatus::Held {
-            let (held_since, longest_ms) = (record.held_since(), record.rules.hold.lifetime_ms_max);
-            let life = InheritedLife { held_since, expires_at: record.expires_at, longest_ms };
+            let life = InheritedLife {
+                held_since: record.held_since(),
+                expires_at: record.expires_at,
+                longest_ms: record.rules.hold.lifetime_ms_max,
+            };
             if !life.is_lengthened() {
                 self.check_inherited_life(order, life)?;
             }
             handover.life = Some(life);
         }
-        for line in edited.holds(self).filter(|it| it.record.open() > 0) {
+        for line in edited.holds(self).filter(|line| line.record.open() > 0) {
             let back = ReturnTotals::of(line.record.quantity, false);
-            handover.add(&line, back, order.buyer).seats.extend(line.handed_over(None));
+            let credit = handover.add(&line, back, order.buyer);
+            credit.seats.extend(line.handed_over(None));
         }
         Ok(succession)
     }
@@ -167,8 +196,11 @@ impl Ledger {
         let needed = life.expires_at.saturating_sub(life.held_since);
         for (number, line) in order.whole_lines().iter().enumerate() {
             for item in line.items() {
-                let found = self.named(NameRef { item, ..order.name });
-                let allowed = found.map_or(needed, |(_, it)| it.rules.hold.lifetime_ms_max);
+                // The check of the line refuses an unknown item.
+                let Some((_, stored)) = self.named(NameRef { item, ..order.name }) else {
+                    continue;
+                };
+                let allowed = stored.rules.hold.lifetime_ms_max;
                 if allowed < needed {
                     let rule = format!(
                         "must allow holds of {needed} ms, which the edited order has; its \
@@ -181,6 +213,7 @@ impl Ledger {
         Ok(())
     }
 
+    /// Plans the return of units of the sold hold `old`, and credits them and their parts.
     fn plan_exchange(
         &self,
         order: PlaceRef<'_>,
@@ -191,48 +224,64 @@ impl Ledger {
         let rule = "must be the `id` of one of the order's `lines`, not of the order";
         require(old.order().is_none(), "returns.hold", rule)?;
         require(self.sells_at_home(old.item, old.location.region), "returns.hold", OF_ONE_BUCKET)?;
-        let parts = old.record.parts;
-        if let (Some(BundleLine::Part(_)), Some(LinePart { cart, .. })) = (parts.get(), parts.get())
+        if let Some(BundleLine::Part(_)) = old.record.parts.get()
+            && let Some(LinePart { cart, .. }) = old.record.parts.get()
         {
             return refuse(Refusal::PartOfBundle { cart });
         }
         let succession = self.plan_return_half(old, returned)?;
+
         let back = ReturnTotals::of(returned.quantity, returned.write_off);
-        let seats = old.handed_over(succession.parts.as_ref()).filter(|_| !returned.write_off);
-        handover.add(old, back, order.buyer).seats.extend(seats);
-        let parts = succession.parts.as_ref().map_or(parts, |after| after.borrowed());
-        let after = HoldRef { record: HoldRecord { parts, ..old.record }, ..*old };
-        for (part, back) in self.returning_parts(&after) {
+        let credit = handover.add(old, back, order.buyer);
+        if !returned.write_off {
+            credit.seats.extend(old.handed_over(succession.parts.as_ref()));
+        }
+
+        let mut after_return = *old;
+        if let Some(parts) = &succession.parts {
+            after_return.record.parts = parts.borrowed();
+        }
+        for (part, back) in self.returning_parts(&after_return) {
+            // A write-off reaches the parts only after the order is placed, so it frees no stock.
             let back = if returned.write_off { ReturnTotals::of(back.units(), true) } else { back };
             handover.add(&part, back, order.buyer);
         }
         Ok(succession)
     }
 
-    /// Returns the units that the parts of a bundle give back for the returns that it owes them.
+    /// Returns the local parts of a bundle, each with the units that it will give back when the
+    /// bundle's returns reach it. Parts with seats are left out.
     pub(super) fn returning_parts(&self, bundle: &HoldRef<'_>) -> Vec<(HoldRef<'_>, ReturnTotals)> {
-        let messages = self.full_view(bundle).owed_returns().into_iter().flat_map(|it| it.lines);
-        let parts = messages.filter_map(|(_, message)| {
-            let part = self.line_hold(&message.line).filter(|it| it.bucket.hall.is_none())?;
-            Some((part, message.effect_on(&part, self)))
-        });
-        parts.collect()
+        let mut parts = Vec::new();
+        let Some(owed) = self.full_view(bundle).owed_returns() else { return parts };
+        for (_, message) in owed.lines {
+            let Some(part) = self.line_hold(&message.line) else { continue };
+            if part.bucket.hall.is_none() {
+                parts.push((part, message.effect_on(&part, self)));
+            }
+        }
+        parts
     }
 
-    /// Ends an order's predecessor. `insert` adds the order as the next record of its slot.
+    /// Ends an order's predecessor and places the order. `insert` adds the order as the next record
+    /// of the slot in `location`.
     #[inline(never)]
     pub(crate) fn hand_over(
         &mut self,
         order: PlaceRef<'_>,
         succession: &Succession,
-        KeyLocation { bucket, slot, .. }: KeyLocation,
+        location: KeyLocation,
         insert: impl FnOnce(&mut Ledger) -> Answer,
     ) -> Answer {
+        let KeyLocation { bucket, slot, .. } = location;
         let Some(book) = self.buckets.get(&bucket) else {
             return Answer::Refused(Refusal::NotOwner);
         };
+        // The predecessor stores the id of its successor, and ends before that is inserted.
         let sequence = book.holds.slots.next_sequence(slot);
-        let (at, id) = ((bucket, slot, sequence), self.id_of(book, slot, sequence, self.now().0));
+        let at = (bucket, slot, sequence);
+        let id = self.id_of(book, slot, sequence, self.now().0);
+
         let returned = order.options.returns.as_ref().map(|it| it.options()).unwrap_or_default();
         self.forbid_substitute(succession.at);
         self.take_back(succession.at, returned, |ledger| {

@@ -1,7 +1,8 @@
 //! The late confirm: an expired order takes all its lines again, or none.
 //!
-//! The lines of such an order become `expired`, because `released` is final. Each is judged by its
-//! stored state: a line that the order's expiry has not reached yet still has its units.
+//! The lines of an expired order become `expired` rather than `released`, because `released` is
+//! final. The confirm goes by each line's stored state: a line that the order's expiry has not
+//! reached yet is still held, and needs no units.
 
 use std::collections::BTreeMap;
 
@@ -13,86 +14,131 @@ use crate::shop::cart::line_check::{Exemptions, LineClaim};
 use crate::shop::cart::{CartPart, LinePart, RecordAddress};
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::Checked;
-use crate::{Answer, BucketRef, Confirm, Ledger};
+use crate::{Answer, BucketRef, Confirm, Ledger, RegionOrdinal};
 
+/// The plan of a late confirm for the order's lines.
 #[derive(Default)]
 pub(crate) struct LateLines {
-    /// Each line, with its parts if it takes named units again.
-    lines: Vec<(RecordAddress, Option<OwnedParts>)>,
-    /// The units that the lines take again.
+    lines: Vec<LateLine>,
+    /// The units that the lines take again, by bucket.
     units: BTreeMap<BucketRef, u64>,
+}
+
+struct LateLine {
+    at: RecordAddress,
+    /// The record parts with the seats that the line takes again, if it does.
+    seats: Option<OwnedParts>,
 }
 
 impl Ledger {
     /// Returns whether a held line belongs to an expired order that may be confirmed late.
-    pub(crate) fn is_line_of_late_order(&self, (bucket, slot, sequence): RecordAddress) -> bool {
-        let order = || {
-            let LinePart { cart, .. } =
-                self.buckets.get(&bucket)?.record(slot, sequence)?.parts.get()?;
-            self.head_at(cart.address()).map(|head| head.record)
-        };
-        self.keeps_tenants_whole()
-            && order().is_some_and(|it| it.status_at(self.now().0) == RecordStatus::Expired)
+    pub(crate) fn is_line_of_late_order(&self, line: RecordAddress) -> bool {
+        if !self.keeps_tenants_whole() {
+            return false;
+        }
+        let Some(head) = self.head_of_line(line) else { return false };
+        head.record.status_at(self.now().0) == RecordStatus::Expired
     }
 
+    #[inline]
+    fn head_of_line(&self, line: RecordAddress) -> Option<HoldRef<'_>> {
+        let (bucket, slot, sequence) = line;
+        let record = self.buckets.get(&bucket)?.record(slot, sequence)?;
+        let LinePart { cart, .. } = record.parts.get()?;
+        self.head_at(cart.address())
+    }
+
+    /// Checks that every expired line of an order can take its units again.
     pub(crate) fn plan_late_lines(&self, order: OrderRef<'_>) -> Checked<LateLines> {
         let Some(lines) = self.unchanged_lines(order) else { return self.ended(order.head) };
-        let (mut late, mut regions) = (LateLines::default(), BTreeMap::<_, u64>::new());
+        let mut late = LateLines::default();
+        // The buyer's limit counts by region, and a collapsed item's bucket serves several.
+        let mut units_by_region = BTreeMap::<(BucketRef, RegionOrdinal), u64>::new();
         for (number, line) in lines.iter().enumerate() {
-            let mut seats = None;
-            if line.record.status == RecordStatus::Expired {
-                let units = late.units.entry(line.bucket.key).or_default();
-                let of_region = regions.entry((line.bucket.key, line.location.region)).or_default();
-                let (claim, earlier) = (LineClaim::Expired(line), (*units, *of_region));
-                let checked = self.check_line(claim, earlier, None, Exemptions::None);
-                let plan = checked.map_err(|it| it.of_line(number, &line.item.record.name.item))?;
-                seats = Some(plan.parts).filter(|parts| !parts.borrowed().is_empty());
-                *units = units.saturating_add(line.record.quantity);
-                *of_region = of_region.saturating_add(line.record.quantity);
+            if line.record.status != RecordStatus::Expired {
+                late.lines.push(LateLine { at: line.address(), seats: None });
+                continue;
             }
-            late.lines.push((line.address(), seats));
+            let bucket = line.bucket.key;
+            let of_bucket = late.units.entry(bucket).or_default();
+            let of_region = units_by_region.entry((bucket, line.location.region)).or_default();
+            let taken_earlier = (*of_bucket, *of_region);
+            let plan = self
+                .check_line(LineClaim::Expired(line), taken_earlier, None, Exemptions::None)
+                .map_err(|answer| answer.of_line(number, &line.item.record.name.item))?;
+            *of_bucket = of_bucket.saturating_add(line.record.quantity);
+            *of_region = of_region.saturating_add(line.record.quantity);
+
+            let has_seats = !plan.parts.borrowed().is_empty();
+            let seats = has_seats.then_some(plan.parts);
+            late.lines.push(LateLine { at: line.address(), seats });
         }
         Ok(late)
     }
 
     /// Returns an order's lines if all exist, and their items would make the same local order.
     pub(super) fn unchanged_lines(&self, order: OrderRef<'_>) -> Option<Vec<HoldRef<'_>>> {
-        order.head.record.parts.get::<CartPart>().filter(|cart| cart.is_gathered)?;
-        let is_unchanged = |HoldRef { item, bucket, record, .. }: &HoldRef<'_>| {
-            matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
-                && self.sells_at_home(item, bucket.region)
-                && !item.is_dormant(bucket.key)
-                && item.draw_rules().is_none()
-                && bucket.hall.is_some() == record.parts.has::<HoldUnits>()
-        };
-        let lines = order.line_refs(self).map(|line| self.line_hold(&line).filter(is_unchanged));
-        lines.collect::<Option<Vec<_>>>().filter(|lines| order.head.is_expanded_like(lines))
+        let cart = order.head.record.parts.get::<CartPart>()?;
+        if !cart.is_gathered {
+            return None;
+        }
+        let mut lines = Vec::new();
+        for line in order.line_refs(self) {
+            let line = self.line_hold(&line)?;
+            if !self.is_unchanged_line(&line) {
+                return None;
+            }
+            lines.push(line);
+        }
+        order.head.is_expanded_like(&lines).then_some(lines)
     }
 
+    /// Returns whether a line is undecided, and its item still sells as it did at the placement.
+    fn is_unchanged_line(&self, line: &HoldRef<'_>) -> bool {
+        let HoldRef { item, bucket, record, .. } = line;
+        matches!(record.status, RecordStatus::Held | RecordStatus::Expired)
+            && self.sells_at_home(item, bucket.region)
+            && !item.is_dormant(bucket.key)
+            && item.draw_rules().is_none()
+            && bucket.hall.is_some() == record.parts.has::<HoldUnits>()
+    }
+
+    /// Sells an expired order with all its lines. `change` is the checked confirm of its head.
     #[inline(never)]
     pub(crate) fn confirm_late(
         &mut self,
         confirm: &Confirm,
         change: Transition,
     ) -> Checked<Answer> {
-        let plan = |it: &Ledger| {
-            it.plan_late_lines(OrderRef { head: &it.hold(&confirm.hold, &confirm.tenant)? })
+        let plan_lines = |ledger: &Ledger| {
+            let head = ledger.hold(&confirm.hold, &confirm.tenant)?;
+            ledger.plan_late_lines(OrderRef { head: &head })
         };
-        let mut late = plan(self)?;
-        if self.sweep_for(std::mem::take(&mut late.units)) {
-            late = plan(self)?;
+        let mut late = plan_lines(self)?;
+        // Each line was checked as if it had the entry's whole budget for sweeping expired holds.
+        let has_swept = self.sweep_for(std::mem::take(&mut late.units));
+        if has_swept {
+            late = plan_lines(self)?;
         }
+
         let order = change.at;
         self.transition(change, confirm.reference.as_deref());
         self.keep_verdict(order);
-        for (at, seats) in late.lines {
-            if let Some((bucket, seats)) = self.buckets.get_mut(&at.0).zip(seats) {
-                bucket.reclaim_units(seats.borrowed(), &mut self.context);
-            }
-            self.sell_at(at);
-            self.schedule_forgetting(at.0);
+        for line in late.lines {
+            self.sell_late_line(line);
         }
         self.settle_at_once(order);
         Ok(self.answer_with_lines(order))
+    }
+
+    fn sell_late_line(&mut self, line: LateLine) {
+        let (bucket_key, _, _) = line.at;
+        if let Some(seats) = line.seats
+            && let Some(bucket) = self.buckets.get_mut(&bucket_key)
+        {
+            bucket.reclaim_units(seats.borrowed(), &mut self.context);
+        }
+        self.sell_at(line.at);
+        self.schedule_forgetting(bucket_key);
     }
 }

@@ -1,8 +1,24 @@
 //! Orders: carts on the *order book*, a hidden item that each tenant gets with its first order.
 //!
-//! A key belongs to an item. The book keeps an order's key in one place, whatever its lines become.
-//! It has the largest total, and each order's *head* stores one unit, so its record, id, receipts
-//! and events have the form of a cart's. That unit is no stock: only the lines have any.
+//! An idempotency key belongs to an item. The book gives an order's key one place, whatever its
+//! lines become. The book has the largest possible total, and each order holds one unit of it, so
+//! an order's record, id, receipts and events have the form of a cart's. That unit is not stock:
+//! only the lines hold stock.
+//!
+//! The files of this folder use these words:
+//!
+//! | word | meaning |
+//! |---|---|
+//! | head | the order's own record, in the book |
+//! | line | a hold of the order on an item with stock. It is a record of that item |
+//! | part of a bundle | a line that the ledger adds for an item which a bundle includes |
+//! | record part | an optional stored field of a record, in `record.parts` |
+//! | local, distant | on the shard of the head, or on another shard |
+//! | gathering | placed in steps, and still without some of its lines (`shop/cart/mod.rs`) |
+//! | settle | pass the sale, end or return of a hold on to its local lines |
+//! | verdict | the final outcome of a key: it has bought, or it can never buy |
+//! | substitute | a sale recorded for a hold that had ended (`holds/hold/substitutes.rs`) |
+//! | gate | the leader's check of a command before it enters the log |
 //!
 //! | file | job | needs the tenant's items on one shard |
 //! |---|---|---|
@@ -16,7 +32,7 @@
 //! | `handover.rs` | edits and exchanges | yes |
 //! | `late.rs` | the confirm of an expired order | yes |
 //! | `locations.rs` | a line's choice among items | yes |
-//! | `change.rs` | the change of a paid order | yes |
+//! | `change.rs`, `change_returns.rs` | the change of a paid order | yes |
 //! | `lost_change.rs` | the repeat of a change after a restore | yes |
 //! | `shipping.rs`, `returns.rs` | the shipment and the return of an order | for one command |
 //! | `carried.rs`, `distant.rs` | the lines on other shards, after the sale | no |
@@ -28,6 +44,7 @@ pub(crate) mod billing;
 mod book;
 mod carried;
 pub(crate) mod change;
+mod change_returns;
 pub(crate) mod distant;
 pub(crate) mod erased;
 pub(crate) mod handover;

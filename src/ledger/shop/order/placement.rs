@@ -14,15 +14,16 @@ use crate::shop::order::typed::OrderRef;
 use crate::validate::{Checked, check_retry, refuse, require};
 use crate::{Ledger, NameRef, OrderBook, PlacePlan, PlaceRef, Refusal};
 
-/// The limits of a placement with lines, and the words for them.
+/// The limits of a cart or an order, with the messages of their refusals.
 #[derive(Debug)]
 pub struct CartLimits {
+    /// The word by which messages call the placement.
     pub noun: &'static str,
-    /// The most lines, parts included.
+    /// The most lines, including the parts of bundles.
     pub lines_max: usize,
-    /// The rule for more than that.
+    /// The message for more than `lines_max` lines.
     pub lines_rule: &'static str,
-    /// The rule for more lines than the steps can take.
+    /// The message for more lines than a placement in steps can have (`shop/cart/mod.rs`).
     pub steps_rule: &'static str,
 }
 
@@ -60,16 +61,21 @@ impl<'a> PlaceRef<'a> {
         OrderBook::is_named(self.name.item).then_some(OrderPlacement { head: self })
     }
 
-    /// Names the ability for which an order with these lines must be placed by one command.
+    /// Names the feature that forces an order to be placed by one command instead of in steps.
+    /// Returns `None` if the order uses no such feature, or if the placement is not an order.
     pub fn sole_command_for(&self, lines: usize, has_from: bool) -> Option<&'static str> {
         let options = self.order()?.head.options;
-        let abilities = [
-            (options.replaces.is_some(), "`replaces`"),
-            (options.returns.is_some(), "`returns`"),
-            (has_from, "`from`"),
-            (lines > LINES_MAX, "more than 32 lines"),
-        ];
-        abilities.into_iter().find(|it| it.0).map(|it| it.1)
+        if options.replaces.is_some() {
+            Some("`replaces`")
+        } else if options.returns.is_some() {
+            Some("`returns`")
+        } else if has_from {
+            Some("`from`")
+        } else if lines > LINES_MAX {
+            Some("more than 32 lines")
+        } else {
+            None
+        }
     }
 }
 
@@ -88,43 +94,55 @@ impl OrderPlacement<'_> {
     /// Refuses a retry with other lines. They may come in any sequence.
     fn check_same_lines(self, order: OrderRef<'_>, now: u64) -> Checked<()> {
         let record = &order.head.record;
-        let known = record.parts.get::<CartPart>().map(|cart| cart.terms.request);
-        let hashes = self.head.options.cart.as_deref().and_then(CartRole::request).zip(known);
-        match hashes.filter(|(sent, known)| OrderHash(*sent).has_lines_of(OrderHash(*known))) {
-            None => check_retry(Some("lines")),
-            // The remaining steps number the lines as the first attempt did.
-            Some((sent, known)) if sent != known && record.is_gathering(now) => {
-                refuse(Refusal::Gathering)
-            }
-            Some(_) => Ok(()),
+        let stored = record.parts.get::<CartPart>().map(|cart| cart.terms.request);
+        let sent = self.head.options.cart.as_deref().and_then(CartRole::request);
+        let (Some(sent), Some(stored)) = (sent, stored) else { return check_retry(Some("lines")) };
+        if !OrderHash(sent).has_lines_of(OrderHash(stored)) {
+            return check_retry(Some("lines"));
         }
+        // The remaining steps number the lines as the first attempt did, so a retry with another
+        // sequence cannot take them over.
+        if sent != stored && record.is_gathering(now) {
+            return refuse(Refusal::Gathering);
+        }
+        Ok(())
     }
 }
 
-/// The hash by which an order's retries are compared. A shop may send the lines in any sequence, so
-/// only the lowest bits depend on that.
+/// The hash by which an order's retries are compared.
+///
+/// A shop may send the same lines in any sequence. The high 48 bits therefore depend only on which
+/// lines the order has, and the low 16 bits on their sequence.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OrderHash(pub(crate) u64);
 
 impl OrderHash {
-    const SEQUENCE: u64 = 0xffff;
+    const SEQUENCE_BITS: u64 = 0xffff;
 
     /// Combines the hashes of the requested lines.
     pub(crate) fn of(lines: impl Iterator<Item = u64>) -> OrderHash {
-        let (set, sequence) = lines.fold((0_u64, 0), |(set, sequence), line| {
-            let next = xxhash_rust::xxh3::xxh3_64_with_seed(&line.to_le_bytes(), sequence);
-            (set.wrapping_add(line), next)
-        });
-        OrderHash(set & !OrderHash::SEQUENCE | sequence & OrderHash::SEQUENCE)
+        let mut unordered = 0_u64;
+        let mut ordered = 0_u64;
+        for line in lines {
+            unordered = unordered.wrapping_add(line);
+            ordered = xxhash_rust::xxh3::xxh3_64_with_seed(&line.to_le_bytes(), ordered);
+        }
+        OrderHash((unordered & !OrderHash::SEQUENCE_BITS) | (ordered & OrderHash::SEQUENCE_BITS))
     }
 
+    /// Returns whether both orders have the same lines, in any sequence.
     pub(crate) fn has_lines_of(self, other: OrderHash) -> bool {
-        self.0 ^ other.0 <= OrderHash::SEQUENCE
+        self.without_sequence() == other.without_sequence()
+    }
+
+    fn without_sequence(self) -> u64 {
+        let OrderHash(bits) = self;
+        bits & !OrderHash::SEQUENCE_BITS
     }
 }
 
 impl Ledger {
-    /// Plans a well-formed order, or answers the retry of one.
+    /// Plans a well-formed order, or answers the retry of one. `found` locates the order's key.
     #[inline(never)]
     pub(crate) fn plan_order(
         &self,
@@ -132,24 +150,36 @@ impl Ledger {
         found: (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
         let Some(head) = &HoldRef::at(found) else { return self.plan_new_order(request, found) };
-        let (place, order, now) = (request.head, OrderRef { head }, self.now().0);
+        let place = request.head;
+        let order = OrderRef { head };
+        let now = self.now().0;
         self.check_comparable(place, head)?;
-        // An order without a reference has that of its predecessor.
-        let inherited = place.options.predecessor().and(head.record.reference);
-        let meant = PlaceRef { reference: place.reference.or(inherited), ..place };
-        let compared = self.check_same_request(meant, head, request.check_same_lines(order, now));
-        let status = head.record.status_at(now);
-        if matches!(status, RecordStatus::Held | RecordStatus::Expired) && self.has_v8_rules() {
-            return self.plan_repeat(place, order, compared);
+
+        // A successor without a reference has inherited that of its predecessor. Its retry has
+        // none either, and must not count as another request for that.
+        let mut retry = place;
+        if place.reference.is_none() && place.options.predecessor().is_some() {
+            retry.reference = head.record.reference;
         }
-        compared.and_then(|()| self.replay(head))
+        let same_lines = request.check_same_lines(order, now);
+        let same_request = self.check_same_request(retry, head, same_lines);
+
+        let is_undecided =
+            matches!(head.record.status_at(now), RecordStatus::Held | RecordStatus::Expired);
+        if is_undecided && self.has_v8_rules() {
+            return self.plan_repeat(place, order, same_request);
+        }
+        same_request?;
+        self.replay(head)
     }
 
+    /// Plans an order whose key has no record.
     pub(super) fn plan_new_order(
         &self,
         request: OrderPlacement<'_>,
-        found @ (location, book, _): (KeyLocation, &StoredItem, &Bucket),
+        found: (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
+        let (location, book, _) = found;
         self.check_terms(request.head, location, book)?;
         request.check_form()?;
         self.plan_grant(request.head, found)

@@ -38,11 +38,13 @@ struct ReferenceKey {
 }
 
 impl OrderPosition {
-    pub(crate) fn of((_, slot, sequence): RecordAddress, head: &HoldRecord<'_>) -> OrderPosition {
+    pub(crate) fn of(at: RecordAddress, head: &HoldRecord<'_>) -> OrderPosition {
+        let (_, slot, sequence) = at;
         OrderPosition { placed_at: head.placed_at, slot, sequence }
     }
 
-    fn under(self, hash: u32) -> ReferenceKey {
+    /// Returns the order's entry in the index, for the reference with this hash.
+    fn index_key(self, hash: u32) -> ReferenceKey {
         ReferenceKey {
             hash,
             placed_high: (self.placed_at >> 32) as u16,
@@ -61,9 +63,11 @@ pub struct FoundOrders {
     pub next: Option<OrderPosition>,
 }
 
-/// One record's entries in the index.
+/// One record's entries in the index: one for each of its [`references`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct ReferenceShare([Option<ReferenceKey>; 2]);
+pub(crate) struct ReferenceShare {
+    keys: [Option<ReferenceKey>; 2],
+}
 
 impl ReferenceShare {
     pub(crate) fn of(
@@ -72,25 +76,33 @@ impl ReferenceShare {
         hasher: &SlotHasher,
     ) -> ReferenceShare {
         let position = OrderPosition::of(at, record);
-        ReferenceShare(references(record).map(|text| Some(position.under(hash_of(text?, hasher)))))
+        let key_of = |reference: &str| position.index_key(hash_of(reference, hasher));
+        ReferenceShare { keys: references(record).map(|reference| reference.map(key_of)) }
+    }
+
+    fn keys(self) -> impl Iterator<Item = ReferenceKey> {
+        self.keys.into_iter().flatten()
     }
 }
 
 /// The orders of each book on this shard, by reference and age.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct ReferenceIndex(BTreeMap<BucketRef, BlockSet<ReferenceKey>>);
+pub(crate) struct ReferenceIndex {
+    /// A book without any reference has no entry.
+    books: BTreeMap<BucketRef, BlockSet<ReferenceKey>>,
+}
 
 impl ReferenceIndex {
-    /// Follows a change of one record.
+    /// Replaces the entries of a record that has changed.
     pub(crate) fn replace(&mut self, book: BucketRef, old: ReferenceShare, new: ReferenceShare) {
         if old == new {
             return;
         }
-        let keys = self.0.entry(book).or_default();
-        old.0.into_iter().flatten().for_each(|key| keys.remove(key));
-        new.0.into_iter().flatten().for_each(|key| keys.insert(key));
+        let keys = self.books.entry(book).or_default();
+        old.keys().for_each(|key| keys.remove(key));
+        new.keys().for_each(|key| keys.insert(key));
         if keys.is_empty() {
-            self.0.remove(&book);
+            self.books.remove(&book);
         }
     }
 }
@@ -99,18 +111,24 @@ impl Ledger {
     /// Marks the order books of a freshly loaded ledger, and indexes their orders.
     pub(crate) fn load_order_books(&mut self) {
         let Ledger { items, buckets, context, .. } = self;
-        for (key, item) in items.iter().filter(|(_, it)| it.record.name.stock_item().is_none()) {
+        for (key, item) in items.iter() {
+            if item.record.name.stock_item().is_some() {
+                continue;
+            }
             let Some(book) = buckets.get_mut(&first_bucket(key)) else { continue };
             book.belongs_to(&item.record.name);
             let shares =
-                book.records().map(|(at, it)| ReferenceShare::of(at, &it, &context.hasher));
-            let keys = BlockSet::from_iter(shares.flat_map(|share| share.0).flatten());
-            context.references.0.extend((!keys.is_empty()).then_some((book.key, keys)));
+                book.records().map(|(at, head)| ReferenceShare::of(at, &head, &context.hasher));
+            let keys = BlockSet::from_iter(shares.flat_map(ReferenceShare::keys));
+            if !keys.is_empty() {
+                context.references.books.insert(book.key, keys);
+            }
         }
         self.list_noted_orders();
     }
 
-    /// Returns up to `limit` of a tenant's orders that are older than `before`.
+    /// Returns up to `limit` of a tenant's orders that have `reference` and are older than
+    /// `before`, newest first.
     #[doc(hidden)]
     pub fn find_orders(
         &self,
@@ -118,45 +136,63 @@ impl Ledger {
         before: Option<OrderPosition>,
         limit: usize,
     ) -> FoundOrders {
-        let book = self.named(OrderBook::of(tenant)).map(|(key, _)| first_bucket(key));
-        let book =
-            book.and_then(|key| self.buckets.get(&key).zip(self.context.references.0.get(&key)));
-        let Some((book, keys)) = book else { return FoundOrders::default() };
-        let (hash, oldest) = (hash_of(reference, &self.context.hasher), OrderPosition::default());
-        let before = before.unwrap_or(OrderPosition { placed_at: u64::MAX, ..oldest });
-        let keys = keys.descending_from(before.under(hash)).take_while(|key| key.hash == hash);
-        let heads = keys.filter_map(|ReferenceKey { slot, sequence_low, .. }| {
+        let Some(book_key) = self.book_of(tenant) else { return FoundOrders::default() };
+        let Some(book) = self.buckets.get(&book_key) else { return FoundOrders::default() };
+        let Some(index) = self.context.references.books.get(&book_key) else {
+            return FoundOrders::default();
+        };
+
+        let hash = hash_of(reference, &self.context.hasher);
+        let after_all = OrderPosition { placed_at: u64::MAX, slot: 0, sequence: 0 };
+        let start = before.unwrap_or(after_all).index_key(hash);
+        let candidates = index.descending_from(start).take_while(|key| key.hash == hash);
+        let heads = candidates.filter_map(|ReferenceKey { slot, sequence_low, .. }| {
             let sequence = full_sequence(sequence_low, book.holds.slots.next_sequence(slot));
-            let head = self.hold_at((book.key, slot, sequence))?;
+            let head = self.hold_at((book_key, slot, sequence))?;
+            // Another reference may have the same hash.
             references(&head.record).contains(&Some(reference)).then_some(head)
         });
         self.page_of(heads, limit, |_| true)
     }
 
-    /// Returns the wanted ones among the first orders. The lines of the others count as work too.
+    /// Returns the key of the only bucket of a tenant's book.
+    pub(super) fn book_of(&self, tenant: &str) -> Option<BucketRef> {
+        let (item, _) = self.named(OrderBook::of(tenant))?;
+        Some(first_bucket(item))
+    }
+
+    /// Fills a page with the first `limit` wanted orders. The page ends early after
+    /// [`PAGE_LINES_MAX`] lines. The lines of unwanted orders count too, because they cost time.
     pub(super) fn page_of<'a>(
         &self,
         heads: impl Iterator<Item = HoldRef<'a>>,
         limit: usize,
         is_wanted: impl Fn(OrderRef<'_>) -> bool,
     ) -> FoundOrders {
-        let (mut found, mut lines, mut last) = (FoundOrders::default(), 0_usize, None);
+        let mut orders = Vec::new();
+        let mut lines_read = 0_usize;
+        let mut last_read = None;
         for head in heads {
-            if found.orders.len() == limit || lines >= PAGE_LINES_MAX {
-                return FoundOrders { next: last, ..found };
+            if orders.len() == limit || lines_read >= PAGE_LINES_MAX {
+                return FoundOrders { orders, next: last_read };
             }
             let order = OrderRef { head: &head };
-            lines = lines.saturating_add(order.line_count());
-            last = Some(OrderPosition::of(head.address(), &head.record));
-            found.orders.extend(is_wanted(order).then(|| *self.view_with_lines(&head)));
+            lines_read = lines_read.saturating_add(order.line_count());
+            last_read = Some(OrderPosition::of(head.address(), &head.record));
+            if is_wanted(order) {
+                orders.push(*self.view_with_lines(&head));
+            }
         }
-        found
+        FoundOrders { orders, next: None }
     }
 }
 
-/// Many shops number an order only when it is paid, so the confirm's reference counts too.
+/// Returns the references of an order's placement and of its confirm. Many shops number an order
+/// only when it is paid, so a search must find both.
 pub(crate) fn references<'a>(record: &HoldRecord<'a>) -> [Option<&'a str>; 2] {
-    [record.reference, record.note.filter(|_| record.confirmed > 0)]
+    // The note of an order that was never confirmed is not a reference.
+    let of_confirm = if record.confirmed > 0 { record.note } else { None };
+    [record.reference, of_confirm]
 }
 
 fn hash_of(reference: &str, hasher: &SlotHasher) -> u32 {

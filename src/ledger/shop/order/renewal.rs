@@ -48,7 +48,8 @@ pub(crate) enum OrderRepeat {
 }
 
 impl Refusal {
-    /// Restates the refusal of a renewal. One that gives no caller a reason to refund stays.
+    /// Restates the refusal of a renewal so that it shows the `expired` order. A refusal that gives
+    /// no caller a reason to refund stays as it is.
     pub(crate) fn of_renewal(self, expired: Box<HoldView>) -> Refusal {
         if self.stops_renewal() {
             return Refusal::NotRenewed { hold: expired, why: Box::new(self) };
@@ -58,16 +59,24 @@ impl Refusal {
 
     /// Returns false if the refusal asks for a retry, or shows the key's sale.
     pub(crate) fn stops_renewal(&self) -> bool {
-        use Refusal::{HoldConfirmed, HoldReleased, ItemPaused, NotLocal, NotOwner, Throttled};
-        let why = self.without_line();
-        !matches!(why, ItemPaused { .. } | Throttled(_) | NotOwner | NotLocal)
-            && !matches!(why, Refusal::Unexpanded { .. } | Refusal::Unreferred { .. })
-            && !matches!(self, HoldConfirmed { .. } | HoldReleased { .. })
+        let asks_for_retry = matches!(
+            self.without_line(),
+            Refusal::ItemPaused { .. }
+                | Refusal::Throttled(_)
+                | Refusal::NotOwner
+                | Refusal::NotLocal
+                | Refusal::Unexpanded { .. }
+                | Refusal::Unreferred { .. }
+        );
+        let shows_sale =
+            matches!(self, Refusal::HoldConfirmed { .. } | Refusal::HoldReleased { .. });
+        !asks_for_retry && !shows_sale
     }
 }
 
 impl Answer {
-    /// Returns whether the answer shows an order whose repeat depends on a time that no timer has.
+    /// Returns whether the answer shows an expired order, or one that awaits its payment. The
+    /// repeat of such an order depends on ledger time, and no timer advances that time for it.
     pub fn shows_waiting_order(&self) -> bool {
         matches!(self, Answer::Refused(Refusal::HoldExpired { hold }) if hold.is_order())
             || matches!(self, Answer::Hold { hold, .. } if hold.open_payment().is_some())
@@ -75,78 +84,112 @@ impl Answer {
 }
 
 impl Ledger {
-    /// Plans a placement whose key has a held or expired order. `compared` is the result of its
+    /// Plans a placement whose key has a held or expired order. `same_request` is the result of its
     /// comparison with the first request.
     #[inline(never)]
     pub(super) fn plan_repeat(
         &self,
         place: PlaceRef<'_>,
-        known @ OrderRef { head: order }: OrderRef<'_>,
-        compared: Checked<()>,
+        order: OrderRef<'_>,
+        same_request: Checked<()>,
     ) -> Checked<PlacePlan> {
-        let (record, now) = (&order.record, self.now());
-        let has_begun = record.parts.has::<PayBy>();
-        if record.status_at(now.0) == RecordStatus::Held {
-            compared?;
-            let may_begin = !has_begun && !place.options.reacquire && !record.is_gathering(now.0);
-            let Some(pay_by) = place.pay_by(now, record.expires_at).filter(|_| may_begin) else {
-                return self.already_done(order);
-            };
-            let mut plan = PlacePlan::new(order.location, Demand::default());
-            plan.parts = record.parts.with(&pay_by);
-            plan.repeat = Some(OrderRepeat::BeginsPayment(order.address()));
-            return Ok(plan);
+        let head = order.head;
+        let record = &head.record;
+        if record.status_at(self.now().0) == RecordStatus::Held {
+            same_request?;
+            return self.plan_repeat_of_held(place, head);
         }
-        // An exchange has made its return, and a substitute is about to be sold.
+
+        // The key cannot buy anew if it is an exchange, which has made its return, or if its
+        // substitute is about to be sold.
         let is_bound = record.has_returned_units()
             || self.substitute_for(place.key_scope(), record.quantity).is_some();
-        match compared {
-            Ok(()) if !is_bound && self.is_renewed_by(place, order) => {
-                self.plan_renewal(place, order)
+        if let Err(key_reused) = same_request {
+            // Another request may use the key once the time of its receipt is over.
+            let is_key_free = record.compacted && !record.parts.has::<PayBy>() && !is_bound;
+            if !is_key_free {
+                return Err(key_reused);
             }
-            Ok(()) => self.ended(order),
-            // The receipt is over, so the key is free. Its caller must not confirm the old lines.
-            Err(reused) if record.compacted && !has_begun && !is_bound => {
-                self.plan_instead_of(place, order).map_err(|answer| {
-                    let shows_order =
-                        matches!(*answer, Answer::Refused(Refusal::NotRenewed { .. }));
-                    if shows_order && self.unchanged_lines(known).is_some() {
-                        reused
-                    } else {
-                        answer
-                    }
-                })
-            }
-            Err(reused) => Err(reused),
+            return self.plan_other_request(place, order, key_reused);
         }
+        if !is_bound && self.is_renewed_by(place, head) {
+            return self.plan_renewal(place, head);
+        }
+        self.ended(head)
     }
 
-    fn is_renewed_by(&self, PlaceRef { options, .. }: PlaceRef<'_>, order: &HoldRef<'_>) -> bool {
-        let record = &order.record;
-        if options.reacquire {
-            true
-        } else if options.pay_within_ms.is_some() {
-            // Nobody has charged for an order that never had all its lines.
-            record.parts.get().is_none_or(|PayBy(end)| !was_gathered(order) && self.now().0 < end)
-        } else {
-            // From this time on, a line can be forgotten before the caller's late confirm arrives.
-            let end = record.held_since().saturating_add(record.rules.hold.lifetime_ms_max);
-            end.saturating_add(self.context.settings.receipt_retention_ms) <= self.now().0
+    /// Plans the beginning of a held order's payment, or answers with a replay.
+    fn plan_repeat_of_held(&self, place: PlaceRef<'_>, head: &HoldRef<'_>) -> Checked<PlacePlan> {
+        let record = &head.record;
+        let has_begun_payment = record.parts.has::<PayBy>();
+        if has_begun_payment || place.options.reacquire || record.is_gathering(self.now().0) {
+            return self.already_done(head);
         }
+        let Some(pay_by) = place.pay_by(self.now(), record.expires_at) else {
+            return self.already_done(head);
+        };
+        let mut plan = PlacePlan::new(head.location, Demand::default());
+        plan.parts = record.parts.with(&pay_by);
+        plan.repeat = Some(OrderRepeat::BeginsPayment(head.address()));
+        Ok(plan)
     }
 
+    /// Plans another request under the free key of an expired order.
+    fn plan_other_request(
+        &self,
+        place: PlaceRef<'_>,
+        expired: OrderRef<'_>,
+        key_reused: Box<Answer>,
+    ) -> Checked<PlacePlan> {
+        let refusal = match self.plan_instead_of(place, expired.head) {
+            Ok(plan) => return Ok(plan),
+            Err(refusal) => refusal,
+        };
+        // A caller who is shown the expired order might confirm it late, and buy its old lines.
+        let shows_order = matches!(*refusal, Answer::Refused(Refusal::NotRenewed { .. }));
+        if shows_order && self.unchanged_lines(expired).is_some() {
+            return Err(key_reused);
+        }
+        Err(refusal)
+    }
+
+    /// Decides the last column of the table at the top of this file.
+    fn is_renewed_by(&self, place: PlaceRef<'_>, expired: &HoldRef<'_>) -> bool {
+        let record = &expired.record;
+        let now = self.now().0;
+        if place.options.reacquire {
+            return true;
+        }
+        if place.options.pay_within_ms.is_some() {
+            let Some(PayBy(pay_by)) = record.parts.get() else { return true };
+            // The payment has a deadline, but nobody has charged for an order that never had all
+            // its lines.
+            return !was_gathered(expired) && now < pay_by;
+        }
+        // From this time on, a line can be forgotten before the caller's late confirm arrives.
+        let latest_expiry = record.held_since().saturating_add(record.rules.hold.lifetime_ms_max);
+        let receipt_end = latest_expiry.saturating_add(self.context.settings.receipt_retention_ms);
+        receipt_end <= now
+    }
+
+    /// Plans the renewal of `old`. The new order keeps its reference, its payment's deadline and
+    /// its predecessor.
     fn plan_renewal(&self, place: PlaceRef<'_>, old: &HoldRef<'_>) -> Checked<PlacePlan> {
         let parts = old.record.parts;
-        let renews = parts.get().filter(|_| !was_gathered(old)).unwrap_or(Renews(old.id(self)));
-        // The expired order has ended its predecessor.
+        let renewed_id = match parts.get() {
+            // `old` is itself a renewal, which never got all its lines.
+            Some(Renews(earlier)) if !was_gathered(old) => earlier,
+            Some(_) | None => old.id(self),
+        };
         let options = &PlaceOptions {
+            // The expired order has already ended its predecessor.
             replaces: None,
-            renews: Some(renews.0.into()),
+            renews: Some(renewed_id.into()),
             ..place.options.clone()
         };
         let mut plan = self.plan_instead_of(PlaceRef { options, ..place }, old)?;
         plan.handover = Some(Box::new(OrderHandover::of_reference(&old.record)));
-        plan.parts.set(&renews);
+        plan.parts.set(&Renews(renewed_id));
         if let Some(pay_by) = parts.get::<PayBy>() {
             plan.parts.set(&pay_by);
         }
@@ -157,24 +200,25 @@ impl Ledger {
         Ok(plan)
     }
 
-    /// Plans an order as if its key did not have the expired one.
+    /// Plans an order as if its key did not have the expired order `old`.
     fn plan_instead_of(&self, place: PlaceRef<'_>, old: &HoldRef<'_>) -> Checked<PlacePlan> {
-        // Only the old order can end its lines.
+        // Only the old order can end its lines, so it must not be forgotten before it has done so.
         if !old.record.parts.get::<CartPart>().is_some_and(|cart| cart.lines_ended) {
             return refuse(Refusal::LinesEnding);
         }
-        let location = KeyLocation { sequence: None, ..old.location };
-        let answer = match self
-            .plan_new_order(OrderPlacement { head: place }, (location, old.item, old.bucket))
-        {
-            Ok(plan) => {
-                return Ok(PlacePlan { repeat: Some(OrderRepeat::Renews(old.address())), ..plan });
+        let request = OrderPlacement { head: place };
+        let unused_key = KeyLocation { sequence: None, ..old.location };
+        match self.plan_new_order(request, (unused_key, old.item, old.bucket)) {
+            Ok(plan) => Ok(PlacePlan { repeat: Some(OrderRepeat::Renews(old.address())), ..plan }),
+            Err(answer) => {
+                let expired = self.view_of(old);
+                if let Answer::Refused(why) = *answer {
+                    return refuse(why.of_renewal(expired));
+                }
+                // Only a probe ends without a plan or a refusal (`CartRole::Probe`).
+                refuse(Refusal::Renewable { hold: expired })
             }
-            Err(answer) => *answer,
-        };
-        let hold = self.view_of(old);
-        let Answer::Refused(why) = answer else { return refuse(Refusal::Renewable { hold }) };
-        refuse(why.of_renewal(hold))
+        }
     }
 
     /// Applies a plan that only begins a payment. Returns `None` for any other.
@@ -185,36 +229,41 @@ impl Ledger {
         Some(Answer::Hold { hold: self.view_at(at)?, replayed: true })
     }
 
-    /// Forgets an expired order whose key now has `new`, and leads the earlier version there.
+    /// Forgets the expired order `old`, whose key now has the order `new`.
     #[inline(never)]
     pub(crate) fn finish_renewal(&mut self, old: RecordAddress, new: RecordAddress) {
         self.forget_at(old);
-        let earlier = self.hold_at(new).and_then(|HoldRef { item, bucket, record, .. }| {
-            let Predecessor { hold, .. } = record.parts.get()?;
-            let earlier = self.hold(&hold, &item.record.name.tenant).ok()?;
-            let successor = Successor(self.id_of(bucket, new.1, new.2, record.placed_at));
-            Some((earlier.address(), earlier.record.parts.with(&successor)))
-        });
-        if let Some((at, parts)) = earlier {
-            self.set_parts(at, Some(&parts));
-        }
+        self.link_predecessor_to(new);
     }
 
-    /// Ends a gathering cart whose line was refused.
+    /// Stores a renewed order's new id as the successor of its predecessor, if it has one.
+    fn link_predecessor_to(&mut self, renewed: RecordAddress) -> Option<()> {
+        let head = self.hold_at(renewed)?;
+        let Predecessor { hold: id, .. } = head.record.parts.get()?;
+        let predecessor = self.hold(&id, &head.item.record.name.tenant).ok()?;
+        let parts = predecessor.record.parts.with(&Successor(head.id(self)));
+        self.set_parts(predecessor.address(), Some(&parts));
+        Some(())
+    }
+
+    /// Ends a gathering cart whose line was refused. A renewed order expires instead of being
+    /// released, because its key can still buy.
     pub(crate) fn give_up_gathering(&mut self, at: RecordAddress) -> Answer {
-        if !self.hold_at(at).is_some_and(|cart| cart.record.parts.has::<Renews>()) {
-            return self.release_at(at);
-        }
-        self.expire_at(at)
+        let is_renewed = self.hold_at(at).is_some_and(|cart| cart.record.parts.has::<Renews>());
+        if is_renewed { self.expire_at(at) } else { self.release_at(at) }
     }
 
     /// Ends a held order now, without a verdict.
     pub(crate) fn expire_at(&mut self, at: RecordAddress) -> Answer {
         let now = self.now().0;
-        self.change_at(at, None, |it| (it.status, it.expires_at) = (RecordStatus::Expired, now))
+        self.change_at(at, None, |record| {
+            record.status = RecordStatus::Expired;
+            record.expires_at = now;
+        })
     }
 }
 
+/// Returns whether an order has ever had all its lines.
 fn was_gathered(order: &HoldRef<'_>) -> bool {
     order.record.parts.get::<CartPart>().is_some_and(|cart| cart.is_gathered)
 }

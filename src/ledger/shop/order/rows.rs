@@ -1,6 +1,12 @@
 //! Decides which records leave memory together, and when. `Archive` files or forgets them.
 //!
-//! A *row* is named by its first record. Each of its records must be past its own item's retention.
+//! A *row* is a group of records that leave together, and the address of its first record names it.
+//! A row is *filed* if it moves to the history on disk, from where a later call can *recall* it.
+//! A *retained* record is one that its item no longer forgets with the others of its hour
+//! (`holds/bucket/retained.rs`).
+//!
+//! A row is *due* when each of its records is past the retention of its own item. Some rows wait
+//! for more:
 //!
 //! | row | also waits for |
 //! |---|---|
@@ -38,10 +44,12 @@ pub struct DistantOrder {
     pub tenant: String,
 }
 
-/// One step of such a search.
+/// The results and the cost of one step of the search for due rows.
 #[derive(Default)]
 struct RowSearch {
+    /// The first record of each due row.
     sales: Vec<RecordAddress>,
+    /// The items whose oldest adjustments are due to be filed.
     adjusted: Vec<ItemRef>,
     reads: usize,
 }
@@ -54,50 +62,89 @@ impl RowSearch {
     }
 }
 
+// A step may overrun its reads by the lines of its last row, and must still fit into one `Archive`.
 const _: () = assert!(READS_PER_STEP + super::ORDER_LINES_MAX < ARCHIVED_RECORDS_MAX);
 
 #[doc(hidden)]
 impl Ledger {
     /// Returns the records of the row that begins at `at`, if it is due at `now`.
     pub(crate) fn due_row(&self, at: RecordAddress, now: UnixMs) -> Option<Vec<HoldRef<'_>>> {
-        let (first, has_history) = (self.hold_at(at)?, self.has_history());
-        let (record, tenant) = (&first.record, &first.item.record.name.tenant);
-        let takes_lines = |head: HoldRef<'_>| has_history || head.order().is_some();
-        let has_head = |LinePart { cart, .. }| self.hold(&cart, tenant).is_ok_and(takes_lines);
-        let is_due = |it: &HoldRef<'_>| {
-            (it.record.is_retained() || (!has_history && first.order().is_some()))
-                && self.is_past_retention(it, now)
+        let first = self.hold_at(at)?;
+        // Without history, the records of an order need not be retained to leave as a row.
+        let must_be_retained = self.has_history() || first.order().is_none();
+        let is_due = |hold: &HoldRef<'_>| {
+            (!must_be_retained || hold.record.is_retained()) && self.is_past_retention(hold, now)
         };
-        if self.is_in_grace() || !is_due(&first) || record.parts.get().is_some_and(has_head) {
+        if self.is_in_grace() || !is_due(&first) {
             return None;
         }
-        let mut row = vec![first];
-        let lines = takes_lines(first).then(|| self.sold_lines(OrderRef { head: &first }));
-        for line in lines.iter().flatten().filter_map(|line| self.line_hold(line)) {
-            if !is_due(&line) {
-                return None;
-            }
-            row.extend(self.keeps_tenants_whole().then_some(line));
+        if self.leaves_with_its_cart(&first) {
+            return None;
         }
-        if self.keeps_row(&row, now) {
+
+        let mut row = vec![first];
+        if self.leaves_with_its_lines(&first) {
+            for line in self.sold_lines(OrderRef { head: &first }) {
+                let Some(line) = self.line_hold(&line) else { continue };
+                if !is_due(&line) {
+                    return None;
+                }
+                if self.keeps_tenants_whole() {
+                    row.push(line);
+                }
+            }
+        }
+
+        let is_to_be_filed = self.keeps_row(&row, now);
+        if is_to_be_filed {
             return Ledger::fits_row(&row).then_some(row);
         }
-        let returned = record.parts.get::<Predecessor>().filter(|_| record.has_returned_units());
-        let successor = record.parts.get().map(|Successor(id)| id);
-        let mut related = returned.map(|it| it.hold).into_iter().chain(successor);
-        (first.order().is_none() || !related.any(|id| self.hold(&id, tenant).is_ok()))
-            .then_some(row)
+        if first.order().is_some() && self.waits_for_related_hold(&first) {
+            return None;
+        }
+        Some(row)
     }
 
+    /// Returns whether a hold's row also covers its lines. A cart's row does so only with history.
+    fn leaves_with_its_lines(&self, hold: &HoldRef<'_>) -> bool {
+        self.has_history() || hold.order().is_some()
+    }
+
+    /// Returns whether a hold is a line that the row of its cart or order on this shard covers.
+    fn leaves_with_its_cart(&self, hold: &HoldRef<'_>) -> bool {
+        let Some(LinePart { cart, .. }) = hold.record.parts.get() else { return false };
+        let tenant = &hold.item.record.name.tenant;
+        self.hold(&cart, tenant).is_ok_and(|cart| self.leaves_with_its_lines(&cart))
+    }
+
+    /// Returns whether this shard still has an order's successor, or the sale that the order has
+    /// returned in an exchange.
+    fn waits_for_related_hold(&self, head: &HoldRef<'_>) -> bool {
+        let record = &head.record;
+        let exists = |id: HoldId| self.hold(&id, &head.item.record.name.tenant).is_ok();
+        if record.has_returned_units()
+            && let Some(Predecessor { hold: returned_sale, .. }) = record.parts.get()
+            && exists(returned_sale)
+        {
+            return true;
+        }
+        record.parts.get().is_some_and(|Successor(successor)| exists(successor))
+    }
+
+    /// Returns the lines of an order that was paid, and none for any other order.
     fn sold_lines(&self, order: OrderRef<'_>) -> Vec<LineRef> {
-        order.line_refs(self).take_while(|_| order.head.record.confirmed > 0).collect()
+        if order.head.record.confirmed == 0 {
+            return Vec::new();
+        }
+        order.line_refs(self).collect()
     }
 
     /// Returns the lines that a row has on other shards. No entry can see them, so the leader
-    /// proposes the row only when no shard [`Ledger::keeps_line`].
+    /// proposes the row only when [`Ledger::keeps_line`] is false for each on its shard.
     pub fn lines_elsewhere(&self, row: RecordAddress) -> Vec<LineRef> {
-        let mut lines =
-            self.hold_at(row).and_then(|it| Some(self.sold_lines(it.order()?))).unwrap_or_default();
+        let Some(first) = self.hold_at(row) else { return Vec::new() };
+        let Some(order) = first.order() else { return Vec::new() };
+        let mut lines = self.sold_lines(order);
         lines.retain(|line| line.site.shard != self.context.shard);
         lines
     }
@@ -110,8 +157,10 @@ impl Ledger {
     /// Returns the order of an unshipped line, if it is on another shard. Filing would count the
     /// line as shipped, so the leader waits for the order's retention, and for that of its lines.
     pub fn order_elsewhere(&self, row: RecordAddress) -> Option<DistantOrder> {
-        let line =
-            self.hold_at(row).filter(|it| self.has_history() && it.record.awaits_shipment())?;
+        let line = self.hold_at(row)?;
+        if !self.has_history() || !line.record.awaits_shipment() {
+            return None;
+        }
         let LinePart { cart: id, .. } = line.record.parts.get()?;
         let tenant = line.item.record.name.tenant.clone();
         let shard = self.homes().of_item(&tenant, id.home);
@@ -132,35 +181,60 @@ impl Ledger {
 
     /// Takes one step of the search for due rows. Returns the command that takes those found, and
     /// the position of the next step.
-    pub fn due_sales(
-        &self,
-        ArchiveCursor(mut from): ArchiveCursor,
-    ) -> (Option<Archive>, Option<ArchiveCursor>) {
+    pub fn due_sales(&self, cursor: ArchiveCursor) -> (Option<Archive>, Option<ArchiveCursor>) {
+        if !self.has_v8_rules() {
+            return (None, None);
+        }
+        let ArchiveCursor(from) = cursor;
         let mut search = RowSearch::default();
-        let next = loop {
-            let key = self.buckets.key_from(from.0).filter(|_| self.has_v8_rules());
-            let Some(bucket) = key.and_then(|key| self.buckets.get(&key)) else { break None };
-            from = from.max((bucket.key, 0, 0));
-            if !search.spend(1) {
-                break Some(from);
-            } else if let Some(stop) = self.search_bucket(bucket, from, &mut search) {
-                break Some(stop);
-            }
-            let BucketRef { home, item, bucket: number } = bucket.key;
-            let due = self.due_adjustments((home, item), self.now()).take(READS_PER_STEP).count();
-            if number == BucketId(0) && due > 0 {
-                search.adjusted.push(ItemRef { home, item });
-                search.spend(due);
-            }
-            let after = BucketId(bucket.key.bucket.0.saturating_add(1));
-            from = (BucketRef { bucket: after, ..bucket.key }, 0, 0);
-        };
+        let next = self.search_buckets(from, &mut search).map(ArchiveCursor);
+
         let RowSearch { sales, adjusted, .. } = search;
         let archive = Archive { shard: self.context.shard, sales, adjusted };
-        ((archive.named() > 0).then_some(archive), next.map(ArchiveCursor))
+        let has_found_any = archive.named() > 0;
+        (has_found_any.then_some(archive), next)
     }
 
-    /// Returns the position at which the step has ended, if it has.
+    /// Searches the buckets in the order of their keys. Returns the position at which the step has
+    /// used up its reads, or `None` after the last bucket.
+    fn search_buckets(
+        &self,
+        mut from: RecordAddress,
+        search: &mut RowSearch,
+    ) -> Option<RecordAddress> {
+        loop {
+            let (from_bucket, _, _) = from;
+            let key = self.buckets.key_from(from_bucket)?;
+            let bucket = self.buckets.get(&key)?;
+            from = from.max((key, 0, 0));
+            if !search.spend(1) {
+                return Some(from);
+            }
+            if let Some(stop) = self.search_bucket(bucket, from, search) {
+                return Some(stop);
+            }
+            // Adjustments belong to the item, so only its first bucket looks for them.
+            if key.bucket == BucketId(0) {
+                self.search_adjustments(ItemRef { home: key.home, item: key.item }, search);
+            }
+            let BucketId(number) = key.bucket;
+            let next_bucket = BucketRef { bucket: BucketId(number.saturating_add(1)), ..key };
+            from = (next_bucket, 0, 0);
+        }
+    }
+
+    /// Adds an item to the results if some of its adjustments are due to be filed.
+    fn search_adjustments(&self, item: ItemRef, search: &mut RowSearch) {
+        let due = self.due_adjustments((item.home, item.item), self.now());
+        let count = due.take(READS_PER_STEP).count();
+        if count > 0 {
+            search.adjusted.push(item);
+            search.spend(count);
+        }
+    }
+
+    /// Searches one bucket. Returns the position at which the step has used up its reads, or `None`
+    /// after the bucket's last record.
     fn search_bucket(
         &self,
         bucket: &Bucket,
@@ -171,21 +245,23 @@ impl Ledger {
             return None;
         }
         let item = (bucket.key.home, bucket.key.item);
-        for (number, slot) in bucket.holds.slots.iter().filter(|(number, _)| *number >= from.1) {
-            for (sequence, summary) in
-                slot.summaries_from(if number == from.1 { from.2 } else { 0 })
-            {
-                let at = (bucket.key, number, sequence);
+        let (_, from_slot, from_sequence) = from;
+        for (slot, records) in bucket.holds.slots.iter().filter(|(slot, _)| *slot >= from_slot) {
+            let first_sequence = if slot == from_slot { from_sequence } else { 0 };
+            for (sequence, summary) in records.summaries_from(first_sequence) {
+                let at = (bucket.key, slot, sequence);
                 if !search.spend(1) {
                     return Some(at);
-                } else if self.end_of_key(item, summary.placed_at) > self.now().0 {
+                }
+                // This record is too young, and the rest of its slot was placed after it.
+                if self.end_of_key(item, summary.placed_at) > self.now().0 {
                     break;
-                } else if let Some(row) = self.due_row(at, self.now()) {
-                    search.sales.push(at);
-                    search.spend(row.len().saturating_sub(1));
-                    if !self.has_history() {
-                        self.add_versions(at, search);
-                    }
+                }
+                let Some(row) = self.due_row(at, self.now()) else { continue };
+                search.sales.push(at);
+                search.spend(row.len().saturating_sub(1));
+                if !self.has_history() {
+                    self.add_versions(at, search);
                 }
             }
         }
@@ -194,14 +270,20 @@ impl Ledger {
 
     /// Adds the earlier versions of a due order, which become due as their successors go.
     fn add_versions(&self, mut at: RecordAddress, search: &mut RowSearch) {
-        let earlier = |at| {
-            let HoldRef { item, record, .. } = self.hold_at(at)?;
-            let Predecessor { hold, .. } = record.parts.get()?;
-            self.hold(&hold, &item.record.name.tenant).ok().filter(|it| it.order().is_some())
-        };
-        while let Some(version) = earlier(at).filter(|_| search.spend(1)) {
-            at = version.address();
-            search.sales.push(at);
+        while let Some(earlier) = self.earlier_version(at) {
+            if !search.spend(1) {
+                return;
+            }
+            search.sales.push(earlier);
+            at = earlier;
         }
+    }
+
+    /// Returns the predecessor of the record at `at`, if that is an order which still exists.
+    fn earlier_version(&self, at: RecordAddress) -> Option<RecordAddress> {
+        let HoldRef { item, record, .. } = self.hold_at(at)?;
+        let Predecessor { hold: id, .. } = record.parts.get()?;
+        let earlier = self.hold(&id, &item.record.name.tenant).ok()?;
+        earlier.order().is_some().then(|| earlier.address())
     }
 }

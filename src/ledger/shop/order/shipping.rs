@@ -4,13 +4,15 @@
 //! therefore stores how many lines have shipped whole. Later lines ship only if the call names a
 //! `line_count` that covers them.
 //!
-//! A `unit_count` keeps a cancelled unit from leaving. The shippable units of the covered lines
-//! fall only by a cancellation: neither their shipment nor the parcel's return changes the sum. So
-//! a stale count never matches again, and the repeat of a shipment always does.
+//! A `unit_count` keeps a cancelled unit from leaving. It must equal the *shippable* units of the
+//! covered lines: those that are sold, or have come back in a parcel. Only a cancellation lowers
+//! that sum; neither a shipment nor the parcel's return changes it. So a stale count never matches
+//! again, and the repeat of a shipment always does.
 
 use serde::{Deserialize, Serialize};
 
-use super::typed::{OrderRef, OrderedLine};
+use super::distant::DistantLines;
+use super::typed::{LineRecord, OrderRef, OrderedLine};
 use crate::holds::hold::replace::Successor;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
@@ -23,8 +25,8 @@ use crate::{Answer, HoldView, Ledger, Refusal, Ship, ShipPlan};
 /// A shipment reads no further exchange once it has this many of their lines.
 const EXCHANGED_LINES_MAX: usize = 100;
 
-/// The record part with the number of an order's lines that have shipped whole. A head that has
-/// shipped with the lines of its placement does without.
+/// The record part with the number of an order's lines that have shipped whole. A head needs none
+/// if it has shipped with exactly the lines of its placement.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct ShippedLines(pub(super) usize);
 
@@ -34,14 +36,16 @@ impl RecordPart for ShippedLines {
 
 #[derive(Debug, Default)]
 pub(crate) struct OrderShipment {
-    /// The lines, and the head if no unit is left to ship.
+    /// The local lines that ship, and the head if no unit is left to ship.
     records: Vec<ShipPlan>,
-    /// The new parts of a head that does not ship.
+    /// The new record parts of a head that does not ship.
     head: Option<OwnedParts>,
+    /// Whether later lines, or holds that the buyer has got in exchange, remain to be shipped.
     leaves_lines: bool,
 }
 
 impl OrderRef<'_> {
+    /// Returns the number of lines that the order's shipments have covered so far.
     pub(super) fn shipped_lines(self) -> usize {
         match self.head.record.parts.get() {
             Some(ShippedLines(lines)) => lines,
@@ -50,127 +54,198 @@ impl OrderRef<'_> {
         }
     }
 
-    /// Returns the number of lines that a shipment covers.
-    fn reach(self, lines: &[OrderedLine<'_>], line_count: Option<usize>) -> Checked<usize> {
-        let (all, shipped) = (self.line_count(), self.shipped_lines());
-        let rule = match line_count {
-            Some(count) if (self.placed_lines()..=all).contains(&count) => return Ok(count),
-            None if shipped == 0 || !awaits_shipment(lines, shipped) => return Ok(all),
-            Some(_) => format!(
+    /// Returns the number of lines that a shipment with this `line_count` covers.
+    fn covered_lines(self, lines: &[OrderedLine<'_>], line_count: Option<usize>) -> Checked<usize> {
+        let all = self.line_count();
+        if let Some(count) = line_count {
+            if (self.placed_lines()..=all).contains(&count) {
+                return Ok(count);
+            }
+            let rule = format!(
                 "must be the `line_count` that the order had when it was packed, which is now \
                  {all}. To ship a part, send the call for its lines"
-            ),
-            None => format!(
+            );
+            return invalid("line_count", &rule);
+        }
+        // Without a count, the call may be a late copy of the last shipment.
+        let shipped = self.shipped_lines();
+        if shipped > 0 && awaits_shipment(lines, shipped) {
+            let rule = format!(
                 "is required, because the order has got further lines since its last shipment. \
                  Send {all} when these have left, or {shipped} to repeat that shipment"
-            ),
-        };
-        invalid("line_count", &rule)
+            );
+            return invalid("line_count", &rule);
+        }
+        Ok(all)
     }
 }
 
 /// Returns whether a line from the number `first` on has units to ship.
 pub(super) fn awaits_shipment(lines: &[OrderedLine<'_>], first: usize) -> bool {
     let later = lines.iter().filter(|line| line.own.number >= first);
-    later.flat_map(OrderedLine::holds).any(|it| it.record.awaits_shipment())
+    later.flat_map(OrderedLine::holds).any(|line| line.record.awaits_shipment())
+}
+
+/// Returns the lines whose numbers are below `count`. `lines` must be sorted by number.
+fn lines_below<'l, 'a>(lines: &'l [OrderedLine<'a>], count: usize) -> &'l [OrderedLine<'a>] {
+    &lines[..lines.partition_point(|line| line.own.number < count)]
+}
+
+/// Sums the shippable units of the lines and parts that ship, as a `unit_count` does.
+fn units_to_pack(lines: &[OrderedLine<'_>]) -> u64 {
+    let shipping = lines.iter().flat_map(OrderedLine::holds).filter(|line| line.record.ships());
+    shipping.map(|line| line.record.shippable()).fold(0, u64::saturating_add)
+}
+
+/// Returns whether a line, a part or a hold in `exchanged` has units that were not cancelled.
+fn has_units(lines: &[OrderedLine<'_>], exchanged: &[HoldRecord<'_>]) -> bool {
+    let own = lines.iter().flat_map(OrderedLine::holds).map(|line| &line.record);
+    own.chain(exchanged).any(|record| record.shippable() > 0)
 }
 
 impl Ship {
     /// Returns whether an order's lines have the shipment's `unit_count`, if it names one.
     pub fn matches(&self, order: &HoldView, lines: &[HoldView]) -> bool {
-        self.line_count.zip(self.unit_count).is_none_or(|(count, units)| {
-            let packed = order.numbers_of(lines).partition_point(|number| *number < count);
-            HoldView::unit_count(&lines[..packed]) == units
-        })
+        let (Some(line_count), Some(unit_count)) = (self.line_count, self.unit_count) else {
+            return true;
+        };
+        let packed = order.numbers_of(lines).partition_point(|number| *number < line_count);
+        HoldView::unit_count(&lines[..packed]) == unit_count
     }
 }
 
 impl Ledger {
+    /// Checks the shipment of an order, or answers its repeat.
     pub(crate) fn plan_order_shipment(
         &self,
-        order @ OrderRef { head }: OrderRef<'_>,
+        order: OrderRef<'_>,
         ship: &Ship,
     ) -> Checked<OrderShipment> {
-        let (is_sold, before) = (head.record.status == RecordStatus::Sold, order.shipped_lines());
-        if !is_sold && before == 0 {
-            return self.ended(&self.sale_instead_of(head)?.unwrap_or(*head));
+        let head = order.head;
+        let is_sold = head.record.status == RecordStatus::Sold;
+        let shipped_before = order.shipped_lines();
+        if !is_sold && shipped_before == 0 {
+            let shown = self.sale_instead_of(head)?.unwrap_or(*head);
+            return self.ended(&shown);
         }
-        let lines = order.lines(self, order.check_carried(self, ship.carried.as_deref())?);
-        if let Some((count, units)) = ship.line_count.zip(ship.unit_count) {
-            let packed =
-                lines.iter().filter(|it| it.own.number < count).flat_map(OrderedLine::holds);
-            let shippable = packed.filter(|it| it.record.ships()).map(|it| it.record.shippable());
-            if shippable.fold(0, u64::saturating_add) != units {
-                return refuse(Refusal::OrderChanged { hold: self.view_with_lines(head) });
-            }
+        let carried = order.check_carried(self, ship.carried.as_deref())?;
+        let lines = order.lines(self, carried);
+        if let (Some(line_count), Some(unit_count)) = (ship.line_count, ship.unit_count)
+            && units_to_pack(lines_below(&lines, line_count)) != unit_count
+        {
+            return refuse(Refusal::OrderChanged { hold: self.view_with_lines(head) });
         }
         if !is_sold {
             // The report of a parcel may be repeated after the order has come back.
-            return answer_now(self.shipment_answer(head, false, true));
+            return answer_now(Answer::Hold {
+                hold: self.shipped_view(head, false),
+                replayed: true,
+            });
         }
-        let count = order.reach(&lines, ship.line_count)?;
-        let covered = || lines.iter().filter(|line| line.own.number < count);
-        let own = || covered().flat_map(OrderedLine::holds).map(|it| &it.record);
+
+        let count = order.covered_lines(&lines, ship.line_count)?;
+        let covered = lines_below(&lines, count);
         let exchanged = self.exchanged_lines(head, &lines);
         // A line that is gone may have been sold.
-        let lacks_line = lines.iter().flat_map(OrderedLine::holds).count() < order.line_count();
-        let has_units = |it: &HoldRecord<'_>| it.shippable() > 0;
-        if before == 0 && !lacks_line && !own().chain(&exchanged).any(has_units) {
+        let lacks_line = order.lacks_line(&lines);
+        if shipped_before == 0 && !lacks_line && !has_units(covered, &exchanged) {
             return refuse(Refusal::Emptied { hold: self.view_of(head) });
         }
-        let (mut plan, has_later) = (OrderShipment::default(), awaits_shipment(&lines, count));
-        plan.leaves_lines = has_later || exchanged.iter().any(HoldRecord::awaits_shipment);
+
+        let has_later_lines = awaits_shipment(&lines, count);
+        let leaves_lines = has_later_lines || exchanged.iter().any(HoldRecord::awaits_shipment);
+        let mut plan = OrderShipment { records: Vec::new(), head: None, leaves_lines };
         let mut distant = order.distant();
-        for OrderedLine { own, parts } in covered() {
-            let units = own.record.sold.saturating_add(own.record.parcel_totals().units());
-            for (line, each) in [(*own, 1)].iter().chain(parts) {
-                let total = units.saturating_mul(*each).min(line.record.shippable());
-                if line.record.ships() && total > line.record.shipped() {
-                    match line.local(self) {
-                        Some(hold) => plan.records.push(self.plan_shipment(&hold, total)),
-                        None => distant.raise(line.number, |totals| totals.shipped = total),
-                    }
-                }
-            }
+        for line in covered {
+            self.plan_line_shipment(line, &mut plan, &mut distant);
         }
-        let has_parcel = lacks_line || own().any(|it| has_units(it) && it.ships());
-        let counted = ShippedLines(count.max(before));
-        if has_parcel && !has_later && !head.record.parts.has::<Shipped>() {
+
+        let shipped_after = count.max(shipped_before);
+        let has_parcel = lacks_line || units_to_pack(covered) > 0;
+        let head_ships = has_parcel && !has_later_lines && !head.record.parts.has::<Shipped>();
+        if head_ships {
             let (at, mut parts) = self.plan_shipment(head, 1);
-            if counted.0 > order.placed_lines() {
-                parts.set(&counted);
+            if shipped_after > order.placed_lines() {
+                parts.set(&ShippedLines(shipped_after));
             }
             distant.store(&mut parts)?;
             plan.records.push((at, parts));
-        } else if count > before || distant.is_owed {
-            distant.store(plan.head.insert(head.record.parts.with(&counted)))?;
+        } else if count > shipped_before || distant.is_owed {
+            let mut parts = head.record.parts.with(&ShippedLines(shipped_after));
+            distant.store(&mut parts)?;
+            plan.head = Some(parts);
         } else if plan.records.is_empty() {
-            return answer_now(self.shipment_answer(head, plan.leaves_lines, true));
+            let hold = self.shipped_view(head, leaves_lines);
+            return answer_now(Answer::Hold { hold, replayed: true });
         }
         Ok(plan)
     }
 
-    /// Returns the holds that the same buyer has got in exchange for these lines, and for those.
+    /// Plans the shipment of a line and its parts.
+    fn plan_line_shipment(
+        &self,
+        line: &OrderedLine<'_>,
+        plan: &mut OrderShipment,
+        distant: &mut DistantLines,
+    ) {
+        // Shipments are running totals, which include the units that have come back.
+        let own = &line.own.record;
+        let units = own.sold.saturating_add(own.parcel_totals().units());
+        self.plan_shipped_total(&line.own, units, plan, distant);
+        for part in &line.parts {
+            self.plan_shipped_total(&part.line, units.saturating_mul(part.each), plan, distant);
+        }
+    }
+
+    /// Raises the shipped total of a line or part to `units`, as far as it has them. A local one
+    /// gets into `plan`, and a distant one into the totals that the head will deliver.
+    fn plan_shipped_total(
+        &self,
+        line: &LineRecord<'_>,
+        units: u64,
+        plan: &mut OrderShipment,
+        distant: &mut DistantLines,
+    ) {
+        let total = units.min(line.record.shippable());
+        if !line.record.ships() || total <= line.record.shipped() {
+            return;
+        }
+        match line.local(self) {
+            Some(hold) => plan.records.push(self.plan_shipment(&hold, total)),
+            None => distant.raise(line.number, |totals| totals.shipped = total),
+        }
+    }
+
+    /// Returns the holds that the same buyer has got in exchange for these lines, and in exchange
+    /// for those holds in turn. An order stands for its local lines.
     fn exchanged_lines(
         &self,
         head: &HoldRef<'_>,
         lines: &[OrderedLine<'_>],
     ) -> Vec<HoldRecord<'_>> {
-        let successor = |record: &HoldRecord<'_>| {
+        let successor_of = |record: &HoldRecord<'_>| {
             let Successor(id) = record.parts.get()?;
-            let hold = self.hold(&id, &head.item.record.name.tenant).ok();
-            hold.filter(|it| it.record.buyer == head.record.buyer)
+            let successor = self.hold(&id, &head.item.record.name.tenant).ok()?;
+            (successor.record.buyer == head.record.buyer).then_some(successor)
         };
-        let mut unread = Vec::from_iter(lines.iter().filter_map(|it| successor(&it.own.record)));
+        let mut unread =
+            Vec::from_iter(lines.iter().filter_map(|line| successor_of(&line.own.record)));
         let mut found = Vec::new();
-        while let Some(next) = unread.pop().filter(|_| found.len() < EXCHANGED_LINES_MAX) {
-            let holds = next.order().map_or_else(|| vec![next], |it| it.holds(self).collect());
-            unread.extend(holds.iter().filter_map(|it| successor(&it.record)));
-            found.extend(holds.iter().map(|it| it.record));
+        while found.len() < EXCHANGED_LINES_MAX {
+            let Some(successor) = unread.pop() else { break };
+            let holds = match successor.order() {
+                Some(order) => order.holds(self).collect(),
+                None => vec![successor],
+            };
+            for hold in holds {
+                unread.extend(successor_of(&hold.record));
+                found.push(hold.record);
+            }
         }
         found
     }
 
+    /// Checks and applies a shipment. Returns `None` if the record at `at` is not an order.
     pub(crate) fn ship_order(&mut self, at: RecordAddress, ship: &Ship) -> Option<Answer> {
         self.settle_order(at);
         let plan = match self.plan_order_shipment(self.head_at(at)?.order()?, ship) {
@@ -182,14 +257,17 @@ impl Ledger {
         }
         if let Some(parts) = &plan.head {
             self.set_parts(at, Some(parts));
-            self.schedule_forgetting(at.0);
+            let (book, _, _) = at;
+            self.schedule_forgetting(book);
         }
-        Some(self.shipment_answer(&self.head_at(at)?, plan.leaves_lines, false))
+        let hold = self.shipped_view(&self.head_at(at)?, plan.leaves_lines);
+        Some(Answer::Hold { hold, replayed: false })
     }
 
-    fn shipment_answer(&self, head: &HoldRef<'_>, leaves_lines: bool, replayed: bool) -> Answer {
-        let mut hold = self.view_with_lines(head);
-        hold.facts.get_or_insert_default().leaves_lines = leaves_lines;
-        Answer::Hold { hold, replayed }
+    /// Returns the view of an order for the answer to its shipment.
+    fn shipped_view(&self, head: &HoldRef<'_>, leaves_lines: bool) -> Box<HoldView> {
+        let mut view = self.view_with_lines(head);
+        view.facts.get_or_insert_default().leaves_lines = leaves_lines;
+        view
     }
 }

@@ -3,12 +3,13 @@
 
 use super::carried::CarriedLine;
 use super::change::OrderChanges;
+use crate::holds::bucket::Bucket;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::StoredItem;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::summary::RecordSummary;
 use crate::shop::cart::{BundleLine, CartPart, LinePart, LineRef, RecordAddress, line_key};
-use crate::{HoldId, Ledger, UnixMs};
+use crate::{BucketRef, HoldId, Ledger, UnixMs};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HoldKind<'a> {
@@ -39,14 +40,40 @@ pub(crate) struct LineRecord<'a> {
 #[derive(Debug)]
 pub(crate) struct OrderedLine<'a> {
     pub(crate) own: LineRecord<'a>,
-    /// The parts of a bundle, each with its units in one unit of the bundle.
-    pub(crate) parts: Vec<(LineRecord<'a>, u64)>,
+    /// Empty unless the line is a bundle.
+    pub(crate) parts: Vec<OrderedPart<'a>>,
+}
+
+/// A part of a bundle in an order.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OrderedPart<'a> {
+    pub(crate) line: LineRecord<'a>,
+    /// The part's units in one unit of the bundle.
+    pub(crate) each: u64,
 }
 
 impl<'a> LineRecord<'a> {
+    /// Reads a local line from the ledger, and a distant one from the lines that a command carries.
+    fn find(
+        ledger: &'a Ledger,
+        carried: &'a [CarriedLine],
+        number: usize,
+        line: &LineRef,
+    ) -> Option<LineRecord<'a>> {
+        if line.site.shard == ledger.context.shard {
+            let hold = ledger.line_hold(line)?;
+            return Some(LineRecord { number, id: hold.id(ledger), record: hold.record });
+        }
+        let carried = carried.iter().find(|carried| carried.number == number)?;
+        let record = HoldRecord::decode(&carried.record)?;
+        let (bucket, _, _) = carried.id.address();
+        (bucket == line.site.bucket).then_some(LineRecord { number, id: carried.id, record })
+    }
+
     /// Returns the hold with this record, unless the line is distant.
     pub(crate) fn local(&self, ledger: &'a Ledger) -> Option<HoldRef<'a>> {
-        Some(HoldRef { record: self.record, ..ledger.hold_at(self.id.address())? })
+        let stored = ledger.hold_at(self.id.address())?;
+        Some(HoldRef { record: self.record, ..stored })
     }
 }
 
@@ -72,17 +99,18 @@ impl HoldRef<'_> {
 impl<'a> OrderedLine<'a> {
     /// Iterates over the line and its parts.
     pub(crate) fn holds(&self) -> impl Iterator<Item = &LineRecord<'a>> {
-        std::iter::once(&self.own).chain(self.parts.iter().map(|(part, _)| part))
+        std::iter::once(&self.own).chain(self.parts.iter().map(|part| &part.line))
     }
 }
 
 impl OrderRef<'_> {
     /// Identifies every line and part, in the sequence of their numbers.
     pub(crate) fn line_refs(self, ledger: &Ledger) -> impl Iterator<Item = LineRef> {
-        let (id, record) = (self.head.id(ledger), &self.head.record);
+        let id = self.head.id(ledger);
+        let record = &self.head.record;
         let placed = record.parts.get::<CartPart>().into_iter().flat_map(|cart| cart.terms.sites);
-        let sites = placed.chain(self.changes().lines.into_iter().map(|line| line.site));
-        sites.enumerate().map(move |(number, site)| LineRef {
+        let appended = self.changes().lines.into_iter().map(|line| line.site);
+        placed.chain(appended).enumerate().map(move |(number, site)| LineRef {
             site,
             buyer: record.buyer.unwrap_or_default().to_owned(),
             key: line_key(&id, number),
@@ -100,28 +128,33 @@ impl OrderRef<'_> {
         ledger: &'a Ledger,
         carried: &'a [CarriedLine],
     ) -> Vec<OrderedLine<'a>> {
-        let find = |(number, line): (usize, LineRef)| {
-            if line.site.shard == ledger.context.shard {
-                let hold = ledger.line_hold(&line)?;
-                return Some(LineRecord { number, id: hold.id(ledger), record: hold.record });
-            }
-            let CarriedLine { id, record, .. } = carried.iter().find(|it| it.number == number)?;
-            let record = HoldRecord::decode(record)?;
-            (id.address().0 == line.site.bucket).then_some(LineRecord { number, id: *id, record })
-        };
-        let mut holds = Vec::from_iter(self.line_refs(ledger).enumerate().map(find));
-        let line = |number: usize| {
-            let own = holds[number].take()?;
+        // The index is the line's number. `None` stands for a line that is gone, or already taken.
+        let mut records = Vec::new();
+        for (number, line) in self.line_refs(ledger).enumerate() {
+            records.push(LineRecord::find(ledger, carried, number, &line));
+        }
+
+        let mut lines = Vec::new();
+        for number in 0..records.len() {
+            let Some(own) = records[number].take() else { continue };
             let mut parts = Vec::new();
+            // A bundle precedes its parts, so it takes them before this loop reaches them.
             if let Some(BundleLine::Bundle(sites)) = own.record.parts.get() {
-                // A bundle precedes its parts.
-                parts.extend(sites.iter().filter_map(|part| {
-                    Some((holds.get_mut(usize::from(part.line))?.take()?, part.each))
-                }));
+                for site in &sites {
+                    let record = records.get_mut(usize::from(site.line));
+                    if let Some(line) = record.and_then(Option::take) {
+                        parts.push(OrderedPart { line, each: site.each });
+                    }
+                }
             }
-            Some(OrderedLine { own, parts })
-        };
-        (0..self.line_count()).filter_map(line).collect()
+            lines.push(OrderedLine { own, parts });
+        }
+        lines
+    }
+
+    /// Returns whether some of the order's lines or parts are missing from `lines`.
+    pub(super) fn lacks_line(self, lines: &[OrderedLine<'_>]) -> bool {
+        lines.iter().flat_map(OrderedLine::holds).count() < self.line_count()
     }
 
     /// Returns the number of lines and parts, including those that are gone.
@@ -141,11 +174,12 @@ impl OrderRef<'_> {
     /// Returns whether this shard has all lines, and would have them for any buyer.
     pub(crate) fn is_local(self, ledger: &Ledger) -> bool {
         let record = &self.head.record;
-        let is_here =
-            |it: &StoredItem| it.record.layout.iter().all(|it| it.shard == ledger.context.shard);
+        let is_only_here = |item: &StoredItem| {
+            item.record.layout.iter().all(|bucket| bucket.shard == ledger.context.shard)
+        };
         ledger.keeps_tenants_whole()
             && record.parts.get().is_none_or(|cart| ledger.has_all_lines(&cart))
-            && ledger.items_of_local_lines(record).all(is_here)
+            && ledger.items_of_local_lines(record).all(is_only_here)
     }
 
     /// Returns whether one command changes or returns all lines. Under schema version 8, a spread
@@ -166,8 +200,11 @@ impl OrderRef<'_> {
     /// Returns false if a sale or a return has not reached all lines within its entry's budget.
     fn is_settled(self, ledger: &Ledger) -> bool {
         let owing = &ledger.context.carts.owing;
-        let owes = |hold: HoldRef<'_>| owing.contains_key(&hold.address());
-        owing.is_empty() || !(owes(*self.head) || self.holds(ledger).any(owes))
+        if owing.is_empty() {
+            return true;
+        }
+        let is_owing = |hold: HoldRef<'_>| owing.contains_key(&hold.address());
+        !is_owing(*self.head) && !self.holds(ledger).any(is_owing)
     }
 }
 
@@ -176,9 +213,13 @@ impl Ledger {
     pub(crate) fn settle_order(&mut self, at: RecordAddress) {
         let Some(head) = &self.head_at(at) else { return };
         let order = OrderRef { head };
-        if !order.is_settled(self) {
-            let lines = Vec::from_iter(order.holds(self).map(|line| line.address()));
-            std::iter::once(at).chain(lines).for_each(|at| self.settle_at_once(at));
+        if order.is_settled(self) {
+            return;
+        }
+        let lines = Vec::from_iter(order.holds(self).map(|line| line.address()));
+        self.settle_at_once(at);
+        for line in lines {
+            self.settle_at_once(line);
         }
     }
 
@@ -190,11 +231,20 @@ impl Ledger {
 
     /// As [`Ledger::head_at`], and decodes only the summary.
     pub(crate) fn head_summary_at(&self, at: RecordAddress) -> Option<RecordSummary> {
-        self.buckets.get(&at.0).filter(|bucket| bucket.is_book)?.slot(at.1)?.summary(at.2)
+        let (bucket, slot, sequence) = at;
+        self.book_at(bucket)?.slot(slot)?.summary(sequence)
     }
 
     /// Finds the head of an order. Reads no record of any other bucket.
     pub(crate) fn head_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
-        self.buckets.get(&at.0).filter(|bucket| bucket.is_book).and_then(|_| self.hold_at(at))
+        let (bucket, _, _) = at;
+        self.book_at(bucket)?;
+        self.hold_at(at)
+    }
+
+    /// Returns a bucket if it belongs to an order book.
+    #[inline]
+    fn book_at(&self, key: BucketRef) -> Option<&Bucket> {
+        self.buckets.get(&key).filter(|bucket| bucket.is_book)
     }
 }

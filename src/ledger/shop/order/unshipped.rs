@@ -1,17 +1,19 @@
 //! Lists the orders that have units to ship, oldest first.
 //!
-//! The index is derived from the records, is never stored, and decides no entry. An entry notes
-//! each order of which a record has begun or ceased to await its shipment, and judges those at its
-//! end. The deletion of an item notes nothing until its records go, so a page judges them again.
+//! The index is derived from the records, is never stored, and decides no entry.
+//!
+//! While an entry is applied, it *notes* each order with a record that has begun or ceased to await
+//! its shipment. At its end, the entry *judges* the noted orders: it adds each to the index, or
+//! removes it. The deletion of an item notes nothing until its records are erased, so a reader of
+//! the list checks each order again.
 
 use std::collections::BTreeMap;
 
 use super::distant::DistantLines;
 use super::erased::ErasedLines;
 use super::typed::OrderRef;
-use super::{FoundOrders, OrderBook, OrderPosition};
+use super::{FoundOrders, OrderPosition};
 use crate::compact::BlockSet;
-use crate::holds::item::lookup::first_bucket;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::summary::RecordSummary;
 use crate::holds::record::{HoldRecord, RecordStatus};
@@ -20,16 +22,26 @@ use crate::{BucketRef, Command, HoldState, HoldView, Ledger, LineNote, NoteLines
 
 #[derive(Debug, Default)]
 pub(crate) struct ShippingIndex {
+    /// The orders to ship of each book.
     orders: BTreeMap<BucketRef, BlockSet<OrderPosition>>,
-    /// The orders and carts to judge.
-    noted: Vec<(RecordAddress, ShippingChange)>,
+    /// The orders to judge. Other holds get here too, and are skipped then.
+    noted: Vec<NotedOrder>,
 }
 
-/// A change of [`HoldRecord::awaits_shipment`]. The least of an order's changes decides.
+/// An order to judge. Notes sort by their order, and then by their change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct NotedOrder {
+    head: RecordAddress,
+    change: ShippingChange,
+}
+
+/// A change of [`HoldRecord::awaits_shipment`]. If an order has several, the one that is declared
+/// first here counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ShippingChange {
     Ceased,
-    /// Unless a record has ceased, this line still waits, and no line need be read.
+    /// No record of the order has ceased to wait, so this line still waits. The order can be listed
+    /// without reading any line.
     LineBegan,
     HeadBegan,
 }
@@ -38,17 +50,19 @@ impl ShippingIndex {
     /// Notes a record whose [`HoldRecord::awaits_shipment`] has changed.
     #[inline]
     pub(crate) fn note(&mut self, at: RecordAddress, record: &HoldRecord<'_>, has_begun: bool) {
-        let (order, began) = match record.parts.get() {
+        let (head, began) = match record.parts.get() {
             Some(LinePart { cart, .. }) => (cart.address(), ShippingChange::LineBegan),
+            // A record without parts is a single hold.
             None if record.parts.is_empty() => return,
             None => (at, ShippingChange::HeadBegan),
         };
-        self.noted.push((order, if has_begun { began } else { ShippingChange::Ceased }));
+        let change = if has_begun { began } else { ShippingChange::Ceased };
+        self.noted.push(NotedOrder { head, change });
     }
 
-    /// Notes an order whose distant lines have changed.
+    /// Notes an order whose distant lines have changed, so that all its lines are read again.
     pub(crate) fn judge(&mut self, order: RecordAddress) {
-        self.noted.push((order, ShippingChange::Ceased));
+        self.noted.push(NotedOrder { head: order, change: ShippingChange::Ceased });
     }
 
     pub(crate) fn remove(&mut self, book: BucketRef, order: OrderPosition) {
@@ -59,13 +73,21 @@ impl ShippingIndex {
 }
 
 impl OrderRef<'_> {
-    /// An erased line counts as unshipped until the order's own shipment.
+    /// Returns whether the order belongs on the list.
     fn awaits_shipment(self, ledger: &Ledger) -> bool {
         let record = &self.head.record;
-        let may_wait = || record.parts.has::<ErasedLines>() || self.may_ship_elsewhere(ledger);
-        record.status == RecordStatus::Sold
-            && (self.holds(ledger).any(|it| it.record.awaits_shipment())
-                || (record.shipped() == 0 && may_wait()))
+        if record.status != RecordStatus::Sold {
+            return false;
+        }
+        if self.holds(ledger).any(|line| line.record.awaits_shipment()) {
+            return true;
+        }
+        // Erased and distant lines cannot be read here. They count as unshipped until the order's
+        // own shipment.
+        if record.shipped() > 0 {
+            return false;
+        }
+        record.parts.has::<ErasedLines>() || self.may_ship_elsewhere(ledger)
     }
 
     /// Returns whether a line on another shard is not known to have nothing left to ship.
@@ -74,13 +96,15 @@ impl OrderRef<'_> {
         self.distant_sites(ledger).any(|(number, _)| !done.contains(number))
     }
 
+    /// Iterates over the number and the site of each distant line.
     fn distant_sites(self, ledger: &Ledger) -> impl Iterator<Item = (usize, LineSite)> {
-        let sites =
-            self.head.record.parts.get::<CartPart>().into_iter().flat_map(|it| it.terms.sites);
+        let cart = self.head.record.parts.get::<CartPart>();
+        let sites = cart.into_iter().flat_map(|cart| cart.terms.sites);
         sites.enumerate().filter(|(_, site)| site.shard != ledger.context.shard)
     }
 
-    /// Marks the distant lines of a shop's new order whose items never ship.
+    /// Marks a new order's distant lines as done if their items never ship. Otherwise they would
+    /// keep the order on the list.
     pub(crate) fn mark_unshippable(self, ledger: &Ledger, parts: &mut OwnedParts) {
         let mut lines = DistantLines::default();
         for (number, LineSite { bucket, .. }) in self.distant_sites(ledger) {
@@ -95,17 +119,22 @@ impl OrderRef<'_> {
 }
 
 impl HoldView {
-    /// Returns the note that takes a listed order off the list, if its `lines` have shipped or come
-    /// back by their own ids. An absent line has no other end, unless a deletion notes one later.
+    /// Returns the command that takes an order off the list, if all its `lines` have shipped or
+    /// come back by calls with their own ids.
+    ///
+    /// A line that no longer exists counts as done. If a deletion has erased it unshipped, the note
+    /// of that erasure lists the order again (`erased.rs`).
     pub fn note_if_shipped(&self, lines: &[HoldView]) -> Option<Command> {
-        let is_open = |it: &HoldView| it.state == HoldState::Held || it.units_to_ship() > 0;
+        let is_open = |line: &HoldView| line.state == HoldState::Held || line.units_to_ship() > 0;
         if lines.iter().any(is_open) || self.erased_lines().is_some() {
             return None;
         }
         let mut done = LineSet::default();
-        (0..self.placed_lines()).for_each(|line| done.insert(line));
-        let (tenant, note) = (self.name.tenant.clone(), LineNote::Done(done));
-        Some(Command::NoteLines(NoteLines { order: self.id, tenant, note }))
+        for number in 0..self.placed_lines() {
+            done.insert(number);
+        }
+        let tenant = self.name.tenant.clone();
+        Some(Command::NoteLines(NoteLines { order: self.id, tenant, note: LineNote::Done(done) }))
     }
 }
 
@@ -118,21 +147,26 @@ impl Ledger {
             return;
         }
         noted.sort_unstable();
-        noted.dedup_by_key(|(at, _)| *at);
-        for (at, change) in noted {
-            let ((_, slot, sequence), head) = (at, self.head_summary_at(at));
-            let Some(RecordSummary { status, placed_at, .. }) = head else { continue };
+        noted.dedup_by_key(|order| order.head);
+        for NotedOrder { head: at, change } in noted {
+            let Some(RecordSummary { status, placed_at, .. }) = self.head_summary_at(at) else {
+                continue;
+            };
+            let (book, slot, sequence) = at;
             let position = OrderPosition { placed_at, slot, sequence };
-            if (status == RecordStatus::Sold && change == ShippingChange::LineBegan)
-                || self
-                    .head_at(at)
-                    .is_some_and(|head| OrderRef { head: &head }.awaits_shipment(self))
-            {
-                self.context.shipping.orders.entry(at.0).or_default().insert(position);
+            let has_waiting_line =
+                status == RecordStatus::Sold && change == ShippingChange::LineBegan;
+            if has_waiting_line || self.order_awaits_shipment(at) {
+                self.context.shipping.orders.entry(book).or_default().insert(position);
             } else {
-                self.context.shipping.remove(at.0, position);
+                self.context.shipping.remove(book, position);
             }
         }
+    }
+
+    fn order_awaits_shipment(&self, at: RecordAddress) -> bool {
+        let Some(head) = &self.head_at(at) else { return false };
+        OrderRef { head }.awaits_shipment(self)
     }
 
     /// Returns up to `limit` of a tenant's orders to ship that are newer than `after`.
@@ -143,12 +177,13 @@ impl Ledger {
         after: Option<OrderPosition>,
         limit: usize,
     ) -> FoundOrders {
-        let book = self.named(OrderBook::of(tenant)).map(|(key, _)| first_bucket(key));
-        let listed = book.and_then(|book| self.context.shipping.orders.get_key_value(&book));
-        let Some((book, orders)) = listed else { return FoundOrders::default() };
+        let Some(book) = self.book_of(tenant) else { return FoundOrders::default() };
+        let Some(orders) = self.context.shipping.orders.get(&book) else {
+            return FoundOrders::default();
+        };
         let heads = orders
             .ascending_after(after.unwrap_or_default())
-            .filter_map(|it| self.head_at((*book, it.slot, it.sequence)));
+            .filter_map(|position| self.head_at((book, position.slot, position.sequence)));
         self.page_of(heads, limit, |order| order.awaits_shipment(self))
     }
 }
