@@ -1,11 +1,25 @@
-//! A *collapsed* item sells from bucket 0 again. Its other buckets are *dormant*, for good.
+//! The collapse: an item that was spread over several buckets sells from bucket 0 alone again.
 //!
-//! No record moves, and buyers are still routed to their old buckets. A dormant bucket answers the
-//! keys that it knows, and *refers* all others to bucket 0, with the buyer's count.
+//! A spread item routes each buyer to one bucket, the *owner*. The owner has the buyer's records,
+//! so it alone recognises a retried key and counts the buyer's units against the limit. (A key
+//! without a buyer is routed by itself.) Bucket 0 is on the item's *home* shard.
 //!
-//! 1. A dormant bucket takes no new key, and no count rises there, so a referral stays true. Only
-//!    the sales that are recorded during a pause are exempt.
-//! 2. Bucket 0 takes a dormant bucket's key or buyer only with a referral.
+//! After a collapse, every other bucket is *dormant*, for good. It sends its free stock to bucket
+//! 0, but keeps its records, because a hold's id names its bucket. Buyers are still routed to their
+//! owners. A dormant bucket answers the keys that it knows, and *refers* every other key to bucket
+//! 0. The [`Referral`] says: this key has no record here, and its buyer has so many units here.
+//!
+//! Two rules keep a key from buying twice, and a buyer within the limit:
+//!
+//! 1. A dormant bucket takes no new key, and no buyer's count rises there. A referral therefore
+//!    stays safe however late it arrives: the key is still unknown, and the count is at worst too
+//!    high. Only the lost sales that are recorded during a pause are exempt.
+//! 2. Bucket 0 takes a new key of a dormant bucket's buyer only with a referral, and adds the
+//!    referral's count to its own.
+//!
+//! For example, Ann has bought 3 units in bucket 1, and the limit is 4. After the collapse, she
+//! asks for 2 more under a new key. Bucket 1 refers that key with `sold: 3`, and bucket 0 refuses
+//! it for the limit, although it has no record of Ann. `referral.rs` continues this example.
 //!
 //! | file | job |
 //! |---|---|
@@ -13,7 +27,7 @@
 //! | `regions.rs` | keeps the keys and limits of the regions apart in bucket 0 |
 //! | `command/collapse.rs` | the command |
 //! | `command/end_referred.rs` | the void of a referred key |
-//! | `command/move_line.rs` | a cart that was gathering |
+//! | `command/move_line.rs` | lets a cart that is being placed expect a referred line in bucket 0 |
 
 mod referral;
 mod regions;
@@ -25,6 +39,7 @@ use crate::holds::item::StoredItem;
 use crate::{BucketId, BucketRef, ItemView, Ledger, NameRef};
 
 impl ItemView {
+    /// Returns whether the item was spread, and now sells from bucket 0 alone.
     pub fn is_collapsed(&self) -> bool {
         self.definition.settings.collapsed
     }

@@ -1,7 +1,43 @@
-//! Referrals. A key of a collapsed item has its record in its own bucket or in bucket 0.
+//! Decides which bucket of a collapsed item answers a key. `mod.rs` defines the words and has the
+//! two rules that this file enforces.
 //!
-//! Two cases need none. The home shard reads its own dormant buckets. And a line's key is new by
-//! construction, so its referral serves only the buyer's limit.
+//! A key has its record in its owner if it was used before the collapse, and in bucket 0 if it was
+//! used afterwards. The two buckets may be on different shards, and a shard reads only its own. So
+//! the owner is asked first, and its [`Referral`] brings bucket 0 the facts that it cannot read.
+//!
+//! # Example
+//!
+//! An item has a limit of 4 units for each buyer. Ann's owner is bucket 1, which is not on the home
+//! shard. She has bought 3 units there under the key `a`. Then the item was collapsed.
+//!
+//! | Ann sends | bucket 1 | bucket 0 |
+//! |---|---|---|
+//! | `a` again | finds the record, and replays it | is not asked |
+//! | `b`, for 1 unit | refers it, with `sold: 3` | counts 3 + 0 units, and grants 1 |
+//! | `b` again | refers it, with `sold: 3` | finds the record, and replays it |
+//! | `c`, for 1 unit | refers it, with `sold: 3` | counts 3 + 1 units, and refuses |
+//! | `a`, straight to the home shard | is not asked | has no record or referral: `NotOwner` |
+//!
+//! Without that last refusal, `a` would buy a second time.
+//!
+//! A referral takes three steps. The dormant bucket stores nothing in any of them.
+//!
+//! 1. The owner's shard finds no record ([`Ledger::locate_collapsed`]), and refuses the command
+//!    with [`Refusal::Referred`] ([`Ledger::admit_key`]).
+//! 2. The caller's node adds the referral to the command ([`Command::referred`]), and sends that to
+//!    the home shard. It saves step 1 if its own replica can refer ([`Ledger::referral_of`]).
+//! 3. The home shard runs the same two functions. Now `admit_key` returns a location in bucket 0
+//!    that has the referral's counts, and the check of the limit adds them.
+//!
+//! # Special cases
+//!
+//! - If the owner is bucket 0, no referral is needed.
+//! - If a dormant owner is on the home shard, that shard makes the referral itself, in one step.
+//! - A line of a cart or order has a key that is derived from its cart's id, so it cannot repeat an
+//!   older purchase. It needs a referral only for the buyer's limit, if its item has one.
+//!   [`Ledger::check_referred`] asks for those of all lines at once.
+//! - A few sales that are recorded after a restore stay in a dormant bucket
+//!   ([`stays_in_dormant_bucket`]).
 
 use serde::{Deserialize, Serialize};
 
@@ -19,190 +55,322 @@ use crate::{
     PlaceOptions, PlaceRef, RecordRefund, Refusal, RegionOrdinal, ScopeRef, Void,
 };
 
-/// A dormant bucket's word that it does not know a key, with the units of that key's buyer.
+/// A dormant bucket's statement that it has no record of a key, with the units that the key's buyer
+/// has there. It does not name the key: it is valid only in the command that it was made for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Referral {
+    /// The dormant bucket.
     pub bucket: BucketRef,
+    /// The buyer's units in unexpired holds.
     pub held: u64,
+    /// The buyer's sold units.
     pub sold: u64,
 }
 
+/// The result of [`Ledger::locate`]: a key's location, with the item and the bucket that it names.
+/// The location has a `sequence` if the key has a record.
 type LocatedKey<'a> = (KeyLocation, &'a StoredItem, &'a Bucket);
 
 impl StoredItem {
-    /// Returns the bucket that a key is routed to.
+    /// Returns the bucket that a key is routed to. A collapse does not change it.
     fn owner_of(
         &self,
-        key: ItemKey,
+        item: ItemKey,
         region: RegionOrdinal,
         scope: ScopeRef<'_>,
     ) -> BucketPlacement {
-        let of_region = || self.record.layout.iter().filter(|it| it.region == region);
-        let places = u16::try_from(of_region().count()).unwrap_or(u16::MAX);
-        let place = owner_position(key.1, region, scope.buyer.unwrap_or(scope.key), places);
-        let home = BucketPlacement { bucket: BucketId(0), shard: key.0, region };
-        of_region().nth(place.into()).copied().unwrap_or(home)
+        let (home_shard, item_number) = item;
+        let region_buckets = || self.record.layout.iter().filter(|it| it.region == region);
+        let bucket_count = u16::try_from(region_buckets().count()).unwrap_or(u16::MAX);
+        let buyer_or_key = scope.buyer.unwrap_or(scope.key);
+        let position = owner_position(item_number, region, buyer_or_key, bucket_count);
+        match region_buckets().nth(position.into()) {
+            Some(owner) => *owner,
+            None => BucketPlacement { bucket: BucketId(0), shard: home_shard, region },
+        }
     }
 }
 
 impl WholeLine {
-    /// Iterates over the scopes whose referrals tell the buyer's counts for this line.
+    /// Iterates over the scopes whose referrals tell the buyer's counts for this line: one for each
+    /// item that the line may take. The line has no key yet, so they have one that no record has.
     pub fn scopes<'a>(
         &'a self,
         tenant: &'a str,
         buyer: Option<&'a str>,
     ) -> impl Iterator<Item = ScopeRef<'a>> {
-        let (region, key) = (self.region.as_deref(), UNPLACED_LINE_KEY);
+        let region = self.region.as_deref();
         self.items().map(move |item| ScopeRef {
             name: NameRef { tenant, item },
             region,
             buyer,
-            key,
+            key: UNPLACED_LINE_KEY,
         })
     }
 }
 
 impl PlaceOptions {
-    /// Returns whether the placement is a line that its cart expects outside bucket 0.
+    /// Returns whether the placement is a line that its cart expects in another bucket than 0.
     pub fn is_bound_elsewhere(&self) -> bool {
-        matches!(self.cart.as_deref(), Some(CartRole::Line { bucket, .. }) if bucket.bucket.0 != 0)
+        let Some(CartRole::Line { bucket: expected, .. }) = self.cart.as_deref() else {
+            return false;
+        };
+        expected.bucket != BucketId(0)
     }
 }
 
 impl Command {
-    /// Returns the command for the home shard, unless these referrals cannot help it.
+    /// Returns this command with the `referrals`, to be sent to the home shard. Returns `None` if
+    /// they cannot help it.
     pub fn referred(mut self, referrals: &[Referral]) -> Option<Command> {
-        let add = |known: &mut Vec<Referral>| {
-            let is_new = referrals.iter().all(|new| known.iter().all(|it| it.bucket != new.bucket));
-            known.extend(referrals);
-            is_new
-        };
-        let (void, verdict) = if let Command::Place(place) = &mut self {
-            let options = &mut place.options;
-            return (!options.is_bound_elsewhere() && add(&mut options.referrals)).then_some(self);
-        } else if let Command::ChangeOrder(change) = &mut self {
-            return add(&mut change.referrals).then_some(self);
-        } else if let Command::RecordRefund(RecordRefund { scope }) = self {
-            (Void { scope }, KeyVerdict::Refund)
+        if let Command::Place(place) = &mut self {
+            // The line's cart must first be told to expect it in bucket 0 (`MoveLine`).
+            if place.options.is_bound_elsewhere() {
+                return None;
+            }
+            let are_new = add_referrals(&mut place.options.referrals, referrals);
+            return are_new.then_some(self);
+        }
+        if let Command::ChangeOrder(change) = &mut self {
+            let are_new = add_referrals(&mut change.referrals, referrals);
+            return are_new.then_some(self);
+        }
+        self.into_referred_end(*referrals.first()?)
+    }
+
+    /// Wraps a command that ends a key, because its stored form has no field for a referral.
+    /// Returns `None` for any other command.
+    fn into_referred_end(self, referral: Referral) -> Option<Command> {
+        let end = |void, verdict| Command::EndReferred(EndReferred { void, verdict, referral });
+        if let Command::Void(void) = self {
+            Some(end(void, KeyVerdict::Void))
         } else if let Command::FinalVoid(void) = self {
-            (void, KeyVerdict::FinalVoid)
-        } else if let Command::Void(void) = self {
-            (void, KeyVerdict::Void)
+            Some(end(void, KeyVerdict::FinalVoid))
+        } else if let Command::RecordRefund(RecordRefund { scope }) = self {
+            Some(end(Void { scope }, KeyVerdict::Refund))
         } else {
-            return None;
-        };
-        Some(Command::EndReferred(EndReferred { void, verdict, referral: *referrals.first()? }))
+            None
+        }
     }
 }
 
+/// Adds referrals to those of a command. Returns false if the command already had one from the same
+/// bucket: it was refused in spite of that, and would be sent round for ever.
+fn add_referrals(known: &mut Vec<Referral>, new: &[Referral]) -> bool {
+    let is_known = |referral: &Referral| known.iter().any(|it| it.bucket == referral.bucket);
+    let are_new = !new.iter().any(is_known);
+    known.extend(new);
+    are_new
+}
+
 impl Ledger {
-    /// Finds a key's record in its own bucket or in bucket 0. An unknown key gets the first of the
-    /// two that this shard has, and must pass [`Ledger::admit_key`] before it is used.
+    /// Looks for a key's record in its owner and then in bucket 0, as far as this shard has them.
+    ///
+    /// A key without a record gets a location in the owner, or in bucket 0 if the owner is on
+    /// another shard. That location must pass [`Ledger::admit_key`] before a record is made there.
+    ///
+    /// # Errors
+    ///
+    /// `NotOwner` if this shard has neither bucket.
     #[inline(never)]
     pub(crate) fn locate_collapsed<'a>(
         &'a self,
-        (key, item): (ItemKey, &'a StoredItem),
+        item_key: ItemKey,
+        item: &'a StoredItem,
         region: RegionOrdinal,
-        (hashes, scope): (KeyHashes, ScopeRef<'_>),
+        hashes: KeyHashes,
+        scope: ScopeRef<'_>,
     ) -> Checked<LocatedKey<'a>> {
-        let locate = |id| {
-            let bucket = self.buckets.get(&bucket_ref(key, id))?;
-            let known = self.known_in_region(bucket, (hashes, region), scope.buyer, scope.key);
-            Some((KeyLocation { region, ..bucket.location_of(hashes, known) }, item, bucket))
-        };
-        let found = [item.owner_of(key, region, scope).bucket, BucketId(0)].map(locate);
-        let best = found.into_iter().flatten().min_by_key(|it| it.0.sequence.is_none());
-        best.map_or_else(|| refuse(Refusal::NotOwner), Ok)
+        let owner = item.owner_of(item_key, region, scope).bucket;
+        let mut without_record = None;
+        for id in [owner, BucketId(0)] {
+            let Some(bucket) = self.buckets.get(&bucket_ref(item_key, id)) else { continue };
+            let record = self.known_in_region(bucket, hashes, region, scope.buyer, scope.key);
+            // Bucket 0 serves all regions now, so the key's region may differ from the bucket's.
+            let location = KeyLocation { region, ..bucket.location_of(hashes, record) };
+            if record.is_some() {
+                return Ok((location, item, bucket));
+            }
+            without_record.get_or_insert((location, item, bucket));
+        }
+        match without_record {
+            Some(found) => Ok(found),
+            None => refuse(Refusal::NotOwner),
+        }
     }
 
-    /// Returns the place of a located key's record, even if it is still to be made.
+    /// Returns the location at which a located key has its record, or may get one. `referrals` are
+    /// those that the command has brought.
+    ///
+    /// # Errors
+    ///
+    /// Only a key that has no record here and a dormant owner is refused:
+    ///
+    /// - `Referred` if this shard has the owner, but not bucket 0.
+    /// - `NotOwner` if this shard has only bucket 0, and the owner's referral is missing.
     #[inline]
     pub(crate) fn admit_key<'a>(
         &'a self,
-        found @ (location, item, bucket): LocatedKey<'a>,
+        found: LocatedKey<'a>,
         scope: ScopeRef<'_>,
         referrals: &[Referral],
     ) -> Checked<LocatedKey<'a>> {
-        if !item.is_collapsed() || location.sequence.is_some() {
+        let (location, item, bucket) = found;
+        let has_record = location.sequence.is_some();
+        if !item.is_collapsed() || has_record {
             return Ok(found);
         }
-        let owner = item.owner_of(location.item, location.region, scope).bucket;
-        let referral = match bucket_ref(location.item, owner) {
-            owner if !item.is_dormant(owner) => return Ok(found),
-            owner if owner == bucket.key => Some(self.referral_at(found, scope)),
-            owner => referrals.iter().find(|it| it.bucket == owner).copied(),
-        };
-        match (referral, self.buckets.get(&first_bucket(location.item))) {
-            (Some(Referral { held, sold, .. }), Some(home)) => Ok((
-                KeyLocation { bucket: home.key, referred: (held, sold), ..location },
-                item,
-                home,
-            )),
-            (Some(referral), None) => refuse(Refusal::Referred(referral)),
-            (None, _) => refuse(Refusal::NotOwner),
+        let owner_id = item.owner_of(location.item, location.region, scope).bucket;
+        let owner = bucket_ref(location.item, owner_id);
+        if !item.is_dormant(owner) {
+            return Ok(found);
         }
+
+        let is_owner_here = owner == bucket.key;
+        let referral = if is_owner_here {
+            self.referral_from(bucket, location.slot, scope.buyer)
+        } else if let Some(brought) = referrals.iter().find(|it| it.bucket == owner) {
+            *brought
+        } else {
+            // Rule 2: the owner may have a record of this key, and units of this buyer.
+            return refuse(Refusal::NotOwner);
+        };
+        let Some(bucket_zero) = self.buckets.get(&first_bucket(location.item)) else {
+            // Rule 1: the dormant owner takes no new key.
+            return refuse(Refusal::Referred(referral));
+        };
+        let referred = (referral.held, referral.sold);
+        Ok((KeyLocation { bucket: bucket_zero.key, referred, ..location }, item, bucket_zero))
     }
 
+    /// Locates and admits the key of a placement on any item. This adds the special cases of lines
+    /// and recorded sales to [`Ledger::admit_key`].
     #[inline]
     pub(crate) fn locate_placement(
         &self,
         hashes: KeyHashes,
         place: PlaceRef<'_>,
     ) -> Checked<LocatedKey<'_>> {
-        let (scope, options) = (place.key_scope(), place.options);
-        let found @ (location, item, bucket) = self.locate(hashes, scope)?;
-        if !item.is_collapsed() || location.sequence.is_some() {
+        let scope = place.key_scope();
+        let found = self.locate(hashes, scope)?;
+        let (location, item, bucket) = found;
+        let has_record = location.sequence.is_some();
+        if !item.is_collapsed() || has_record {
             return Ok(found);
         }
+
         let is_dormant = item.is_dormant(bucket.key);
-        if options.is_bound_elsewhere() {
-            let referred = is_dormant.then(|| Refusal::Referred(self.referral_at(found, scope)));
-            return refuse(referred.unwrap_or(Refusal::NotOwner));
+        if place.options.is_bound_elsewhere() {
+            // A cart ends each line in the bucket where it expects it. So even the home shard
+            // refuses, and the cart is first told to expect the line in bucket 0 (`MoveLine`).
+            if is_dormant {
+                let referral = self.referral_from(bucket, location.slot, scope.buyer);
+                return refuse(Refusal::Referred(referral));
+            }
+            return refuse(Refusal::NotOwner);
         }
-        // A lapsed hold must find its substitute, and a lost exchange its sale.
-        let has_origin_here = || {
-            (is_paid_key(scope.key) && item.record.home.is_none())
-                || options.returns.as_ref().is_some_and(|it| it.hold.address().0 == bucket.key)
-        };
-        let stays = match is_dormant {
-            true => options.paid && has_origin_here(),
-            false => (options.paid || item.rules.limit.is_none()) && is_line_key(scope.key),
-        };
-        if stays { Ok(found) } else { self.admit_key(found, scope, &options.referrals) }
+        if is_dormant && stays_in_dormant_bucket(place, item, bucket) {
+            return Ok(found);
+        }
+        if !is_dormant && is_line_without_limit(place, item) {
+            return Ok(found);
+        }
+        self.admit_key(found, scope, &place.options.referrals)
     }
 
-    fn referral_at(&self, (at, _, bucket): LocatedKey<'_>, scope: ScopeRef<'_>) -> Referral {
-        let usage = |buyer| bucket.usage(at.slot, buyer, self.now().0, &self.context.hasher);
-        let (held, sold) = scope.buyer.map_or((0, 0), usage);
+    /// Makes a bucket's referral for a key that has no record there. `slot` is the key's slot,
+    /// which has all records of its buyer.
+    fn referral_from(&self, bucket: &Bucket, slot: u16, buyer: Option<&str>) -> Referral {
+        let (held, sold) = match buyer {
+            Some(buyer) => bucket.usage(slot, buyer, self.now().0, &self.context.hasher),
+            None => (0, 0),
+        };
         Referral { bucket: bucket.key, held, sold }
     }
 
-    /// Returns this replica's referral of a key, which history may still have. A replica that shows
-    /// the collapse has every key of its bucket, but its counts may be too high.
+    /// Returns the referral of a key as this replica sees it. Returns `None` if the key has a
+    /// record here, or if this is the home shard, which needs no referral from itself.
+    ///
+    /// The replica may lag behind its leader. Once it has applied the collapse, it has also applied
+    /// every key that its bucket has taken (rule 1), and its counts can only be too high. Before
+    /// that, it refers nothing.
+    ///
+    /// This reads only memory. The caller must check that the key was not filed in the history.
     #[doc(hidden)]
     pub fn referral_of(&self, scope: ScopeRef<'_>) -> Option<Referral> {
-        let found @ (at, item, _) = self.locate(self.hashes(scope.buyer, scope.key), scope).ok()?;
-        (item.is_collapsed() && item.record.home.is_none() && at.sequence.is_none())
-            .then(|| self.referral_at(found, scope))
+        let hashes = self.hashes(scope.buyer, scope.key);
+        let (location, item, bucket) = self.locate(hashes, scope).ok()?;
+        let is_home_shard = item.record.home.is_some();
+        let has_record = location.sequence.is_some();
+        if !item.is_collapsed() || is_home_shard || has_record {
+            return None;
+        }
+        Some(self.referral_from(bucket, location.slot, scope.buyer))
     }
 
     /// Returns the bucket whose stock a placement takes, if this shard decides it.
     #[doc(hidden)]
     pub fn bucket_for(&self, place: PlaceRef<'_>) -> Option<BucketRef> {
-        let paid = place.options.paid.then(|| self.resolve_paid(place).ok()).flatten();
-        let place = paid.as_ref().map_or(place, |(stored, ..)| stored.borrowed());
-        Some(self.locate_placement(self.hashes(place.buyer, place.key), place).ok()?.0.bucket)
+        // A recorded sale may be stored under another key than it names.
+        let resolved = if place.options.paid { self.resolve_paid(place).ok() } else { None };
+        let place = match &resolved {
+            Some((stored, _, _)) => stored.borrowed(),
+            None => place,
+        };
+        let hashes = self.hashes(place.buyer, place.key);
+        let (location, _, _) = self.locate_placement(hashes, place).ok()?;
+        Some(location.bucket)
     }
 
-    /// Asks for all referrals that the lines of one command lack.
+    /// Checks that a command has the referrals for all its new lines.
+    ///
+    /// # Errors
+    ///
+    /// `Unreferred` lists every missing referral with the shard that can give it, so that the
+    /// caller's node fetches them all before it repeats the command.
     pub(crate) fn check_referred(&self, new: NewLines<'_>) -> Checked<()> {
-        let scopes = new.lines.iter().flat_map(|line| line.scopes(new.tenant, new.buyer));
-        let scopes = Vec::from_iter(scopes.filter_map(|scope| {
-            let found @ (at, item, _) =
-                self.locate(self.hashes(new.buyer, scope.key), scope).ok()?;
-            item.rules.limit.and(self.admit_key(found, scope, new.referrals).err())?;
-            Some((item.owner_of(at.item, at.region, scope).shard, scope.owned()))
-        }));
-        if scopes.is_empty() { Ok(()) } else { refuse(Refusal::Unreferred { scopes }) }
+        let mut missing = Vec::new();
+        for scope in new.lines.iter().flat_map(|line| line.scopes(new.tenant, new.buyer)) {
+            let hashes = self.hashes(new.buyer, scope.key);
+            let Ok(found) = self.locate(hashes, scope) else { continue };
+            let (location, item, _) = found;
+            let has_limit = item.rules.limit.is_some();
+            if has_limit && self.admit_key(found, scope, new.referrals).is_err() {
+                let owner = item.owner_of(location.item, location.region, scope);
+                missing.push((owner.shard, scope.owned()));
+            }
+        }
+        if missing.is_empty() {
+            return Ok(());
+        }
+        refuse(Refusal::Unreferred { scopes: missing })
     }
+}
+
+/// Returns whether a new key gets its record in a dormant bucket, as the exception to rule 1.
+///
+/// A restore can lose paid sales, which are then *recorded* again (`options.paid`) while the item
+/// is paused. Such a sale stays if it belongs with an older record of the dormant bucket.
+fn stays_in_dormant_bucket(place: PlaceRef<'_>, item: &StoredItem, dormant: &Bucket) -> bool {
+    if !place.options.paid {
+        return false;
+    }
+    // A substitute is sold in place of a hold that has ended (`holds/hold/substitutes.rs`). Calls
+    // for that hold look for it on their own shard, and only the home shard has bucket 0.
+    let is_substitute = is_paid_key(place.key);
+    let is_home_shard = item.record.home.is_some();
+    if is_substitute && !is_home_shard {
+        return true;
+    }
+    // An exchange returns units of an older sale in the same command, and so in the same bucket.
+    let Some(returned) = &place.options.returns else { return false };
+    let (sale_bucket, _, _) = returned.hold.address();
+    sale_bucket == dormant.key
+}
+
+/// Returns whether a placement is a line to which no buyer's limit applies, so that it needs no
+/// referral. A recorded sale is exempt from the limit.
+fn is_line_without_limit(place: PlaceRef<'_>, item: &StoredItem) -> bool {
+    let has_no_limit = place.options.paid || item.rules.limit.is_none();
+    has_no_limit && is_line_key(place.key)
 }

@@ -1,13 +1,16 @@
-//! A referred hold keeps the region that it named: for its key, its limit, its view and a closing.
+//! Keeps the regions of a collapsed item apart, although bucket 0 now sells for all of them.
 //!
-//! The indexes of bucket 0 know no regions. Their candidates are therefore read, which only a buyer
-//! who comes a second time makes necessary.
+//! A key and a buyer's limit each apply within one region. A referred hold therefore stores the
+//! region that it named. Its view shows that region, and the closing of that region applies to it.
+//!
+//! The indexes of bucket 0, by key and by buyer, know no regions. If one of them finds a match, the
+//! records are read to learn their regions. A buyer's first request finds none, and reads nothing.
 
 use serde::{Deserialize, Serialize};
 
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::grant::KeyLocation;
-use crate::holds::item::StoredItem;
+use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
@@ -15,7 +18,8 @@ use crate::shop::cart::is_line_key;
 use crate::shop::history::Recalled;
 use crate::{Ledger, RegionOrdinal, respelled};
 
-/// The record part of a referred hold, unless it has the default region and no earlier units.
+/// The record part of a referred hold. A hold needs none if it has its bucket's region, and its
+/// referral has counted no units.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ReferredHold {
     pub(crate) region: RegionOrdinal,
@@ -33,67 +37,123 @@ impl ReferredHold {
     /// Returns the part of a new record, if it needs one.
     #[inline]
     pub(crate) fn of(at: KeyLocation, item: &StoredItem, bucket: &Bucket) -> Option<ReferredHold> {
-        let (region, units) = (at.region, at.referred);
-        (region != bucket.region || units != (0, 0)).then(|| ReferredHold {
-            region,
-            name: (*item.region_name(region)).to_owned(),
-            units,
-        })
+        let KeyLocation { region, referred: units, .. } = at;
+        if region == bucket.region && units == (0, 0) {
+            return None;
+        }
+        let name = (*item.region_name(region)).to_owned();
+        Some(ReferredHold { region, name, units })
     }
 }
 
 impl Bucket {
+    /// Returns the location of a stored record, with the region and the counts of its referral.
     #[inline]
-    pub(crate) fn location_at(&self, at: (u16, u64), record: &HoldRecord<'_>) -> KeyLocation {
-        let own = (self.region, (0, 0));
-        let (region, referred) =
-            record.parts.get().map_or(own, |it: ReferredHold| (it.region, it.units));
-        let (item, bucket) = ((self.key.home, self.key.item), self.key);
-        KeyLocation { item, bucket, region, referred, slot: at.0, sequence: Some(at.1) }
+    pub(crate) fn location_at(
+        &self,
+        slot: u16,
+        sequence: u64,
+        record: &HoldRecord<'_>,
+    ) -> KeyLocation {
+        let (region, referred) = match record.parts.get() {
+            Some(ReferredHold { region, units, .. }) => (region, units),
+            None => (self.region, (0, 0)),
+        };
+        let item = (self.key.home, self.key.item);
+        KeyLocation { item, bucket: self.key, region, referred, slot, sequence: Some(sequence) }
     }
 
+    /// Returns the region in which a record of this bucket was placed.
     pub(crate) fn region_of(&self, record: &HoldRecord<'_>) -> RegionOrdinal {
-        record.parts.get().map_or(self.region, |it: ReferredHold| it.region)
+        match record.parts.get() {
+            Some(ReferredHold { region, .. }) => region,
+            None => self.region,
+        }
     }
 }
 
 impl Ledger {
-    /// As [`Ledger::known_placement`], among the records of one region. A line's key belongs to
-    /// all regions, because the `EndLine` that voids it names none.
+    /// Finds the slot and sequence of a key's record, as [`Ledger::known_placement`] does, but only
+    /// among the records of one region.
     pub(crate) fn known_in_region(
         &self,
         bucket: &Bucket,
-        (hashes, region): (KeyHashes, RegionOrdinal),
+        hashes: KeyHashes,
+        region: RegionOrdinal,
         buyer: Option<&str>,
         key: &str,
     ) -> Option<(u16, u64)> {
-        let is_of_region = |record: HoldRecord<'_>| bucket.region_of(&record) == region;
-        let any @ (slot, sequence) = self.known_placement(bucket, hashes, buyer, key)?;
-        if bucket.record(slot, sequence).is_some_and(is_of_region) || is_line_key(key) {
-            return Some(any);
+        let (slot, sequence) = self.known_placement(bucket, hashes, buyer, key)?;
+        let record = bucket.record(slot, sequence);
+        let is_of_region = record.is_some_and(|record| bucket.region_of(&record) == region);
+        // A line's key belongs to all regions, because the `EndLine` that voids it names none.
+        if is_of_region || is_line_key(key) {
+            return Some((slot, sequence));
         }
-        [key.to_owned()].into_iter().chain(respelled(key)).find_map(|key| {
-            let slot = self.hashes(buyer, &key).slot;
-            let mut records = bucket.slot(slot)?.records_from(0);
-            let is_own = |it: &HoldRecord<'_>| (it.buyer, it.key) == (buyer, &*key) && it.has_key();
-            Some((slot, records.find(|(_, it)| is_own(it) && is_of_region(*it))?.0))
-        })
+        // The index has found the same key in another region. This region may have it too, in
+        // either spelling.
+        if let Some(found) = self.scan_for_key(bucket, region, buyer, key) {
+            return Some(found);
+        }
+        self.scan_for_key(bucket, region, buyer, &respelled(key)?)
     }
 
-    /// Returns a buyer's held and sold units in a region, including those of a referral.
+    /// Reads a key's slot record by record, and returns the slot and sequence of its record in
+    /// `region`.
+    fn scan_for_key(
+        &self,
+        bucket: &Bucket,
+        region: RegionOrdinal,
+        buyer: Option<&str>,
+        key: &str,
+    ) -> Option<(u16, u64)> {
+        let slot = self.hashes(buyer, key).slot;
+        for (sequence, record) in bucket.slot(slot)?.records_from(0) {
+            let has_key = record.buyer == buyer && record.key == key && record.has_key();
+            if has_key && bucket.region_of(&record) == region {
+                return Some((slot, sequence));
+            }
+        }
+        None
+    }
+
+    /// Returns a buyer's held and sold units in the region of `at`, including those of a referral.
     #[inline]
     pub(crate) fn usage_at(&self, at: KeyLocation, bucket: &Bucket, buyer: &str) -> (u64, u64) {
-        let add = |a: (u64, u64), b: (u64, u64)| (a.0.saturating_add(b.0), a.1.saturating_add(b.1));
-        let now = self.now().0;
-        let all = bucket.usage(at.slot, buyer, now, &self.context.hasher);
-        let mixes = |item: &StoredItem| item.is_collapsed() && item.record.regions.len() > 1;
-        if all == (0, 0) || !self.items.get(&at.item).is_some_and(mixes) {
-            return add(at.referred, all);
+        let (mut held, mut sold) = bucket.usage(at.slot, buyer, self.now().0, &self.context.hasher);
+        let has_units = held > 0 || sold > 0;
+        if has_units && self.mixes_regions(at.item) {
+            (held, sold) = self.scan_usage(at, bucket, buyer);
         }
-        let records = bucket.slot(at.slot).into_iter().flat_map(|slot| slot.records_from(0));
-        let own = records.map(|it| it.1).filter(|it| it.buyer == Some(buyer) && !it.is_due(now));
-        let counted =
-            own.filter(|it| bucket.region_of(it) == at.region && !it.parts.has::<Recalled>());
-        counted.map(|it| (it.claimed(), it.sold)).fold(at.referred, add)
+        let (referred_held, referred_sold) = at.referred;
+        (referred_held.saturating_add(held), referred_sold.saturating_add(sold))
+    }
+
+    /// Returns whether a bucket of the item may have records of several regions.
+    #[inline]
+    fn mixes_regions(&self, key: ItemKey) -> bool {
+        let Some(item) = self.items.get(&key) else { return false };
+        item.is_collapsed() && item.record.regions.len() > 1
+    }
+
+    /// Reads a buyer's slot record by record, and returns the held and sold units in the region of
+    /// `at`.
+    fn scan_usage(&self, at: KeyLocation, bucket: &Bucket, buyer: &str) -> (u64, u64) {
+        let Some(slot) = bucket.slot(at.slot) else { return (0, 0) };
+        let now = self.now().0;
+        let mut held = 0_u64;
+        let mut sold = 0_u64;
+        for (_, record) in slot.records_from(0) {
+            if record.buyer != Some(buyer) || bucket.region_of(&record) != at.region {
+                continue;
+            }
+            // As in the index, an expired hold and a sale recalled from history do not count.
+            if record.is_due(now) || record.parts.has::<Recalled>() {
+                continue;
+            }
+            held = held.saturating_add(record.claimed());
+            sold = sold.saturating_add(record.sold);
+        }
+        (held, sold)
     }
 }

@@ -79,7 +79,7 @@ impl Ledger {
         };
         let region = region.ordinal;
         if item.is_collapsed() {
-            return self.locate_collapsed((item_key, item), region, (hashes, scope));
+            return self.locate_collapsed(item_key, item, region, hashes, scope);
         }
         let owner = buyer.unwrap_or(key);
         let bucket = self.buckets_of(item_key).find(|bucket| {

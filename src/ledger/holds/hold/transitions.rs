@@ -36,7 +36,7 @@ impl<'a> HoldRef<'a> {
     ) -> Option<HoldRef<'a>> {
         let sequence = location.sequence?;
         let record = bucket.record(location.slot, sequence)?;
-        let location = bucket.location_at((location.slot, sequence), &record);
+        let location = bucket.location_at(location.slot, sequence, &record);
         Some(HoldRef { location, sequence, item, bucket, record })
     }
 
@@ -109,7 +109,7 @@ impl Ledger {
 && (self.recoveries.get().is_empty() || self.tag_of(id, record.placed_at) == id.tag)
         };
         let Some(record) = record.filter(is_match) else { return refuse(Refusal::HoldNotFound) };
-        let location = bucket.location_at((id.slot, id.sequence), &record);
+        let location = bucket.location_at(id.slot, id.sequence, &record);
         Ok(HoldRef { location, sequence: id.sequence, item, bucket, record })
     }
 
@@ -118,7 +118,7 @@ impl Ledger {
         let ((key, slot, sequence), item_key) = (at, (at.0.home, at.0.item));
         let (item, bucket) = (self.live_item(item_key)?, self.buckets.get(&key)?);
         let record = bucket.record(slot, sequence)?;
-        let location = bucket.location_at((slot, sequence), &record);
+        let location = bucket.location_at(slot, sequence, &record);
         Some(HoldRef { location, sequence, item, bucket, record })
     }
 

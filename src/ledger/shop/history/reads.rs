@@ -15,7 +15,7 @@ impl<'a> HistoryView<'a> {
     pub(super) fn hold_of(self, filed: &FiledRecord<'a>) -> Option<HoldRef<'a>> {
         let ((key, slot, sequence), record) = filed.hold()?;
         let (item, bucket) = ((key.home, key.item), self.ledger.buckets.get(&key)?);
-        let location = bucket.location_at((slot, sequence), &record);
+        let location = bucket.location_at(slot, sequence, &record);
         Some(HoldRef { location, sequence, item: self.ledger.live_item(item)?, bucket, record })
     }
 

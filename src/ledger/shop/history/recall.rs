@@ -84,8 +84,9 @@ impl Ledger {
         for ((key, _, sequence), record) in self.records_to_recall(row).unwrap_or_default() {
             let Some(bucket) = self.buckets.get(&key) else { continue };
             let hashes = self.hashes(record.buyer, record.key);
-            let place = (hashes, bucket.region_of(&record));
-            let is_free = self.known_in_region(bucket, place, record.buyer, record.key).is_none();
+            let region = bucket.region_of(&record);
+            let is_free =
+                self.known_in_region(bucket, hashes, region, record.buyer, record.key).is_none();
             let mut parts = record.parts.with(&Recalled { has_key: record.has_key() && is_free });
             parts.set(&KeptUntil(until));
             // Units that never ship were filed as they were, and a count has taken them for gone.
