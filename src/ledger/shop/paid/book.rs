@@ -13,11 +13,15 @@ use std::collections::BTreeSet;
 
 use super::PaidSale;
 use super::filed::OrdersByReference;
-use super::orders::{OrderCarts, members_of};
+use super::orders::{PurchaseCarts, members_of};
 use super::shards::{Shards, is_cancelled, is_sold, receipt};
 use crate::shop::cart::CartOrder;
-use crate::{HoldId, HoldState, HoldView, KeyScope, Ledger, Receipt, SchemaVersion};
+use crate::{HoldId, HoldState, HoldView, Ledger, Receipt, SchemaVersion};
 
+/// The most orders in memory with one reference that are compared with a purchase.
+const SAME_REFERENCE_ORDERS_MAX: usize = 100;
+
+/// Returns the first order reference that the rows of a purchase name.
 pub(super) fn reference_of<'a>(rows: &[&'a PaidSale]) -> Option<&'a str> {
     rows.iter().find_map(|sale| sale.order_reference.as_deref())
 }
@@ -25,84 +29,110 @@ pub(super) fn reference_of<'a>(rows: &[&'a PaidSale]) -> Option<&'a str> {
 /// Checks the order of a purchase. The error lists each row that has no hold on its own item.
 pub(super) fn check_order(
     ledgers: Shards<'_>,
-    carts: &OrderCarts<'_>,
+    carts: &PurchaseCarts<'_>,
     rows: &[&PaidSale],
 ) -> Result<(), String> {
-    let Some((_, order)) = &carts.order else {
+    let Some(order) = carts.order() else {
         let found = rows.first().and_then(|sale| receipt(ledgers, &sale.scope.in_book()));
-        let is_voided = matches!(found, Some((_, Receipt::Voided)));
-        return if is_voided { Err("its order's key was voided".to_owned()) } else { Ok(()) };
+        if matches!(found, Some((_, Receipt::Voided))) {
+            return Err("its order's key was voided".to_owned());
+        }
+        return Ok(());
     };
     let id = order.id;
-    match order.replaced_by() {
-        Some(edit) if is_cancelled(order) => Err(format!(
-            "its order was replaced by {edit}. Give the row the key of the order's last edit"
-        )),
-        None if is_cancelled(order) => Err(format!(
-            "its order {id} was released. If the payment was refunded, say so in \
-             `checkout_refunded`"
-        )),
-        _ if carts.is_other_version(rows) => Err(format!(
+    if is_cancelled(order) {
+        return Err(match order.replaced_by() {
+            Some(edit) => format!(
+                "its order was replaced by {edit}. Give the row the key of the order's last edit"
+            ),
+            None => format!(
+                "its order {id} was released. If the payment was refunded, say so in \
+                 `checkout_refunded`"
+            ),
+        });
+    }
+    if carts.is_other_version(rows) {
+        return Err(format!(
             "order {id} has its key, but other items or units. Give the order a row for each \
              item that it has got, with the key of its last edit"
-        )),
-        _ => Ok(()),
+        ));
     }
+    Ok(())
 }
 
-/// Returns the reason to list rows that share buyer, reference and a line with an order that is
-/// sold under another key, and has no rows.
+/// Returns the reason to list a purchase that may be a sold order with another key. Such an order
+/// has the purchase's buyer and reference, a line that equals one of its rows, and no row itself.
 pub(super) fn sold_under_other_key(
     ledgers: Shards<'_>,
     rows: &[&PaidSale],
-    paid: &BTreeSet<HoldId>,
-    filed: &OrdersByReference,
+    paid_carts: &BTreeSet<HoldId>,
+    filed_orders: &OrdersByReference,
 ) -> Option<String> {
-    // An exchange inherits its reference.
-    let reference = reference_of(rows)
-        .filter(|_| rows.iter().all(|it| it.predecessor.is_none() && !it.is_refunded))?;
-    let KeyScope { name, buyer, .. } = &rows[0].scope;
-    let has_row = |line: HoldView| {
-        rows.iter().any(|it| it.scope.name == line.name && it.quantity == line.quantity)
-    };
-    let search = |it: &Ledger| Some(it.find_orders((&name.tenant, reference), None, 100).orders);
-    let found = ledgers.at_home(&rows[0].scope.in_book().name, search)?.into_iter();
-    let filed = filed.get(reference).into_iter().flatten();
-    let mut sold = found
-        .chain(filed.filter(|it| it.name.tenant == name.tenant).cloned())
-        .filter(|it| it.state == HoldState::Sold && it.buyer == *buyer && !paid.contains(&it.id));
-    let lines = |order: &HoldView| members_of(ledgers, order).into_iter().filter_map(|it| it.hold);
-    let order = sold.find(|order| lines(order).any(has_row))?.id;
+    let reference = reference_of(rows)?;
+    // An exchange inherits its reference, and a refunded row sells nothing.
+    if rows.iter().any(|sale| sale.predecessor.is_some() || sale.is_refunded) {
+        return None;
+    }
+    let scope = &rows[0].scope;
+    let tenant = &scope.name.tenant;
+    let in_memory = ledgers.at_home(&scope.in_book().name, |ledger| {
+        Some(ledger.find_orders((tenant, reference), None, SAME_REFERENCE_ORDERS_MAX).orders)
+    })?;
+    let filed = filed_orders.get(reference).into_iter().flatten();
+    let filed = filed.filter(|order| order.name.tenant == *tenant);
+    let order = in_memory.iter().chain(filed).find(|order| {
+        order.state == HoldState::Sold
+            && order.buyer == scope.buyer
+            && !paid_carts.contains(&order.id)
+            && has_line_like_a_row(ledgers, order, rows)
+    })?;
     Some(format!(
-        "order {order} has its buyer, reference and units, but another key. Correct the key, or \
-         for a further sale, give that order its rows too"
+        "order {} has its buyer, reference and units, but another key. Correct the key, or \
+         for a further sale, give that order its rows too",
+        order.id
     ))
+}
+
+/// Returns whether an order has a line with the item and the quantity of one of the rows.
+fn has_line_like_a_row(ledgers: Shards<'_>, order: &HoldView, rows: &[&PaidSale]) -> bool {
+    let mut lines = members_of(ledgers, order).into_iter().filter_map(|member| member.hold);
+    lines.any(|line| {
+        rows.iter().any(|sale| sale.scope.name == line.name && sale.quantity == line.quantity)
+    })
 }
 
 /// Returns whether the lost units of these rows are sold as one order.
 pub(super) fn needs_new_order(
     ledgers: Shards<'_>,
-    carts: &OrderCarts<'_>,
+    carts: &PurchaseCarts<'_>,
     rows: &[&PaidSale],
 ) -> bool {
-    if let Some((_, order)) = &carts.order {
+    if let Some(order) = carts.order() {
         return !is_sold(order);
     }
-    let replaces_order = |PaidSale { predecessor, scope, .. }: &PaidSale| {
-        let old = predecessor.as_ref().and_then(|it| it.find(ledgers, &scope.name.tenant));
-        old.is_some_and(|old| old.is_order())
-    };
+    let was_order = rows.iter().any(|sale| sale.as_order || replaces_order(ledgers, sale));
     // The backup may predate orders. One upgraded shard suffices, as an idle one keeps old rules.
-    rows.iter().any(|sale| sale.as_order || replaces_order(sale))
-        && ledgers.any(|it| it.schema().max(it.rules_version()) >= SchemaVersion::SEVENTH)
+    let knows_orders =
+        |ledger: &Ledger| ledger.schema().max(ledger.rules_version()) >= SchemaVersion::SEVENTH;
+    was_order && ledgers.any(knows_orders)
+}
+
+fn replaces_order(ledgers: Shards<'_>, sale: &PaidSale) -> bool {
+    let Some(predecessor) = &sale.predecessor else { return false };
+    predecessor.find(ledgers, &sale.scope.name.tenant).is_some_and(|old| old.is_order())
 }
 
 /// Returns the paid order of some rows, without the parts of its bundles.
 pub fn order_from(ledgers: Shards<'_>, rows: &[&PaidSale]) -> Result<CartOrder, String> {
-    let first = rows.iter().find(|sale| sale.predecessor.is_some()).unwrap_or(&rows[0]);
-    let own = PaidSale::new(first.row, first.scope.in_book(), 1, Vec::new());
-    let mut cart = PaidSale { predecessor: first.predecessor.clone(), ..own }.placement(ledgers)?;
+    // The order's own hold makes the replacement, whichever row names the predecessor.
+    let sale = rows.iter().find(|sale| sale.predecessor.is_some()).unwrap_or(&rows[0]);
+    let mut own_hold = PaidSale::new(sale.row, sale.scope.in_book(), 1, Vec::new());
+    own_hold.predecessor = sale.predecessor.clone();
+    let mut cart = own_hold.placement(ledgers)?;
     cart.reference = reference_of(rows).map(str::to_owned);
-    let lines = rows.iter().flat_map(|sale| sale.lines()).map(|line| line.placement(ledgers));
-    Ok(CartOrder { cart, lines: lines.collect::<Result<_, _>>()? })
+    let mut lines = Vec::new();
+    for line in rows.iter().flat_map(|sale| sale.lines()) {
+        lines.push(line.placement(ledgers)?);
+    }
+    Ok(CartOrder { cart, lines })
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::book::{order_from, reference_of};
-use super::orders::{members_of, without};
+use super::orders::{CartMember, members_of, without};
 use super::screening::{PaidHold, is_undecided};
 use super::shards::{Shards, hold_of, is_sold, seats_of};
 use super::{LostSale, PaidSale, RowResult, SalesMatch};
@@ -25,6 +25,7 @@ pub enum RowWarning {
     Misspelt,
 }
 
+/// The finding for one row.
 pub struct CheckedRow {
     /// `None` if the row is listed.
     pub result: Option<RowResult>,
@@ -53,46 +54,70 @@ impl SalesMatch<'_> {
     /// Concludes the comparison for a caller that has changed nothing.
     pub fn into_check(mut self, ledgers: Shards<'_>) -> SalesCheck {
         let mut placements = self.conclude(ledgers);
-        placements.iter().flatten().for_each(|it| self.settle(it.sale.row, RowResult::Placed));
+        for lost in placements.iter().flatten() {
+            self.settle(lost.sale.row, RowResult::Placed);
+        }
         let rows = self.by_row.values().map(|sale| (sale.row, self.checked(ledgers, sale)));
         let mut check = SalesCheck { rows: rows.collect_tree(), calls: Vec::new() };
-        for (scope, rows) in self.refunds().filter(|(scope, _)| is_undecided(ledgers, scope)) {
-            check.calls.push((rows.clone(), SaleCall::Refund(scope.clone())));
+
+        self.add_refunds(ledgers, &mut check);
+        self.add_confirms(ledgers, &mut check);
+        // A confirm uses up the row's key, so the row's other units wait for the next check.
+        let waiting: BTreeSet<&usize> = self.held.iter().flat_map(|paid| &paid.rows).collect_tree();
+        placements.retain(|sales| !sales.iter().any(|lost| waiting.contains(&lost.sale.row)));
+        check.add_placements(ledgers, &placements);
+        self.add_shipments(ledgers, &mut check);
+
+        check.calls.retain(|(rows, _)| !rows.iter().any(|row| self.is_listed(*row)));
+        check
+    }
+
+    fn add_refunds(&self, ledgers: Shards<'_>, check: &mut SalesCheck) {
+        for (scope, rows) in self.refunds() {
+            if is_undecided(ledgers, scope) {
+                check.calls.push((rows.clone(), SaleCall::Refund(scope.clone())));
+            }
         }
+    }
+
+    fn add_confirms(&self, ledgers: Shards<'_>, check: &mut SalesCheck) {
         for paid in &self.held {
-            let open = paid.rows.iter().filter(|row| !self.listed.contains_key(row));
-            let rows: Vec<_> = open.map(|row| self.by_row[row]).collect();
+            let unlisted = paid.rows.iter().filter(|row| !self.is_listed(**row));
+            let rows: Vec<_> = unlisted.map(|row| self.by_row[row]).collect();
             if !rows.is_empty() {
                 check.add_sale(&rows, Ok(paid.order(ledgers, &rows)));
             }
         }
-        // A confirm uses up the row's key, so the row's other units wait for the next check.
-        let waiting: BTreeSet<&usize> = self.held.iter().flat_map(|paid| &paid.rows).collect_tree();
-        let waits = |lost: &LostSale| waiting.contains(&lost.sale.row);
-        placements.retain(|sales| !sales.iter().any(waits));
-        check.add_placements(ledgers, &placements);
+    }
+
+    /// Adds the shipments of known rows. The shipments of other rows wait for their sales.
+    fn add_shipments(&self, ledgers: Shards<'_>, check: &mut SalesCheck) {
         for (&row, holds) in &self.holds {
-            if check.rows[&row].result == Some(RowResult::Known) {
-                let lost = self.by_row[&row].lost_shipments(ledgers, holds).into_iter();
-                for it in lost.filter(|it| it.hold.state == HoldState::Sold) {
-                    check.calls.push(([row].into(), SaleCall::Shipment(it.hold.id, it.units)));
+            if check.rows[&row].result != Some(RowResult::Known) {
+                continue;
+            }
+            for shipment in self.by_row[&row].lost_shipments(ledgers, holds) {
+                if shipment.hold.state == HoldState::Sold {
+                    let call = SaleCall::Shipment(shipment.hold.id, shipment.units);
+                    check.calls.push((BTreeSet::from([row]), call));
                 }
             }
         }
-        check.calls.retain(|(rows, _)| rows.iter().all(|row| !self.listed.contains_key(row)));
-        check
     }
 
     fn checked(&self, ledgers: Shards<'_>, sale: &PaidSale) -> CheckedRow {
         let why = self.listed.get(&sale.row).cloned();
-        let result = self.results.get(&sale.row).copied().filter(|_| why.is_none());
+        let result = if why.is_some() { None } else { self.results.get(&sale.row).copied() };
         let mut warnings = Vec::new();
         if result == Some(RowResult::Placed) {
             warnings = self.warnings(ledgers, sale, HoldView::unshipped);
         }
-        warnings.extend(self.misspelt.contains(&sale.row).then_some(RowWarning::Misspelt));
-        let last = self.holds.get(&sale.row).and_then(|holds| holds.last());
-        CheckedRow { result, why, hold: last.or(self.outlived.get(&sale.row)).copied(), warnings }
+        if self.misspelt.contains(&sale.row) {
+            warnings.push(RowWarning::Misspelt);
+        }
+        let last_hold = self.holds.get(&sale.row).and_then(|holds| holds.last());
+        let hold = last_hold.or(self.carts_of_forgotten_lines.get(&sale.row)).copied();
+        CheckedRow { result, why, hold, warnings }
     }
 
     /// Returns the warnings for a sale that is about to be placed. `unshipped` gives the units of a
@@ -103,15 +128,23 @@ impl SalesMatch<'_> {
         sale: &PaidSale,
         unshipped: impl Fn(&HoldView) -> u64,
     ) -> Vec<RowWarning> {
-        let of_exchange = sale.exchange().and_then(|named| {
-            let Some(old) = named.find(ledgers, &sale.scope.name.tenant) else {
-                return Some(RowWarning::UnknownPredecessor);
-            };
-            let is_parcel = named.returned <= old.sold && named.returned > unshipped(&old);
-            (is_parcel && named.restock.is_none()).then_some(RowWarning::RestockAssumed)
-        });
-        let undated = self.undated.contains(&sale.row).then_some(RowWarning::Undated);
-        of_exchange.into_iter().chain(undated).collect()
+        let mut warnings = Vec::new();
+        if let Some(exchange) = sale.exchange() {
+            if let Some(old) = exchange.find(ledgers, &sale.scope.name.tenant) {
+                // If more units came back than were unshipped, some came back in a parcel.
+                let is_parcel =
+                    exchange.returned <= old.sold && exchange.returned > unshipped(&old);
+                if is_parcel && exchange.restock.is_none() {
+                    warnings.push(RowWarning::RestockAssumed);
+                }
+            } else {
+                warnings.push(RowWarning::UnknownPredecessor);
+            }
+        }
+        if self.undated.contains(&sale.row) {
+            warnings.push(RowWarning::Undated);
+        }
+        warnings
     }
 }
 
@@ -124,19 +157,32 @@ impl PaidHold {
             cart.quantity = quantity;
             cart.options.choice = self.confirm.units.clone().map(UnitChoice::Named);
         }
-        let lines = members_of(ledgers, &self.hold).into_iter().skip(1).filter(|it| !it.is_part);
-        CartOrder { cart, lines: lines.filter_map(|it| Some(it.hold?.placement())).collect() }
+        let lines = members_of(ledgers, &self.hold)
+            .into_iter()
+            .filter(CartMember::is_requested_line)
+            .filter_map(|line| line.hold)
+            .map(|hold| hold.placement())
+            .collect();
+        CartOrder { cart, lines }
     }
 }
 
+/// A cart that has ended unsold, and the lost sales that take the place of its members.
+struct EndedCart<'a> {
+    cart: HoldView,
+    /// The first one stands for the cart's own hold.
+    rows: Vec<&'a PaidSale>,
+}
+
 impl SalesCheck {
+    /// Adds the call that sells `order`, or tells each row why it has no call yet.
     fn add_sale(&mut self, sales: &[&PaidSale], order: Result<CartOrder, String>) {
         let rows: BTreeSet<_> = sales.iter().map(|sale| sale.row).collect_tree();
         match order {
             Ok(order) => self.calls.push((rows, SaleCall::Sale(Box::new(order)))),
             Err(why) => {
                 for row in rows {
-                    self.rows.entry(row).and_modify(|it| it.why = Some(why.clone()));
+                    self.rows.entry(row).and_modify(|checked| checked.why = Some(why.clone()));
                 }
             }
         }
@@ -144,41 +190,61 @@ impl SalesCheck {
 
     /// Adds the lost sales. A running cluster accepts the members of an ended cart only together.
     fn add_placements(&mut self, ledgers: Shards<'_>, placements: &[Vec<LostSale>]) {
-        let (mut carts, mut singles) = (BTreeMap::new(), Vec::new());
+        let mut ended_carts = BTreeMap::new();
+        let mut separate_sales = Vec::new();
         for sales in placements {
-            let [lost @ LostSale { joins_order: false, .. }] = &sales[..] else {
+            let is_order = sales.len() != 1 || sales[0].joins_order;
+            if is_order {
                 let rows: Vec<_> = sales.iter().map(|lost| &lost.sale).collect();
                 self.add_sale(&rows, order_from(ledgers, &rows));
                 continue;
-            };
-            let own = hold_of(ledgers, &lost.sale.scope).filter(|_| lost.key.is_none());
-            match own.filter(|it| it.requested_lines() > 0 && !is_sold(it)) {
-                Some(cart) => drop(carts.insert(cart.id.to_string(), (cart, vec![&lost.sale]))),
-                None => singles.push(lost),
             }
-        }
-        for lost in singles {
-            if let Some((_, rows)) = lost.replaces.first().and_then(|(id, _)| carts.get_mut(id)) {
-                rows.push(&lost.sale);
+            let lost = &sales[0];
+            if let Some(cart) = hold_of(ledgers, &lost.sale.scope)
+                && lost.has_own_row()
+                && cart.requested_lines() > 0
+                && !is_sold(&cart)
+            {
+                ended_carts.insert(cart.id.to_string(), EndedCart { cart, rows: vec![&lost.sale] });
             } else {
-                let order =
-                    lost.placement(ledgers).map(|cart| CartOrder { cart, lines: Vec::new() });
-                self.add_sale(&[&lost.sale], order);
+                separate_sales.push(lost);
             }
         }
-        for (cart, rows) in carts.into_values() {
-            self.add_sale(&rows, cart_from(ledgers, &cart, &rows));
+        for lost in separate_sales {
+            if let Some((cart_id, _)) = lost.replaces.first()
+                && let Some(ended) = ended_carts.get_mut(cart_id)
+            {
+                ended.rows.push(&lost.sale);
+                continue;
+            }
+            let order = lost.placement(ledgers).map(|cart| CartOrder { cart, lines: Vec::new() });
+            self.add_sale(&[&lost.sale], order);
+        }
+        for ended in ended_carts.into_values() {
+            self.add_sale(&ended.rows, ended.substitute(ledgers));
         }
     }
 }
 
-/// Returns the substitute of an ended cart. `rows[0]` stands for the cart's own hold, and its
-/// further units become lines.
-fn cart_from(ledgers: Shards<'_>, old: &HoldView, rows: &[&PaidSale]) -> Result<CartOrder, String> {
-    let mut own = PaidSale { quantity: rows[0].quantity.min(old.quantity), ..rows[0].clone() };
-    own.seats.truncate(seats_of(old).len());
-    let rest = without(rows[0], own.quantity, &Vec::from_iter(&own.seats));
-    let others = rows.iter().copied().skip(1).chain(Some(&rest).filter(|it| it.quantity > 0));
-    let lines = others.flat_map(PaidSale::lines).map(|line| line.placement(ledgers));
-    Ok(CartOrder { cart: own.placement(ledgers)?, lines: lines.collect::<Result<_, _>>()? })
+impl EndedCart<'_> {
+    /// Returns the cart that sells the rows. If the first row has more units than the old cart's
+    /// own hold, the surplus becomes lines.
+    fn substitute(&self, ledgers: Shards<'_>) -> Result<CartOrder, String> {
+        let first_row = self.rows[0];
+        let mut own_hold = first_row.clone();
+        own_hold.quantity = first_row.quantity.min(self.cart.quantity);
+        own_hold.seats.truncate(seats_of(&self.cart).len());
+        let surplus = without(first_row, own_hold.quantity, &Vec::from_iter(&own_hold.seats));
+
+        let mut line_rows = self.rows[1..].to_vec();
+        if surplus.quantity > 0 {
+            line_rows.push(&surplus);
+        }
+        let cart = own_hold.placement(ledgers)?;
+        let mut lines = Vec::new();
+        for line in line_rows.into_iter().flat_map(PaidSale::lines) {
+            lines.push(line.placement(ledgers)?);
+        }
+        Ok(CartOrder { cart, lines })
+    }
 }

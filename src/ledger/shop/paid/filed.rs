@@ -16,7 +16,7 @@ use super::{PaidSale, SalesMatch, Shards};
 use crate::holds::hold::substitutes::is_paid_key;
 use crate::holds::record::HoldRecord;
 use crate::shop::cart::{LinePart, RecordAddress};
-use crate::shop::history::Sought;
+use crate::shop::history::{FiledHit, KnownRecords, Sought};
 use crate::shop::order::references::references;
 use crate::{HoldView, Ledger, UnixMs};
 
@@ -39,13 +39,14 @@ pub(super) type OrdersByReference = BTreeMap<String, Vec<HoldView>>;
 pub struct WantedRows {
     keys: BTreeSet<Sought>,
     addresses: BTreeSet<RecordAddress>,
-    /// The loose buyers of each loose key.
-    spellings: BTreeMap<KeyForm, BTreeSet<Option<String>>>,
+    /// The buyers of each key, both in their [`loose`] form.
+    buyers_by_key: BTreeMap<KeyForm, BTreeSet<Option<String>>>,
     /// The references of each buyer's orders.
-    buyers: BTreeMap<String, BTreeSet<String>>,
+    references_by_buyer: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl WantedRows {
+    /// Selects the records that are `named` by key or id, and the lookalikes of `sales`.
     pub fn new(named: impl IntoIterator<Item = Sought>, sales: &[PaidSale]) -> WantedRows {
         let mut wanted = WantedRows::default();
         for sought in named {
@@ -56,10 +57,12 @@ impl WantedRows {
         }
         for PaidSale { scope, order_reference, .. } in sales {
             for key in KeyForm::of_row(&scope.key) {
-                wanted.spellings.entry(key).or_default().insert(scope.buyer.as_deref().map(loose));
+                let buyers = wanted.buyers_by_key.entry(key).or_default();
+                buyers.insert(scope.buyer.as_deref().map(loose));
             }
             if let Some(buyer) = scope.buyer.clone() {
-                wanted.buyers.entry(buyer).or_default().extend(order_reference.clone());
+                let references = wanted.references_by_buyer.entry(buyer).or_default();
+                references.extend(order_reference.clone());
             }
         }
         wanted
@@ -69,56 +72,88 @@ impl WantedRows {
         self.addresses.contains(&at)
     }
 
-    /// Returns whether a filed record is wanted. The keys of substitutes and of lines on another
-    /// shard are not known yet, so this takes all substitutes, which are few, and the buyers'
-    /// lines.
-    pub(crate) fn has_head(&self, key: Option<Sought>, head: &HoldRecord<'_>) -> bool {
-        let is_related = |numbers: &BTreeSet<String>| {
-            head.parts.has::<LinePart>()
-                || references(head).into_iter().flatten().any(|it| numbers.contains(it))
-        };
-        let has_buyer = |buyers: &BTreeSet<Option<String>>| {
-            let is_like = |own| damaged_forms(own).any(|it| buyers.contains(&Some(it)));
-            buyers.contains(&None) || head.buyer.is_none_or(is_like)
-        };
-        key.is_some_and(|key| is_paid_key(head.key) || self.keys.contains(&key))
-            || head.buyer.and_then(|buyer| self.buyers.get(buyer)).is_some_and(is_related)
-            || KeyForm::of_record(head.key).any(|it| self.spellings.get(&it).is_some_and(has_buyer))
+    /// Returns whether a row of a history volume is wanted, judging by its first record and by
+    /// that record's placing `key`.
+    ///
+    /// The keys of substitutes and of lines on another shard are not known yet. So this takes all
+    /// substitutes, which are few, and all lines of the sales' buyers.
+    pub(crate) fn has_head(&self, key: Option<Sought>, record: &HoldRecord<'_>) -> bool {
+        if let Some(key) = key
+            && (is_paid_key(record.key) || self.keys.contains(&key))
+        {
+            return true;
+        }
+        self.is_line_or_order_of_a_buyer(record) || self.may_be_lookalike(record)
+    }
+
+    /// Returns whether a record has a sale's buyer, and is a line or has that buyer's reference.
+    fn is_line_or_order_of_a_buyer(&self, record: &HoldRecord<'_>) -> bool {
+        let Some(buyer) = record.buyer else { return false };
+        let Some(wanted) = self.references_by_buyer.get(buyer) else { return false };
+        record.parts.has::<LinePart>()
+            || references(record).into_iter().flatten().any(|reference| wanted.contains(reference))
+    }
+
+    /// Returns whether a record has a sale's key and buyer in any spelling. A missing buyer, on
+    /// either side, matches every buyer.
+    fn may_be_lookalike(&self, record: &HoldRecord<'_>) -> bool {
+        KeyForm::of_record(record.key).any(|key| {
+            let Some(buyers) = self.buyers_by_key.get(&key) else { return false };
+            let Some(buyer) = record.buyer else { return true };
+            buyers.contains(&None) || damaged_forms(buyer).any(|form| buyers.contains(&Some(form)))
+        })
     }
 }
 
 impl Shards<'_> {
     /// Returns the earliest time at which a row's sale can have been placed on its present item: a
     /// hold's lifetime before the payment, and the retention of receipts more for a late confirm.
+    ///
+    /// Returns `None` if the row has no time, or if its item is unknown or newer than the payment.
     fn placed_since(self, sale: &PaidSale) -> Option<UnixMs> {
-        let (paid_at, name) = (sale.paid_at?, &sale.scope.name);
+        let paid_at = sale.paid_at?;
+        let name = &sale.scope.name;
         self.at_home(name, |ledger| {
-            let item = &ledger.named(name.borrowed())?.1.record;
+            let (_, item) = ledger.named(name.borrowed())?;
+            let item = &item.record;
+            if item.created_at > paid_at {
+                return None;
+            }
             let receipts_ms = ledger.context.settings.receipt_retention_ms;
             let since = paid_at.0.saturating_sub(item.lifetime_ms_ever).saturating_sub(receipts_ms);
-            (item.created_at <= paid_at).then_some(item.created_at.max(UnixMs(since)))
+            Some(item.created_at.max(UnixMs(since)))
         })
     }
 
     /// Returns the reason to list a row with a time if its key may be absent because of its age.
     pub(super) fn why_too_old(self, sale: &PaidSale) -> Option<&'static str> {
         sale.paid_at?;
-        let since = self.placed_since(sale);
-        self.find(|ledger| match since {
-            _ if !sale.may_have_left(ledger) => None,
-            _ if !ledger.has_history() => Some(MAY_BE_FORGOTTEN),
-            None => Some(OLDER_THAN_ITEM),
-            Some(since) if since <= ledger.forgotten_until(ledger.now()) => Some(MAY_BE_FORGOTTEN),
-            Some(since) => (since <= self.fetched()?.unsearched?).then_some(NOT_SEARCHED),
+        let placed_since = self.placed_since(sale);
+        self.find(|ledger| {
+            if !sale.may_have_left_memory(ledger) {
+                return None;
+            }
+            if !ledger.has_history() {
+                return Some(MAY_BE_FORGOTTEN);
+            }
+            let Some(placed_since) = placed_since else { return Some(OLDER_THAN_ITEM) };
+            if placed_since <= ledger.forgotten_until(ledger.now()) {
+                return Some(MAY_BE_FORGOTTEN);
+            }
+            let unsearched_until = self.fetched()?.unsearched?;
+            (placed_since <= unsearched_until).then_some(NOT_SEARCHED)
         })
     }
 
     /// Returns the reason to list a row whose records may be in a volume that could not be read.
     pub(super) fn missing_volume(self, sale: &PaidSale) -> Option<String> {
-        // A predecessor may have any age.
-        let since = self.placed_since(sale).filter(|_| sale.predecessor.is_none());
-        let (tenant, since) = (&sale.scope.name.tenant, since.unwrap_or_default());
-        let (shard, volume) = self.find_record(|it| it.unread_volume(tenant, since))?;
+        let since = match self.placed_since(sale) {
+            Some(since) if sale.predecessor.is_none() => since,
+            // A predecessor may have any age, and so may a sale whose time is unknown.
+            _ => UnixMs::default(),
+        };
+        let tenant = &sale.scope.name.tenant;
+        let (shard, volume) = self.find_record(|records| records.unread_volume(tenant, since))?;
         Some(format!(
             "its key may be in volume {volume} of shard {shard}, which is missing. On the new \
              cluster, run `holdfast history restore` or `holdfast history give-up`, and then \
@@ -128,7 +163,7 @@ impl Shards<'_> {
 }
 
 impl PaidSale {
-    fn may_have_left(&self, ledger: &Ledger) -> bool {
+    fn may_have_left_memory(&self, ledger: &Ledger) -> bool {
         self.paid_at.is_some_and(|at| ledger.may_have_left_memory(self.scope.name.borrowed(), at))
     }
 }
@@ -137,28 +172,50 @@ impl SalesMatch<'_> {
     /// Returns the time from which filed sales must be searched for the spellings of lost rows.
     pub fn lookalikes_since(&self, ledgers: Shards<'_>) -> Option<UnixMs> {
         let unknown = self.lost.iter().filter(|lost| lost.is_unknown).map(|lost| &lost.sale);
-        let old = unknown.filter(|sale| ledgers.any(|it| sale.may_have_left(it)));
+        let old = unknown.filter(|sale| ledgers.any(|ledger| sale.may_have_left_memory(ledger)));
         old.filter_map(|sale| ledgers.placed_since(sale)).min()
     }
 
     /// Lists the lost rows that look like a fetched sale. Returns the fetched orders without rows.
     pub(super) fn search_fetched(&mut self, ledgers: Shards<'_>) -> OrdersByReference {
         let mut orders = OrdersByReference::new();
-        for (shard, hit) in ledgers.fetched().into_iter().flat_map(|rows| rows.heads()) {
-            let found = ledgers.records_at(shard, |records| {
-                let head = records.record(hit).filter(|it| !it.record.parts.has::<LinePart>())?;
-                let numbers =
-                    references(&head.record).map(|it| head.order().and(it).map(str::to_owned));
-                Some((head.record.key.to_owned(), numbers, *records.ledger.view_of(&head)))
-            });
-            let Some((key, numbers, hold)) = found else { continue };
+        let Some(fetched) = ledgers.fetched() else { return orders };
+        for (shard, hit) in fetched.heads() {
+            let found = ledgers.records_at(shard, |records| FetchedHold::read(records, hit));
+            let Some(FetchedHold { key, order_references, hold }) = found else { continue };
             self.list_lookalikes(ledgers, &key, &hold);
-            if !self.paid_carts.contains(&hold.id) {
-                for number in numbers.into_iter().flatten() {
-                    orders.entry(number).or_default().push(hold.clone());
-                }
+            if self.paid_carts.contains(&hold.id) {
+                continue;
+            }
+            for reference in order_references {
+                orders.entry(reference).or_default().push(hold.clone());
             }
         }
         orders
+    }
+}
+
+/// A filed hold, cart or order, copied so that it can be used after the read of its shard.
+struct FetchedHold {
+    key: String,
+    /// Empty unless the hold is an order.
+    order_references: Vec<String>,
+    hold: HoldView,
+}
+
+impl FetchedHold {
+    /// Returns `None` for a line or a voided key.
+    fn read<'a>(records: KnownRecords<'a>, hit: &'a FiledHit) -> Option<FetchedHold> {
+        let found = records.record(hit)?;
+        if found.record.parts.has::<LinePart>() {
+            return None;
+        }
+        let mut order_references = Vec::new();
+        if found.order().is_some() {
+            let references = references(&found.record).into_iter().flatten();
+            order_references.extend(references.map(str::to_owned));
+        }
+        let hold = *records.ledger.view_of(&found);
+        Some(FetchedHold { key: found.record.key.to_owned(), order_references, hold })
     }
 }

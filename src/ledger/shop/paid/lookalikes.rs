@@ -34,20 +34,28 @@ pub(super) struct SoughtRows<'a> {
 }
 
 impl SoughtRows<'_> {
+    /// Returns whether a row may mean this record. This is a first filter that reads one shard.
     fn may_mean(&self, ledger: &Ledger, name: NameRef<'_>, record: &HoldRecord<'_>) -> bool {
         let Some(line) = record.parts.get::<LinePart>() else {
             return KeyForm::of_record(record.key).any(|key| self.by_key.contains_key(&key));
         };
-        let has_buyer = |rows: &RowsByBuyer<'_>| {
-            buyers_like(record.buyer, rows).iter().any(|it| rows.contains_key(it))
-        };
-        record.confirmed > 0
-            && self.by_item.get(name.item).is_some_and(has_buyer)
-            && ledger.is_cart(&line.cart, name.tenant).is_none()
+        // A line is found by its cart's key, unless the line was sold and its cart is gone.
+        if record.confirmed == 0 {
+            return false;
+        }
+        let Some(rows) = self.by_item.get(name.item) else { return false };
+        let has_buyer = buyers_like(record.buyer, rows).iter().any(|it| rows.contains_key(it));
+        has_buyer && !has_cart(ledger, line.cart, name.tenant)
     }
 }
 
-/// Returns the buyers of the rows that may mean a hold of `buyer`.
+/// Returns whether a shard has the record of a line's cart.
+fn has_cart(ledger: &Ledger, cart: HoldId, tenant: &str) -> bool {
+    ledger.is_cart(&cart, tenant).is_some()
+}
+
+/// Returns the buyers of the rows that may mean a hold of `buyer`. A missing buyer, on either
+/// side, matches every buyer.
 fn buyers_like(buyer: Option<&str>, rows: &RowsByBuyer<'_>) -> Vec<Option<String>> {
     match buyer {
         Some(buyer) => damaged_forms(buyer).map(Some).chain([None]).collect(),
@@ -57,13 +65,13 @@ fn buyers_like(buyer: Option<&str>, rows: &RowsByBuyer<'_>) -> Vec<Option<String
 
 /// Removes and returns the rows that may mean a hold.
 fn take_rows<'a>(
-    rows: Option<&mut RowsByBuyer<'a>>,
+    rows_by_buyer: &mut RowsByBuyer<'a>,
     hold: &HoldView,
     may_mean: impl Fn(&PaidSale) -> bool,
 ) -> Vec<&'a PaidSale> {
-    let (Some(rows), mut taken) = (rows, Vec::new()) else { return Vec::new() };
-    for buyer in buyers_like(hold.buyer.as_deref(), rows) {
-        if let Some(rows) = rows.get_mut(&buyer) {
+    let mut taken = Vec::new();
+    for buyer in buyers_like(hold.buyer.as_deref(), rows_by_buyer) {
+        if let Some(rows) = rows_by_buyer.get_mut(&buyer) {
             taken.extend(rows.extract_if(.., |sale| may_mean(sale)));
         }
     }
@@ -73,12 +81,14 @@ fn take_rows<'a>(
 impl SalesMatch<'_> {
     /// Prepares the search, after all purchases are compared. Returns whether any row needs it.
     pub fn begin_search(&mut self, ledgers: Shards<'_>) -> bool {
-        for lost in self.lost.iter().filter(|lost| lost.key.is_none()) {
+        for lost in self.lost.iter().filter(|lost| lost.has_own_row()) {
             let sale = self.by_row[&lost.sale.row];
-            let (name, buyer) = (&sale.scope.name, sale.scope.buyer.as_deref().map(loose));
+            let name = &sale.scope.name;
+            let buyer = sale.scope.buyer.as_deref().map(loose);
             for key in KeyForm::of_row(&sale.scope.key) {
-                let rows = self.sought.by_key.entry(key).or_default().entry(loose(&name.item));
-                rows.or_default().entry(buyer.clone()).or_default().push(sale);
+                let rows_by_item = self.sought.by_key.entry(key).or_default();
+                let rows = rows_by_item.entry(loose(&name.item)).or_default();
+                rows.entry(buyer.clone()).or_default().push(sale);
             }
             let parts = includes_of(ledgers, name).into_iter().map(|part| part.item);
             for item in parts.chain([name.item.clone()]) {
@@ -94,8 +104,9 @@ impl SalesMatch<'_> {
         &mut self,
         ledgers: Shards<'_>,
         tenant: &str,
-        (shard, from): LookalikeCursor,
+        cursor: LookalikeCursor,
     ) -> Option<LookalikeCursor> {
+        let (shard, from) = cursor;
         let padded = &*self.padded.entry(tenant.to_owned()).or_default();
         let (found, next) = ledgers.at(shard, |ledger| {
             Some(ledger.search_keys(tenant, &from, |item, record| {
@@ -104,15 +115,20 @@ impl SalesMatch<'_> {
             }))
         })?;
         for (key, hold) in found {
-            match hold.facts.as_ref().and_then(|facts| facts.line) {
-                None => self.list_lookalikes(ledgers, &key, &hold),
-                Some(line) if ledgers.find(|it| it.is_cart(&line.cart, tenant)).is_some() => {}
-                Some(_) => self.list_orphan(&hold),
+            let Some(line) = hold.facts.as_ref().and_then(|facts| facts.line) else {
+                self.list_lookalikes(ledgers, &key, &hold);
+                continue;
+            };
+            // The cart may be on another shard than its line.
+            if !ledgers.any(|ledger| has_cart(ledger, line.cart, tenant)) {
+                self.list_orphan(&hold);
             }
         }
-        let following = shard.0.checked_add(1).filter(|it| *it < ledgers.count());
-        next.map(|point| (shard, point))
-            .or(following.map(|it| (ShardId(it), SearchPoint::default())))
+        if let Some(point) = next {
+            return Some((shard, point));
+        }
+        let next_shard = shard.0.checked_add(1)?;
+        (next_shard < ledgers.count()).then(|| (ShardId(next_shard), SearchPoint::default()))
     }
 
     /// Lists the rows that have an item of a hold or cart, and nearly its key and buyer.
@@ -120,24 +136,25 @@ impl SalesMatch<'_> {
         if self.renewed.contains(&hold.id) {
             return;
         }
-        let is_paid = self.paid_carts.contains(&hold.id);
-        let names = unclaimed_items(ledgers, hold, &self.claimed, is_paid);
+        let has_row = self.paid_carts.contains(&hold.id);
+        let names = unclaimed_items(ledgers, hold, &self.claimed, has_row);
+        let stored_key = unquoted(key).unwrap_or(key);
         for form in KeyForm::of_record(key) {
-            let Some(items) = self.sought.by_key.get_mut(&form) else { continue };
-            let mut rows = Vec::new();
+            let Some(rows_by_item) = self.sought.by_key.get_mut(&form) else { continue };
+            let mut similar_rows = Vec::new();
             for name in &names {
-                // A row of an unknown item may lack its tenant, too.
-                let may_mean = |it: &PaidSale| {
-                    (it.scope.name == *name || !ledgers.has_item(&it.scope.name))
-                        && !is_correction(ledgers, it, key, hold)
-                };
-                rows.extend(take_rows(items.get_mut(&loose(&name.item)), hold, may_mean));
+                let Some(rows) = rows_by_item.get_mut(&loose(&name.item)) else { continue };
+                similar_rows.extend(take_rows(rows, hold, |sale| {
+                    // A row of an unknown item may lack its tenant, too.
+                    let may_mean_item =
+                        sale.scope.name == *name || !ledgers.has_item(&sale.scope.name);
+                    may_mean_item && !is_correction(ledgers, sale, stored_key, hold)
+                }));
             }
-            for sale in rows {
+            for sale in similar_rows {
                 self.list(sale, looks_like(key, hold));
                 self.lookalikes.insert(sale.row, hold.clone());
-                if sale.scope.key != unquoted(key).unwrap_or(key) || sale.scope.buyer != hold.buyer
-                {
+                if sale.scope.key != stored_key || sale.scope.buyer != hold.buyer {
                     self.misspelt.insert(sale.row);
                 }
             }
@@ -146,8 +163,10 @@ impl SalesMatch<'_> {
 
     /// Lists the rows that may stand for a sold line whose cart is gone.
     fn list_orphan(&mut self, line: &HoldView) {
-        let rows = self.sought.by_item.get_mut(&line.name.item);
-        let may_mean = |it: &PaidSale| it.scope.name.tenant == line.name.tenant && may_be(line, it);
+        let Some(rows) = self.sought.by_item.get_mut(&line.name.item) else { return };
+        let may_mean = |sale: &PaidSale| {
+            sale.scope.name.tenant == line.name.tenant && may_stand_for(sale, line)
+        };
         for sale in take_rows(rows, line, may_mean) {
             let why = format!(
                 "it may be {}, a sold line whose cart is gone. If it is a further sale, add it \
@@ -160,24 +179,34 @@ impl SalesMatch<'_> {
 }
 
 /// Returns whether a row has the right spelling of a misspelt sale that was returned as a whole.
-fn is_correction(ledgers: Shards<'_>, sale: &PaidSale, key: &str, hold: &HoldView) -> bool {
-    let buyers = [&sale.scope.buyer, &hold.buyer].map(|it| it.as_deref().unwrap_or_default());
-    let texts = [[sale.scope.key.as_str(), unquoted(key).unwrap_or(key)], buyers];
-    let is_returned = |it: HoldView| it.state == HoldState::Returned;
-    texts.iter().any(|[row, stored]| row != stored)
-        && texts.iter().all(|[row, stored]| row == stored || corrects(row, stored))
-        && members_of(ledgers, hold).into_iter().all(|it| it.hold.is_some_and(is_returned))
+fn is_correction(ledgers: Shards<'_>, sale: &PaidSale, stored_key: &str, hold: &HoldView) -> bool {
+    let row_key = sale.scope.key.as_str();
+    let row_buyer = sale.scope.buyer.as_deref().unwrap_or_default();
+    let stored_buyer = hold.buyer.as_deref().unwrap_or_default();
+    if row_key == stored_key && row_buyer == stored_buyer {
+        return false;
+    }
+    let is_right = |row: &str, stored: &str| row == stored || corrects(row, stored);
+    if !is_right(row_key, stored_key) || !is_right(row_buyer, stored_buyer) {
+        return false;
+    }
+    let mut members = members_of(ledgers, hold).into_iter();
+    members.all(|member| member.hold.is_some_and(|hold| hold.state == HoldState::Returned))
 }
 
 /// Returns whether a row of the line's buyer and item may stand for the line. A line can have a
 /// reference of its own, so another reference alone does not make a row a further sale.
-fn may_be(line: &HoldView, sale: &PaidSale) -> bool {
+fn may_stand_for(sale: &PaidSale, line: &HoldView) -> bool {
     if !seats_of(line).is_empty() && !sale.seats.is_empty() {
         return seats_of(line).iter().any(|seat| sale.seats.contains(seat));
     }
-    let references = line.reference.as_deref().zip(sale.order_reference.as_deref());
-    line.now.0.saturating_sub(line.placed_at.0) < OLD_LINE_MS
-        || references.is_none_or(|(own, row)| damaged_forms(own).any(|it| it == loose(row)))
+    let age_ms = line.now.0.saturating_sub(line.placed_at.0);
+    if age_ms < OLD_LINE_MS {
+        return true;
+    }
+    let Some(line_reference) = line.reference.as_deref() else { return true };
+    let Some(row_reference) = sale.order_reference.as_deref() else { return true };
+    damaged_forms(line_reference).any(|form| form == loose(row_reference))
 }
 
 /// Returns the items on which a hold or cart has, or may get, units that no row stands for. A cart
@@ -186,17 +215,29 @@ fn unclaimed_items(
     ledgers: Shards<'_>,
     hold: &HoldView,
     claimed: &BTreeSet<HoldId>,
-    is_paid: bool,
+    cart_has_row: bool,
 ) -> Vec<ItemName> {
     if hold.cart().is_none() {
-        let is_open = !is_cancelled(hold) && !claimed.contains(&hold.id);
-        return Vec::from_iter(is_open.then(|| hold.name.clone()));
+        if is_cancelled(hold) || claimed.contains(&hold.id) {
+            return Vec::new();
+        }
+        return vec![hold.name.clone()];
     }
-    // The row of a bundle's cart stands for its parts.
-    let members = members_of(ledgers, hold).into_iter().filter(|it| !(it.is_part && is_paid));
-    let open = members
-        .filter(|member| member.hold.as_ref().map_or(!is_paid, |own| !claimed.contains(&own.id)));
-    open.filter_map(|member| member.name).collect()
+    let mut items = Vec::new();
+    for member in members_of(ledgers, hold) {
+        // The row of a bundle's cart stands for its parts.
+        if member.is_part && cart_has_row {
+            continue;
+        }
+        let is_claimed = match &member.hold {
+            Some(hold) => claimed.contains(&hold.id),
+            None => cart_has_row,
+        };
+        if !is_claimed {
+            items.extend(member.name);
+        }
+    }
+    items
 }
 
 /// Returns, by row, another row that each `lost` one repeats in another spelling. Of two lost rows,
@@ -206,27 +247,45 @@ pub(super) fn repetitions(
     mut sales: Vec<&PaidSale>,
     lost: &BTreeSet<usize>,
 ) -> BTreeMap<usize, usize> {
+    // Lost rows come last, so that each is compared with all rows that are not lost.
     sales.sort_by_key(|sale| (lost.contains(&sale.row), sale.row));
-    let (mut exact, mut found) = (BTreeMap::new(), BTreeMap::new());
-    let mut similar: BTreeMap<_, BTreeMap<Option<String>, usize>> = BTreeMap::new();
-    for PaidSale { row, scope, quantity, seats, .. } in sales {
-        let place = (&scope.name, region_of(ledgers, scope));
-        let same = *exact.entry((place.clone(), &scope.buyer, &scope.key)).or_insert(*row);
-        let buyers = similar.entry((place, loose(&scope.key), quantity, seats)).or_default();
+    let mut first_row_by_key = BTreeMap::new();
+    let mut first_rows_by_loose_key: BTreeMap<_, BTreeMap<Option<String>, usize>> = BTreeMap::new();
+    let mut repeated = BTreeMap::new();
+    for sale in sales {
+        let PaidSale { row, scope, quantity, seats, .. } = sale;
+        // Two rows have the same key if one names the default region and the other names none.
+        let region = region_of(ledgers, scope);
+        let exact_key = (&scope.name, region.clone(), &scope.buyer, &scope.key);
+        let first_with_key = *first_row_by_key.entry(exact_key).or_insert(*row);
+
+        // A row with a similar key is a repetition only if it also has the same units.
+        let loose_key = (&scope.name, region, loose(&scope.key), quantity, seats);
+        let first_row_by_buyer = first_rows_by_loose_key.entry(loose_key).or_default();
         let buyer = scope.buyer.as_deref().map(loose);
-        let like = match buyer {
-            Some(_) => buyers.get(&buyer).or_else(|| buyers.get(&None)),
-            None => buyers.values().next(),
+        let first_similar = match buyer {
+            Some(_) => first_row_by_buyer.get(&buyer).or_else(|| first_row_by_buyer.get(&None)),
+            None => first_row_by_buyer.values().next(),
         };
-        let other = if same == *row { like.copied() } else { Some(same) };
-        found.extend(other.filter(|_| lost.contains(row)).map(|other| (*row, other)));
-        buyers.entry(buyer).or_insert(*row);
+
+        if lost.contains(row) {
+            if first_with_key != *row {
+                repeated.insert(*row, first_with_key);
+            } else if let Some(&other) = first_similar {
+                repeated.insert(*row, other);
+            }
+        }
+        first_row_by_buyer.entry(buyer).or_insert(*row);
     }
-    found
+    repeated
 }
 
+/// Returns the reason to list a row that resembles `hold`.
 fn looks_like(key: &str, hold: &HoldView) -> String {
-    let buyer = hold.buyer.as_ref().map_or("no buyer".to_owned(), |it| format!("buyer {it:?}"));
+    let buyer = match &hold.buyer {
+        Some(buyer) => format!("buyer {buyer:?}"),
+        None => "no buyer".to_owned(),
+    };
     let HoldView { id, name: ItemName { tenant, .. }, region, .. } = hold;
     let Some(item) = hold.name.stock_item() else {
         return format!(

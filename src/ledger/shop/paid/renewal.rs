@@ -18,24 +18,39 @@ use crate::{HoldState, HoldView, Place};
 impl HoldView {
     /// Returns whether an order with these requested lines may have used `from` or the best seats.
     pub fn had_choice(&self, lines: &[HoldView]) -> bool {
-        let known = OrderHash(self.cart().map_or(0, |cart| cart.terms.request));
-        [false, true].into_iter().all(|names_regions| {
-            let place = |line: &HoldView| Place {
-                region: names_regions.then(|| line.region.clone()),
-                reference: line.reference.clone().filter(|_| line.reference != self.reference),
-                ..line.placement()
-            };
-            let plain =
-                CartOrder { cart: self.placement(), lines: lines.iter().map(place).collect() };
-            !OrderHash(plain.hash()).has_lines_of(known)
-        })
+        let stored = OrderHash(self.cart().map_or(0, |cart| cart.terms.request));
+        // A body that left no choice has named exactly these lines, with or without their regions.
+        let left_no_choice = [false, true].into_iter().any(|names_regions| {
+            let body = self.body_without_choice(lines, names_regions);
+            OrderHash(body.hash()).has_lines_of(stored)
+        });
+        !left_no_choice
+    }
+
+    /// Returns the body of an order that asks for exactly the items and seats of `lines`.
+    fn body_without_choice(&self, lines: &[HoldView], names_regions: bool) -> CartOrder {
+        let place = |line: &HoldView| {
+            let mut place = line.placement();
+            if !names_regions {
+                place.region = None;
+            }
+            if line.reference != self.reference {
+                place.reference = line.reference.clone();
+            }
+            place
+        };
+        CartOrder { cart: self.placement(), lines: lines.iter().map(place).collect() }
     }
 
     /// Returns a placement of exactly the hold's units, without a key.
     pub(super) fn placement(&self) -> Place {
-        let (name, buyer, region) =
-            (self.name.clone(), self.buyer.clone(), Some(self.region.clone()));
-        let mut place = Place { name, buyer, region, quantity: self.quantity, ..Place::default() };
+        let mut place = Place {
+            name: self.name.clone(),
+            buyer: self.buyer.clone(),
+            region: Some(self.region.clone()),
+            quantity: self.quantity,
+            ..Place::default()
+        };
         place.options.choice = unit_ids(seats_of(self)).map(UnitChoice::Named);
         place
     }
@@ -46,31 +61,60 @@ pub(super) fn is_renewal(order: &HoldView, members: &[CartMember], rows: &[&Paid
     if is_cancelled(order) || members.iter().any(CartMember::is_sold) {
         return false;
     }
-    let lines = || members.iter().filter(|it| it.line.is_some() && !it.is_part);
-    let items: BTreeSet<_> = lines().map(|line| line.name.as_ref()).collect_tree();
-    let paid: BTreeSet<_> = rows.iter().map(|sale| Some(&sale.scope.name)).collect_tree();
-    let is_order = rows.iter().any(|sale| sale.as_order);
-    if let Some(holds) = lines().map(|line| line.hold.clone()).collect::<Option<Vec<_>>>() {
-        let is_held = |sale: &&PaidSale| {
-            let own = || holds.iter().filter(|it| it.name == sale.scope.name);
-            own().map(|it| it.quantity).sum::<u64>() >= sale.quantity
-                && sale.seats.iter().all(|seat| own().any(|it| seats_of(it).contains(seat)))
-        };
-        let units = rows.iter().map(|sale| sale.quantity).fold(0, u64::saturating_add);
-        return is_order
-            && !rows.iter().all(is_held)
-            && units == holds.iter().map(|it| it.quantity).sum::<u64>()
-            && order.had_choice(&holds);
+    let lines: Vec<_> = members.iter().filter(|member| member.is_requested_line()).collect();
+    let holds: Option<Vec<_>> = lines.iter().map(|line| line.hold.clone()).collect();
+    match holds {
+        Some(holds) => is_renewal_of_known_lines(order, &holds, rows),
+        None => is_renewal_of_absent_lines(order, &lines, rows),
     }
-    // The lines are gone, so only the rows can suggest their quantities.
-    let mut moved = rows.iter().filter(|sale| !items.contains(&Some(&sale.scope.name)));
-    let guess = |line: &CartMember| {
-        let name = line.name.clone()?;
-        let sale = rows.iter().find(|sale| sale.scope.name == name).or_else(|| moved.next())?;
-        Some(HoldView { name, quantity: sale.quantity, ..HoldView::default() })
-    };
-    let guessed: Vec<_> = lines().filter_map(guess).collect();
-    let may_have_moved = is_order && (items.len()..=lines().count()).contains(&paid.len());
-    order.state != HoldState::Held
-        && (items == paid || may_have_moved && order.had_choice(&guessed))
+}
+
+/// With all lines at hand, a renewal has as many units as they have, but other items or seats.
+fn is_renewal_of_known_lines(order: &HoldView, lines: &[HoldView], rows: &[&PaidSale]) -> bool {
+    if !rows.iter().any(|sale| sale.as_order) {
+        return false;
+    }
+    if rows.iter().all(|sale| have_units_of(lines, sale)) {
+        return false;
+    }
+    let paid_units = rows.iter().map(|sale| sale.quantity).fold(0, u64::saturating_add);
+    let ordered_units: u64 = lines.iter().map(|line| line.quantity).sum();
+    paid_units == ordered_units && order.had_choice(lines)
+}
+
+/// Returns whether the lines on a row's item have all its units and seats.
+fn have_units_of(lines: &[HoldView], sale: &PaidSale) -> bool {
+    let on_item = || lines.iter().filter(|line| line.name == sale.scope.name);
+    let units: u64 = on_item().map(|line| line.quantity).sum();
+    let has_seat = |seat| on_item().any(|line| seats_of(line).contains(seat));
+    units >= sale.quantity && sale.seats.iter().all(has_seat)
+}
+
+/// Once a line is gone, only the items of the lines can be compared with the rows.
+fn is_renewal_of_absent_lines(order: &HoldView, lines: &[&CartMember], rows: &[&PaidSale]) -> bool {
+    if order.state == HoldState::Held {
+        return false;
+    }
+    let ordered_items: BTreeSet<_> = lines.iter().map(|line| line.name.as_ref()).collect_tree();
+    let paid_items: BTreeSet<_> = rows.iter().map(|sale| Some(&sale.scope.name)).collect_tree();
+    if ordered_items == paid_items {
+        return true;
+    }
+    // With `from`, each line may have got another item.
+    let is_order = rows.iter().any(|sale| sale.as_order);
+    let has_plausible_items = (ordered_items.len()..=lines.len()).contains(&paid_items.len());
+    if !is_order || !has_plausible_items {
+        return false;
+    }
+    // Guess each line's quantity from the row of its item, or else from a row of a new item.
+    let mut rows_of_new_items =
+        rows.iter().filter(|sale| !ordered_items.contains(&Some(&sale.scope.name)));
+    let mut guessed_lines = Vec::new();
+    for name in lines.iter().filter_map(|line| line.name.clone()) {
+        let row_of_item = rows.iter().find(|sale| sale.scope.name == name);
+        if let Some(sale) = row_of_item.or_else(|| rows_of_new_items.next()) {
+            guessed_lines.push(HoldView { name, quantity: sale.quantity, ..HoldView::default() });
+        }
+    }
+    order.had_choice(&guessed_lines)
 }

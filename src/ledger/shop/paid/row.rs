@@ -17,9 +17,13 @@ pub enum RowKind {
 }
 
 impl RowKind {
+    /// Returns the kind of a row with these values of `line_included` and `line_change`.
     pub fn of(is_included: bool, change: Option<u64>) -> RowKind {
-        let own = if is_included { RowKind::Part } else { RowKind::Paid };
-        change.filter(|number| *number > 0).map_or(own, RowKind::Change)
+        match change {
+            Some(number) if number > 0 => RowKind::Change(number),
+            _ if is_included => RowKind::Part,
+            _ => RowKind::Paid,
+        }
     }
 }
 
@@ -53,6 +57,7 @@ pub struct PaidSale {
 /// One hold's share of a row's shipped units.
 pub struct RowShipment {
     pub(super) hold: HoldView,
+    /// The share, as a running total of the hold's shipped units.
     pub(super) units: u64,
     /// The commands that bring the hold and its parts up to that share. Never empty.
     pub lacking: Vec<(ShardId, Ship)>,
@@ -78,6 +83,7 @@ impl PaidSale {
         }
     }
 
+    /// Returns the tenant, the buyer and the key, which all rows of a purchase share.
     pub fn purchase(&self) -> (String, Option<String>, String) {
         let KeyScope { name, buyer, key, .. } = &self.scope;
         (name.tenant.clone(), buyer.clone(), key.clone())
@@ -95,35 +101,59 @@ impl PaidSale {
     /// Finds the substitute that an earlier recovery has sold for these units.
     pub(super) fn substitute(&self, ledgers: Shards<'_>) -> Option<HoldView> {
         let scope = KeyScope { key: self.substitute_key(), ..self.scope.clone() };
-        let find = || ledgers.find_record(|it| it.substitute(self.scope.borrowed(), self.quantity));
-        let found = hold_of(ledgers, &scope).or_else(|| Some(*find()?));
-        found.filter(|it| is_sold(it) && it.quantity == self.quantity && it.requested_lines() == 0)
+        let hold = match hold_of(ledgers, &scope) {
+            Some(hold) => hold,
+            // The ledger derives a key of its own for the substitute of a lapsed hold.
+            None => *ledgers
+                .find_record(|records| records.substitute(self.scope.borrowed(), self.quantity))?,
+        };
+        let has_same_units = hold.quantity == self.quantity && hold.requested_lines() == 0;
+        (is_sold(&hold) && has_same_units).then_some(hold)
     }
 
     /// Divides the shipped units among `holds`, and returns the shares that the ledgers lack.
     pub fn lost_shipments(&self, ledgers: Shards<'_>, holds: &[HoldId]) -> Vec<RowShipment> {
-        let tenant = &self.scope.name.tenant;
-        let holds = holds.iter().filter(|_| self.shipped > 0);
-        let holds =
-            Vec::from_iter(holds.filter_map(|id| Some(hold_by_id(ledgers, *id, tenant)?.1)));
-        let mut left = holds.iter().map(|it| it.shipped()).fold(self.shipped, u64::saturating_sub);
-        let share = |hold: HoldView| {
-            let further = left.min(hold.unshipped());
-            left = left.saturating_sub(further);
+        if self.shipped == 0 {
+            return Vec::new();
+        }
+        let holds: Vec<HoldView> = holds
+            .iter()
+            .filter_map(|id| hold_by_id(ledgers, *id, &self.scope.name.tenant))
+            .map(|(_, hold)| hold)
+            .collect();
+        // Each hold keeps the units that it has shipped. The others fill the holds in turn.
+        let recorded = holds.iter().map(HoldView::shipped).fold(0, u64::saturating_add);
+        let mut unrecorded = self.shipped.saturating_sub(recorded);
+        let mut shipments = Vec::new();
+        for hold in holds {
+            let further = unrecorded.min(hold.unshipped());
+            unrecorded = unrecorded.saturating_sub(further);
             let units = hold.shipped().saturating_add(further).min(self.shipped);
-            let lack = |(hold, each): (HoldId, u64)| {
-                let (shard, view) = hold_by_id(ledgers, hold, tenant)?;
-                let shipped = Some(units.saturating_mul(each).min(view.shippable()));
-                let is_behind = view.state == HoldState::Sold && Some(view.shipped()) < shipped;
-                let tenant = tenant.clone();
-                // The units of a filed sale count as gone, even if they never ship.
-                (is_behind && !ledgers.is_filed(&view))
-                    .then_some((shard, Ship { hold, tenant, shipped, ..Ship::default() }))
-            };
-            let lacking = Vec::from_iter(with_parts(ledgers, &hold).into_iter().filter_map(lack));
-            (!lacking.is_empty()).then_some(RowShipment { hold, units, lacking })
-        };
-        holds.into_iter().filter_map(share).collect()
+            let mut lacking = Vec::new();
+            for (id, units_each) in with_parts(ledgers, &hold) {
+                lacking.extend(self.ship_up_to(ledgers, id, units.saturating_mul(units_each)));
+            }
+            if !lacking.is_empty() {
+                shipments.push(RowShipment { hold, units, lacking });
+            }
+        }
+        shipments
+    }
+
+    /// Returns the command that raises a sold hold's shipped units to `units`, if it has fewer.
+    fn ship_up_to(&self, ledgers: Shards<'_>, id: HoldId, units: u64) -> Option<(ShardId, Ship)> {
+        let tenant = &self.scope.name.tenant;
+        let (shard, hold) = hold_by_id(ledgers, id, tenant)?;
+        let shipped = units.min(hold.shippable());
+        if hold.state != HoldState::Sold || hold.shipped() >= shipped {
+            return None;
+        }
+        // The units of a filed sale count as gone, even if they never ship.
+        if ledgers.is_filed(&hold) {
+            return None;
+        }
+        let tenant = tenant.clone();
+        Some((shard, Ship { hold: id, tenant, shipped: Some(shipped), ..Ship::default() }))
     }
 
     /// Returns the row as lines of an order.
@@ -133,17 +163,18 @@ impl PaidSale {
         } else if self.seats.is_empty() {
             vec![self.quantity]
         } else {
-            self.seats.chunks(HOLD_UNITS_MAX).map(|it| it.len() as u64).collect()
+            self.seats.chunks(HOLD_UNITS_MAX).map(|seats| seats.len() as u64).collect()
         };
-        let mut seats = self.seats.iter().cloned();
-        let line = |units| {
-            let seats = seats.by_ref().take(units as usize).collect();
-            PaidSale::new(self.row, self.scope.clone(), units, seats)
-        };
-        quantities.into_iter().map(line).collect()
+        let mut seats_left = self.seats.iter().cloned();
+        let mut lines = Vec::new();
+        for units in quantities {
+            let seats = seats_left.by_ref().take(units as usize).collect();
+            lines.push(PaidSale::new(self.row, self.scope.clone(), units, seats));
+        }
+        lines
     }
 }
 
 pub(super) fn paid_rows<'a>(rows: &[&'a PaidSale]) -> Vec<&'a PaidSale> {
-    rows.iter().copied().filter(|it| it.kind == RowKind::Paid).collect()
+    rows.iter().copied().filter(|sale| sale.kind == RowKind::Paid).collect()
 }

@@ -19,33 +19,36 @@ impl Ledger {
         from: &SearchPoint,
         is_wanted: impl Fn(&str, &HoldRecord<'_>) -> bool,
     ) -> (Vec<(String, HoldView)>, Option<SearchPoint>) {
-        let (mut found, mut left) = (Vec::new(), STEP_COST_MAX);
-        for (name, key) in self.names.with_book(tenant, Bound::Included(&from.item)) {
-            let stop_at = |(bucket, slot), sequence| {
-                Some(SearchPoint { item: name.into(), bucket, slot, sequence })
-            };
-            if left == 0 {
-                return (found, stop_at((BucketId(0), 0), 0));
+        let mut found = Vec::new();
+        let mut budget = STEP_COST_MAX;
+        for (name, item) in self.names.with_book(tenant, Bound::Included(&from.item)) {
+            let point_at =
+                |bucket, slot, sequence| SearchPoint { item: name.into(), bucket, slot, sequence };
+            if budget == 0 {
+                return (found, Some(point_at(BucketId(0), 0, 0)));
             }
-            left = left.saturating_sub(1);
-            let start = (name == from.item).then_some((from.bucket, from.slot));
-            for bucket in self.buckets_of(key) {
+            budget = budget.saturating_sub(1);
+            // The page may begin in the middle of its first item.
+            let is_resumed = name == from.item;
+            let first_slot = (from.bucket, from.slot);
+            for bucket in self.buckets_of(item) {
                 for (slot, records) in bucket.holds.slots.iter() {
-                    let here = (bucket.key.bucket, slot);
-                    if Some(here) < start {
+                    let this_slot = (bucket.key.bucket, slot);
+                    if is_resumed && this_slot < first_slot {
                         continue;
                     }
-                    let first = if Some(here) == start { from.sequence } else { 0 };
-                    for (sequence, record) in records.records_from(first) {
-                        if left == 0 {
-                            return (found, stop_at(here, sequence));
+                    let first_sequence =
+                        if is_resumed && this_slot == first_slot { from.sequence } else { 0 };
+                    for (sequence, record) in records.records_from(first_sequence) {
+                        if budget == 0 {
+                            return (found, Some(point_at(bucket.key.bucket, slot, sequence)));
                         }
-                        left = left.saturating_sub(1);
+                        budget = budget.saturating_sub(1);
                         if record.status != RecordStatus::Voided
                             && is_wanted(name, &record)
                             && let Some(hold) = self.view_at((bucket.key, slot, sequence))
                         {
-                            left = left.saturating_sub(HOLD_COST);
+                            budget = budget.saturating_sub(HOLD_COST);
                             found.push((record.key.to_owned(), *hold));
                         }
                     }

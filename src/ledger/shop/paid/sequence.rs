@@ -8,11 +8,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{PaidSale, RowKind, purchases};
 use crate::UnixMs;
 
-/// Returns the sort key of a purchase. At equal times, one with a predecessor comes last.
-pub(super) fn rank(rows: &[&PaidSale]) -> (Option<UnixMs>, bool, usize) {
-    (rows[0].paid_at, rows.iter().any(|it| it.predecessor.is_some()), rows[0].row)
+/// The sort key of a purchase. The fields compare from top to bottom.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PaymentRank {
+    /// A purchase without a time comes first.
+    paid_at: Option<UnixMs>,
+    /// At equal times, a purchase with a predecessor comes last.
+    has_predecessor: bool,
+    first_row: usize,
 }
 
+impl PaymentRank {
+    /// Returns the rank of a purchase's rows, which must not be empty.
+    pub(super) fn of(rows: &[&PaidSale]) -> PaymentRank {
+        PaymentRank {
+            paid_at: rows[0].paid_at,
+            has_predecessor: rows.iter().any(|sale| sale.predecessor.is_some()),
+            first_row: rows[0].row,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+struct RankedRow<'a> {
+    rank: PaymentRank,
+    sale: &'a PaidSale,
+}
+
+/// The sequence of the rows that share a seat.
 #[derive(Default)]
 pub struct SeatQueue {
     /// For each row, the rows that had its seats before it.
@@ -23,28 +46,24 @@ pub struct SeatQueue {
 
 impl SeatQueue {
     pub fn of<'a>(sales: impl IntoIterator<Item = &'a PaidSale> + Clone) -> SeatQueue {
-        let seated = sales.clone().into_iter().filter(|it| !it.seats.is_empty());
-        let (seated, mut claims) =
-            (BTreeSet::from_iter(seated.map(PaidSale::purchase)), Vec::new());
-        for rows in purchases(sales.into_iter().filter(|it| seated.contains(&it.purchase()))) {
-            let (changes, paid): (Vec<_>, Vec<_>) = rows.into_iter().partition(|it| it.is_change());
-            claims.extend(paid.iter().map(|sale| (rank(&paid), *sale)));
-            let dated = changes.into_iter().filter(|it| it.paid_at.is_some());
-            claims.extend(dated.map(|change| (rank(&[change]), change)));
-        }
-        claims
-            .retain(|(_, it)| !it.seats.is_empty() && !it.is_refunded && it.kind != RowKind::Part);
-        claims.sort_by_key(|(rank, _)| *rank);
-        let (mut last, mut queue) = (BTreeMap::new(), SeatQueue::default());
-        for ((time, is_successor, _), sale) in claims {
+        let mut queue = SeatQueue::default();
+        let mut last_row_of_seat = BTreeMap::new();
+        for current in rows_that_took_seats(sales) {
+            let RankedRow { rank, sale } = current;
             for seat in &sale.seats {
+                let previous = last_row_of_seat.insert((&sale.scope.name, seat), current);
+                let Some(previous) = previous else { continue };
+                if previous.sale.purchase() == sale.purchase() {
+                    continue;
+                }
+                let is_tie = previous.rank.paid_at == rank.paid_at;
                 // At equal or missing times, an exchange may be the earlier one: it never waits.
-                if let Some((earlier, other)) = last.insert((&sale.scope.name, seat), (time, sale))
-                    && other.purchase() != sale.purchase()
-                    && (earlier < time || !is_successor)
-                {
-                    queue.earlier.entry(sale.row).or_default().push(other.row);
-                    queue.ties.extend((earlier == time).then_some([other.row, sale.row]));
+                if is_tie && rank.has_predecessor {
+                    continue;
+                }
+                queue.earlier.entry(sale.row).or_default().push(previous.sale.row);
+                if is_tie {
+                    queue.ties.push([previous.sale.row, sale.row]);
                 }
             }
         }
@@ -53,8 +72,40 @@ impl SeatQueue {
 
     /// Refuses a row that waits for another.
     pub fn check(&self, row: usize, is_recorded: impl Fn(usize) -> bool) -> Result<(), String> {
-        let mut earlier = self.earlier.get(&row).into_iter().flatten();
-        let Some(other) = earlier.find(|it| !is_recorded(**it)) else { return Ok(()) };
-        Err(format!("row {other} had one of its seats before it. Settle that first"))
+        for &other in self.earlier.get(&row).into_iter().flatten() {
+            if !is_recorded(other) {
+                return Err(format!(
+                    "row {other} had one of its seats before it. Settle that first"
+                ));
+            }
+        }
+        Ok(())
     }
+}
+
+/// Returns the rows that have bought seats, sorted by rank.
+fn rows_that_took_seats<'a>(
+    sales: impl IntoIterator<Item = &'a PaidSale> + Clone,
+) -> Vec<RankedRow<'a>> {
+    // A rank depends on all rows of the purchase, including those without seats.
+    let with_seats = sales.clone().into_iter().filter(|sale| !sale.seats.is_empty());
+    let seated_purchases = BTreeSet::from_iter(with_seats.map(PaidSale::purchase));
+    let seated_rows = sales.into_iter().filter(|sale| seated_purchases.contains(&sale.purchase()));
+    let mut ranked = Vec::new();
+    for rows in purchases(seated_rows) {
+        let (changes, placed): (Vec<_>, Vec<_>) =
+            rows.into_iter().partition(|sale| sale.is_change());
+        for &sale in &placed {
+            ranked.push(RankedRow { rank: PaymentRank::of(&placed), sale });
+        }
+        // A change is later than its order, so only a time of its own can rank it.
+        for sale in changes.into_iter().filter(|change| change.paid_at.is_some()) {
+            ranked.push(RankedRow { rank: PaymentRank::of(&[sale]), sale });
+        }
+    }
+    ranked.retain(|RankedRow { sale, .. }| {
+        !sale.seats.is_empty() && !sale.is_refunded && sale.kind != RowKind::Part
+    });
+    ranked.sort_by_key(|row| row.rank);
+    ranked
 }

@@ -20,6 +20,7 @@ pub enum Shards<'a> {
 }
 
 impl<'a> Shards<'a> {
+    /// Returns the filed records that the caller has read from history.
     pub(super) fn fetched(self) -> Option<&'a FetchedRows> {
         match self {
             Shards::Offline(_) => None,
@@ -36,6 +37,7 @@ impl<'a> Shards<'a> {
         }
     }
 
+    /// Reads one shard.
     pub(crate) fn at<T>(self, shard: ShardId, read: impl Fn(&Ledger) -> Option<T>) -> Option<T> {
         match self {
             Shards::Offline(ledgers) | Shards::WithFiled(ledgers, _) => {
@@ -77,73 +79,100 @@ impl<'a> Shards<'a> {
         (0..self.count()).find_map(|shard| self.records_at(ShardId(shard), &read))
     }
 
+    /// As [`Shards::any`], with the filed records.
+    fn any_records(self, test: impl Fn(KnownRecords<'_>) -> bool) -> bool {
+        self.find_record(|records| test(records).then_some(())).is_some()
+    }
+
     pub(super) fn line(self, line: &LineRef) -> Option<HoldView> {
-        self.records_at(line.site.shard, |it| Some(*it.line(line)?))
+        self.records_at(line.site.shard, |records| records.line(line)).map(|view| *view)
     }
 
     /// Returns the units that a hold was sold for, including those returned since.
     pub(super) fn confirmed_units(self, hold: &HoldView) -> Option<u64> {
-        self.find_record(|it| Some(it.hold(&hold.id, &hold.name.tenant)?.record.confirmed))
+        self.find_record(|records| {
+            let found = records.hold(&hold.id, &hold.name.tenant)?;
+            Some(found.record.confirmed)
+        })
     }
 
     pub(super) fn is_filed(self, hold: &HoldView) -> bool {
-        self.find_record(|it| it.is_filed(&hold.id, &hold.name.tenant).then_some(())).is_some()
+        self.any_records(|records| records.is_filed(&hold.id, &hold.name.tenant))
     }
 
     /// Returns whether a key's outcome is filed, so that a refund would change nothing.
     pub fn has_filed_verdict(self, scope: &KeyScope) -> bool {
-        self.find_record(|it| it.has_filed_verdict(scope.borrowed()).then_some(())).is_some()
+        self.any_records(|records| records.has_filed_verdict(scope.borrowed()))
     }
 
+    /// Reads the home shard of an item.
     pub(super) fn at_home<T>(
         self,
         name: &ItemName,
         read: impl Fn(&Ledger) -> Option<T>,
     ) -> Option<T> {
-        self.at(self.find(|it| Some(it.homes()))?.of(name.borrowed()), read)
+        let homes = self.find(|ledger| Some(ledger.homes()))?;
+        self.at(homes.of(name.borrowed()), read)
     }
 
     pub(super) fn has_item(self, name: &ItemName) -> bool {
-        self.at_home(name, |it| it.named(name.borrowed()).map(drop)).is_some()
+        self.at_home(name, |ledger| Some(ledger.named(name.borrowed()).is_some())).unwrap_or(false)
+    }
+
+    fn is_collapsed(self, name: &ItemName) -> bool {
+        self.at_home(name, |ledger| Some(ledger.is_collapsed(name.borrowed()))).unwrap_or(false)
     }
 }
 
 /// Returns the parts of a bundle. Any other item has none.
 pub fn includes_of(ledgers: Shards<'_>, name: &ItemName) -> Vec<BundlePart> {
-    ledgers.at_home(name, |it| Some(it.includes_of(name.borrowed())?.to_vec())).unwrap_or_default()
+    let parts = ledgers.at_home(name, |ledger| Some(ledger.includes_of(name.borrowed())?.to_vec()));
+    parts.unwrap_or_default()
 }
 
 /// Returns the region that a placement with this scope has used, unless its item is unknown.
 pub(super) fn region_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<String> {
-    let default = |it: &Ledger| it.default_region(scope.name.borrowed()).map(str::to_owned);
-    scope.region.clone().or_else(|| ledgers.find(default))
+    if let Some(region) = &scope.region {
+        return Some(region.clone());
+    }
+    ledgers.find(|ledger| ledger.default_region(scope.name.borrowed()).map(str::to_owned))
 }
 
 /// Finds the shard that owns a key, and the key's receipt. If a cart is the key's substitute, the
 /// receipt shows that cart.
 pub fn receipt(ledgers: Shards<'_>, scope: &KeyScope) -> Option<(ShardId, Receipt)> {
     let read = |records: KnownRecords<'_>| {
-        let (ledger, receipt) = (records.ledger, records.receipt(scope.borrowed())?);
-        let cart = records.substitute(scope.borrowed(), 0).filter(|it| it.requested_lines() > 0);
-        Some((ledger.context.shard, cart.map_or(receipt, Receipt::Committed)))
+        let shard = records.ledger.context.shard;
+        let own_receipt = records.receipt(scope.borrowed())?;
+        match records.substitute(scope.borrowed(), 0) {
+            Some(cart) if cart.requested_lines() > 0 => Some((shard, Receipt::Committed(cart))),
+            _ => Some((shard, own_receipt)),
+        }
     };
+    let shards = (0..ledgers.count()).map(ShardId);
+    let mut owners = shards.filter_map(|shard| ledgers.records_at(shard, read));
+    let (shard, receipt) = owners.next()?;
     // Two shards may have the key of a collapsed item.
-    let mut owners = (0..ledgers.count()).filter_map(|at| ledgers.records_at(ShardId(at), read));
-    let first = owners.next()?;
-    let is_collapsed =
-        || ledgers.at_home(&scope.name, |it| Some(it.is_collapsed(scope.name.borrowed())));
-    let has_other = first.1 == Receipt::Unknown && is_collapsed() == Some(true);
-    has_other.then(|| owners.next()).flatten().or(Some(first))
+    if receipt == Receipt::Unknown
+        && ledgers.is_collapsed(&scope.name)
+        && let Some(second_owner) = owners.next()
+    {
+        return Some(second_owner);
+    }
+    Some((shard, receipt))
 }
 
+/// Finds the hold that a key has placed.
 pub fn hold_of(ledgers: Shards<'_>, scope: &KeyScope) -> Option<HoldView> {
     let (_, Receipt::Committed(hold)) = receipt(ledgers, scope)? else { return None };
     Some(*hold)
 }
 
+/// Finds a hold, and the shard that has it.
 pub fn hold_by_id(ledgers: Shards<'_>, id: HoldId, tenant: &str) -> Option<(ShardId, HoldView)> {
-    ledgers.find_record(|it| {
-        Some((it.ledger.context.shard, *it.ledger.view_of(&it.hold(&id, tenant)?)))
+    ledgers.find_record(|records| {
+        let hold = records.hold(&id, tenant)?;
+        Some((records.ledger.context.shard, *records.ledger.view_of(&hold)))
     })
 }
 
@@ -152,6 +181,7 @@ pub fn cart_id(hold: &HoldView) -> HoldId {
     hold.facts.as_ref().and_then(|facts| facts.line).map_or(hold.id, |line| line.cart)
 }
 
+/// Returns whether a hold was sold, even if all its units have come back since.
 pub(super) fn is_sold(hold: &HoldView) -> bool {
     matches!(hold.state, HoldState::Sold | HoldState::Returned)
 }
@@ -166,6 +196,7 @@ pub fn seats_of(hold: &HoldView) -> &[String] {
     hold.facts.as_ref().and_then(|facts| facts.units.as_deref()).unwrap_or_default()
 }
 
+/// Returns seats in the form that commands take, or `None` if there are none.
 pub fn unit_ids(seats: &[String]) -> Option<UnitIds> {
     (!seats.is_empty()).then(|| UnitIds(seats.join("\n")))
 }

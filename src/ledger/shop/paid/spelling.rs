@@ -11,34 +11,54 @@ use crate::unquoted;
 const DIGITS_KEPT: usize = 15;
 /// The characters of Windows-1252 from 0x80 to 0x9f.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+/// The short names of the months in English, and the German ones that differ.
 const MONTHS: &str = "jan feb mar apr may jun jul aug sep oct nov dec mrz mai okt dez";
 
 /// Removes what spreadsheets and exports add to a name or take from it.
 pub fn loose(name: &str) -> String {
-    let mut text = match name.is_ascii() {
-        true => name.to_ascii_lowercase(),
-        false => {
-            let text = decoded_again(name).unwrap_or_else(|| name.to_owned());
-            text.nfkc().filter_map(as_typed).collect::<String>().to_uppercase().to_lowercase()
-        }
-    };
-    text.retain(|it| !it.is_whitespace());
-    let text = unquoted(&text).unwrap_or(&text).trim_start_matches(['\'', '#', '=', '+']);
-    let text = match text.rsplit_once(['.', ',']) {
-        Some((whole, "0" | "00")) => whole,
-        _ => text,
-    };
+    let mut text = fold_characters(name);
+    text.retain(|character| !character.is_whitespace());
+    let text = unquoted(&text).unwrap_or(&text);
+    let text = text.trim_start_matches(['\'', '#', '=', '+']);
+    plain_number(text)
+}
+
+/// Returns a text in lower case, without differences of encoding and typography.
+fn fold_characters(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    let repaired = decoded_again(text).unwrap_or_else(|| text.to_owned());
+    let typed: String = repaired.nfkc().filter_map(as_typed).collect();
+    // The detour through upper case makes `ß` equal to `ss`.
+    typed.to_uppercase().to_lowercase()
+}
+
+/// Removes what the format of a number may change: zeros at either end, and thousands separators.
+fn plain_number(text: &str) -> String {
+    let text = without_zero_decimals(text).unwrap_or(text);
     let mut groups = text.split([',', '.', '\'']);
-    if groups.next().is_some_and(is_digits) && groups.all(|it| it.len() == 3 && is_digits(it)) {
-        return text.chars().filter(char::is_ascii_digit).skip_while(|it| *it == '0').collect();
+    let is_integer = groups.next().is_some_and(is_digits)
+        && groups.all(|group| group.len() == 3 && is_digits(group));
+    if is_integer {
+        let digits = text.chars().filter(char::is_ascii_digit);
+        return digits.skip_while(|digit| *digit == '0').collect();
     }
+    let text = text.trim_start_matches('0');
     // As a number, the key `1001.10` loses its last zero.
-    match text.trim_start_matches('0').split_once(['.', ',']) {
-        Some((whole, part)) if is_digits(whole) && is_digits(part) => {
-            format!("{whole}.{}", part.trim_end_matches('0'))
-        }
-        _ => text.trim_start_matches('0').to_owned(),
+    if let Some((whole, decimals)) = text.split_once(['.', ','])
+        && is_digits(whole)
+        && is_digits(decimals)
+    {
+        return format!("{whole}.{}", decimals.trim_end_matches('0'));
     }
+    text.to_owned()
+}
+
+/// Returns the text before an ending such as `.0` or `,00`, if it has one.
+fn without_zero_decimals(text: &str) -> Option<&str> {
+    let (whole, decimals) = text.rsplit_once(['.', ','])?;
+    matches!(decimals, "0" | "00").then_some(whole)
 }
 
 /// Returns a text that is equal for all keys that may be spellings of each other.
@@ -56,24 +76,35 @@ pub(super) enum KeyForm {
 }
 
 impl KeyForm {
+    /// Returns the forms of a row's key. It looks like a stored key that shares one of them.
     pub(super) fn of_row(key: &str) -> impl Iterator<Item = KeyForm> {
-        std::iter::once(KeyForm::Loose(loose(key)))
-            .chain(is_shown_date(key).then_some(KeyForm::AnyDate))
+        let date = is_shown_date(key).then_some(KeyForm::AnyDate);
+        std::iter::once(KeyForm::Loose(loose(key))).chain(date)
     }
 
+    /// Returns the forms that a stored key can have after an export.
     pub(super) fn of_record(key: &str) -> impl Iterator<Item = KeyForm> {
-        let date = (may_be_date(key) && !is_shown_date(key)).then_some(KeyForm::AnyDate);
+        let may_become_date = may_be_date(key) && !is_shown_date(key);
+        let date = may_become_date.then_some(KeyForm::AnyDate);
         damaged_forms(key).map(KeyForm::Loose).chain(date)
     }
 }
 
 /// Returns the loose forms of a stored text, and of the texts that an export can make of it.
 pub(super) fn damaged_forms(text: &str) -> impl Iterator<Item = String> + use<> {
-    let own = loose(text);
-    // An encoding writes `?` for the characters that it lacks.
-    let narrowed =
-        |last: char| (!text.is_ascii()).then(|| loose(&text.replace(|it| it > last, "?")));
-    [rounded(&own), narrowed('\u{7f}'), narrowed('ÿ'), Some(own)].into_iter().flatten()
+    let intact = loose(text);
+    let as_ascii = encoded_up_to(text, '\u{7f}');
+    let as_latin_1 = encoded_up_to(text, 'ÿ');
+    [rounded(&intact), as_ascii, as_latin_1, Some(intact)].into_iter().flatten()
+}
+
+/// Returns the loose form of a text after an encoding that writes `?` for each character beyond
+/// `last`. Returns `None` for ASCII, which every encoding keeps.
+fn encoded_up_to(text: &str, last: char) -> Option<String> {
+    if text.is_ascii() {
+        return None;
+    }
+    Some(loose(&text.replace(|character| character > last, "?")))
 }
 
 /// Undoes automatic typography, and drops invisible characters.
@@ -92,11 +123,17 @@ fn as_typed(character: char) -> Option<char> {
 
 /// Repairs UTF-8 that was read as Windows-1252.
 fn decoded_again(text: &str) -> Option<String> {
-    let byte = |character: char| {
-        let special = WINDOWS_1252.chars().zip(0x80_u8..).find(|(it, _)| *it == character);
-        special.map(|(_, byte)| byte).or(u8::try_from(character).ok())
-    };
-    String::from_utf8(text.chars().map(byte).collect::<Option<_>>()?).ok()
+    let bytes: Option<Vec<u8>> = text.chars().map(windows_1252_byte).collect();
+    String::from_utf8(bytes?).ok()
+}
+
+fn windows_1252_byte(character: char) -> Option<u8> {
+    for (special, byte) in WINDOWS_1252.chars().zip(0x80_u8..) {
+        if special == character {
+            return Some(byte);
+        }
+    }
+    u8::try_from(character).ok()
 }
 
 /// Returns whether a text is one or more ASCII digits.
@@ -106,19 +143,16 @@ pub fn is_digits(text: &str) -> bool {
 
 /// Returns whether the text looks like `4.00638E+12`.
 pub fn is_scientific(text: &str) -> bool {
-    text.split_once("E+").or_else(|| text.split_once("e+")).is_some_and(|(mantissa, exponent)| {
-        mantissa.splitn(2, ['.', ',']).all(is_digits) && is_digits(exponent)
-    })
+    let halves = text.split_once("E+").or_else(|| text.split_once("e+"));
+    let Some((mantissa, exponent)) = halves else { return false };
+    mantissa.splitn(2, ['.', ',']).all(is_digits) && is_digits(exponent)
 }
 
 /// Returns whether a text has marks that spreadsheets and wrong encodings leave, and that programs
 /// rarely put into a key or a buyer. Phones type typographic quotes, so those are no such mark.
 pub(super) fn is_damaged(text: &str) -> bool {
-    let whole = [".0", ".00", ",0", ",00"].iter().find_map(|zeros| text.strip_suffix(zeros));
-    let groups = || whole.unwrap_or(text).split([',', '.', '\'', ' ']);
-    let is_grouped = groups().all(|it| it.len() <= 3 && is_digits(it))
-        && groups().skip(1).map(str::len).min() == Some(3);
-    is_grouped
+    let whole = without_zero_decimals(text);
+    has_thousands_separators(whole.unwrap_or(text))
         || whole.is_some_and(is_digits)
         || is_scientific(text)
         || text.starts_with(['\'', '='])
@@ -126,41 +160,68 @@ pub(super) fn is_damaged(text: &str) -> bool {
         || (!text.is_ascii() && decoded_again(text).is_some())
 }
 
+/// Returns whether a text looks like `1,042` or `1 000 000`.
+fn has_thousands_separators(text: &str) -> bool {
+    let groups: Vec<_> = text.split([',', '.', '\'', ' ']).collect();
+    groups.len() > 1
+        && groups.iter().all(|group| is_digits(group))
+        && groups[0].len() <= 3
+        && groups[1..].iter().all(|group| group.len() == 3)
+}
+
 /// Returns whether a key is a date with a month's name or a year, unlike `1.2.3` or `may`.
 pub(super) fn is_whole_date(key: &str) -> bool {
-    let has_year = key.rsplit(['/', '.']).next().is_some_and(|it| it.len() == 4);
-    is_shown_date(key)
-        && key.contains(|it: char| it.is_ascii_digit())
-        && (has_year || key.contains(char::is_alphabetic))
+    let has_digit = key.contains(|character: char| character.is_ascii_digit());
+    let has_year = key.rsplit(['/', '.']).next().is_some_and(|last| last.len() == 4);
+    let has_month_name = key.contains(char::is_alphabetic);
+    is_shown_date(key) && has_digit && (has_year || has_month_name)
 }
 
 /// Returns whether `stored` can be a damaged form of the similar text, but not the reverse.
 pub(super) fn corrects(text: &str, stored: &str) -> bool {
-    text != stored
-        && ((is_damaged(stored) && !is_damaged(text))
-            || text.trim_start_matches('0') == stored
-            || rounded(text).is_some_and(|it| it == stored))
+    if text == stored {
+        return false;
+    }
+    let only_stored_is_damaged = is_damaged(stored) && !is_damaged(text);
+    let stored_lacks_zeros = text.trim_start_matches('0') == stored;
+    let stored_is_rounded = rounded(text).is_some_and(|rounded| rounded == stored);
+    only_stored_is_damaged || stored_lacks_zeros || stored_is_rounded
 }
 
-/// Returns a long number as a spreadsheet keeps it.
+/// Returns a long number as a spreadsheet keeps it, or `None` for any other text.
 pub(super) fn rounded(number: &str) -> Option<String> {
     let width = number.len();
-    (width > DIGITS_KEPT && is_digits(number))
-        .then(|| format!("{:0<width$}", &number[..DIGITS_KEPT]))
+    if width <= DIGITS_KEPT || !is_digits(number) {
+        return None;
+    }
+    Some(format!("{:0<width$}", &number[..DIGITS_KEPT]))
 }
 
 /// Returns whether a spreadsheet may take a key such as `2031-2` for a date.
 fn may_be_date(key: &str) -> bool {
     let parts = || key.split(['-', '/', '.']);
-    parts().all(|it| it.len() <= 4 && is_digits(it)) && (2..=3).contains(&parts().count())
+    parts().all(is_date_number) && (2..=3).contains(&parts().count())
 }
 
-/// Returns whether a key looks like `Feb-31` or `01.02.2031`.
+/// Returns whether a key looks like `Feb-31` or `01.02.2031`, as a spreadsheet shows a date.
 fn is_shown_date(key: &str) -> bool {
-    let parts = || key.split(['-', '/', '.', ' ']).filter(|it| !it.is_empty());
-    let is_month = |part: &str| MONTHS.split(' ').any(|it| it.eq_ignore_ascii_case(part));
-    parts().all(|it| it.len() <= 4 && is_digits(it) || is_month(it))
-        && (parts().any(is_month) || parts().count() == 3 && !key.contains('-'))
+    let parts = || key.split(['-', '/', '.', ' ']).filter(|part| !part.is_empty());
+    if !parts().all(|part| is_date_number(part) || is_month(part)) {
+        return false;
+    }
+    if parts().any(is_month) {
+        return true;
+    }
+    parts().count() == 3 && !key.contains('-')
+}
+
+/// Returns whether a text can be a day, a month's number or a year.
+fn is_date_number(text: &str) -> bool {
+    text.len() <= 4 && is_digits(text)
+}
+
+fn is_month(text: &str) -> bool {
+    MONTHS.split(' ').any(|month| month.eq_ignore_ascii_case(text))
 }
 
 #[cfg(test)]
