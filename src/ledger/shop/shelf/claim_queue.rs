@@ -1,12 +1,14 @@
-//! The unshipped sales of one bucket in the order of their claims, and the end of the covered ones.
+//! The unshipped sales of one bucket, oldest first, and the point at which the shelf runs out.
 //!
-//! The queue remembers that end. So a change costs one step for each sale that gains or loses its
-//! cover, and a read costs none.
+//! A sale is *covered* if the shelf has its units after all earlier sales have taken theirs. The
+//! queue remembers where the covered sales end. So a change costs one step for each sale that gains
+//! or loses its cover, and a read costs none.
 
 use std::collections::BTreeMap;
 
-/// A sale's place in the queue of its item. The order comes before the line, so two orders have
-/// the same sequence at each of their items.
+/// A sale's place in the queue of its item. The fields compare from top to bottom. Those of the
+/// order come before those of the line, so two orders have the same sequence at each of their
+/// items.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ClaimRank {
     /// The time of the sale's order if this shard has that, and else the sale's own.
@@ -29,6 +31,7 @@ pub(super) struct FirstUncovered {
 /// Invariant: `covered` is the sum of the units whose ranks are below `boundary`.
 #[derive(Debug, Default)]
 pub(super) struct ClaimQueue {
+    /// The unshipped units of each sale.
     units: BTreeMap<ClaimRank, u64>,
     boundary: ClaimRank,
     covered: u64,
@@ -54,6 +57,12 @@ impl ClaimQueue {
 
     /// Gives the units on the shelf to the oldest sales.
     pub(super) fn cover(&mut self, on_hand: u64) {
+        self.move_boundary_back(on_hand);
+        self.first_uncovered = self.move_boundary_forward(on_hand);
+    }
+
+    /// Moves the boundary to earlier sales until the shelf has all units before it.
+    fn move_boundary_back(&mut self, on_hand: u64) {
         for (rank, units) in self.units.range(..self.boundary).rev() {
             if self.covered <= on_hand {
                 break;
@@ -61,18 +70,22 @@ impl ClaimQueue {
             self.boundary = *rank;
             self.covered = self.covered.saturating_sub(*units);
         }
-        self.first_uncovered = None;
-        let mut before = self.covered;
+    }
+
+    /// Moves the boundary to the first sale that the shelf does not cover, and returns that sale.
+    /// If there is none, the boundary stops at the last sale.
+    fn move_boundary_forward(&mut self, on_hand: u64) -> Option<FirstUncovered> {
+        let mut units_before = self.covered;
         for (rank, units) in self.units.range(self.boundary..) {
             self.boundary = *rank;
-            self.covered = before;
-            let units_left = on_hand.saturating_sub(before);
+            self.covered = units_before;
+            let units_left = on_hand.saturating_sub(units_before);
             if *units > units_left {
-                self.first_uncovered = Some(FirstUncovered { rank: *rank, units_left });
-                break;
+                return Some(FirstUncovered { rank: *rank, units_left });
             }
-            before = before.saturating_add(*units);
+            units_before = units_before.saturating_add(*units);
         }
+        None
     }
 
     /// Returns the result of the last [`ClaimQueue::cover`], or `None` if that covered every sale.

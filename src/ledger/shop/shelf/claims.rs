@@ -6,8 +6,9 @@
 //! queue until all have shipped, so a shelf that is short now and then does not repeat that pass.
 //! Other buckets note nothing.
 //!
-//! A line's rank depends on its order's head, which its bucket cannot read. So an entry notes the
-//! changed claims, and ranks them at its end.
+//! A line is ranked by the time of its order. That time is in the order's *head*, its own record in
+//! the order book, which the line's bucket cannot read. So a log entry only notes the changed
+//! claims while it runs, and ranks them at its end.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +18,23 @@ use crate::holds::record::HoldRecord;
 use crate::shop::cart::{LinePart, RecordAddress};
 use crate::{BucketRef, Ledger};
 
+/// The queues of one shard, and the changes that the current log entry has noted for them.
 #[derive(Debug, Default)]
 pub(crate) struct ClaimIndex {
     queues: BTreeMap<BucketRef, ClaimQueue>,
-    /// By order and line, the lines whose head is absent or has another time than they have. Only
-    /// their ranks can change when a head is forgotten or recalled.
-    movable: BTreeMap<(RecordAddress, RecordAddress), RankedClaim>,
+    /// The lines whose head is absent, or has another time than they have. Only their ranks can
+    /// change when a head is forgotten or recalled.
+    movable: BTreeMap<LineOfOrder, RankedClaim>,
     noted: Vec<ClaimChange>,
     /// The orders with movable lines whose heads have come or gone.
     noted_heads: Vec<RecordAddress>,
+}
+
+/// The address of a line. It sorts by order first, so that the lines of an order are one range.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct LineOfOrder {
+    order: RecordAddress,
+    line: RecordAddress,
 }
 
 /// A sale's demand on the shelf.
@@ -62,9 +71,11 @@ impl Claim {
 
     /// Returns the time of the claim's order, if this shard has its head.
     pub(super) fn ordered_at(self, ledger: &Ledger) -> Option<u64> {
-        Some(ledger.head_summary_at(self.order?)?.placed_at)
+        let head = ledger.head_summary_at(self.order?)?;
+        Some(head.placed_at)
     }
 
+    /// Returns the rank of the claim of the record `at`, given its [`Claim::ordered_at`].
     pub(super) fn rank(self, at: RecordAddress, ordered_at: Option<u64>) -> ClaimRank {
         let (_, slot, sequence) = at;
         ClaimRank {
@@ -85,7 +96,7 @@ impl ClaimIndex {
         }
     }
 
-    /// Notes that a book has gained or lost a record.
+    /// Notes that an order book has gained or lost a record.
     #[inline]
     pub(crate) fn note_head(&mut self, order: RecordAddress) {
         if !self.movable.is_empty() && self.movable_lines(order).next().is_some() {
@@ -98,9 +109,9 @@ impl ClaimIndex {
     }
 
     fn movable_lines(&self, order: RecordAddress) -> impl Iterator<Item = (RecordAddress, Claim)> {
-        let from_order = self.movable.range((order, RecordAddress::default())..);
-        let lines = from_order.take_while(move |((other, _), _)| *other == order);
-        lines.map(|((_, line), ranked)| (*line, ranked.claim))
+        let first = LineOfOrder { order, line: RecordAddress::default() };
+        let lines = self.movable.range(first..).take_while(move |(key, _)| key.order == order);
+        lines.map(|(key, ranked)| (key.line, ranked.claim))
     }
 
     fn insert(&mut self, at: RecordAddress, claim: Claim, ordered_at: Option<u64>) {
@@ -111,14 +122,19 @@ impl ClaimIndex {
         if let Some(order) = claim.order
             && ordered_at != Some(claim.placed_at)
         {
-            self.movable.insert((order, at), RankedClaim { claim, rank });
+            self.movable.insert(LineOfOrder { order, line: at }, RankedClaim { claim, rank });
         }
     }
 
     fn remove(&mut self, at: RecordAddress, claim: Claim) {
         let (bucket, _, _) = at;
-        let movable = claim.order.and_then(|order| self.movable.remove(&(order, at)));
-        let rank = movable.map_or_else(|| claim.rank(at, None), |ranked| ranked.rank);
+        let movable =
+            claim.order.and_then(|order| self.movable.remove(&LineOfOrder { order, line: at }));
+        let rank = match movable {
+            Some(ranked) => ranked.rank,
+            // Any other claim was ranked by a time that equals its own.
+            None => claim.rank(at, None),
+        };
         if let Some(queue) = self.queues.get_mut(&bucket) {
             queue.remove(rank);
         }
@@ -135,12 +151,15 @@ impl Bucket {
     fn claims(&self) -> Vec<(RecordAddress, Claim)> {
         let mut claims = Vec::new();
         for (number, slot) in self.holds.slots.iter() {
-            if slot.shipped >= slot.units.1 {
+            let (_, sold) = slot.units;
+            if slot.shipped >= sold {
                 continue;
             }
             for (sequence, record) in slot.records_from(slot.unshipped_from()) {
-                let at = (self.key, number, sequence);
-                claims.extend(Claim::of(&record).map(|claim| (at, claim)));
+                if let Some(claim) = Claim::of(&record) {
+                    let at = (self.key, number, sequence);
+                    claims.push((at, claim));
+                }
             }
         }
         claims
@@ -148,7 +167,8 @@ impl Bucket {
 }
 
 impl Ledger {
-    /// Builds the queues of a freshly loaded ledger. Its order books must be marked.
+    /// Builds the queues of a freshly loaded ledger. Each bucket must already know whether it
+    /// belongs to an order book, or no head is found.
     pub(crate) fn load_claim_queues(&mut self) {
         let in_need = self.buckets.values().filter(|bucket| bucket.needs_claim_queue());
         for key in Vec::from_iter(in_need.map(|bucket| bucket.key)) {

@@ -1,6 +1,6 @@
 //! Finds the paid units that a shelf does not cover. The oldest sale has the first claim.
 //!
-//! This only reads. It visits no other sale: `claims.rs` keeps the end of the covered ones.
+//! This only reads. It visits no other sale: `claims.rs` knows the first sale that is not covered.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -15,21 +15,27 @@ use crate::{BucketRef, HoldState, HoldView, Ledger};
 #[derive(Debug, Default)]
 pub struct ShelfCover {
     /// `None` for a bucket that covers all its sales.
-    ends: BTreeMap<BucketRef, Option<FirstUncovered>>,
+    first_uncovered: BTreeMap<BucketRef, Option<FirstUncovered>>,
 }
 
 impl ShelfCover {
     /// Returns a sale's units to ship that are not on the shelf. `home` is its item's home shard.
     pub fn short(&mut self, home: &Ledger, sale: &HoldView) -> u64 {
-        let (units, at) = (sale.units_to_ship(), sale.id.address());
+        let units = sale.units_to_ship();
+        if units == 0 {
+            return 0;
+        }
+        let at = sale.id.address();
         let (key, _, _) = at;
-        let Some(bucket) = home.buckets.get(&key).filter(|_| units > 0) else { return 0 };
-        let end = *self.ends.entry(key).or_insert_with(|| bucket.first_uncovered(home));
-        let Some(first) = end else { return 0 };
+        let Some(bucket) = home.buckets.get(&key) else { return 0 };
+        let first =
+            *self.first_uncovered.entry(key).or_insert_with(|| bucket.first_uncovered(home));
+        let Some(first) = first else { return 0 };
         let line = sale.facts.as_ref().and_then(|facts| facts.line);
         let order = line.map(|line| line.cart.address());
         let claim = Claim { placed_at: sale.placed_at.0, order, units };
-        match claim.rank(at, claim.ordered_at(home)).cmp(&first.rank) {
+        let rank = claim.rank(at, claim.ordered_at(home));
+        match rank.cmp(&first.rank) {
             Ordering::Less => 0,
             Ordering::Equal => units.saturating_sub(first.units_left),
             Ordering::Greater => units,
@@ -48,16 +54,23 @@ impl HoldView {
         if self.state != HoldState::Sold {
             return (false, Vec::new());
         }
-        let erased = self.erased_lines().filter(|_| self.shipped() == 0);
-        let of_line = |(line, number): (&HoldView, usize)| match erased
-            .is_some_and(|it| it.broken.contains(number))
-        {
-            true if line.is_part() => line.units_to_ship(),
-            true => line.unshipped(),
-            false => short(line),
-        };
-        let units = Vec::from_iter(lines.iter().zip(self.numbers_of(lines)).map(of_line));
-        (erased.is_some_and(|it| it.is_incomplete) || units.iter().any(|it| *it > 0), units)
+        // Lines that went with a deleted item hold an order back only until it begins to ship.
+        let erased = if self.shipped() == 0 { self.erased_lines() } else { None };
+        let mut awaited = Vec::new();
+        for (line, number) in lines.iter().zip(self.numbers_of(lines)) {
+            let is_of_broken_bundle = erased.is_some_and(|erased| erased.broken.contains(number));
+            let units = if !is_of_broken_bundle {
+                short(line)
+            } else if line.is_part() {
+                line.units_to_ship()
+            } else {
+                line.unshipped()
+            };
+            awaited.push(units);
+        }
+        let may_lack_goods = erased.is_some_and(|erased| erased.is_incomplete);
+        let must_wait = may_lack_goods || awaited.iter().any(|units| *units > 0);
+        (must_wait, awaited)
     }
 }
 
@@ -65,11 +78,16 @@ impl HoldSlot {
     /// Returns a sequence before which every sale has left the shelf. Sales ship roughly in turn,
     /// so the newest few records usually have all units that the slot's sums still count.
     pub(crate) fn unshipped_from(&self) -> u64 {
-        let has_all = |from: &u64| {
-            let units = self.records_from(*from).map(|(_, it)| it.on_shelf());
-            units.fold(self.shipped, u64::saturating_add) >= self.units.1
-        };
-        [4, 32, 256].map(|few| self.next.saturating_sub(few)).into_iter().find(has_all).unwrap_or(0)
+        let (_, sold) = self.units;
+        for newest in [4, 32, 256] {
+            let from = self.next.saturating_sub(newest);
+            let on_shelf = self.records_from(from).map(|(_, record)| record.on_shelf());
+            let accounted_for = on_shelf.fold(self.shipped, u64::saturating_add);
+            if accounted_for >= sold {
+                return from;
+            }
+        }
+        0
     }
 }
 
@@ -88,11 +106,13 @@ impl Bucket {
         self.wanted().saturating_sub(self.shelf_allowance()).max(0).unsigned_abs()
     }
 
+    /// Returns `None` if the shelf covers every sale.
     fn first_uncovered(&self, home: &Ledger) -> Option<FirstUncovered> {
         if !self.has_oversold_shelf() {
             return None;
         }
         if self.units_on_shelf() == 0 {
+            // The default rank is the lowest, and has no units left: no sale is covered.
             return Some(FirstUncovered::default());
         }
         home.context.claims.first_uncovered(self.key)

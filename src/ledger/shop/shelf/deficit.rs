@@ -22,14 +22,19 @@ impl Bucket {
     /// Returns the held and sold units that an untracked item lacks, if it has a deficit. Of its
     /// units, `held` count as held.
     pub(crate) fn untracked_short(&self, held: u64) -> Option<u64> {
+        if self.deficit() == 0 {
+            return None;
+        }
         let promised = held.saturating_add(self.stock.sold());
-        (self.deficit() > 0).then(|| promised.saturating_sub_signed(self.wanted()))
+        Some(promised.saturating_sub_signed(self.wanted()))
     }
 
     /// Returns the promised units that the item lacks, tracked or not.
     pub(crate) fn short(&self, held: u64) -> u64 {
-        let tracked = self.shelf_figures(held).map(|shelf| shelf.short);
-        tracked.or_else(|| self.untracked_short(held)).unwrap_or(0)
+        match self.shelf_figures(held) {
+            Some(figures) => figures.short,
+            None => self.untracked_short(held).unwrap_or(0),
+        }
     }
 }
 
@@ -38,8 +43,10 @@ impl Ledger {
     /// bucket. The caller sells them in the same command, and keeps the total within its limit.
     /// An untracked item needs schema version 7.
     pub(crate) fn take_deficit(&mut self, item: ItemKey, units: u64) {
-        let bucket = self.buckets.get_mut(&first_bucket(item));
-        let Some(bucket) = bucket.filter(|_| units > 0) else { return };
+        if units == 0 {
+            return;
+        }
+        let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
         bucket.touch(&mut self.context);
         bucket.stock.set_excess(bucket.stock.excess().saturating_add(units));
         self.shift_sole_total(item, units, 0);
@@ -60,14 +67,18 @@ impl Ledger {
     #[inline]
     pub(crate) fn end_covered_deficit(&mut self, key: BucketRef) {
         let Some(bucket) = self.buckets.get(&key) else { return };
-        let (item, units) = ((key.home, key.item), bucket.deficit());
-        if !(1..=bucket.stock.available()).contains(&units) || self.live_item(item).is_none() {
+        let deficit = bucket.deficit();
+        if deficit == 0 || deficit > bucket.stock.available() {
             return;
         }
-        self.shift_sole_total(item, 0, units);
+        let item = (key.home, key.item);
+        if self.live_item(item).is_none() {
+            return;
+        }
+        self.shift_sole_total(item, 0, deficit);
         if let Some(Bucket { stock, .. }) = self.buckets.get_mut(&key) {
             // These units never existed, so they were neither received nor written off.
-            stock.annul_write_off(units);
+            stock.annul_write_off(deficit);
             stock.set_excess(0);
         }
     }

@@ -1,14 +1,22 @@
 //! Stock keeping: which sold units have left, and how many units are on the shelf.
 //!
-//! A *tracked* item has had a count or an allowance. Its *wanted total* is
-//! `on_hand + shipped + allowance`. That can be less than the units held and sold, or negative,
-//! while the total cannot. The difference is the bucket's *excess*: free units stay off sale up to
-//! that number. So a report of the shelf is never refused, conservation keeps its form, and a unit
-//! that comes back needs no write. An untracked item has an excess only after a [`deficit`].
+//! | term | meaning |
+//! |---|---|
+//! | count | the shop's report of the units on the shelf, `on_hand` |
+//! | allowance | the units that may be sold beyond the shelf. A negative one is safety stock |
+//! | tracked | said of an item that has had a count or an allowance |
+//! | wanted total | `on_hand + shipped + allowance` |
+//! | real units | `on_hand + shipped`: the wanted total without the allowance |
+//! | excess | the total less the wanted total |
+//!
+//! The wanted total can be less than the units held and sold, or negative, while the total cannot.
+//! The bucket stores the difference as its excess, and free units stay off sale up to that number.
+//! So a count is never refused for the units already promised, conservation keeps its form, and a
+//! unit that comes back needs no write. An untracked item has an excess only after a [`deficit`].
 //!
 //! A shipment lowers `on_hand` and raises `shipped`, and so leaves the wanted total as it is. A
-//! count brings the `shipped` that its caller read before counting. Units that ship in between are
-//! then missing from the shelf once or twice, but never not at all.
+//! count brings the `shipped` that its caller read before counting. A unit that ships in between is
+//! then taken off the shelf once or twice, but never stays on it.
 
 mod claim_queue;
 pub(crate) mod claims;
@@ -36,8 +44,9 @@ const LOST_MAX: u64 = u64::MAX - QUANTITY_MAX;
 pub(crate) struct TrackedShelf {
     /// The units sold beyond the shelf. A negative number is safety stock.
     allowance: i64,
-    /// The real units that were taken off. The counter `written_off` also follows the allowance.
-    /// It stands in for this figure until the shelf's first change under schema version 7.
+    /// The real units that the item has lost. Unlike the counter `written_off`, this ignores
+    /// changes of the allowance. `None` until the shelf's first change under schema version 7, and
+    /// `written_off` stands in for it until then.
     lost: Option<u64>,
 }
 
@@ -50,6 +59,7 @@ pub(crate) struct Shelf {
     lost: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     untracked: bool,
+    /// The write-offs that have been reported, by the number of the bucket that made them.
     #[serde(default, skip_serializing_if = "is_default")]
     reported: Vec<(u16, u64)>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -61,17 +71,22 @@ impl Shelf {
     pub(crate) fn of(bucket: &Bucket) -> Option<Shelf> {
         let Bucket { shelf, must_tell_orders, .. } = *bucket;
         let excess = bucket.stock.excess();
-        let (allowance, lost) = shelf.map_or((0, None), |shelf| (shelf.allowance, shelf.lost));
-        let untracked = shelf.is_none();
-        (!untracked || excess > 0 || must_tell_orders || bucket.stock.has_reports()).then(|| {
-            let reported = bucket.stock.reports().map(|(from, units)| (from.0, units)).collect();
-            Shelf { allowance, excess, lost, untracked, reported, must_tell_orders }
+        if shelf.is_none() && excess == 0 && !must_tell_orders && !bucket.stock.has_reports() {
+            return None;
+        }
+        Some(Shelf {
+            allowance: shelf.map_or(0, |shelf| shelf.allowance),
+            excess,
+            lost: shelf.and_then(|shelf| shelf.lost),
+            untracked: shelf.is_none(),
+            reported: bucket.stock.reports().map(|(BucketId(from), units)| (from, units)).collect(),
+            must_tell_orders,
         })
     }
 
     pub(crate) fn load_into(self, bucket: &mut Bucket) {
         let tracked = TrackedShelf { allowance: self.allowance, lost: self.lost };
-        bucket.shelf = (!self.untracked).then_some(tracked);
+        bucket.shelf = if self.untracked { None } else { Some(tracked) };
         bucket.must_tell_orders = self.must_tell_orders;
         bucket.stock.set_excess(self.excess);
         for (from, units) in self.reported {
@@ -94,6 +109,7 @@ pub struct ShelfFigures {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ShelfChange {
     pub(crate) item: ItemKey,
+    /// The new wanted total.
     pub(crate) wanted: i64,
     pub(crate) allowance: i64,
 }
@@ -101,6 +117,11 @@ pub(crate) struct ShelfChange {
 /// Converts units, which stay far below the limit of the type.
 pub(crate) fn signed(units: u64) -> i64 {
     i64::try_from(units).unwrap_or(i64::MAX)
+}
+
+/// Returns a figure as units, or zero if it is negative.
+fn at_least_zero(figure: i64) -> u64 {
+    figure.max(0).unsigned_abs()
 }
 
 impl Bucket {
@@ -120,7 +141,7 @@ impl Bucket {
 
     /// Returns the units of a tracked item that are both available and on its shelf.
     pub(crate) fn free_on_shelf(&self, now: u64) -> u64 {
-        self.sellable(now).saturating_sub(self.shelf_allowance().max(0).unsigned_abs())
+        self.sellable(now).saturating_sub(at_least_zero(self.shelf_allowance()))
     }
 
     /// Returns the units that were written off, without changes of the allowance.
@@ -128,17 +149,20 @@ impl Bucket {
         self.shelf.and_then(|shelf| shelf.lost).unwrap_or(self.stock.written_off())
     }
 
-    /// Returns the received units that go with [`Bucket::lost`].
+    /// Returns the counter `received` as it would be if `written_off` were [`Bucket::lost`]. The
+    /// difference between the two stays the same.
     pub(crate) fn received_with_lost(&self) -> u64 {
-        let (received, written_off) = (self.stock.received(), self.stock.written_off());
-        let lost = self.shelf.and_then(|shelf| shelf.lost);
-        lost.map_or(received, |lost| received.saturating_sub(written_off).saturating_add(lost))
+        let received = self.stock.received();
+        let Some(lost) = self.shelf.and_then(|shelf| shelf.lost) else { return received };
+        received.saturating_sub(self.stock.written_off()).saturating_add(lost)
     }
 
+    /// Returns [`Bucket::lost`] after a change. Each fall of the real units is a loss.
     fn lost_after(&self, change: ShelfChange) -> u64 {
-        let before = self.wanted().saturating_sub(self.shelf_allowance());
-        let loss = before.saturating_sub(change.wanted.saturating_sub(change.allowance));
-        self.lost().saturating_add_signed(loss.max(0)).min(LOST_MAX)
+        let real_before = self.wanted().saturating_sub(self.shelf_allowance());
+        let real_after = change.wanted.saturating_sub(change.allowance);
+        let loss = at_least_zero(real_before.saturating_sub(real_after));
+        self.lost().saturating_add(loss).min(LOST_MAX)
     }
 
     /// Returns the units that would be for sale if every hold ended unsold.
@@ -153,30 +177,35 @@ impl Bucket {
 
     /// Returns the figures of a tracked item, of whose units `held` count as held.
     pub(crate) fn shelf_figures(&self, held: u64) -> Option<ShelfFigures> {
-        let (allowance, shipped) = (self.shelf?.allowance, self.shipped());
+        let allowance = self.shelf?.allowance;
+        let shipped = self.shipped();
         let on_hand = self.wanted().saturating_sub(allowance).saturating_sub_unsigned(shipped);
         let promised = held.saturating_add(self.stock.sold()).saturating_sub(shipped);
-        let short = signed(promised).saturating_sub(on_hand).max(0).unsigned_abs();
+        let short = at_least_zero(signed(promised).saturating_sub(on_hand));
         Some(ShelfFigures { shipped, on_hand, allowance, short })
     }
 
     /// Returns whether a change would leave a tracked item as it is.
     pub(crate) fn has_shelf(&self, change: ShelfChange) -> bool {
         self.is_tracked()
-            && (self.wanted(), self.shelf_allowance()) == (change.wanted, change.allowance)
+            && self.wanted() == change.wanted
+            && self.shelf_allowance() == change.allowance
     }
 
     /// Refuses a change after which a figure would exceed what callers can read exactly.
     pub(crate) fn check_shelf(&self, field: &str, change: ShelfChange) -> Checked<()> {
         let ShelfChange { wanted, allowance, .. } = change;
-        let raise = wanted.saturating_sub_unsigned(self.stock.units()).max(0).unsigned_abs();
+        let raise = at_least_zero(wanted.saturating_sub_unsigned(self.stock.units()));
         if wanted > signed(QUANTITY_MAX) || self.stock.received().checked_add(raise).is_none() {
             return infeasible(field, Obstacle::LargestTotal);
         }
-        // The shelf is fullest now, and emptiest once every unit that can be sold has shipped.
-        let unshipped = wanted.saturating_sub(allowance);
-        let most = signed(self.stock.units()).max(wanted);
-        let figures = [unshipped, unshipped.saturating_sub(most), wanted.saturating_sub(most)];
+        // The shelf is fullest while nothing has shipped, and emptiest once every unit that can be
+        // sold has shipped.
+        let sold_max = signed(self.stock.units()).max(wanted);
+        let on_hand_max = wanted.saturating_sub(allowance);
+        let on_hand_min = on_hand_max.saturating_sub(sold_max);
+        let excess_max = sold_max.saturating_sub(wanted);
+        let figures = [on_hand_max, on_hand_min, excess_max];
         let fits = figures.iter().all(|figure| figure.unsigned_abs() <= QUANTITY_MAX);
         require(fits, field, "must keep `on_hand` and `short` within 9007199254740991 of zero")
     }
@@ -191,11 +220,9 @@ impl Ledger {
     /// Returns the figures of a tracked item.
     pub(crate) fn shelf_of(&self, item: ItemKey) -> Option<ShelfFigures> {
         let bucket = self.tracked(item)?;
-        let own = bucket.shelf_figures(bucket.live(self.context.now.0))?;
-        Some(ShelfFigures {
-            shipped: own.shipped.saturating_add(bucket.stock.units_elsewhere()),
-            ..own
-        })
+        let mut figures = bucket.shelf_figures(bucket.live(self.context.now.0))?;
+        figures.shipped = figures.shipped.saturating_add(bucket.stock.units_elsewhere());
+        Some(figures)
     }
 
     /// Makes an item tracked, and brings its total as near to the wanted one as its holds allow.
@@ -204,19 +231,22 @@ impl Ledger {
         let ShelfChange { item, wanted, allowance } = change;
         let counts_losses = self.has_v7_rules();
         let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
-        let (old, promised) =
-            (bucket.stock.units(), bucket.stock.held().saturating_add(bucket.stock.sold()));
+        let old_total = bucket.stock.units();
+        let promised = bucket.stock.held().saturating_add(bucket.stock.sold());
         let total = signed(promised).max(wanted);
         let excess = total.abs_diff(wanted);
         bucket.touch(&mut self.context);
         let lost = counts_losses.then(|| bucket.lost_after(change));
         bucket.shelf = Some(TrackedShelf { allowance, lost });
         bucket.stock.set_excess(excess);
-        let total = total.unsigned_abs();
-        self.shift_sole_total(item, total.saturating_sub(old), old.saturating_sub(total));
+        let new_total = total.unsigned_abs();
+        let raise = new_total.saturating_sub(old_total);
+        let lower = old_total.saturating_sub(new_total);
+        self.shift_sole_total(item, raise, lower);
     }
 
-    /// Changes the total in bucket 0, and the revision. The units must be available.
+    /// Changes an item's total through its bucket 0, and gives the item a new revision. The units
+    /// of `lower` must be available.
     fn shift_sole_total(&mut self, key: ItemKey, raise: u64, lower: u64) {
         let Some(item) = self.touch_item(key) else { return };
         item.revise();

@@ -6,7 +6,7 @@
 use crate::holds::bucket::{Bucket, HOUR_MS};
 use crate::holds::hold::transitions::HoldRef;
 use crate::shop::cart::{LinePart, RecordAddress};
-use crate::{BucketId, BucketRef, ItemName, Ledger, UnixMs};
+use crate::{BucketId, BucketRef, HoldId, ItemName, Ledger, UnixMs};
 
 /// The longest notice, in ms: two weeks outlast a holiday.
 const NOTICE_MS_MAX: u64 = 14 * 24 * HOUR_MS;
@@ -22,70 +22,104 @@ impl Ledger {
         mut from: RecordAddress,
         now: UnixMs,
     ) -> (Vec<ItemName>, Option<RecordAddress>) {
-        let (mut items, mut reads) = (Vec::new(), 0..READS_PER_STEP);
-        while let Some(bucket) = self.buckets.key_from(from.0).and_then(|it| self.buckets.get(&it))
-        {
+        let mut items = Vec::new();
+        let mut reads_left = READS_PER_STEP;
+        while let Some(bucket) = self.first_bucket_from(from) {
             let key = bucket.key;
+            // Only the step's first bucket can be entered in the middle.
             from = from.max((key, 0, 0));
-            if reads.next().is_none() {
+            if reads_left == 0 {
                 return (items, Some(from));
             }
+            reads_left = reads_left.saturating_sub(1);
             // Under a short retention, the full notice would name yesterday's sales.
-            let notice_ms = NOTICE_MS_MAX.min(self.end_of_key((key.home, key.item), 0) / 4);
+            let retention_ms = self.end_of_key((key.home, key.item), 0);
+            let notice_ms = NOTICE_MS_MAX.min(retention_ms / 4);
             let soon = UnixMs(now.0.saturating_add(notice_ms));
             for at in self.sales_that_may_end(bucket, from, soon) {
-                if reads.next().is_none() {
+                if reads_left == 0 {
                     return (items, Some(at));
-                } else if let Some(sale) =
-                    self.hold_at(at).filter(|it| self.ends_unshipped(it, soon))
+                }
+                reads_left = reads_left.saturating_sub(1);
+                if let Some(sale) = self.hold_at(at)
+                    && self.ends_unshipped(&sale, soon)
                 {
                     items.push(sale.item.record.name.clone());
                     break;
                 }
             }
-            from = (BucketRef { bucket: BucketId(key.bucket.0.saturating_add(1)), ..key }, 0, 0);
+            let next_bucket = BucketRef { bucket: BucketId(key.bucket.0.saturating_add(1)), ..key };
+            from = (next_bucket, 0, 0);
         }
         (items, None)
     }
 
-    /// Iterates over the records that their item keeps no longer than `until`. Skips a bucket
-    /// whose counters show that none of them can end unshipped.
+    /// Returns the bucket of an address, or else the next bucket of this shard.
+    fn first_bucket_from(&self, from: RecordAddress) -> Option<&Bucket> {
+        let (key, _, _) = from;
+        self.buckets.get(&self.buckets.key_from(key)?)
+    }
+
+    /// Iterates over a bucket's records, beginning at `from`, that their item keeps no longer than
+    /// `until`. Yields none if the bucket's counters show that no sale can end unshipped.
     fn sales_that_may_end(
         &self,
         bucket: &Bucket,
-        (key, first_slot, first_sequence): RecordAddress,
+        from: RecordAddress,
         until: UnixMs,
     ) -> impl Iterator<Item = RecordAddress> {
-        let (item, holds) = ((key.home, key.item), &bucket.holds);
-        let ends = move |placed_at| self.end_of_key(item, placed_at) <= until.0;
-        let oldest = holds.unshipped.first_key().map(|hour| hour.saturating_mul(HOUR_MS));
-        let is_searched = (oldest.is_some_and(ends) || holds.counts.retained > 0)
-            && bucket.has_stock()
-            && !bucket.is_tracked()
-            && bucket.hall.is_none()
-            && bucket.shipped() < bucket.stock.sold()
-            && self.live_item(item).is_some_and(|it| it.ships());
-        let slots = holds.slots.iter().take_while(move |_| is_searched);
+        let (key, first_slot, first_sequence) = from;
+        let is_due = move |placed_at| self.end_of_key((key.home, key.item), placed_at) <= until.0;
+        let oldest_unshipped =
+            bucket.holds.unshipped.first_key().map(|hour| hour.saturating_mul(HOUR_MS));
+        // Retained records are not counted by hour, so any of them may be due.
+        let may_have_due = oldest_unshipped.is_some_and(is_due) || bucket.holds.counts.retained > 0;
+        let is_searched = may_have_due && self.may_forget_unshipped(bucket);
+
+        let slots = bucket.holds.slots.iter().take_while(move |_| is_searched);
         slots.filter(move |(number, _)| *number >= first_slot).flat_map(move |(number, slot)| {
-            slot.summaries_from(if number == first_slot { first_sequence } else { 0 })
-                .take_while(move |(_, summary)| ends(summary.placed_at))
+            let start = if number == first_slot { first_sequence } else { 0 };
+            slot.summaries_from(start)
+                .take_while(move |(_, summary)| is_due(summary.placed_at))
                 .map(move |(sequence, _)| (key, number, sequence))
         })
     }
 
+    /// Returns whether a bucket has units to ship, and does not keep their sales until they ship.
+    fn may_forget_unshipped(&self, bucket: &Bucket) -> bool {
+        let keeps_sales = bucket.is_tracked() || bucket.hall.is_some();
+        if !bucket.has_stock() || keeps_sales {
+            return false;
+        }
+        let has_unshipped = bucket.shipped() < bucket.stock.sold();
+        let item = (bucket.key.home, bucket.key.item);
+        has_unshipped && self.live_item(item).is_some_and(|item| item.ships())
+    }
+
     /// Returns whether a sale has units to ship, and neither its item nor its order keeps it.
     fn ends_unshipped(&self, sale: &HoldRef<'_>, at: UnixMs) -> bool {
-        let tenant = &sale.item.record.name.tenant;
-        let has_rows = self.has_v8_rules() && self.keeps_tenants_whole();
-        let takes_lines = |head: HoldRef<'_>| self.has_history() || head.order().is_some();
-        let is_kept = |LinePart { cart, .. }| {
-            self.hold(&cart, tenant).is_ok_and(takes_lines)
-                && self
-                    .lines_that_may_keep(&cart, tenant, at)
-                    .is_none_or(|lines| lines.iter().any(|line| self.keeps_line(line, at)))
-        };
-        sale.record.awaits_shipment()
-            && self.is_past_retention(sale, at)
-            && !(has_rows && sale.record.parts.get().is_some_and(is_kept))
+        if !sale.record.awaits_shipment() || !self.is_past_retention(sale, at) {
+            return false;
+        }
+        let Some(LinePart { cart, .. }) = sale.record.parts.get() else { return true };
+        !self.cart_keeps_its_lines(&cart, &sale.item.record.name.tenant, at)
+    }
+
+    /// Returns whether a cart or order leaves memory only together with its lines, and is still
+    /// kept at the time `at`.
+    fn cart_keeps_its_lines(&self, cart: &HoldId, tenant: &str, at: UnixMs) -> bool {
+        if !self.has_v8_rules() || !self.keeps_tenants_whole() {
+            return false;
+        }
+        let Ok(own_hold) = self.hold(cart, tenant) else { return false };
+        // Without history, only an order leaves together with its lines.
+        if !self.has_history() && own_hold.order().is_none() {
+            return false;
+        }
+        match self.lines_that_may_keep(cart, tenant, at) {
+            // The cart's own record is not past its retention.
+            None => true,
+            Some(lines) => lines.iter().any(|line| self.keeps_line(line, at)),
+        }
     }
 }

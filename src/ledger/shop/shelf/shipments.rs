@@ -54,6 +54,7 @@ impl RecordPart for NeverShips {
 }
 
 impl HoldRecord<'_> {
+    /// Returns whether the hold's units are goods that are sent to the buyer.
     pub(crate) fn ships(&self) -> bool {
         !self.parts.has::<NeverShips>()
     }
@@ -66,11 +67,11 @@ impl HoldRecord<'_> {
 
     #[inline]
     pub(crate) fn shipped(&self) -> u64 {
-        self.parts.get::<Shipped>().map_or(0, |shipped| shipped.0)
+        self.parts.get::<Shipped>().map_or(0, |Shipped(units)| units)
     }
 
     pub(crate) fn came_back_totals(&self) -> ReturnTotals {
-        self.parts.get::<CameBack>().map(|totals| totals.0).unwrap_or_default()
+        self.parts.get::<CameBack>().map(|CameBack(totals)| totals).unwrap_or_default()
     }
 
     /// Returns the totals of all returns after shipment, including the [`Unsent`] units.
@@ -92,7 +93,8 @@ impl HoldRecord<'_> {
     /// Returns the hold's share of its bucket's `shipped`. A sale that was filed counts in full,
     /// even if it never ships, so that its recall changes no figure.
     pub(crate) fn off_shelf(&self) -> u64 {
-        if self.compacted && self.parts.has::<Recalled>() { self.sold } else { self.with_buyer() }
+        let was_filed = self.compacted && self.parts.has::<Recalled>();
+        if was_filed { self.sold } else { self.with_buyer() }
     }
 
     /// Returns the sold units that its bucket does not count as shipped.
@@ -114,8 +116,9 @@ impl HoldRecord<'_> {
 /// One record's contribution to the sums.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ShipShare {
+    /// The record's [`HoldRecord::off_shelf`].
     shipped: u64,
-    /// The hour of placement, if only the sale is kept and it has unshipped units.
+    /// The hour of placement, if the record is compacted to its sale and has unshipped units.
     unshipped_hour: Option<u64>,
     /// The hour of placement, and the value of the record's [`KeptUntil`].
     kept_until: Option<(u64, u64)>,
@@ -127,10 +130,12 @@ impl ShipShare {
         if record.sold == 0 && record.confirmed == 0 {
             return ShipShare::default();
         }
-        let (shipped, hour) = (record.off_shelf(), record.placed_at / HOUR_MS);
+        let shipped = record.off_shelf();
+        // A retained record has outlived its hour, so it is not counted by hour.
         if record.is_retained() {
             return ShipShare { shipped, ..ShipShare::default() };
         }
+        let hour = record.placed_at / HOUR_MS;
         let is_waiting = record.compacted && shipped < record.sold;
         let kept_until = record.parts.get().map(|KeptUntil(until)| (hour, until));
         ShipShare { shipped, unshipped_hour: is_waiting.then_some(hour), kept_until }
@@ -162,7 +167,7 @@ impl Bucket {
         self.keeps_unshipped() && self.holds.unshipped.contains_key(&hour)
     }
 
-    /// Follows a change of one record of a slot.
+    /// Updates the sums of the bucket and of a slot after one of the slot's records has changed.
     #[inline]
     pub(crate) fn count_shipments(&mut self, slot: u16, old: ShipShare, new: ShipShare) {
         if old == new {
@@ -183,8 +188,10 @@ fn move_count<K: Ord + Copy>(counts: &mut SmallMap<K, u64>, old: Option<K>, new:
         let count = counts.or_default(key);
         *count = count.saturating_add(1);
     }
+    // A key without records stays removed.
     if let Some(key) = old
-        && let Some(count @ 2..) = counts.remove(&key)
+        && let Some(count) = counts.remove(&key)
+        && count > 1
     {
         counts.insert(key, count.saturating_sub(1));
     }
@@ -194,13 +201,11 @@ impl Ledger {
     /// Fails the counts that began before a parcel came back. Such a count may find the parcel's
     /// units on the shelf, and would add them once more with the `shipped` that it has read.
     pub(crate) fn outdate_counts(&mut self, key: ItemKey) {
-        let is_sole = self.items.get(&key).is_some_and(|item| {
-            item.record.layout.len() == 1 || (item.is_collapsed() && item.record.home.is_some())
-        });
-        if is_sole
-            && self.hall(key).is_none()
-            && let Some(item) = self.touch_item(key)
-        {
+        let Some(item) = self.items.get(&key) else { return };
+        let has_one_bucket = item.record.layout.len() == 1;
+        let is_collapsed_here = item.is_collapsed() && item.record.home.is_some();
+        let can_be_counted = (has_one_bucket || is_collapsed_here) && self.hall(key).is_none();
+        if can_be_counted && let Some(item) = self.touch_item(key) {
             item.revise();
         }
     }

@@ -13,6 +13,7 @@ use crate::validate::{Checked, require};
 use crate::{Answer, BucketId, Ledger};
 
 impl Bucket {
+    /// Returns whether this bucket has write-offs that it must still report to the home shard.
     pub(crate) fn owes_write_offs(&self) -> bool {
         self.key.bucket != BucketId(0)
             && self.stock.written_off() > self.stock.reported_by(self.key.bucket)
@@ -22,9 +23,9 @@ impl Bucket {
 impl Ledger {
     /// Refuses a write-off on an item of several buckets before schema version 9.
     pub(crate) fn check_write_off(&self, item: &StoredItem) -> Checked<()> {
-        let is_whole = item.record.home.is_some() && item.record.layout.len() == 1;
+        let has_all_stock_here = item.record.home.is_some() && item.record.layout.len() == 1;
         let rule = "must be true on an item of several buckets: return, then adjust by `delta`";
-        require(is_whole || self.has_v9_rules(), "restock", rule)
+        require(has_all_stock_here || self.has_v9_rules(), "restock", rule)
     }
 
     /// Runs `give_back`, which returns sold units of the record at `at`, and takes those units off
@@ -36,10 +37,14 @@ impl Ledger {
     ) -> Answer {
         let (key, slot, sequence) = at;
         let record = self.buckets.get(&key).and_then(|bucket| bucket.record(slot, sequence));
-        let (sold, seats) = record.map_or((0, None), |it| (it.sold, UnitShare::of(&it)));
+        let (sold_before, seats) = match record {
+            Some(record) => (record.sold, UnitShare::of(&record)),
+            None => (0, None),
+        };
         let answer = give_back(self);
         let Some(bucket) = self.buckets.get_mut(&key) else { return answer };
-        let units = sold.saturating_sub(bucket.record(slot, sequence).map_or(0, |it| it.sold));
+        let sold_after = bucket.record(slot, sequence).map_or(0, |record| record.sold);
+        let units = sold_before.saturating_sub(sold_after);
         if units == 0 || planted(Fault::WriteOffRestocks) {
             return answer;
         }
