@@ -171,3 +171,15 @@ fn return_is_written_in_the_oldest_form_that_has_it() {
         assert_eq!((has("ReturnWith"), has("after_shipment")), (bits / 2 == 1, after_shipment));
     }
 }
+
+#[test]
+fn item_in_its_old_form_is_read_as_it_was_written() {
+    #[derive(Debug, PartialEq, Serialize, serde::Deserialize)]
+    struct Message(#[serde(with = "super::old_form")] Option<Box<crate::ItemView>>);
+
+    let Answer::Item { item, .. } = Shard::new(settings()).one(1, define(5)) else {
+        panic!("the item is created");
+    };
+    let message = Message(Some(item));
+    assert_eq!(transmitted(&message), message);
+}
