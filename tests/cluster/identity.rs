@@ -17,7 +17,7 @@ async fn place(fleet: &Fleet, node: usize, key: &str) -> harness::Answer {
     fleet.caller(node).place_within("ticket", key, &body, within).await.expect("an answer")
 }
 
-async fn sell(fleet: &Fleet, node: usize, count: usize) {
+pub(crate) async fn sell(fleet: &Fleet, node: usize, count: usize) {
     for n in 0..count {
         let key = format!("sold-by-{node}-{n}");
         wait_for("it sells", SOON, async || {
@@ -29,7 +29,7 @@ async fn sell(fleet: &Fleet, node: usize, count: usize) {
 }
 
 /// Checks that nothing is granted for well over an election timeout.
-async fn no_quorum_comes_about(fleet: &Fleet, node: usize) {
+pub(crate) async fn no_quorum_comes_about(fleet: &Fleet, node: usize) {
     for n in 0..20 {
         let answer = place(fleet, node, &format!("never-{n}")).await;
         assert!(answer.status == 503 || answer.status == 504, "{answer:?}");
@@ -108,53 +108,6 @@ async fn node_whose_log_is_damaged_does_not_start_and_the_others_go_on() {
     fleet.wait_ready().await;
     fleet.settle().await;
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 60);
-}
-
-/// Case C02: a wiped node restarts at its old address and is adopted as node 3 with the right
-/// cluster id. It still does not vote.
-#[tokio::test]
-async fn wiped_node_gives_no_vote_whoever_adopts_it() {
-    let mut fleet = Fleet::start(Plan::new(3, 2)).await;
-    fleet.put_units("ticket", 1_000).await;
-    sell(&fleet, 1, 20).await;
-    let cluster = fleet.view(1).await.expect("it answers").cluster_id.expect("a cluster");
-    fleet.kill(3);
-    fs::remove_dir_all(fleet.data_dir(3)).expect("the node is wiped");
-    fleet.start_node(3);
-    fleet.wait_up(3).await;
-    let blank = fleet.caller(3).get("/readyz").await.expect("an answer");
-    assert_eq!(blank.status, 503);
-    assert!(blank.text.contains("holdfast cluster init"), "{}", blank.text);
-    // `cluster init` treats neither the node nor the cluster as new.
-    let init = fleet.init("second-plan.json");
-    assert_eq!(init.code, Some(2), "{}", init.output());
-    assert!(init.output().contains("docs/operating/nodes.md"), "{}", init.output());
-    sell(&fleet, 2, 5).await;
-
-    let settings = json!({"shards": 2, "tag_key": "00".repeat(16), "slots": 256, "sweep_max": 512,
-        "receipt_retention_ms": 86_400_000, "sold_retention_ms": 7_776_000_000_u64});
-    let offer = json!({"cluster_id": cluster, "node": 3, "settings": settings});
-    let adopted = fleet.caller(3).post("/admin/v1/adopt", "k", &offer).await.expect("an answer");
-    assert_eq!(adopted.status, 200, "{adopted:?}");
-    let address = |id: usize| {
-        json!({"node": id, "log_uuid": "0".repeat(31) + &id.to_string(),
-        "peer_addr": fleet.peer(id).to_string(), "http_addr": fleet.http(id).to_string(),
-        "region": "default"})
-    };
-    let mut own = address(3);
-    own["log_uuid"] = adopted.body["log_uuid"].clone();
-    let members = json!({"members": [address(1), address(2), own]});
-    let begun = fleet.caller(3).post("/admin/v1/begin", "k", &members).await.expect("an answer");
-    println!("begin: {begun:?}");
-    // One intact node and the wiped node do not form a quorum.
-    fleet.kill(1);
-    no_quorum_comes_about(&fleet, 2).await;
-    fleet.start_node(1);
-    fleet.wait_up(1).await;
-    sell(&fleet, 1, 20).await;
-    fleet.kill(3);
-    fleet.settle().await;
-    assert_eq!(fleet.audit("ticket").await.number_of("held"), 25);
 }
 
 /// A foreign node runs at a member's address, and one member's data at another member's address.

@@ -1,4 +1,6 @@
 //! Clusters of real processes on the loopback: races, kills, stops, resizing and upgrades.
+//!
+//! `make test` runs `promises`, `make test-long` runs `drills`, and `make test-more` the others.
 
 #![cfg_attr(
     not(feature = "drills"),
@@ -36,12 +38,11 @@ mod monitoring;
 mod movements;
 mod on_request;
 mod orders;
-mod race;
+mod promises;
 #[cfg(feature = "drills")]
 mod released;
 mod replacements;
 mod resume;
-mod retry;
 mod retryable;
 mod sales;
 mod seat_verbs;

@@ -84,7 +84,7 @@ const HALL: &str = r#"item sections ITEM --file FILE < [
 const MORE_AND_FEWER_EACH: &str =
     "item import FILE --update < item,total,limit_per_buyer\nITEM,10,2";
 
-/// The cases of `make test`.
+/// The cases of `make test-more`.
 pub(super) const QUICK_CASES: &[Case] = &[
     case(&[], "item import FILE < item,total,limit_per_buyer\nITEM,10,2", 1, THREE),
     case(&["item create ITEM --total 2"], MORE_AND_FEWER_EACH, 2, THREE),

@@ -24,42 +24,6 @@ fn three_and(spares: usize) -> Plan {
     Plan::new(3, 2).spares(spares)
 }
 
-/// Cases C05, C07: three nodes become five and then three. One of the removed nodes is a leader.
-#[tokio::test]
-async fn three_nodes_become_five_and_three_again_under_load_and_nothing_is_lost() {
-    let seed = seed();
-    let mut fleet = Fleet::start(three_and(2)).await;
-    fleet.put_units("ticket", 1_000_000).await;
-    let buying = Buying::start("ticket", fleet.all_http(), 8, seed);
-    buying.wait_grants(50).await;
-    for id in [4, 5] {
-        let from = Instant::now();
-        fleet.add(id).await;
-        println!("node {id} votes {:?} after its invitation", from.elapsed());
-        assert_eq!(fleet.state_of(id).await, "voter");
-        buying.wait_grants(50).await;
-    }
-    fleet.wait_voters(&[1, 2, 3, 4, 5]).await;
-    for id in [1, 2] {
-        let from = Instant::now();
-        let (operation, _) = fleet.begin("DELETE", &format!("/admin/v1/nodes/{id}")).await;
-        let ended = fleet.done(operation).await;
-        println!("node {id} is out after {:?}: {}", from.elapsed(), ended["note"]);
-        let why = fleet.says_why(id).await;
-        assert!(why.contains("was removed from the cluster"), "{why}");
-        buying.wait_grants(50).await;
-        fleet.terminate(id);
-        let status = fleet.wait_exit(id, SOON).await;
-        assert!(status.success(), "{}", fleet.stderr_of(id));
-    }
-    fleet.wait_voters(&[3, 4, 5]).await;
-    buying.wait_grants(50).await;
-    let records = buying.finish().await;
-    println!("{} holds; {:?}; longest {:?}", records.kept.len(), records.problems, records.longest);
-    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
-    records.verify(&fleet, "ticket").await;
-}
-
 /// Cases C04, C05: the leader of every shard transfers its leaderships before its removal. It then
 /// explains why it serves nothing, also after a restart.
 #[tokio::test]
@@ -148,33 +112,6 @@ async fn removed_node_explains_its_removal_even_with_its_old_token() {
         let why = fleet.says_why(4).await;
         assert!(why.contains("was removed from the cluster"), "{why}");
     }
-}
-
-/// Cases C06, C02: a dead node is replaced. If it returns, it serves nothing and explains why.
-#[tokio::test]
-async fn dead_node_is_replaced_under_load_and_serves_nothing_when_it_comes_back() {
-    let seed = seed();
-    let mut fleet = Fleet::start(three_and(1)).await;
-    fleet.put_units("ticket", 1_000_000).await;
-    let buying = Buying::start("ticket", fleet.all_http(), 8, seed);
-    buying.wait_grants(50).await;
-    fleet.kill(3);
-    buying.wait_grants(50).await;
-    let (operation, token) = fleet.begin("POST", "/admin/v1/nodes/3/replace").await;
-    fleet.join(4, 1, &token.expect("a token")).await;
-    let ended = fleet.done(operation).await;
-    println!("{}", ended["note"]);
-    assert_eq!(fleet.state_of(3).await, "removed");
-    fleet.wait_voters(&[1, 2, 4]).await;
-    buying.wait_grants(50).await;
-    fleet.start_node(3);
-    fleet.wait_up(3).await;
-    let why = fleet.says_why(3).await;
-    assert!(why.contains("was removed from the cluster"), "{why}");
-    fleet.kill(3);
-    let records = buying.finish().await;
-    assert!(records.open.is_empty(), "never answered: {:?}", records.open);
-    records.verify(&fleet, "ticket").await;
 }
 
 /// Case C04: the leader is removed until one node is left. The rest elect a leader each time.

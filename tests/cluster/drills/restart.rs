@@ -3,38 +3,12 @@
 //! Covers these faults of other systems:
 //! - Case C09: A node restarts after its log was purged (ROCm/spur #368).
 //! - Case C25: A rolling restart damages nothing (sebadob/rauthy #1205).
-//! - Case S04: Acknowledged changes are durable (spacejam/sled #1160).
 //! - Case H18: A stop does not wait for ever (tokio-rs/axum #3478).
 
 use std::time::Duration;
 
 use crate::harness::{self, Buying, Fleet, Plan, pass, place_path, rounds, seed};
 use tokio::time::Instant;
-
-/// Case S04: acknowledged changes survive when all processes are killed at once.
-#[tokio::test]
-async fn all_nodes_killed_at_once_under_load_lose_nothing_acknowledged() {
-    let seed = seed();
-    let mut fleet = Fleet::start(Plan::new(3, 2)).await;
-    fleet.put_units("ticket", 1_000_000).await;
-    let buying = Buying::start("ticket", fleet.all_http(), 12, seed);
-    for round in 0..rounds(4) {
-        buying.wait_grants(50).await;
-        let all = fleet.running();
-        fleet.kill_all(&all);
-        let from = Instant::now();
-        for id in all {
-            fleet.start_node(id);
-        }
-        fleet.wait_ready().await;
-        println!("round {round}: ready {:?} after the start", from.elapsed());
-        buying.wait_grants(10).await;
-    }
-    buying.wait_grants(50).await;
-    let records = buying.finish().await;
-    println!("{} holds; {:?}", records.kept.len(), records.problems);
-    records.verify(&fleet, "ticket").await;
-}
 
 /// Cases C25, H18: each node in turn gets SIGTERM, stops cleanly in time and restarts. A retry with
 /// the same key resolves every error that buyers see.

@@ -8,78 +8,16 @@
 //!   #2520).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::harness::{
-    Answer, Caller, Fleet, Plan, SOON, holdfast, pass, rounds, try_again, verb_path, wait_for,
+use crate::harness::buckets::{
+    buckets_of, gathered, layout, put_spread, settled_audit, wait_spread,
 };
-use crate::race::race;
+use crate::harness::{Answer, Caller, Fleet, Plan, SOON, rounds, try_again, verb_path, wait_for};
+use crate::promises::escrow::sell_out_while_nodes_are_killed;
+use crate::promises::race::race;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
-
-/// Creates an item with this many buckets.
-async fn put_spread(fleet: &Fleet, item: &str, total: u64, buckets: u64) {
-    let body = json!({"total": total, "buckets": buckets, "hold": {"ttl_ms": 600_000}});
-    fleet.put_item(item, &body).await;
-}
-
-async fn layout(fleet: &Fleet, item: &str) -> Answer {
-    let id = *fleet.running().first().expect("a node runs");
-    fleet.read(id, &format!("/v1/items/{item}/layout")).await
-}
-
-fn buckets_of(layout: &Answer) -> Vec<Value> {
-    layout.body["buckets"].as_array().cloned().unwrap_or_default()
-}
-
-/// Waits until the quotas are distributed and every bucket has stock.
-async fn wait_spread(fleet: &Fleet, item: &str) -> Answer {
-    wait_for("the stock is spread", SOON, async || {
-        let seen = layout(fleet, item).await;
-        let buckets = buckets_of(&seen);
-        // Nothing was sold yet: every bucket has its share of its region's quota.
-        let total: u64 = buckets.iter().filter_map(|one| one["available"].as_u64()).sum();
-        let is_even = |one: &Value| {
-            let region = &seen.body["regions"][one["region"].as_str().unwrap_or_default()];
-            let share = region["quota"].as_u64().zip(region["buckets"].as_u64());
-            let share = share.map_or(0, |(quota, buckets)| quota / buckets);
-            one["available"].as_u64().is_some_and(|units| units >= share)
-        };
-        let is_whole = seen.body["total"] == json!(total) && !buckets.is_empty();
-        if is_whole && buckets.iter().all(is_even) { Ok(seen) } else { Err(seen.text) }
-    })
-    .await
-}
-
-/// Returns the leaders' audit of an item once no stock is in transit.
-async fn settled_audit(fleet: &Fleet, item: &str) -> Answer {
-    let path = format!("/v1/items/{item}/audit");
-    wait_for("an audit with nothing under way", SOON, async || {
-        let id = *fleet.running().first().expect("a node runs");
-        let audit = fleet.read(id, &path).await;
-        if audit.status != 200 {
-            return Err(audit.text);
-        }
-        assert_eq!(audit.body["conserved"], json!(true), "{}", audit.text);
-        if audit.body["in_transit"] == json!(0) { Ok(audit) } else { Err(audit.text) }
-    })
-    .await
-}
-
-/// Places a hold that needs stock from several buckets. Retries, since a busy machine may time out.
-async fn gathered(fleet: &Fleet, item: &str, key: &str, body: &Value) -> Answer {
-    wait_for("stock is gathered", SOON, async || {
-        let placed = fleet.place(2, item, key, body).await;
-        match (placed.status, placed.slug()) {
-            (201, _) => Ok(placed),
-            (409, "insufficient-stock") => Err(placed.text),
-            _ => panic!("{placed:?}"),
-        }
-    })
-    .await
-}
 
 /// Case L01.
 #[tokio::test]
@@ -272,93 +210,6 @@ async fn every_command_of_a_mixed_batch_finds_its_bucket_whichever_item_it_is_of
     }
 }
 
-/// Places holds, each with a new key, until the item is sold out.
-async fn buy_until_sold_out(
-    nodes: Vec<std::net::SocketAddr>,
-    regions: &'static [&'static str],
-    task: usize,
-    stop: Arc<AtomicBool>,
-) -> BTreeSet<String> {
-    let mut granted = BTreeSet::new();
-    let mut caller = Caller::new(nodes[task % nodes.len()]);
-    for n in 0_usize.. {
-        let (key, buyer) = (format!("k-{task}-{n}"), format!("b-{task}-{n}"));
-        let mut body = json!({"quantity": 1, "buyer": buyer});
-        if !regions.is_empty() {
-            body["region"] = json!(regions[n % regions.len()]);
-        }
-        let mut turn = task;
-        loop {
-            if stop.load(Ordering::Acquire) {
-                return granted;
-            }
-            let within = Duration::from_millis(1_500);
-            let sent = caller.place_within("ticket", &key, &body, within).await;
-            if try_again(&sent) {
-                // The same key, at another node.
-                turn += 1;
-                caller.turn_to(nodes[turn % nodes.len()]);
-                pass(Duration::from_millis(5)).await;
-                continue;
-            }
-            let answer = sent.expect("a definite answer");
-            match (answer.status, answer.slug()) {
-                (200 | 201, _) => {
-                    granted.insert(answer.text_of("id").to_owned());
-                    break;
-                }
-                (409, "sold-out") => return granted,
-                (409, "insufficient-stock") => pass(Duration::from_millis(5)).await,
-                _ => panic!("{answer:?}"),
-            }
-        }
-    }
-    granted
-}
-
-/// Lets buyers buy everything while each node is killed once, and counts what they got.
-async fn sell_out_while_nodes_are_killed(
-    fleet: &mut Fleet,
-    total: u64,
-    regions: &'static [&'static str],
-) {
-    let stop = Arc::new(AtomicBool::new(false));
-    let mut buyers = JoinSet::new();
-    for task in 0..12 {
-        buyers.spawn(buy_until_sold_out(fleet.all_http(), regions, task, Arc::clone(&stop)));
-    }
-    // Each node is killed once, while stock travels and buyers buy.
-    for id in 1..=3 {
-        pass(Duration::from_millis(600)).await;
-        fleet.kill(id);
-        pass(Duration::from_millis(300)).await;
-        fleet.start_node(id);
-        fleet.wait_ready().await;
-    }
-    let mut granted = BTreeSet::new();
-    let late = tokio::time::Instant::now() + Duration::from_secs(90);
-    while let Ok(Some(one)) = tokio::time::timeout_at(late, buyers.join_next()).await {
-        granted.extend(one.expect("a buyer does not fall over"));
-    }
-    stop.store(true, Ordering::Release);
-    while let Some(one) = buyers.join_next().await {
-        granted.extend(one.expect("a buyer does not fall over"));
-    }
-    let audit = settled_audit(fleet, "ticket").await;
-    println!("granted {}, audit {}", granted.len(), audit.text);
-    assert_eq!(audit.number_of("total"), total);
-    assert_eq!(audit.number_of("held"), granted.len() as u64, "every grant is one hold");
-    assert_eq!(granted.len() as u64, total, "none is left behind");
-    fleet.settle().await;
-}
-
-#[tokio::test]
-async fn leaders_killed_during_transfers_lose_no_unit_and_sell_none_twice() {
-    let mut fleet = Fleet::start(Plan::new(3, 4)).await;
-    put_spread(&fleet, "ticket", 3_000, 4).await;
-    sell_out_while_nodes_are_killed(&mut fleet, 3_000, &[]).await;
-}
-
 #[tokio::test]
 async fn leaders_of_eight_buckets_over_four_shards_are_killed_and_all_is_sold_once() {
     let mut fleet = Fleet::start(Plan::new(3, 4)).await;
@@ -423,116 +274,6 @@ async fn totals_modes_and_the_end_of_a_spread_item_are_the_same_on_all_its_shard
     assert_ne!(fresh.text_of("id"), hold);
 }
 
-#[tokio::test]
-async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_closed() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
-    let regions = json!({
-        "eu": {"quota": 60, "floor": 10, "buckets": 2},
-        "us": {"quota": 40, "floor": 15, "buckets": 2},
-    });
-    let body = json!({"total": 100, "regions": regions, "hold": {"ttl_ms": 600_000}});
-    fleet.put_item("ticket", &body).await;
-    wait_spread(&fleet, "ticket").await;
-    // Europe buys all that it may: the other region keeps its floor.
-    let mut granted = 0;
-    for n in 0..100_usize {
-        let body = json!({"quantity": 1, "buyer": format!("b{n}"), "region": "eu"});
-        let placed = fleet.place(1 + n % 3, "ticket", &format!("k{n}"), &body).await;
-        match placed.status {
-            201 => granted += 1,
-            // On a slow disk, stock can take longer to arrive than a buyer waits.
-            409 if placed.slug() == "insufficient-stock" => {}
-            409 => break,
-            _ => panic!("{placed:?}"),
-        }
-    }
-    assert_eq!(granted, 85, "all but what the other region keeps");
-    let kept = fleet
-        .place(2, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
-        .await;
-    assert_eq!(kept.status, 201, "{kept:?}");
-
-    // A closed region refuses new holds and keeps its existing ones.
-    let seen = layout(&fleet, "ticket").await;
-    let revision = seen.number_of("revision").to_string();
-    let closing = json!({"regions": {
-        "eu": {"quota": 100, "floor": 0, "buckets": 2},
-        "us": {"quota": 0, "floor": 0, "buckets": 2},
-    }});
-    let put = async |query: &str, revision: &str, body: &Value| {
-        let path = format!("/v1/items/ticket/layout{query}");
-        let headers = [("If-Match", revision)];
-        fleet.caller(1).send("PUT", &path, &headers, Some(body)).await.expect("an answer")
-    };
-    let dry = put("?dry_run=true", &revision, &closing).await;
-    assert_eq!(dry.status, 200, "{dry:?}");
-    let changes = dry.body["changes"].to_string();
-    assert!(changes.contains("us closes"), "{changes}");
-    assert_eq!(put("?dry_run=true", "999", &closing).await.status, 412);
-    let closed = put("", &revision, &closing).await;
-    assert_eq!(closed.status, 200, "every shard has answered: {closed:?}");
-    assert_eq!(closed.body["regions"]["us"]["closed"], json!(true), "{closed:?}");
-    let us = json!({"quantity": 1, "buyer": "u2", "region": "us"});
-    let refused = fleet.place(3, "ticket", "us2", &us).await;
-    assert_eq!((refused.status, refused.slug()), (409, "region-closed"), "{refused:?}");
-    let again = fleet
-        .place(1, "ticket", "us", &json!({"quantity": 15, "buyer": "u", "region": "us"}))
-        .await;
-    assert_eq!((again.status, again.text_of("id")), (200, kept.text_of("id")), "{again:?}");
-    assert_eq!(fleet.release(2, kept.text_of("id"), "r").await.status, 200);
-    // The closed region's stock is available to the other regions.
-    let body = json!({"quantity": 15, "buyer": "rest", "region": "eu"});
-    let rest = wait_for("what came back is sold", SOON, async || {
-        let rest = fleet.place(2, "ticket", "rest", &body).await;
-        if rest.status == 201 { Ok(rest) } else { Err(rest.text) }
-    })
-    .await;
-    assert_eq!(rest.status, 201);
-    let audit = settled_audit(&fleet, "ticket").await;
-    assert_eq!((audit.number_of("held"), audit.number_of("available")), (100, 0));
-}
-
-/// A lowered quota takes stock from all of the region's buckets, not only from bucket 0.
-#[tokio::test]
-async fn changed_quota_brings_stock_from_every_bucket_that_has_more_than_its_share() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
-    let regions = |eu: u64, us: u64| {
-        let region = |quota| json!({"quota": quota, "floor": 0, "buckets": 2});
-        json!({"regions": {"eu": region(eu), "us": region(us)}})
-    };
-    let mut body = regions(120, 40);
-    body["total"] = json!(160);
-    body["hold"] = json!({"ttl_ms": 600_000});
-    fleet.put_item("ticket", &body).await;
-    let seen = wait_spread(&fleet, "ticket").await;
-    let revision = seen.number_of("revision").to_string();
-    let headers = [("If-Match", revision.as_str())];
-    let path = "/v1/items/ticket/layout";
-    // Quotas alone: floors and buckets stay as they are.
-    let quotas = json!({"regions": {"eu": {"quota": 40}, "us": {"quota": 120}}});
-    let put = fleet.caller(2).send("PUT", path, &headers, Some(&quotas)).await;
-    let put = put.expect("an answer");
-    assert_eq!(put.status, 200, "every shard has answered: {put:?}");
-    // Any node reports the progress of the resulting operation.
-    let operation = format!("{}-{}", put.number_of("number"), put.number_of("version"));
-    let path = format!("/v1/items/ticket/operations/{operation}");
-    let followed = fleet.read(3, &path).await;
-    assert_eq!((followed.status, followed.text_of("state")), (200, "done"), "{followed:?}");
-    assert_eq!(followed.body["steps"].as_array().map(Vec::len), Some(4), "{followed:?}");
-    for unknown in ["1-999999", "999999-1", "nonsense"] {
-        let path = format!("/v1/items/ticket/operations/{unknown}");
-        assert_eq!(fleet.read(1, &path).await.status, 404, "{unknown}");
-    }
-    wait_for("the stock lies by the new quotas", SOON, async || {
-        let seen = layout(&fleet, "ticket").await;
-        let of = |bucket: &Value| bucket["available"].as_u64().unwrap_or(0);
-        let available: Vec<u64> = buckets_of(&seen).iter().map(of).collect();
-        if available == [20, 20, 60, 60] { Ok(()) } else { Err(format!("{available:?}")) }
-    })
-    .await;
-    settled_audit(&fleet, "ticket").await;
-}
-
 /// Units reserved for lowering a total cannot be sold. They return to sale if the lowering fails
 /// and are written off if it succeeds, even while buyers race for them.
 #[tokio::test]
@@ -579,74 +320,6 @@ async fn units_earmarked_for_a_lower_total_are_sold_to_nobody_and_come_back_if_t
     let none = fleet.place(1, "ticket", "none", &json!({"quantity": 1, "buyer": "none"})).await;
     assert_eq!((none.status, none.slug()), (409, "sold-out"), "{none:?}");
     fleet.settle().await;
-}
-
-#[tokio::test]
-async fn operator_moves_stock_once_per_key_though_the_call_is_repeated() {
-    let fleet = Fleet::start(Plan::new(3, 4).calm()).await;
-    put_spread(&fleet, "ticket", 400, 4).await;
-    wait_spread(&fleet, "ticket").await;
-    let before = fleet.read(1, "/v1/items/ticket/transfers").await;
-    assert_eq!(before.number_of("bound"), 20);
-    let path = "/v1/items/ticket/transfers";
-    let body = json!({"from": 1, "to": 2, "quantity": 20});
-    let moved = fleet.insist(2, path, "m", &body).await;
-    assert_eq!((moved.status, moved.number_of("sent")), (200, 20), "{moved:?}");
-    assert_eq!(moved.header("idempotent-replayed"), None, "{moved:?}");
-    // The key still replays its own outcome after another transfer between the same buckets.
-    let other = json!({"from": 1, "to": 2, "quantity": 5});
-    assert_eq!(fleet.insist(1, path, "n", &other).await.number_of("sent"), 25);
-    for id in [3, 1, 2] {
-        let again = fleet.insist(id, path, "m", &body).await;
-        assert_eq!((again.status, again.number_of("sent")), (200, 20), "{again:?}");
-        assert_eq!(again.header("idempotent-replayed"), Some("true"), "{again:?}");
-    }
-    for (field, of) in [("quantity", 19), ("to", 3), ("from", 0)] {
-        let mut other = body.clone();
-        other[field] = json!(of);
-        let reused = fleet.insist(3, path, "m", &other).await;
-        assert_eq!((reused.status, reused.slug()), (422, "idempotency-key-reused"), "{reused:?}");
-        assert_eq!(reused.text_of("field"), field, "{reused:?}");
-    }
-    let back = json!({"from": 2, "to": 1, "quantity": 5});
-    assert_eq!(fleet.insist(3, path, "back", &back).await.status, 200);
-    let too_much = json!({"from": 1, "to": 2, "quantity": 21});
-    let refused = fleet.insist(3, path, "much", &too_much).await;
-    assert_eq!((refused.status, refused.slug()), (409, "stock-committed"), "{refused:?}");
-    let keyless = fleet.caller(1).send("POST", path, &[], Some(&body)).await;
-    let keyless = keyless.expect("an answer");
-    assert_eq!((keyless.status, keyless.slug()), (400, "idempotency-key-missing"), "{keyless:?}");
-    let seen = layout(&fleet, "ticket").await;
-    let available: Vec<u64> =
-        buckets_of(&seen).iter().map(|one| one["available"].as_u64().unwrap_or(0)).collect();
-    assert_eq!(available, [100, 80, 120, 100]);
-    // The same from the command line.
-    let url = fleet.url(3);
-    let run = |line: &[&str]| {
-        let finished = holdfast(&[&["item"], line, &["--url", &url]].concat());
-        assert_eq!(finished.code, Some(0), "{line:?}: {}", finished.output());
-        finished.output()
-    };
-    let moved =
-        ["transfer", "ticket", "--from", "2", "--to", "3", "--quantity", "10", "--key", "c"];
-    for _ in 0..2 {
-        assert!(run(&moved).contains("accepted"), "{}", run(&["transfer", "ticket"]));
-    }
-    let moved = fleet.read(2, path).await;
-    let pairs = moved.body["transfers"].as_array().cloned().unwrap_or_default();
-    let pair = pairs.iter().find(|one| (&one["from"], &one["to"]) == (&json!(2), &json!(3)));
-    assert_eq!(pair.map(|pair| pair["sent"].clone()), Some(json!(10)), "{moved:?}");
-    let picture = run(&["layout", "ticket"]);
-    assert_eq!(picture.lines().filter(|line| line.contains("░░░")).count(), 4, "{picture}");
-    let dry = ["regions", "ticket", "--set", "default=300", "--set", "asia=100:0:2", "--dry-run"];
-    assert!(run(&dry).contains("asia is opened with 2 buckets"), "{}", run(&dry));
-    let opened = run(&["regions", "ticket", "--set", "default=300", "--set", "asia=100:0:2"]);
-    assert_eq!(opened.lines().filter(|line| line.contains("asia")).count(), 2, "{opened}");
-    assert!(run(&["regions", "ticket"]).contains("asia"));
-    let body = json!({"quantity": 30, "buyer": "a", "region": "asia"});
-    gathered(&fleet, "ticket", "asia", &body).await;
-    let audit = settled_audit(&fleet, "ticket").await;
-    assert_eq!((audit.number_of("available"), audit.number_of("held")), (370, 30));
 }
 
 /// Case L36.

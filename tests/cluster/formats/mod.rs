@@ -1,4 +1,4 @@
-//! This build reads the data of every schema version with unchanged contents.
+//! Samples of the data of every schema version, which `promises/old_data.rs` reads.
 //!
 //! `tests/formats/vN.bin` is a data directory of version N (identity, members, log, both page
 //! databases with their seals), without its zero blocks. `vN.json` lists its contents. Never
@@ -12,12 +12,12 @@ mod billing;
 mod changes;
 mod doors;
 mod history;
-mod orders;
+pub(crate) mod orders;
 pub(crate) mod regroup;
-mod sales;
+pub(crate) mod sales;
 pub(crate) mod shop;
 mod spread;
-mod verdicts;
+pub(crate) mod verdicts;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,9 +27,9 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_fo
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-const NEWEST: u16 = 9;
+pub(crate) const NEWEST: u16 = 9;
 /// The data directories of one shard.
-const SAMPLES: [&str; 11] =
+pub(crate) const SAMPLES: [&str; 11] =
     ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9"];
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
@@ -39,7 +39,7 @@ fn formats() -> PathBuf {
 }
 
 /// Returns the schema version of a sample.
-fn version_of(name: &str) -> u16 {
+pub(crate) fn version_of(name: &str) -> u16 {
     name[1..].split('-').next().and_then(|number| number.parse().ok()).expect("vN or vN-NAME")
 }
 
@@ -130,7 +130,7 @@ fn directory_that_is_packed_and_unpacked_is_the_same() {
 }
 
 /// Returns a data directory's time-independent contents, from the doctor and from a log replay.
-fn contents(data: &Path) -> Value {
+pub(crate) fn contents(data: &Path) -> Value {
     let dir = data.display().to_string();
     let doctor = holdfast(&["doctor", "--json", &dir]);
     let doctor: Value = serde_json::from_str(&doctor.stdout).expect("JSON");
@@ -161,7 +161,7 @@ fn contents(data: &Path) -> Value {
     })
 }
 
-async fn ask(fleet: &Fleet, path: &str, key: &str, body: &Value) -> Value {
+pub(crate) async fn ask(fleet: &Fleet, path: &str, key: &str, body: &Value) -> Value {
     let answer = fleet.insist(1, path, key, body).await;
     assert_eq!(answer.status / 100, 2, "{path}: {answer:?}");
     answer.body
@@ -199,7 +199,7 @@ async fn start_sample(plan: Plan, shards: u16, version: u16) -> Fleet {
 
 /// Makes one node write every kind of record, and stops it with each kind in the log after the
 /// checkpoint.
-async fn make(name: &str) {
+pub(crate) async fn make(name: &str) {
     let plan = Plan::new(1, 1)
         .set("log.segment_bytes", 1 << 20)
         .set("peer.append_bytes_max", 1 << 18)
@@ -342,13 +342,13 @@ async fn add_version_5_records(fleet: &Fleet, round: u32) -> Vec<Value> {
     tokens
 }
 
-async fn rights(fleet: &Fleet, token: &str) -> Value {
+pub(crate) async fn rights(fleet: &Fleet, token: &str) -> Value {
     let own = call(token, "GET /v1/self").to(fleet, 1).await.body;
     json!(["reason", "tenant", "scopes", "limits"].map(|name| &own[name]))
 }
 
 /// Returns a version's unpacked directory and its expected contents.
-fn kept(name: &str) -> (tempfile::TempDir, Value) {
+pub(crate) fn kept(name: &str) -> (tempfile::TempDir, Value) {
     let dir = tempfile::tempdir().expect("a directory");
     unpack(
         &fs::read(formats().join(format!("{name}.bin"))).expect("it is kept"),
@@ -356,107 +356,4 @@ fn kept(name: &str) -> (tempfile::TempDir, Value) {
     );
     let report = fs::read_to_string(formats().join(format!("{name}.json"))).expect("it is kept");
     (dir, serde_json::from_str(&report).expect("JSON"))
-}
-
-#[tokio::test]
-async fn data_of_each_version_is_read_to_its_known_contents_and_goes_on_in_this_build() {
-    if let Some(name) = std::env::var_os("HOLDFAST_MAKE_FORMATS") {
-        make(&name.into_string().expect("a name")).await;
-    }
-    for name in SAMPLES {
-        goes_on(name, version_of(name)).await;
-    }
-}
-
-async fn goes_on(name: &str, schema: u16) {
-    let (dir, mut report) = kept(name);
-    let sold = report.as_object_mut().expect("an object").remove("sold").expect("sold holds");
-    let tokens = report.as_object_mut().expect("an object").remove("tokens").unwrap_or_default();
-    let sales = report.as_object_mut().expect("an object").remove("sales");
-    let reads = report.as_object_mut().expect("an object").remove("reads").unwrap_or_default();
-    let data = dir.path().join("data");
-    assert_eq!(contents(&data), report, "{name}");
-    let doctor = holdfast(&["doctor", "--json", &data.display().to_string()]);
-    let doctor: Value = serde_json::from_str(&doctor.stdout).expect("JSON");
-    assert_eq!(doctor["schema_version"], json!(schema), "{name}");
-    // A node of this build starts from the directory.
-    let mut fleet = Fleet::prepare(Plan::new(1, 1));
-    fleet.set_on(1, "node.data_dir", data.display());
-    if schema > 1 {
-        fleet.set_on(1, "node.schema_max", schema - 1);
-        let (status, output) = fleet.start_refused(1).await;
-        assert!(!status.success(), "{output}");
-        assert!(output.contains(&format!("schema version is {schema}")), "{output}");
-        fleet.set_on(1, "node.schema_max", NEWEST);
-    }
-    fleet.start_node(1);
-    fleet.wait_ready().await;
-    let view = fleet.read(1, "/admin/v1/cluster").await;
-    assert_eq!(view.body["schema"]["active"], json!(schema), "{name}");
-    for id in sold.as_array().expect("a list") {
-        let hold = fleet.read_hold(1, id.as_str().expect("an id")).await;
-        assert_eq!(hold.body["state"], "sold", "{hold:?}");
-    }
-    for kept in tokens.as_array().into_iter().flatten() {
-        let token = format!("hft_{}", kept["after_prefix"].as_str().expect("text"));
-        assert_eq!(rights(&fleet, &token).await, kept["rights"], "{name}");
-    }
-    let audit = fleet.audit("ticket").await;
-    assert_eq!(audit.number_of("total"), 110);
-    let replayed = &report["replayed"][0];
-    if let Some(sales) = sales {
-        assert_eq!(sales::read_back(&fleet).await, sales, "{name}");
-    }
-    shop::check_reads(&fleet, &reads).await;
-    if schema >= 7 {
-        orders::check_retries(&fleet).await;
-    }
-    if schema >= 8 {
-        verdicts::check_retries(&fleet).await;
-    }
-    let stock = fleet.read(1, "/v1/stock").await.body;
-    let items = stock["items"].as_array().expect("a list");
-    let units_sold: u64 = items.iter().filter_map(|item| item["sold"].as_u64()).sum();
-    assert_eq!(json!(units_sold), replayed["sold"], "{replayed}");
-    let placed = ask(&fleet, &place_path("ticket"), "new", &json!({"quantity": 1})).await;
-    assert_eq!(placed["state"], "held");
-    keeps_its_data_through_upgrades(fleet, name, &sold).await;
-}
-
-async fn keeps_its_data_through_upgrades(mut fleet: Fleet, name: &str, sold: &Value) {
-    for next in version_of(name)..NEWEST {
-        ask(&fleet, "/admin/v1/cluster/upgrade", &format!("up{next}"), &json!({})).await;
-    }
-    fleet.terminate(1);
-    fleet.wait_exit(1, SOON).await;
-    fleet.start_node(1);
-    fleet.wait_ready().await;
-    let view = fleet.read(1, "/admin/v1/cluster").await;
-    assert_eq!(view.body["schema"]["active"], json!(NEWEST), "{name}");
-    for id in sold.as_array().expect("a list") {
-        let hold = fleet.read_hold(1, id.as_str().expect("an id")).await;
-        assert_eq!(hold.body["state"], "sold", "{name}");
-    }
-    assert_eq!(fleet.audit("ticket").await.number_of("total"), 110, "{name}");
-}
-
-#[tokio::test]
-async fn data_of_a_later_version_is_refused_with_a_clear_message_and_left_as_it_is() {
-    let (dir, _) = kept("v1");
-    let data = dir.path().join("data");
-    let file = data.join("identity");
-    let mut identity = fs::read(&file).expect("it is there");
-    // The magic number and the kind precede the version.
-    assert_eq!(identity[6..8], [1, 0], "the version of the envelope");
-    identity[6] = 3;
-    fs::write(&file, &identity).expect("written");
-    let mut fleet = Fleet::prepare(Plan::new(1, 1));
-    fleet.set_on(1, "node.data_dir", data.display());
-    let (status, output) = fleet.start_refused(1).await;
-    assert!(!status.success(), "{output}");
-    assert!(output.contains("has format 3, and this build reads up to 2"), "{output}");
-    assert_eq!(fs::read(&file).expect("it is there"), identity);
-    let doctor = holdfast(&["doctor", &data.display().to_string()]);
-    assert_eq!(doctor.code, Some(1), "{}", doctor.output());
-    assert!(doctor.stdout.contains("another version of holdfast wrote it"), "{}", doctor.output());
 }

@@ -114,7 +114,7 @@ pub(super) async fn note_reads(
 }
 
 /// Checks that this build computes the stored hashes of the requests, in a page and in the log.
-pub(super) async fn check_retries(fleet: &Fleet) {
+pub(crate) async fn check_retries(fleet: &Fleet) {
     for round in 0..2 {
         for (stem, body) in [("order", mixed(round)), ("either", either(round))] {
             let retry = order(&format!("{stem}-{round}"), body).to(fleet, 1).await;

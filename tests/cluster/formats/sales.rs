@@ -53,7 +53,7 @@ pub(super) async fn add_records(fleet: &Fleet, round: u32) {
 }
 
 /// Returns what callers can read of those records, without the parts that time changes.
-pub(super) async fn read_back(fleet: &Fleet) -> Value {
+pub(crate) async fn read_back(fleet: &Fleet) -> Value {
     let mut lines = Vec::new();
     for round in 0..2 {
         let draw = fleet.read(1, &format!("/v1/items/drop-{round}/draw?buyer=ann")).await.body;

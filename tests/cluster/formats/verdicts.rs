@@ -109,7 +109,7 @@ pub(super) async fn note_reads(fleet: &Fleet) -> Map<String, Value> {
 }
 
 /// Checks that each key repeats its verdict, from a compacted record, a page and the log.
-pub(super) async fn check_retries(fleet: &Fleet) {
+pub(crate) async fn check_retries(fleet: &Fleet) {
     for batch in ["old", "0", "1"] {
         for (stem, slug) in
             [("ended", "hold-released"), ("voided", "key-voided"), ("refunded", "key-voided")]

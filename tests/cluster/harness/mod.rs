@@ -8,6 +8,7 @@
 
 mod addresses;
 mod browser;
+pub(crate) mod buckets;
 mod clock;
 mod command;
 mod fleet;

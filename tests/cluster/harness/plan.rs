@@ -65,6 +65,14 @@ impl Plan {
             .set("stock.transit_percent_max", 50)
     }
 
+    /// Detects a lost majority within seconds, but tolerates a busy machine.
+    pub(crate) fn patient(self) -> Plan {
+        self.set("raft.heartbeat_ms", 100)
+            .set("raft.election_min_ms", 2_000)
+            .set("raft.election_max_ms", 3_000)
+            .set("raft.pause_after_ms", 1_500)
+    }
+
     /// Lengthens the timers for a busy machine. For tests that do not check failover time.
     pub(crate) fn calm(self) -> Plan {
         Plan { is_calm: true, ..self }

@@ -1,7 +1,7 @@
-//! Orders on real nodes. The slow cases are in `drills/orders.rs`.
+//! Orders on real nodes. The basic cases are in `promises/order.rs`, and the slow ones in
+//! `drills/orders.rs`.
 
 mod large_batches;
-mod one_shard;
 mod several_shards;
 
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@ use super::Build;
 use crate::backup::{exits, serve};
 use crate::harness::{Fleet, Plan, command_of, finish};
 use crate::homes::{Till, exchange_of};
-use crate::race::race;
+use crate::promises::race::race;
 use crate::sales::Accountant;
 use crate::shipments::hand_over;
 

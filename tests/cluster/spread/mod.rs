@@ -6,7 +6,7 @@
 mod collapsed;
 mod keys;
 mod lasting;
-mod orders;
+pub(crate) mod orders;
 
 use serde_json::{Value, json};
 
@@ -43,12 +43,6 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     collapsed::shelf_shows_dormant_tickets_as_shipped,
     collapsed::late_confirm_invites_a_retry_only_in_bucket_0,
 ];
-
-#[tokio::test]
-async fn shop_keeps_every_ability_with_spread_and_collapsed_items() {
-    let fleet = run_cases(plan().shop(), &[(SHOP_CASES, 2, false), (CASES, 1, true)]).await;
-    Box::pin(orders::decision_is_unknown_until_its_line_has_it(&fleet)).await;
-}
 
 #[tokio::test]
 async fn items_with_homes_by_name_are_spread_and_collapsed_alike() {

@@ -112,7 +112,7 @@ pub(super) async fn deleted_line_is_undeliverable(shop: Clerk<'_>) {
 }
 
 /// A whole return needs no reading, so it is decided at once and delivered later.
-pub(super) async fn decision_is_unknown_until_its_line_has_it(fleet: &Fleet) {
+pub(crate) async fn decision_is_unknown_until_its_line_has_it(fleet: &Fleet) {
     let shop = Clerk::of(fleet, "default");
     shop.stock("boot=9").await;
     let ([_, far], mut calls) = (shop.spread("shoe", json!({})).await, Vec::new());

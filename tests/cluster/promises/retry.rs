@@ -54,7 +54,7 @@ async fn one_key_sent_at_the_same_moment_to_all_nodes_makes_one_hold() {
 #[tokio::test]
 async fn leader_killed_under_load_loses_nothing_and_the_sale_goes_on() {
     let seed = seed();
-    let mut fleet = Fleet::start(Plan::new(3, 2)).await;
+    let mut fleet = Fleet::start(Plan::new(3, 2).brisk()).await;
     fleet.put_units("ticket", 1_000_000).await;
     let buying = Buying::start("ticket", fleet.all_http(), 12, seed);
     let mut kills = Vec::new();

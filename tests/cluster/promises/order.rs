@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::{basket, cursor_now, each, events_after, expired, moving, order, with};
 use crate::access::{OPERATOR, call, secured, token};
 use crate::cart_rules::act;
 use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::orders::{basket, cursor_now, each, events_after, expired, moving, order, with};
 use crate::sales::{change, place, post};
 
 #[tokio::test]
