@@ -1,7 +1,9 @@
-//! Checks that `make test` reuses everything that `cargo run` has compiled. It compiles nothing.
+//! Checks what cargo would compile for `cargo run`, `make test` and `cargo test`. It compiles
+//! nothing.
 //!
-//! A dev-dependency or a member of the workspace can change a shared crate's features or profile.
-//! Cargo then compiles that crate again, and every crate above it.
+//! The tests must reuse everything that `cargo run` has compiled. A dev-dependency or a member of
+//! the workspace can change a shared crate's features or profile. Cargo then compiles that crate
+//! again, and every crate above it.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -10,6 +12,9 @@ use serde_json::Value;
 
 use super::assert_none;
 use super::project::root;
+
+/// The build of `cargo run`, which cannot show its own units.
+const RUN: [&str; 3] = ["build", "--bin", "holdfast"];
 
 /// Describes each run of the compiler or of a build script that a cargo command would need.
 fn units(command: &[&str]) -> BTreeSet<String> {
@@ -60,9 +65,23 @@ fn linked_units(graph: &Value) -> BTreeSet<usize> {
 
 #[test]
 fn tests_compile_nothing_again_after_a_run() {
-    let (run, test) = (units(&["build"]), units(&["test", "--workspace"]));
+    let (run, test) = (units(&RUN), units(&["test", "--workspace"]));
     assert!(!run.is_empty());
     let advice = "the tests compile this differently; ask for the same features in [dependencies], \
         and keep `build-override` different from the profile";
     assert_none(run.difference(&test).map(|unit| format!("Cargo.toml: {advice}: {unit}")));
+}
+
+#[test]
+fn run_compiles_nothing_for_the_other_members() {
+    let (run, alone) = (units(&RUN), units(&["build", "--package", "holdfast"]));
+    let advice = "another of the `default-members` makes `cargo run` compile this";
+    assert_none(run.difference(&alone).map(|unit| format!("Cargo.toml: {advice}: {unit}")));
+}
+
+#[test]
+fn plain_cargo_test_tests_the_whole_workspace() {
+    let (plain, all) = (units(&["test"]), units(&["test", "--workspace"]));
+    let advice = "`cargo test` omits this; add its package to `default-members`";
+    assert_none(all.difference(&plain).map(|unit| format!("Cargo.toml: {advice}: {unit}")));
 }
