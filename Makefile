@@ -56,7 +56,7 @@ deb: $(if $(BINARY),,dist) ## build a Debian package in target/deb; BINARY=FILE 
 
 verify: fmt lint test-all docs ## every check that a commit must pass
 
-test: ## the everyday tests: every law, and real clusters whose leader is killed; FULL=1 adds further cases
+test: ## test the README's promises, also on real clusters whose leader is killed; FULL=1 adds further cases
 	CARGO="$(CARGO)" FULL=$(FULL) tests/run
 
 fmt: ## check the formatting
@@ -74,17 +74,20 @@ fix: ## format, and repair what clippy can
 tidy: ## check the house rules only: imports, names, sizes, banned calls
 	$(CARGO) test --package holdfast-tidy
 
-api: ## compile a program that uses the whole public API of every release; part of `make test`
+api: ## compile a program that uses the whole public API of every release; part of `make test-more`
 	$(CARGO) test --workspace --test api
 
 docs: ## build the API documentation; warnings are errors
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items
 
 ##@ Test the engine further
-.PHONY: test-all test-long jepsen-selftest sim escrow jepsen-fast porcupine ladder fuzz fuzz-bytes
+.PHONY: test-all test-more test-long jepsen-selftest sim escrow jepsen-fast porcupine ladder fuzz fuzz-bytes
 
 test-all: FULL = 1
-test-all: test test-long jepsen-selftest sim escrow ## every test
+test-all: test test-more test-long jepsen-selftest sim escrow ## every test
+
+test-more: ## the other features on real clusters, the command line, the client, long searches and the house rules; FULL=1 adds further cases
+	CARGO="$(CARGO)" FULL=$(FULL) tests/run --more
 
 test-long: ## byte fuzzers, power cuts and long drills; BINARY=FILE runs the drills on that binary
 	CARGO="$(CARGO)" $(if $(BINARY),HOLDFAST_CLUSTER_BINARY="$(abspath $(BINARY))") tests/run --long
@@ -151,7 +154,7 @@ clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' share
 	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
 
 test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the examples checkout and orders briefly, the basket, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
-	$(if $(BINARY),,$(CARGO) build)
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
 ##@ Operations
@@ -162,7 +165,7 @@ monitoring: $(PYTHON_BIN)/pytest client-driver ## check the alert rules and the 
 
 # The drill mostly waits, so the other tests run beside it.
 test-offsite: $(PYTHON_BIN)/pytest ## back up into a real S3 server through faults, and sell again after a fire; needs weed, age, curl and jq
-	$(if $(BINARY),,$(CARGO) build)
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(PYTHON_BIN)/pytest --quiet tests/offsite/test_fire.py & drill=$$!; \
 		$(PYTHON_BIN)/pytest --quiet --ignore tests/offsite/test_fire.py tests/offsite; code=$$?; \
 		wait $$drill && exit $$code
@@ -178,11 +181,11 @@ examples: $(PYTHON_BIN)/pytest client-driver ## run the load and strategy exampl
 	$(PYTHON_BIN)/pytest --quiet -rs tests/operations/test_examples.py
 
 example-checkout: ## run the checkout saga against an unreliable payment service; ARGS="…" is passed on
-	$(if $(BINARY),,$(CARGO) build)
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(EXAMPLE_ENV) python3 examples/checkout/run_checkout.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
 
 example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; needs PostgreSQL; ARGS="…" is passed on
-	$(if $(BINARY),,$(CARGO) build)
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(EXAMPLE_ENV) $(PYTHON_BIN)/python examples/orders/run_orders.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
 
 ##@ The Vendure plugin
@@ -211,7 +214,7 @@ package-vendure: vendure ## pack the Vendure plugin and its client into target/v
 	cd $(VENDURE) && npm run --silent tarballs
 
 example-vendure: vendure ## race 20 buyers for 3 units in Vendure, without and with the plugin; needs PostgreSQL
-	$(if $(BINARY),,$(CARGO) build)
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(VENDURE_NODE) $(VENDURE)/dist/example/race.js
 
 # The released plugin, whose rows the tests upgrade. It may start on any version of Vendure.
@@ -224,11 +227,11 @@ $(VENDURE)/dist/released/index.js: | vendure
 	sed -i 's/compatibility: "[>=]*/compatibility: ">=/' $(@D)/plugin.js
 
 test-vendure: lint-vendure $(VENDURE)/dist/released/index.js ## test the plugin in two Vendure servers, with kills; needs PostgreSQL
-	$(if $(BINARY),,$(CARGO) build)
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(VENDURE_TEST) $(VENDURE)/dist/tests/all.js
 
 test-vendure-newest: package-vendure $(VENDURE)/dist/released/index.js ## install the packed plugin beside the newest supported Vendure, and test it
-	$(if $(BINARY),,$(CARGO) build)
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	shop=$$(mktemp -d) && trap 'rm -rf "$$shop"' EXIT && cd "$$shop" && echo '{}' > package.json && \
 	npm install --ignore-scripts --no-audit --no-fund --loglevel=error "$(CURDIR)"/target/vendure/*.tgz \
 		@vendure/core@$(VENDURE_NEWEST) @vendure/payments-plugin@3.5.6 stripe@13 pg@8 && \

@@ -9,7 +9,7 @@ pub(crate) fn cases(usual: u64) -> u64 {
     number_from_environment("LAWS_CASES", usual)
 }
 
-/// As [`cases`], for a long search. `make test` runs only `LAWS_PERCENT` of it, and CI all.
+/// As [`cases`], for a long search. Without `FULL=1`, `make` runs `LAWS_PERCENT` of it.
 pub(crate) fn share_of(all: u64) -> u64 {
     cases((all * number_from_environment("LAWS_PERCENT", 100)).div_ceil(100))
 }
