@@ -52,9 +52,7 @@ impl StockExchange {
     /// Returns the maximum units in transit from one bucket, which is all that a partition can
     /// strand.
     pub(crate) fn bound(&self, total: u64, largest: u64) -> u64 {
-        let share = u128::from(total) * u128::from(self.waiters.limits.transit_percent_max);
-        let share = u64::try_from(share.div_ceil(100)).unwrap_or(u64::MAX);
-        share.max(largest).max(1)
+        transit_bound(total, self.waiters.limits.transit_percent_max).max(largest)
     }
 
     /// Estimates the current ledger time of a local replica.
@@ -96,4 +94,10 @@ impl StockExchange {
     pub(super) async fn execute(&self, shard: ShardId, command: Command) -> Option<Answer> {
         self.router.send_to_shard(shard, command.into(), self.step_deadline()).await.into_answer()
     }
+}
+
+/// Returns the part of an item's total that one bucket may have in transit: at least one unit.
+pub(crate) fn transit_bound(total: u64, percent: u64) -> u64 {
+    let share = u128::from(total) * u128::from(percent);
+    u64::try_from(share.div_ceil(100)).unwrap_or(u64::MAX).max(1)
 }

@@ -28,7 +28,7 @@ mod waiters;
 
 pub use balancer::Balancer;
 pub use delivery::Delivery;
-pub(crate) use exchange::StockExchange;
+pub(crate) use exchange::{StockExchange, transit_bound};
 #[cfg(test)]
 pub(crate) use fixtures::NoTransfers;
 pub use meter::StockTraffic;

@@ -1,4 +1,4 @@
-//! The first orders of a shop, and the entries and events of each change of an order.
+//! An order takes all its lines or none, and each of its changes is one entry.
 
 use std::collections::BTreeMap;
 
@@ -50,6 +50,16 @@ async fn first_orders_race_beside_an_item_called_orders_and_are_found_after_a_re
     }
     fleet.wait_ready().await;
     all_are_found(&fleet).await;
+}
+
+#[tokio::test]
+async fn order_with_one_short_line_takes_none_of_its_lines() {
+    let fleet = Fleet::start(Plan::new(3, 1).calm()).await;
+    fleet.put_units("cap", 1).await;
+    fleet.put_units("mug", 0).await;
+    let refused = order("both", basket("o7", &["cap", "mug"])).gets(409, &fleet, 2).await;
+    assert_eq!(refused.slug(), "sold-out");
+    order("one", basket("o8", &["cap"])).gets(201, &fleet, 3).await;
 }
 
 /// Checks that the events after `cursor` are those of one entry, the same on every node. `expected`

@@ -16,6 +16,7 @@ use crate::http::seats;
 use crate::http::seats::problems::UNITS_ARE_NAMED;
 use crate::http::state::HttpState;
 use crate::shard::{Consistency, Outcome};
+use crate::transfer::transit_bound;
 
 /// `GET /v1/items/{item}/transfers`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
@@ -137,7 +138,5 @@ pub(crate) fn create_doc() -> RouteDoc {
 
 /// Returns the most units that a bucket may have in transit, by this node's configuration.
 fn transit_limit(state: &HttpState, total: u64) -> u64 {
-    let percent = state.node.status().stock.transit_percent_max;
-    let share = u128::from(total).saturating_mul(u128::from(percent)).div_ceil(100);
-    u64::try_from(share).unwrap_or(u64::MAX).max(1)
+    transit_bound(total, state.node.status().stock.transit_percent_max)
 }
