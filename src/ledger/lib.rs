@@ -87,6 +87,7 @@ pub use holds::item::view::{BucketPlacement, CopyView, ItemView, RegionInfo};
 pub use holds::key::hashes::home_shard;
 pub use holds::key::quotes::{respelled, unquoted};
 pub use holds::key::usage::KeyUse;
+pub use holds::record::RecordAddress;
 pub use holds::spread_changes::SpreadChanges;
 pub use ids::*;
 pub use query::attainable::Attainable;

@@ -10,6 +10,7 @@ use crate::events::MovementKind;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::lowering::receipt_of;
+use crate::holds::item::total::TotalDelta;
 use crate::shop::shelf::{ShelfChange, signed};
 use crate::stock::sum_of_quotas;
 
@@ -298,30 +299,6 @@ impl Ledger {
         self.answer_item(key, false, effect.is_no_op)
     }
 
-    /// Changes the total, bucket 0 and the region's quota together. Returns the previous total.
-    pub(crate) fn shift_total(&mut self, key: ItemKey, delta: TotalDelta) -> Option<u64> {
-        let TotalDelta { raise, lower, region } = delta;
-        let is_no_op = raise == 0 && lower == 0;
-        if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
-            bucket.reclaim(lower, &mut self.context);
-            bucket.touch(&mut self.context);
-            bucket.stock.receive(raise);
-            bucket.stock.write_off(lower);
-        }
-        let home = self.touch_item(key).and_then(|item| item.record.home.as_mut());
-        let total_before = home.as_ref().map(|home| home.total);
-        if let Some(home) = home {
-            home.total = home.total.saturating_add(raise).saturating_sub(lower);
-            if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
-                plan.shift_quota(raise, lower);
-            }
-        }
-        if lower > 0 && self.has_v9_rules() {
-            self.fit_quotas(key);
-        }
-        total_before
-    }
-
     /// Refuses an adjustment that uses the key of the lowering in progress. An identical change
     /// continues in steps, regardless of the current revision; a different one is a conflict. For
     /// an `Adjust` only the gate runs this check, because all builds must apply an entry alike.
@@ -375,15 +352,6 @@ fn shelf_change(
     };
     let change = ShelfChange { item: key, wanted, allowance: bucket.shelf_allowance() };
     bucket.check_shelf(field, change).map(|()| change)
-}
-
-/// A [`Change`] resolved against the item's current state.
-#[derive(Debug, Clone)]
-pub(crate) struct TotalDelta {
-    pub(crate) raise: u64,
-    pub(crate) lower: u64,
-    /// The region whose quota changes with the total.
-    pub(crate) region: Option<String>,
 }
 
 impl TotalDelta {

@@ -3,7 +3,6 @@
 
 use super::prelude::*;
 use crate::format::page::tagged::is_default;
-use crate::shop::cart::RecordAddress;
 use crate::shop::history::VolumeDraft;
 
 /// The most rows that one command names, and the records at which it stops. Part of the log format.

@@ -4,7 +4,7 @@ use super::prelude::*;
 use crate::holds::bucket::HOUR_MS;
 use crate::holds::hold::grant::KeyLocation;
 use crate::holds::record::RecordStatus;
-use crate::shop::cart::{LineRef, RecordAddress, is_line_key};
+use crate::shop::cart::{LineRef, is_line_key};
 
 /// Sells or releases a held line. Voids the key of a line that was not placed, because its
 /// placement may still arrive. Answers like [`ReadLine`].

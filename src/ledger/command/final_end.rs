@@ -6,7 +6,6 @@ use super::prelude::*;
 use crate::holds::bucket::retention::KeptUntil;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::RecordStatus;
-use crate::shop::cart::RecordAddress;
 
 /// A command that can end a key.
 pub(crate) trait KeyEnd: Handler + Sized {

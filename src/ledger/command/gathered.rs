@@ -3,7 +3,7 @@
 use super::prelude::*;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::shop::cart::{CartPart, RecordAddress};
+use crate::shop::cart::CartPart;
 
 /// Gives a gathering cart its full lifetime if it `has_all` its lines, and ends it otherwise.
 /// Answers with the cart.

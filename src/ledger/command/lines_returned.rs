@@ -3,7 +3,7 @@
 use super::prelude::*;
 use crate::format::page::tagged::is_default;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{LineSet, OwedReturns, RecordAddress, ReturnDebt};
+use crate::shop::cart::{LineSet, OwedReturns, ReturnDebt};
 
 /// Ends a hold's debt, unless a later return has raised it. Answers with the hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

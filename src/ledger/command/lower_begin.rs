@@ -1,8 +1,9 @@
 //! Starts to lower the total of an item of several buckets. See `holds/item/lowering.rs`.
 
-use super::adjust::{TotalDelta, total_delta};
+use super::adjust::total_delta;
 use super::prelude::*;
 use crate::holds::item::lowering::{adjust_of, receipt_of};
+use crate::holds::item::total::TotalDelta;
 
 /// Starts a lowering: bucket 0 earmarks free and arriving units, up to the number needed (home
 /// shard).

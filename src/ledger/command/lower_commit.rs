@@ -4,6 +4,7 @@ use super::prelude::*;
 
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::lowering::adjust_of;
+use crate::holds::item::total::TotalDelta;
 
 /// Identifies the lowering to commit or abort (home shard).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

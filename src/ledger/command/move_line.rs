@@ -5,7 +5,7 @@
 
 use super::prelude::*;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{BundleLine, CartPart, LineSite, RecordAddress};
+use crate::shop::cart::{BundleLine, CartPart, LineSite};
 
 /// Changes the line's site in its cart, or in the line of its bundle. Answers with that hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

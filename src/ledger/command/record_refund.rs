@@ -7,7 +7,6 @@
 use super::final_end::KeyEnd;
 use super::prelude::*;
 use crate::holds::record::RecordStatus;
-use crate::shop::cart::RecordAddress;
 
 /// The reason of the release.
 const REFUND_NOTE: &str = "checkout_refunded";

@@ -6,9 +6,7 @@ use crate::format::page::tagged::is_default;
 use crate::holds::hold::transitions::{HoldEffect, HoldRef};
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{
-    BundleLine, LineRef, RecordAddress, ReturnDebt, ReturnTotals, is_line_key,
-};
+use crate::shop::cart::{BundleLine, LineRef, ReturnDebt, ReturnTotals, is_line_key};
 use crate::shop::order::distant::LineTotals;
 
 /// Brings a line's returned units up to `totals`, as far as they have not shipped. Answers like

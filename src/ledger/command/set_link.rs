@@ -1,9 +1,9 @@
 //! Raises one running total of a link to another cluster. `shop/link/mod.rs` has the protocol.
 
-use super::adjust::TotalDelta;
 use super::prelude::*;
 use crate::events::MovementKind;
 use crate::holds::item::lookup::first_bucket;
+use crate::holds::item::total::TotalDelta;
 use crate::shop::link::{LINKS_MAX, LinkCounter, StockId};
 
 /// Raises a counter to at least the given value, and changes the item's total by the difference.

@@ -8,7 +8,7 @@ use crate::format::page::tagged::is_default;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{RecordAddress, line_number};
+use crate::shop::cart::line_number;
 use crate::shop::order::Carried;
 use crate::shop::order::distant::LineTotals;
 use crate::shop::order::typed::HoldKind;

@@ -104,8 +104,9 @@ struct PlacementRun<'a> {
     available: u64,
     /// Available plus due units.
     free: u64,
-    /// The units and the number of holds placed so far.
-    sold: (u64, u64),
+    /// The units and the holds that the run has granted so far.
+    units: u64,
+    holds: u64,
 }
 
 #[doc(hidden)]
@@ -209,9 +210,9 @@ impl Ledger {
                 }
             }
         }
-        if run.sold.1 > 0 {
+        if run.holds > 0 {
             bucket.add_run_totals(&run, context);
-            context.placed_in_runs = context.placed_in_runs.saturating_add(run.sold.1);
+            context.placed_in_runs = context.placed_in_runs.saturating_add(run.holds);
         }
         let count = slot_order.len();
         context.slot_order = slot_order;
@@ -311,7 +312,8 @@ impl Ledger {
             tagger: Tagger::new(&id, &self.context.settings.tag_key, self.recovery_before(now)),
             available: bucket.stock.available(),
             free: bucket.free(now),
-            sold: (0, 0),
+            units: 0,
+            holds: 0,
         })
     }
 }
@@ -396,19 +398,19 @@ impl Bucket {
         let contribution = Contribution::of_hold(member.quantity, run.terms.expires_at.0);
         self.update_slot(slot, sequence, buyer, Contribution::default(), contribution, context);
         if let Some(events) = &mut context.events {
-            if run.sold.1 == 0 {
+            if run.holds == 0 {
                 events.begin_run(self.key, &run.template);
             }
             events.placed_in_run((slot, sequence), member.quantity, member.buyer, member.reference);
         }
         run.available = run.available.saturating_sub(member.quantity);
-        run.sold.0 = run.sold.0.saturating_add(member.quantity);
-        run.sold.1 = run.sold.1.saturating_add(1);
+        run.units = run.units.saturating_add(member.quantity);
+        run.holds = run.holds.saturating_add(1);
         Some(sequence)
     }
 
     fn add_run_totals(&mut self, run: &PlacementRun<'_>, context: &LedgerContext) {
-        let (units, holds) = run.sold;
+        let PlacementRun { units, holds, .. } = *run;
         self.stock.hold(units);
         shift(&mut self.holds.counts.held, holds, 0, &mut self.fault);
         self.holds.deadlines.add(run.terms.expires_at.0, units);

@@ -6,7 +6,7 @@ use crate::entry::finish::is_conserved;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::slot::HoldSlot;
-use crate::stock::TransferCounters;
+use crate::stock::{TakenUnits, TransferCounters};
 use crate::{BucketId, Found, ItemNumber, Ledger, NameRef, UnixMs};
 
 /// After this many holds, the query stops at the end of the current slot. Each query may cost a
@@ -147,9 +147,9 @@ impl Ledger {
                     sold = sold.saturating_add(summary.sold);
                 }
                 let shipped = recount_shipped(slot);
-                if (held, sold) != slot.units || shipped != slot.shipped {
+                if (TakenUnits { held, sold }) != slot.units || shipped != slot.shipped {
                     let less = |counted: u64, kept: u64| counted.wrapping_sub(kept) as i64;
-                    let (held, sold) = (less(held, slot.units.0), less(sold, slot.units.1));
+                    let (held, sold) = (less(held, slot.units.held), less(sold, slot.units.sold));
                     let shipped = less(shipped, slot.shipped);
                     recount.astray.push(CountMismatch { bucket: at, held, sold, shipped });
                 }
@@ -175,8 +175,8 @@ impl Ledger {
             AuditSource::SlotSums => {
                 due = bucket.due(now);
                 for (_, slot) in bucket.holds.slots.iter() {
-                    held = held.saturating_add(slot.units.0);
-                    sold = sold.saturating_add(slot.units.1);
+                    held = held.saturating_add(slot.units.held);
+                    sold = sold.saturating_add(slot.units.sold);
                 }
             }
         }

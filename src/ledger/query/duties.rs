@@ -43,7 +43,7 @@ impl Bucket {
     pub(crate) fn has_duties(&self, item: &StoredItem) -> bool {
         self.must_tell_orders
             || (!item.record.retired
-                && (self.stock.in_transit() > 0 || self.owes_write_offs() || self.must_drain(item)))
+                && (self.stock.unsettled() > 0 || self.owes_write_offs() || self.must_drain(item)))
     }
 
     fn must_drain(&self, item: &StoredItem) -> bool {
@@ -90,7 +90,7 @@ impl Ledger {
             received: stock.received(),
             written_off: stock.written_off(),
             credits: stock.credits(),
-            in_transit: stock.in_transit(),
+            in_transit: stock.unsettled(),
             pairs: pairs.collect(),
         }
     }

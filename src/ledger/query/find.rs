@@ -156,7 +156,7 @@ impl Ledger {
             available: bucket.sellable(now),
             held: bucket.live(now),
             sold: bucket.stock.sold(),
-            in_transit_out: bucket.stock.in_transit(),
+            in_transit_out: bucket.stock.unsettled(),
             earmarked: bucket.earmarked(now),
         });
         Availability {
@@ -187,7 +187,7 @@ pub(super) struct HoldFilter<'a> {
 impl HoldFilter<'_> {
     /// Returns whether a slot has no match, however many sales it keeps.
     pub(super) fn skips(&self, slot: &HoldSlot) -> bool {
-        self.state == Some(HoldState::Held) && slot.units.0 == 0
+        self.state == Some(HoldState::Held) && slot.units.held == 0
     }
 
     pub(super) fn names(&self, record: &HoldRecord<'_>, now: u64) -> bool {

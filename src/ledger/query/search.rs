@@ -94,7 +94,7 @@ impl Ledger {
                     if Some(here) < start {
                         continue;
                     }
-                    if (only_unshipped && records.shipped == records.units.1)
+                    if (only_unshipped && records.shipped == records.units.sold)
                         || filter.skips(records)
                     {
                         left = left.saturating_sub(1);

@@ -4,7 +4,6 @@
 //! feature. Each feature derives a *share* from a record: the record's entry in that feature's
 //! index. A change replaces the old share by the new one.
 
-use super::cart::RecordAddress;
 use super::cart::index::CartShare;
 use super::order::OrderPosition;
 use super::order::erased::ErasedLine;
@@ -13,6 +12,7 @@ use super::seats::UnitShare;
 use super::shelf::claims::Claim;
 use super::shelf::shipments::ShipShare;
 use super::waiting::WaitListEntry;
+use crate::RecordAddress;
 use crate::context::LedgerContext;
 use crate::holds::bucket::Bucket;
 use crate::holds::record::{HoldRecord, RecordStatus};

@@ -1,8 +1,8 @@
 //! Transfers units between two buckets of an item: send, accept, settle. `mod.rs` has the argument.
 //!
-//! Each step has a check, which changes nothing, and an effect, which cannot fail. The leaders
-//! choose the size of a transfer and its bound (`server/transfer/`). Every replica checks both when
-//! it applies the entry.
+//! Each step has a check, which changes nothing, and an effect, which cannot fail. The
+//! proposer chooses the size of a transfer and its bound (`server/transfer/exchange.rs`). Every
+//! replica checks the size against the bound that the command brings.
 
 use super::{StockCounters, shift};
 use crate::compact::SmallMap;
@@ -26,7 +26,7 @@ pub(crate) struct TransferCounters {
 
 impl TransferCounters {
     /// Returns the units that are sent and not yet settled.
-    pub(crate) fn in_transit(&self) -> u64 {
+    pub(crate) fn unsettled(&self) -> u64 {
         self.sent.saturating_sub(self.acked)
     }
 }
@@ -113,8 +113,8 @@ impl StockCounters {
             return Err(TransferRefusal::LargerThanBound);
         }
         let settled_now = request.acked.saturating_sub(self.pair(request.to).acked);
-        let still_in_transit = self.in_transit().saturating_sub(settled_now);
-        if still_in_transit.saturating_add(request.quantity) > request.bound {
+        let still_unsettled = self.unsettled().saturating_sub(settled_now);
+        if still_unsettled.saturating_add(request.quantity) > request.bound {
             return Err(TransferRefusal::TooMuchInTransit);
         }
         Ok(())
@@ -187,9 +187,10 @@ impl StockCounters {
         self.pairs.or_default(to).acked = accepted;
     }
 
-    /// Returns the units that this bucket has sent and not yet settled.
-    pub(crate) fn in_transit(&self) -> u64 {
-        self.pairs.values().map(TransferCounters::in_transit).fold(0, u64::saturating_add)
+    /// Returns the units that this bucket has sent and not yet settled. They include all its units
+    /// in transit, and perhaps some that have arrived.
+    pub(crate) fn unsettled(&self) -> u64 {
+        self.pairs.values().map(TransferCounters::unsettled).fold(0, u64::saturating_add)
     }
 
     /// Returns the units sent to all buckets.

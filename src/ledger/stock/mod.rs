@@ -32,7 +32,12 @@
 //! ```
 //!
 //! The last term is the stock *in transit*. By 2 it is never negative, so held + sold ≤ total,
-//! whichever messages are lost. Nobody can buy units in transit, so a donor has a bound on them.
+//! whichever messages are lost. Nobody can buy units in transit, so a donor has a bound on its
+//! unsettled units.
+//!
+//! Two cases need more. The item's stored total is higher until all write-offs are reported
+//! (`total.rs`). And a restore can put one shard further back than another, so it mends the pairs
+//! of running totals before anything sells (`server/offline/recover/transfers.rs`).
 //!
 //! | file | job |
 //! |---|---|

@@ -7,11 +7,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A region of an item at its creation.
+/// The quota, the floor and the number of buckets of one region.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 // Released: its public shape is fixed.
 pub struct RegionPlan {
-    /// Units of the total that the region starts with; the quotas of all regions sum to the total.
+    /// The region's share of the total. All quotas sum to the total at the item's creation, and to
+    /// at most the total later.
     pub quota: u64,
     /// Units that other regions may not take.
     pub floor: u64,

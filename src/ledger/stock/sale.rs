@@ -5,7 +5,7 @@
 use super::{StockCounters, shift};
 use crate::planted::{Fault, planted};
 
-/// The units that one hold has taken from its bucket.
+/// The units that one or more holds have taken from their bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct TakenUnits {
     pub(crate) held: u64,

@@ -55,7 +55,7 @@ fn repeated_request_sends_nothing() {
     let mut donor = stock(20, 0);
     assert_eq!(send(&mut donor, request(3)), Ok(Parcel { units: 3, floor: 0 }));
     assert_eq!(send(&mut donor, request(3)), Err(TransferRefusal::CountersDiffer));
-    assert_eq!((donor.available(), donor.in_transit()), (17, 3));
+    assert_eq!((donor.available(), donor.unsettled()), (17, 3));
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn bound_covers_all_receivers_until_they_settle() {
     send(&mut donor, to_another).expect("one unit has arrived");
     let settling = SendRequest { acked: 7, if_sent: 7, ..request(6) };
     send(&mut donor, settling).expect("the request settles the first transfer");
-    assert_eq!(donor.in_transit(), 10);
+    assert_eq!(donor.unsettled(), 10);
 }
 
 #[test]

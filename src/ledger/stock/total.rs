@@ -1,9 +1,9 @@
 //! Counts the units that enter and leave an item.
 //!
-//! Only the home shard changes an item's total, so only bucket 0 receives units. Any bucket can
-//! write units off. Another bucket then *reports* its running total of write-offs to bucket 0, and
-//! the item's total falls by the difference. That bucket keeps the acknowledged figure under its
-//! own number.
+//! Only the home shard changes an item's total, so new units enter only at bucket 0. Any bucket
+//! can write units off. Another bucket then *reports* its running total of write-offs to bucket 0,
+//! and the item's total falls by the difference. The reporting bucket keeps the acknowledged figure
+//! under its own number.
 
 use super::StockCounters;
 use crate::ids::BucketId;

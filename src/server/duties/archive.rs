@@ -9,10 +9,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::shop::cart::RecordAddress;
 use holdfast_ledger::shop::order::ArchiveCursor;
 use holdfast_ledger::{
-    ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Ledger, Precheck, ShardId, UnixMs,
+    ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Ledger, Precheck, RecordAddress,
+    ShardId, UnixMs,
 };
 use tokio::sync::watch;
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use holdfast_ledger::shop::cart::{LineRef, RecordAddress, ReturnDelivery};
-use holdfast_ledger::{Answer, Command, HoldView, ShardId};
+use holdfast_ledger::shop::cart::{LineRef, ReturnDelivery};
+use holdfast_ledger::{Answer, Command, HoldView, RecordAddress, ShardId};
 use tokio::sync::watch;
 
 use crate::routing::Router;

@@ -17,9 +17,11 @@ use crate::format::page::{PageId, PageKind};
 use crate::holds::item::ItemKey;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{BundleLine, CartPart, LineSite, RecordAddress};
+use crate::shop::cart::{BundleLine, CartPart, LineSite};
 use crate::shop::order::change::OrderChanges;
-use crate::{HomeRule, Homes, Ledger, PageKey, ROSTER_SHARD, Settings, ShardId, Turn};
+use crate::{
+    HomeRule, Homes, Ledger, PageKey, ROSTER_SHARD, RecordAddress, Settings, ShardId, Turn,
+};
 
 /// The pages that are encoded at a time.
 const CUT_PAGES: usize = 1_024;

@@ -370,8 +370,8 @@ fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
     }
     let (mut held, mut sold) = (0_u64, bucket.stock.sold_forgotten());
     for (_, slot) in bucket.holds.allocated().into_iter().flat_map(|it| it.slots.iter_mut_from(0)) {
-        held = held.saturating_add(slot.units.0);
-        sold = sold.saturating_add(slot.units.1);
+        held = held.saturating_add(slot.units.held);
+        sold = sold.saturating_add(slot.units.sold);
         slot.first_receipt();
         slot.first_sale();
     }

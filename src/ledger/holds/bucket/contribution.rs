@@ -127,8 +127,8 @@ impl Bucket {
         let Some(records) = self.holds.slots.get_mut(slot) else {
             return;
         };
-        shift(&mut records.units.0, after.held, before.held, &mut self.fault);
-        shift(&mut records.units.1, after.sold, before.sold, &mut self.fault);
+        shift(&mut records.units.held, after.held, before.held, &mut self.fault);
+        shift(&mut records.units.sold, after.sold, before.sold, &mut self.fault);
         if let Some(buyer) = buyer
             && before.share() != after.share()
         {

@@ -26,11 +26,10 @@ use crate::format::page::{PageId, PageKind};
 use crate::holds::record::summary::status_of;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::holds::slot::HoldSlot;
-use crate::shop::cart::RecordAddress;
 use crate::shop::seats::Hall;
 use crate::shop::shelf::TrackedShelf;
 use crate::stock::StockCounters;
-use crate::{BucketRef, RegionOrdinal};
+use crate::{BucketRef, RecordAddress, RegionOrdinal};
 
 /// One hour in ms. Records placed in the same hour are forgotten together.
 pub(crate) const HOUR_MS: u64 = 3_600_000;

@@ -19,10 +19,9 @@ use crate::holds::item::ItemKey;
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::planted::{Fault, planted};
-use crate::shop::cart::RecordAddress;
 use crate::shop::cart::index::CartShare;
 use crate::shop::order::payment::PayBy;
-use crate::{BucketRef, ItemName, Ledger, NameRef, UnixMs};
+use crate::{BucketRef, ItemName, Ledger, NameRef, RecordAddress, UnixMs};
 
 /// How long an item's records are kept after the hour of their placement, in ms.
 #[derive(Debug, Clone, Copy)]

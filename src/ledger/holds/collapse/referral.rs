@@ -17,15 +17,17 @@
 //! | `b` again | refers it, with `sold: 3` | finds the record, and replays it |
 //! | `c`, for 1 unit | refers it, with `sold: 3` | counts 3 + 1 units, and refuses |
 //! | `a`, straight to the home shard | is not asked | has no record or referral: `NotOwner` |
+//! | a new key, straight to the home shard | is not asked | cannot tell it from `a`: `NotOwner` |
 //!
-//! Without that last refusal, `a` would buy a second time.
+//! Without those last refusals, `a` would buy a second time.
 //!
 //! A referral takes three steps. The dormant bucket stores nothing in any of them.
 //!
 //! 1. The owner's shard finds no record ([`Ledger::locate_collapsed`]), and refuses the command
 //!    with [`Refusal::Referred`] ([`Ledger::admit_key`]).
 //! 2. The caller's node adds the referral to the command ([`Command::referred`]), and sends that to
-//!    the home shard. It saves step 1 if its own replica can refer ([`Ledger::referral_of`]).
+//!    the home shard. It saves step 1 if its own replica can refer ([`Ledger::referral_of`]) and
+//!    counts no units of the buyer. A lagging replica might count units that are released by now.
 //! 3. The home shard runs the same two functions. Now `admit_key` returns a location in bucket 0
 //!    that has the referral's counts, and the check of the limit adds them.
 //!

@@ -25,13 +25,13 @@ use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::line_check::{Exemptions, LineClaim};
-use crate::shop::cart::{CartPart, LinePart, RecordAddress};
+use crate::shop::cart::{CartPart, LinePart};
 use crate::shop::seats::{UnitChoice, UnitIds};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
     Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
     NameRef, Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef,
-    QUANTITY_MAX, Refusal, ScopeRef, validate,
+    QUANTITY_MAX, RecordAddress, Refusal, ScopeRef, validate,
 };
 
 /// The note of a recorded sale, and the key of the operations that record one. Stored data has it.

@@ -24,12 +24,12 @@ use crate::holds::item::StoredItem;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::planted::{Fault, planted};
-use crate::shop::cart::{CartPart, LinePart, RecordAddress, ReturnTotals};
+use crate::shop::cart::{CartPart, LinePart, ReturnTotals};
 use crate::shop::seats::UnitIds;
 use crate::validate::{self, Checked, check_retry, infeasible, refuse, require};
 use crate::{
     Answer, Demand, HoldId, HoldRules, Ledger, Obstacle, PlaceOptions, PlacePlan, PlaceRef,
-    Refusal, ReturnOptions,
+    RecordAddress, Refusal, ReturnOptions,
 };
 
 /// The sold units that a placement gives back.

@@ -13,9 +13,9 @@ use super::paid::PAID_NOTE;
 use super::replace::Successor;
 use super::transitions::HoldRef;
 use crate::holds::record::{HoldOperation, HoldRecord, RecordStatus};
-use crate::shop::cart::{CartPart, LinePart, RECOVERY_NOTE, RecordAddress};
+use crate::shop::cart::{CartPart, LinePart, RECOVERY_NOTE};
 use crate::validate::{Checked, refuse};
-use crate::{HoldId, Ledger, Refusal, ScopeRef, unquoted};
+use crate::{HoldId, Ledger, RecordAddress, Refusal, ScopeRef, unquoted};
 
 /// The most substitutes of one key. An interrupted cart lapses, and uses up one of them.
 const SUBSTITUTES_MAX: usize = 8;

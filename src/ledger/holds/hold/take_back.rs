@@ -3,10 +3,10 @@
 use super::transitions::HoldRef;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::OwnedParts;
-use crate::shop::cart::{PartSite, RecordAddress, ReturnTotals};
+use crate::shop::cart::{PartSite, ReturnTotals};
 use crate::shop::shelf::shipments::{CameBack, Unsent};
 use crate::validate::{Checked, invalid, refuse};
-use crate::{Answer, HoldView, Ledger, Refusal, ReturnOptions};
+use crate::{Answer, HoldView, Ledger, RecordAddress, Refusal, ReturnOptions};
 
 impl ReturnOptions {
     /// Refuses a return of more than the `most` units that these options can take from a hold.

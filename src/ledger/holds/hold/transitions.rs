@@ -14,10 +14,12 @@ use crate::holds::record::{
     HoldOperation, HoldRecord, NO_OP_RECEIPTS_MAX, OperationReceipt, RecordStatus,
 };
 use crate::planted::{Fault, planted};
-use crate::shop::cart::{CartPart, RecordAddress};
+use crate::shop::cart::CartPart;
 use crate::shop::seats::UnitIds;
 use crate::validate::{Checked, answer_now, check_retry, invalid, refuse};
-use crate::{Answer, BucketRef, Demand, HoldId, HoldView, Ledger, Refusal, validate};
+use crate::{
+    Answer, BucketRef, Demand, HoldId, HoldView, Ledger, RecordAddress, Refusal, validate,
+};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HoldRef<'a> {

@@ -19,6 +19,7 @@ mod regions;
 pub(crate) mod revisions;
 pub(crate) mod sale_window;
 pub(crate) mod settings;
+pub(crate) mod total;
 pub(crate) mod view;
 
 use std::sync::Arc;

@@ -9,7 +9,10 @@ pub(crate) mod summary;
 
 use self::encoding::OperationReceipts;
 use self::parts::RecordParts;
-use crate::{HoldRules, HoldState, ReturnOptions};
+use crate::{BucketRef, HoldRules, HoldState, ReturnOptions};
+
+/// A record's bucket, slot and sequence.
+pub type RecordAddress = (BucketRef, u16, u64);
 
 /// The maximum number of operation receipts per hold.
 pub(crate) const OPERATIONS_MAX: usize = 40;

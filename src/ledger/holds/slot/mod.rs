@@ -29,6 +29,7 @@ use crate::format::page::dirty::CutStatus;
 use crate::holds::key::hashes::{KeyIndex, full_sequence};
 use crate::holds::record::HoldRecord;
 use crate::holds::record::summary::{RecordSummary, key_and_buyer_of};
+use crate::stock::TakenUnits;
 
 /// The maximum number of one buyer's holds checked for expiry. The rest count as unexpired.
 const BUYERS_HOLDS_MAX: usize = 1_024;
@@ -38,7 +39,7 @@ const BUYERS_HOLDS_MAX: usize = 1_024;
 pub(crate) struct HoldSlot {
     pub(crate) next: u64,
     /// Units held (due ones included) and sold by its records.
-    pub(crate) units: (u64, u64),
+    pub(crate) units: TakenUnits,
     /// Units shipped by its records.
     pub(crate) shipped: u64,
     /// Records by the keys of their operations.
@@ -61,7 +62,7 @@ impl HoldSlot {
         let form = Small(SmallSlot::default());
         HoldSlot {
             next,
-            units: (0, 0),
+            units: TakenUnits::default(),
             shipped: 0,
             operations: LazyBox::default(),
             forget_from: 1,

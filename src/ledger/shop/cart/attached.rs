@@ -3,11 +3,14 @@
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::{LineKeys, LinePart, PlainHoldView, RecordAddress};
+use super::{LineKeys, LinePart, PlainHoldView};
 use crate::format::page::tagged::is_default;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::parts::PartTag;
-use crate::{Answer, HoldFacts, HoldId, HoldState, HoldView, ItemName, Ledger, Refusal, UnixMs};
+use crate::{
+    Answer, HoldFacts, HoldId, HoldState, HoldView, ItemName, Ledger, RecordAddress, Refusal,
+    UnixMs,
+};
 
 /// The records of a cart's lines that a command has met, in the order of their numbers.
 pub(super) type LineAddresses = SmallVec<[RecordAddress; 4]>;

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{CartPart, KEY_SEPARATOR, LinePart, LineRef, RecordAddress};
+use super::{CartPart, KEY_SEPARATOR, LinePart, LineRef};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::paid::Shards;
-use crate::{BucketRef, HoldId, HoldState, HoldView, Ledger, UnixMs};
+use crate::{BucketRef, HoldId, HoldState, HoldView, Ledger, RecordAddress, UnixMs};
 
 /// A cart of which some holds are sold and others are not.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

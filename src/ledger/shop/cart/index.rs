@@ -13,10 +13,7 @@ use super::{CartProgress, LinePart};
 use crate::holds::bucket::HOUR_MS;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::planted::{Fault, planted};
-use crate::{BucketRef, HoldId, HoldView, Ledger, NameRef, UnixMs};
-
-/// A record's bucket, slot and sequence.
-pub type RecordAddress = (BucketRef, u16, u64);
+use crate::{BucketRef, HoldId, HoldView, Ledger, NameRef, RecordAddress, UnixMs};
 
 impl HoldId {
     /// Returns the place of the hold's record, whether or not the id is genuine.

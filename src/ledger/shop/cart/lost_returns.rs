@@ -3,11 +3,13 @@
 
 use super::bundle::{BundleLine, PartSite};
 use super::returns::{ReturnDebt, ReturnDelivery, ReturnTotals};
-use super::{LinePart, RecordAddress, line_number};
+use super::{LinePart, line_number};
 use crate::holds::record::HoldRecord;
 use crate::shop::order::Carried;
 use crate::shop::order::distant::{DistantLines, SeenTotals};
-use crate::{Command, HoldView, Ledger, LineNote, NoteLines, Return, ReturnOptions, Ship};
+use crate::{
+    Command, HoldView, Ledger, LineNote, NoteLines, RecordAddress, Return, ReturnOptions, Ship,
+};
 
 /// A return that a bundle's shard has lost, and that a part proves.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -41,7 +41,6 @@ pub(crate) use self::bundle::check_size;
 pub(crate) use self::bundle::{BundleFacts, BundleLine, BundleRole, PartSite};
 pub use self::bundle::{BundlePart, PART_UNITS_MAX};
 pub use self::driver::{CartDriver, CartOrder, CartOutcome, CartStep, CartSurvey, LineRefusal};
-pub use self::index::RecordAddress;
 pub(crate) use self::line_set::LineSet;
 pub use self::lost_returns::{LostReturn, reconcile_returns, reconcile_totals};
 pub use self::new_lines::WholeLine;

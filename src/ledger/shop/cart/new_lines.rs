@@ -4,9 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bundle::{AddedLine, Expansion, fingerprint};
 use super::line_check::{BucketCredit, Exemptions, LineClaim};
-use super::{
-    BundleRole, CartRole, CartTerms, LineKeys, LinePart, RecordAddress, UNPLACED_LINE_KEY,
-};
+use super::{BundleRole, CartRole, CartTerms, LineKeys, LinePart, UNPLACED_LINE_KEY};
 use crate::format::page::tagged::is_default;
 use crate::format::page::value;
 use crate::holds::bucket::Bucket;
@@ -15,8 +13,8 @@ use crate::shop::seats::UnitChoice;
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::{Checked, require};
 use crate::{
-    Answer, BucketRef, HoldId, Ledger, NameRef, Place, PlaceOptions, PlacePlan, PlaceRef, Referral,
-    Refusal,
+    Answer, BucketRef, HoldId, Ledger, NameRef, Place, PlaceOptions, PlacePlan, PlaceRef,
+    RecordAddress, Referral, Refusal,
 };
 
 /// A line of a whole cart. It has the cart's tenant and buyer.

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use super::broken::{BrokenCart, broken_carts};
 use super::index::CartShare;
-use super::{LinePart, LineRef, LineSite, RecordAddress, line_key};
+use super::{LinePart, LineRef, LineSite, line_key};
 use crate::collect::CollectTree;
 use crate::shop::paid::cart_id;
 use crate::{
     Answer, Batch, BucketId, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger,
-    LogIndex, MoveLine, Precheck, Release,
+    LogIndex, MoveLine, Precheck, RecordAddress, Release,
 };
 
 /// The key and the note of the operations that a recovery performs.

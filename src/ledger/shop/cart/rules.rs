@@ -1,8 +1,6 @@
 //! The rules that carts and lines add to placements and to operations on holds.
 
-use super::{
-    CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LineRef, LineSite, RecordAddress, is_line_key,
-};
+use super::{CartPart, CartRole, CartTerms, GATHERING_MS_MAX, LineRef, LineSite, is_line_key};
 use crate::holds::hold::grant::KeyLocation;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::StoredItem;
@@ -13,7 +11,9 @@ use crate::planted::{Fault, planted};
 use crate::shop::order::typed::HoldKind;
 use crate::shop::shelf::shipments::NeverShips;
 use crate::validate::{Checked, answer_now, check_retry, invalid, refuse, require};
-use crate::{Answer, HoldId, Ledger, NameRef, Place, PlacePlan, PlaceRef, Refusal, UnixMs};
+use crate::{
+    Answer, HoldId, Ledger, NameRef, Place, PlacePlan, PlaceRef, RecordAddress, Refusal, UnixMs,
+};
 
 impl HoldRecord<'_> {
     pub(crate) fn sell_all(&mut self) {

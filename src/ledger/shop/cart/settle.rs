@@ -5,11 +5,11 @@
 //! other shards, and the carts beyond the entry's budget.
 
 use super::attached::LineAddresses;
-use super::{CartPart, CartProgress, LineKeys, LineSite, RecordAddress};
+use super::{CartPart, CartProgress, LineKeys, LineSite};
 use crate::holds::hold::transitions::Transition;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::{Answer, Ledger};
+use crate::{Answer, Ledger, RecordAddress};
 
 /// The most lines that one entry settles, at a few microseconds each. Part of the log format.
 pub(super) const SETTLED_LINES_MAX: usize = 4_096;

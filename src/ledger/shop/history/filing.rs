@@ -9,9 +9,9 @@ use crate::format::page::{PageId, PageKind};
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::ItemKey;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::shop::cart::{LinePart, RecordAddress};
+use crate::shop::cart::LinePart;
 use crate::shop::shelf::shipments::Shipped;
-use crate::{ARCHIVED_RECORDS_MAX, UnixMs};
+use crate::{ARCHIVED_RECORDS_MAX, RecordAddress, UnixMs};
 
 /// The size of the largest row, in bytes. A recall carries it through the log.
 pub(super) const ROW_BYTES_MAX: usize = 128 << 10;

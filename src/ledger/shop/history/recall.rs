@@ -13,9 +13,8 @@ use super::{FiledHit, RowId};
 use crate::holds::bucket::retention::KeptUntil;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
-use crate::shop::cart::RecordAddress;
 use crate::shop::shelf::shipments::Shipped;
-use crate::{Command, Ledger, Recall, ShardId};
+use crate::{Command, Ledger, Recall, RecordAddress, ShardId};
 
 /// The record part of a record that has been filed before.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

@@ -22,10 +22,11 @@ use crate::holds::collapse::ReferredHold;
 use crate::holds::item::{AdjustmentRecord, ItemKey};
 use crate::holds::key::hashes::SlotHasher;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::shop::cart::RecordAddress;
 use crate::shop::order::OrderPosition;
 use crate::shop::order::references::references;
-use crate::{BucketRef, HoldId, NameRef, RegionOrdinal, SearchPoint, Settings, unquoted};
+use crate::{
+    BucketRef, HoldId, NameRef, RecordAddress, RegionOrdinal, SearchPoint, Settings, unquoted,
+};
 
 /// The first byte of a key. Zero is left to the index for its own entries.
 #[derive(Debug, Clone, Copy)]

@@ -12,8 +12,7 @@ use super::RecordPlace;
 use crate::format::page::varint::{VarintReader, put_bytes, put_u64};
 use crate::format::page::{PageId, PageKind};
 use crate::holds::record::HoldRecord;
-use crate::shop::cart::RecordAddress;
-use crate::{BucketId, ItemNumber, ShardId};
+use crate::{BucketId, ItemNumber, RecordAddress, ShardId};
 
 /// The first bytes of a volume. The last is the version of the format.
 pub(super) const MAGIC: &[u8] = b"HLDV\x01";

@@ -59,7 +59,12 @@ pub struct LinkRound {
     supplied: Vec<usize>,
 }
 
-type RegionRef<'a> = (usize, &'a ItemLinks);
+/// A region that has answered, and its position in the round's list.
+#[derive(Clone, Copy)]
+struct RegionRef<'a> {
+    at: usize,
+    links: &'a ItemLinks,
+}
 
 impl LinkRound {
     /// Begins a round from fresh reads, with `None` for a region that could not be read. Without
@@ -111,66 +116,70 @@ impl LinkRound {
 
     /// Returns the call that sends all free units of one region to another, if it can send any.
     pub fn send_all(&self, from: usize, to: usize) -> Option<LinkCall> {
-        let find = |region: usize| self.known().find(|(at, _)| *at == region);
-        let donor = find(from).filter(|(_, donor)| donor.state != LinkState::Closed)?;
-        send(LinkPurpose::Level, donor, find(to)?, donor.1.free)
+        let find = |region: usize| self.known().find(|known| known.at == region);
+        let donor = find(from).filter(|donor| donor.links.state != LinkState::Closed)?;
+        send(LinkPurpose::Level, donor, find(to)?, donor.links.free)
     }
 
     fn known(&self) -> impl Iterator<Item = RegionRef<'_>> {
-        self.regions.iter().enumerate().filter_map(|(at, links)| Some((at, links.as_ref()?)))
+        let regions = self.regions.iter().enumerate();
+        regions.filter_map(|(at, links)| Some(RegionRef { at, links: links.as_ref()? }))
     }
 
-    fn peers_of<'a>(&'a self, (_, own): RegionRef<'a>) -> impl Iterator<Item = RegionRef<'a>> {
-        self.known().filter(|(_, peer)| peer.stock_id != own.stock_id)
+    fn peers_of<'a>(&'a self, own: RegionRef<'a>) -> impl Iterator<Item = RegionRef<'a>> {
+        self.known().filter(move |peer| peer.links.stock_id != own.links.stock_id)
     }
 
     fn level(&self) -> Option<LinkCall> {
         let Levelling { low, keep } = self.levelling?;
-        let stock = self.known().map(|(_, it)| it.total).fold(0, u64::saturating_add);
+        let stock = self.known().map(|region| region.links.total).fold(0, u64::saturating_add);
         // A debtor would sell the units before it pays with them.
-        let is_short = |own @ (at, links): &RegionRef<'_>| {
+        let is_short = |own: &RegionRef<'_>| {
+            let RegionRef { at, links } = own;
             links.state == LinkState::Open
                 && links.free < low
                 && !self.supplied.contains(at)
-                && self.peers_of(*own).all(|(_, peer)| links.owed_to(peer) == 0)
+                && self.peers_of(*own).all(|peer| links.owed_to(peer.links) == 0)
         };
         let transfers = self.known().filter(is_short).filter_map(|receiver| {
             let sells =
-                |(_, it): &RegionRef<'_>| matches!(it.state, LinkState::Open | LinkState::Over);
+                |it: &RegionRef<'_>| matches!(it.links.state, LinkState::Open | LinkState::Over);
             // A region whose sale is over has no use for its units: it gives first, and keeps none.
             let has_leftovers = |it: &ItemLinks| it.state == LinkState::Over && it.free > 0;
             let donors = self.peers_of(receiver).filter(sells);
-            let donor = donors.max_by_key(|(_, it)| (has_leftovers(it), it.free))?;
-            let half = donor.1.free.saturating_sub(receiver.1.free) / 2;
-            let spare = half.min(donor.1.free.saturating_sub(keep));
-            let units = if has_leftovers(donor.1) { donor.1.free } else { spare };
+            let donor = donors.max_by_key(|it| (has_leftovers(it.links), it.links.free))?;
+            let half = donor.links.free.saturating_sub(receiver.links.free) / 2;
+            let spare = half.min(donor.links.free.saturating_sub(keep));
+            let units = if has_leftovers(donor.links) { donor.links.free } else { spare };
             let units = units.min(stock.div_ceil(TRANSFER_PARTS));
-            Some((receiver.1.free, send(LinkPurpose::Level, donor, receiver, units)?))
+            Some((receiver.links.free, send(LinkPurpose::Level, donor, receiver, units)?))
         });
         transfers.min_by_key(|(free, _)| *free).map(|(_, call)| call)
     }
 }
 
 fn repair(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
-    let can_pay = if own.1.state == LinkState::Closed { 0 } else { own.1.free };
-    send(LinkPurpose::Repair, own, peer, own.1.owed_to(peer.1).min(can_pay))
+    let can_pay = if own.links.state == LinkState::Closed { 0 } else { own.links.free };
+    send(LinkPurpose::Repair, own, peer, own.links.owed_to(peer.links).min(can_pay))
 }
 
 /// Both sides may have forgotten a transfer whose units were then sold. The donor would sell them
 /// again, so it gives even while it is paused, and keeps none.
 fn cover(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
-    let is_closed = [own.1.state, peer.1.state].contains(&LinkState::Closed);
-    send(LinkPurpose::Level, own, peer, peer.1.short().min(own.1.free)).filter(|_| !is_closed)
+    let is_closed = [own.links.state, peer.links.state].contains(&LinkState::Closed);
+    send(LinkPurpose::Level, own, peer, peer.links.short().min(own.links.free))
+        .filter(|_| !is_closed)
 }
 
 fn deliver(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
-    let (units, sent) = (peer.1.in_transit_to(own.1), peer.1.with_peer(own.1.stock_id).sent);
+    let (units, sent) =
+        (peer.links.in_transit_to(own.links), peer.links.with_peer(own.links.stock_id).sent);
     (units > 0).then(|| call(LinkPurpose::Deliver, own, peer, LinkCounter::Accepted(sent), units))
 }
 
 /// A linked item refuses an absolute total, and a restore knows that it may have debts.
 fn introduce(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
-    let is_new = own.1.links.iter().all(|link| link.peer != peer.1.stock_id);
+    let is_new = own.links.links.iter().all(|link| link.peer != peer.links.stock_id);
     is_new.then(|| call(LinkPurpose::Introduce, own, peer, LinkCounter::Accepted(0), 0))
 }
 
@@ -180,17 +189,24 @@ fn send(
     receiver: RegionRef<'_>,
     units: u64,
 ) -> Option<LinkCall> {
-    let sent = donor.1.with_peer(receiver.1.stock_id).sent.saturating_add(units);
+    let sent = donor.links.with_peer(receiver.links.stock_id).sent.saturating_add(units);
     (units > 0).then(|| call(purpose, donor, receiver, LinkCounter::Sent(sent), units))
 }
 
 fn call(
     purpose: LinkPurpose,
-    (region, own): RegionRef<'_>,
-    (peer, other): RegionRef<'_>,
+    own: RegionRef<'_>,
+    peer: RegionRef<'_>,
     counter: LinkCounter,
     units: u64,
 ) -> LinkCall {
-    let (stock_id, peer_id) = (own.stock_id, other.stock_id);
-    LinkCall { purpose, region, stock_id, peer, peer_id, counter, units }
+    LinkCall {
+        purpose,
+        region: own.at,
+        stock_id: own.links.stock_id,
+        peer: peer.at,
+        peer_id: peer.links.stock_id,
+        counter,
+        units,
+    }
 }

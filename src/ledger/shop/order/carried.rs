@@ -21,7 +21,7 @@ use crate::{Command, HoldId, HoldRules, HoldView, Ledger, Refusal};
 /// The facts of other shards that a command brings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Carried {
-    /// The distant lines that existed after the head's decision with this revision and round.
+    /// The distant lines, read while the head had this revision and round.
     Lines { revision: u64, round: u64, lines: Vec<CarriedLine> },
     /// The command acts without other shards. Examples are a line whose order is gone, and the
     /// return of a whole order whose distant lines could not be read.

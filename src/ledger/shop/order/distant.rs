@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use super::typed::OrderRef;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
-use crate::shop::cart::{LineSet, RecordAddress, ReturnTotals};
+use crate::shop::cart::{LineSet, ReturnTotals};
 use crate::validate::{Checked, require};
-use crate::{Ledger, ReturnOptions};
+use crate::{Ledger, RecordAddress, ReturnOptions};
 
 /// The most bytes of a head's parts with its totals. The rest of the 1,100 is for a whole return.
 const PARTS_BYTES_MAX: usize = 1_020;

@@ -11,10 +11,10 @@ use crate::holds::hold::transitions::{HoldRef, Transition};
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::OwnedParts;
 use crate::shop::cart::line_check::{Exemptions, LineClaim};
-use crate::shop::cart::{CartPart, LinePart, RecordAddress};
+use crate::shop::cart::{CartPart, LinePart};
 use crate::shop::seats::holds::HoldUnits;
 use crate::validate::Checked;
-use crate::{Answer, BucketRef, Confirm, Ledger, RegionOrdinal};
+use crate::{Answer, BucketRef, Confirm, Ledger, RecordAddress, RegionOrdinal};
 
 /// The plan of a late confirm for the order's lines.
 #[derive(Default)]

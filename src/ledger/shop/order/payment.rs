@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::typed::OrderRef;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
-use crate::shop::cart::{CartPart, LinePart, RecordAddress};
+use crate::shop::cart::{CartPart, LinePart};
 use crate::validate::{Checked, require};
-use crate::{Answer, HoldState, HoldView, Ledger, PlaceRef, UnixMs};
+use crate::{Answer, HoldState, HoldView, Ledger, PlaceRef, RecordAddress, UnixMs};
 
 /// The longest time for a payment, in ms: 60 days, the longest usual term of an invoice.
 pub const PAYMENT_MS_MAX: u64 = 60 * 86_400_000;
@@ -78,7 +78,7 @@ impl HoldRecord<'_> {
 
 impl Ledger {
     /// Changes a cart that has all its lines, as [`Ledger::change_at`] does. If the new `parts`
-    /// have a payment deadline, it also holds the units for that payment.
+    /// have a payment deadline, it also postpones the expiry ([`HoldRecord::await_payment`]).
     pub(crate) fn change_deadline(
         &mut self,
         at: RecordAddress,

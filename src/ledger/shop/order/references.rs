@@ -11,8 +11,7 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::key::hashes::{SlotHasher, full_sequence};
 use crate::holds::record::HoldRecord;
-use crate::shop::cart::RecordAddress;
-use crate::{BucketRef, HoldView, Ledger};
+use crate::{BucketRef, HoldView, Ledger, RecordAddress};
 
 /// A page ends once its orders have this many lines. The shard waits for the page.
 pub(crate) const PAGE_LINES_MAX: usize = 1_000;

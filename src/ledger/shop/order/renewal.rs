@@ -26,9 +26,12 @@ use crate::holds::hold::replace::{Predecessor, Successor};
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::RecordStatus;
 use crate::holds::record::parts::{PartTag, RecordPart};
-use crate::shop::cart::{CartPart, RecordAddress};
+use crate::shop::cart::CartPart;
 use crate::validate::{Checked, refuse};
-use crate::{Answer, Demand, HoldId, HoldView, Ledger, PlaceOptions, PlacePlan, PlaceRef, Refusal};
+use crate::{
+    Answer, Demand, HoldId, HoldView, Ledger, PlaceOptions, PlacePlan, PlaceRef, RecordAddress,
+    Refusal,
+};
 
 /// The record part of a renewed order: the id under which it last had all its lines.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

@@ -9,10 +9,10 @@ use super::typed::{LineRecord, OrderRef, OrderedLine};
 use crate::holds::hold::transitions::{HoldEffect, Transition};
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldOperation, RecordStatus};
-use crate::shop::cart::{RecordAddress, ReturnDebt, ReturnTotals};
+use crate::shop::cart::{ReturnDebt, ReturnTotals};
 use crate::shop::shelf::shipments::Shipped;
 use crate::validate::{Checked, refuse, require};
-use crate::{Answer, Ledger, Refusal, Return, ReturnOptions};
+use crate::{Answer, Ledger, RecordAddress, Refusal, Return, ReturnOptions};
 
 /// The lines that the return of an order can read.
 struct ReadableLines<'a> {

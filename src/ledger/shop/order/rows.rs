@@ -24,9 +24,10 @@ use super::typed::OrderRef;
 use crate::holds::bucket::Bucket;
 use crate::holds::hold::replace::{Predecessor, Successor};
 use crate::holds::hold::transitions::HoldRef;
-use crate::shop::cart::{LinePart, LineRef, RecordAddress};
+use crate::shop::cart::{LinePart, LineRef};
 use crate::{
-    ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, HoldId, ItemRef, Ledger, ShardId, UnixMs,
+    ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, HoldId, ItemRef, Ledger, RecordAddress,
+    ShardId, UnixMs,
 };
 
 /// The buckets, slots and records that one step of a search reads, to keep the read lock short.

@@ -17,10 +17,9 @@ use crate::holds::hold::replace::Successor;
 use crate::holds::hold::transitions::HoldRef;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::shop::cart::RecordAddress;
 use crate::shop::shelf::shipments::Shipped;
 use crate::validate::{Checked, answer_now, invalid, refuse};
-use crate::{Answer, HoldView, Ledger, Refusal, Ship, ShipPlan};
+use crate::{Answer, HoldView, Ledger, RecordAddress, Refusal, Ship, ShipPlan};
 
 /// A shipment reads no further exchange once it has this many of their lines.
 const EXCHANGED_LINES_MAX: usize = 100;

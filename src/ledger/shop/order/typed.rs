@@ -8,8 +8,8 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::holds::item::StoredItem;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::summary::RecordSummary;
-use crate::shop::cart::{BundleLine, CartPart, LinePart, LineRef, RecordAddress, line_key};
-use crate::{BucketRef, HoldId, Ledger, UnixMs};
+use crate::shop::cart::{BundleLine, CartPart, LinePart, LineRef, line_key};
+use crate::{BucketRef, HoldId, Ledger, RecordAddress, UnixMs};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HoldKind<'a> {

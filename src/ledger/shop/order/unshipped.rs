@@ -17,8 +17,8 @@ use crate::compact::BlockSet;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::summary::RecordSummary;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::shop::cart::{CartPart, LinePart, LineSet, LineSite, RecordAddress};
-use crate::{BucketRef, Command, HoldState, HoldView, Ledger, LineNote, NoteLines};
+use crate::shop::cart::{CartPart, LinePart, LineSet, LineSite};
+use crate::{BucketRef, Command, HoldState, HoldView, Ledger, LineNote, NoteLines, RecordAddress};
 
 #[derive(Debug, Default)]
 pub(crate) struct ShippingIndex {

@@ -26,7 +26,8 @@ pub(super) fn reference_of<'a>(rows: &[&'a PaidSale]) -> Option<&'a str> {
     rows.iter().find_map(|sale| sale.order_reference.as_deref())
 }
 
-/// Checks the order of a purchase. The error lists each row that has no hold on its own item.
+/// Checks a purchase that was placed as an order. The error lists each row that has no hold on its
+/// own item.
 pub(super) fn check_order(
     ledgers: Shards<'_>,
     carts: &PurchaseCarts<'_>,

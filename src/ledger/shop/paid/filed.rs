@@ -15,10 +15,10 @@ use super::spelling::{KeyForm, damaged_forms, loose};
 use super::{PaidSale, SalesMatch, Shards};
 use crate::holds::hold::substitutes::is_paid_key;
 use crate::holds::record::HoldRecord;
-use crate::shop::cart::{LinePart, RecordAddress};
+use crate::shop::cart::LinePart;
 use crate::shop::history::{FiledHit, KnownRecords, Sought};
 use crate::shop::order::references::references;
-use crate::{HoldView, Ledger, UnixMs};
+use crate::{HoldView, Ledger, RecordAddress, UnixMs};
 
 const MAY_BE_FORGOTTEN: &str = "it was paid so long ago that its sale may be forgotten, and a \
     forgotten sale still counts as sold. Delete the row. If the sale is really lost, empty its \

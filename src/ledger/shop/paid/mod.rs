@@ -97,7 +97,7 @@ impl LostSale {
         LostSale { sale, key: None, replaces: Vec::new(), joins_order, is_unknown: false }
     }
 
-    /// Returns whether the units are those of a row, and not a line that the file lacks.
+    /// Returns whether the shop's file has a row for these units. It may lack one for a line.
     fn has_own_row(&self) -> bool {
         self.key.is_none()
     }

@@ -7,7 +7,7 @@ use crate::{BucketId, HoldView, Ledger, SearchPoint};
 
 /// The work of one step, in records read. The shard waits for the step.
 const STEP_COST_MAX: usize = 2_048;
-/// The cost of a wanted hold, whose view takes several allocations.
+/// Building the view of a match costs as much as reading this many records.
 const HOLD_COST: usize = 32;
 
 impl Ledger {

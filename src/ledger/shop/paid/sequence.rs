@@ -30,7 +30,7 @@ impl PaymentRank {
 }
 
 #[derive(Clone, Copy)]
-struct RankedRow<'a> {
+struct RankedSale<'a> {
     rank: PaymentRank,
     sale: &'a PaidSale,
 }
@@ -49,7 +49,7 @@ impl SeatQueue {
         let mut queue = SeatQueue::default();
         let mut last_row_of_seat = BTreeMap::new();
         for current in rows_that_took_seats(sales) {
-            let RankedRow { rank, sale } = current;
+            let RankedSale { rank, sale } = current;
             for seat in &sale.seats {
                 let previous = last_row_of_seat.insert((&sale.scope.name, seat), current);
                 let Some(previous) = previous else { continue };
@@ -86,7 +86,7 @@ impl SeatQueue {
 /// Returns the rows that have bought seats, sorted by rank.
 fn rows_that_took_seats<'a>(
     sales: impl IntoIterator<Item = &'a PaidSale> + Clone,
-) -> Vec<RankedRow<'a>> {
+) -> Vec<RankedSale<'a>> {
     // A rank depends on all rows of the purchase, including those without seats.
     let with_seats = sales.clone().into_iter().filter(|sale| !sale.seats.is_empty());
     let seated_purchases = BTreeSet::from_iter(with_seats.map(PaidSale::purchase));
@@ -96,14 +96,14 @@ fn rows_that_took_seats<'a>(
         let (changes, placed): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|sale| sale.is_change());
         for &sale in &placed {
-            ranked.push(RankedRow { rank: PaymentRank::of(&placed), sale });
+            ranked.push(RankedSale { rank: PaymentRank::of(&placed), sale });
         }
         // A change is later than its order, so only a time of its own can rank it.
         for sale in changes.into_iter().filter(|change| change.paid_at.is_some()) {
-            ranked.push(RankedRow { rank: PaymentRank::of(&[sale]), sale });
+            ranked.push(RankedSale { rank: PaymentRank::of(&[sale]), sale });
         }
     }
-    ranked.retain(|RankedRow { sale, .. }| {
+    ranked.retain(|RankedSale { sale, .. }| {
         !sale.seats.is_empty() && !sale.is_refunded && sale.kind != RowKind::Part
     });
     ranked.sort_by_key(|row| row.rank);

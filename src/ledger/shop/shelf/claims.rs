@@ -15,15 +15,15 @@ use std::collections::BTreeMap;
 use super::claim_queue::{ClaimQueue, ClaimRank, FirstUncovered};
 use crate::holds::bucket::Bucket;
 use crate::holds::record::HoldRecord;
-use crate::shop::cart::{LinePart, RecordAddress};
-use crate::{BucketRef, Ledger};
+use crate::shop::cart::LinePart;
+use crate::{BucketRef, Ledger, RecordAddress};
 
 /// The queues of one shard, and the changes that the current log entry has noted for them.
 #[derive(Debug, Default)]
 pub(crate) struct ClaimIndex {
     queues: BTreeMap<BucketRef, ClaimQueue>,
-    /// The lines whose head is absent, or has another time than they have. Only their ranks can
-    /// change when a head is forgotten or recalled.
+    /// The lines whose head is absent, or whose time differs from their head's. Only their ranks
+    /// can change when a head is forgotten or recalled.
     movable: BTreeMap<LineOfOrder, RankedClaim>,
     noted: Vec<ClaimChange>,
     /// The orders with movable lines whose heads have come or gone.
@@ -151,8 +151,7 @@ impl Bucket {
     fn claims(&self) -> Vec<(RecordAddress, Claim)> {
         let mut claims = Vec::new();
         for (number, slot) in self.holds.slots.iter() {
-            let (_, sold) = slot.units;
-            if slot.shipped >= sold {
+            if slot.shipped >= slot.units.sold {
                 continue;
             }
             for (sequence, record) in slot.records_from(slot.unshipped_from()) {

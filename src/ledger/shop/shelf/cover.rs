@@ -78,12 +78,11 @@ impl HoldSlot {
     /// Returns a sequence before which every sale has left the shelf. Sales ship roughly in turn,
     /// so the newest few records usually have all units that the slot's sums still count.
     pub(crate) fn unshipped_from(&self) -> u64 {
-        let (_, sold) = self.units;
         for newest in [4, 32, 256] {
             let from = self.next.saturating_sub(newest);
             let on_shelf = self.records_from(from).map(|(_, record)| record.on_shelf());
             let accounted_for = on_shelf.fold(self.shipped, u64::saturating_add);
-            if accounted_for >= sold {
+            if accounted_for >= self.units.sold {
                 return from;
             }
         }

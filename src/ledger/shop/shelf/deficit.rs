@@ -6,10 +6,10 @@
 //! cover it. Until then that item keeps its one bucket, and refuses an absolute total, which would
 //! make the missing units real.
 
-use crate::command::TotalDelta;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
+use crate::holds::item::total::TotalDelta;
 use crate::validate::{Checked, invalid};
 use crate::{BucketRef, Ledger};
 

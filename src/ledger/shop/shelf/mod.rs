@@ -28,11 +28,11 @@ mod write_off;
 
 use serde::{Deserialize, Serialize};
 
-use crate::command::TotalDelta;
 use crate::format::page::tagged::is_default;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
+use crate::holds::item::total::TotalDelta;
 use crate::validate::{Checked, infeasible, require};
 use crate::{BucketId, Ledger, Obstacle, QUANTITY_MAX};
 

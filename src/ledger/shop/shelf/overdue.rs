@@ -5,12 +5,12 @@
 
 use crate::holds::bucket::{Bucket, HOUR_MS};
 use crate::holds::hold::transitions::HoldRef;
-use crate::shop::cart::{LinePart, RecordAddress};
-use crate::{BucketId, BucketRef, HoldId, ItemName, Ledger, UnixMs};
+use crate::shop::cart::LinePart;
+use crate::{BucketId, BucketRef, HoldId, ItemName, Ledger, RecordAddress, UnixMs};
 
 /// The longest notice, in ms: two weeks outlast a holiday.
 const NOTICE_MS_MAX: u64 = 14 * 24 * HOUR_MS;
-/// The buckets and records that one step reads, to keep the read lock short.
+/// The most buckets and records that one step may read, to keep the read lock short.
 const READS_PER_STEP: usize = 500;
 
 #[doc(hidden)]

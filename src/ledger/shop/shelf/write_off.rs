@@ -7,10 +7,9 @@ use super::{ShelfChange, TrackedShelf};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::planted::{Fault, planted};
-use crate::shop::cart::RecordAddress;
 use crate::shop::seats::UnitShare;
 use crate::validate::{Checked, require};
-use crate::{Answer, BucketId, Ledger};
+use crate::{Answer, BucketId, Ledger, RecordAddress};
 
 impl Bucket {
     /// Returns whether this bucket has write-offs that it must still report to the home shard.

@@ -108,7 +108,7 @@ fn recount_resumes_where_it_stopped_and_reports_the_bucket_that_differs() {
     assert_eq!(count(&shard.ledger, first.next).next, None);
     let bucket = shard.ledger.buckets.values_mut().next().expect("it has one");
     let slots = bucket.holds.slots.iter_mut_from(0).map(|(_, slot)| slot);
-    slots.last().expect("some slot is used").units.1 += 7;
+    slots.last().expect("some slot is used").units.sold += 7;
     assert_eq!(count(&shard.ledger, None).astray, []);
     let mismatches = count(&shard.ledger, first.next).astray;
     assert_eq!(mismatches, [CountMismatch { bucket: BucketId(0), held: 0, sold: -7, shipped: 0 }]);

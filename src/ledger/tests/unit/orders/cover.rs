@@ -2,8 +2,9 @@
 
 use super::rows::count;
 use super::*;
+use crate::RecordAddress;
 use crate::holds::bucket::Bucket;
-use crate::shop::cart::{LinePart, RecordAddress};
+use crate::shop::cart::LinePart;
 use crate::shop::shelf::cover::ShelfCover;
 use crate::tests::read_counter::records_read_by;
 
