@@ -22,6 +22,8 @@ mod pull;
 mod sales_rate;
 mod sold_out;
 mod spreading;
+#[cfg(all(test, not(feature = "sim")))]
+mod tests;
 mod timeouts;
 mod verdict_cache;
 mod waiters;

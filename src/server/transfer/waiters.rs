@@ -370,4 +370,16 @@ mod tests {
             assert_eq!(received(&mut small), None);
         });
     }
+
+    #[test]
+    fn waiter_that_needs_exactly_what_is_left_is_served_and_its_units_are_counted() {
+        crate::raft::fixtures::run(async {
+            let waiters = waiters(9);
+            let (mut first, mut second) = (wait(&waiters, 3, 10), wait(&waiters, 1, 11));
+            waiters.notify_too_little(BUCKET, 3);
+            assert_eq!(waiters.serve(BUCKET, 3), 3);
+            assert_eq!(received(&mut first), Some(WaiterNotice::Retry));
+            assert_eq!(received(&mut second), None, "the units are promised");
+        });
+    }
 }
