@@ -321,4 +321,24 @@ mod tests {
         assert!(!roster.nodes.contains_key(&NodeId(4)));
         assert_eq!(roster.next_node, 5);
     }
+
+    #[test]
+    fn replacement_of_a_node_that_is_still_there_stays_a_replacement() {
+        let mut roster = roster();
+        let operation = roster.operations.get_mut(&2).expect("it waits");
+        (operation.kind, operation.replaces) = (OperationKind::Replace, Some(NodeId(1)));
+        let before = roster.clone();
+        drop_stale_replacement(&mut roster, 2);
+        assert_eq!(roster, before);
+    }
+
+    #[test]
+    fn claim_is_refused_if_a_member_has_either_of_its_addresses() {
+        let same_peer = JoinClaim { peer_addr: "a:1".to_owned(), ..claim(4, "d") };
+        let same_http = JoinClaim { http_addr: "a:2".to_owned(), ..claim(4, "d") };
+        for claim in [same_peer, same_http] {
+            let refused = admit((&roster(), FIRST), &claim, (2, PRINT), UnixMs(10));
+            assert_eq!(refused.expect_err("it is taken").name, "address-is-free");
+        }
+    }
 }

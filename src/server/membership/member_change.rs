@@ -198,4 +198,19 @@ mod tests {
             assert_eq!(due(&roster, &membership), expected, "{named}");
         }
     }
+
+    #[test]
+    fn member_gets_a_new_address_only_with_the_log_that_it_had() {
+        let alone = group(&[&[1]], &[1]);
+        let at_new_address = |log_uuid| {
+            let mut moved = roster(&[(1, RosterRole::Voter)]);
+            let seat = moved.nodes.get_mut(&NodeId(1)).expect("it has a seat");
+            (seat.peer_addr, seat.log_uuid) = ("new:1".to_owned(), log_uuid);
+            moved
+        };
+        let moved = at_new_address([1; 16]);
+        let addresses = BTreeMap::from([(NodeId(1), member(&moved.nodes[&NodeId(1)]))]);
+        assert_eq!(due(&moved, &alone), Some(MemberChange::Addresses(addresses)));
+        assert_eq!(due(&at_new_address([2; 16]), &alone), None);
+    }
 }

@@ -7,6 +7,8 @@ mod admission;
 mod cluster_change;
 mod coordinator;
 mod execution;
+#[cfg(all(test, not(feature = "sim")))]
+mod fixtures;
 mod history;
 mod member_change;
 mod member_rpc;
@@ -20,6 +22,8 @@ mod relocation;
 mod removal;
 mod report;
 mod roster_news;
+#[cfg(all(test, not(feature = "sim")))]
+mod tests;
 mod token;
 mod upgrade;
 mod view;

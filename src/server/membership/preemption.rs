@@ -320,4 +320,36 @@ mod tests {
         assert_eq!((left.kind, left.node), (OperationKind::Remove, NodeId(3)));
         assert_eq!((left.state, left.step), (OperationState::Queued, OperationStep::Forget));
     }
+
+    #[test]
+    fn only_the_end_of_a_drain_or_the_removal_of_an_awaited_node_preempts() {
+        use {OperationKind as Kind, OperationStep as Step};
+        let undrain = |node| ClusterChange::Undrain { node: NodeId(node) };
+        // Node 2 is dead, and the other voters have no quorum without node 3.
+        for (runs, change, preempts) in [
+            ((Kind::Drain, Step::HandOver, 3, None), undrain(3), true),
+            ((Kind::Drain, Step::HandOver, 3, None), undrain(1), false),
+            ((Kind::Demote, Step::HandOver, 3, None), undrain(3), false),
+            ((Kind::Demote, Step::HandOver, 3, None), remove(3, true), false),
+            ((Kind::Remove, Step::Forget, 3, None), remove(2, true), true),
+            ((Kind::Remove, Step::Forget, 3, None), remove(1, true), false),
+            ((Kind::Remove, Step::Forget, 3, None), remove(7, true), false),
+            ((Kind::Remove, Step::Tell, 3, None), remove(2, true), false),
+            ((Kind::Replace, Step::CatchUp, 4, Some(3)), remove(2, true), false),
+        ] {
+            let seen = view(&REMOVAL, runs, &[&[1, 2, 3]], &[1, 3]);
+            let running = &seen.roster.operations[&RUNNING];
+            assert_eq!(change.supersedes(running, &seen), preempts, "{change:?} during {runs:?}");
+        }
+    }
+
+    #[test]
+    fn preempted_demotion_of_a_node_that_has_lost_its_vote_leaves_it_a_learner() {
+        let seats = [(1, RosterRole::Voter), (2, RosterRole::Voter), (3, RosterRole::Learner)];
+        let runs = (OperationKind::Demote, OperationStep::Demote, 3, None);
+        let seen = view(&seats, runs, &[&[1, 2]], &[1, 3]);
+        let after = take(&remove(2, true), &seen);
+        assert_eq!(role(&after, 3), (RosterRole::Learner, false));
+        assert_eq!(after.operations[&RUNNING].state, OperationState::Cancelled);
+    }
 }

@@ -489,4 +489,53 @@ mod tests {
         let learner = ClusterChange::Add { learner: true, valid, region: None };
         assert_eq!(plan(&learner, &seen).expect("a plan").warnings, [""; 0], "it has no vote");
     }
+
+    #[test]
+    fn queued_operation_is_judged_by_the_voters_that_it_would_leave() {
+        let mut seats = VOTERS[..3].to_vec();
+        seats.push((6, RosterRole::Learner));
+        for (kind, replaces, alive, expected) in [
+            (OperationKind::Add, None, &[1, 2, 6][..], Ok(())),
+            (OperationKind::Add, None, &[1, 2], Err("quorum")),
+            (OperationKind::Replace, Some(NodeId(3)), &[1, 2], Ok(())),
+            (OperationKind::Replace, Some(NodeId(3)), &[1, 3], Err("quorum")),
+            (OperationKind::AddLearner, None, &[1, 2], Ok(())),
+            (OperationKind::AddLearner, None, &[], Err("every-shard-has-a-leader")),
+        ] {
+            let queued = NodeOperation {
+                kind,
+                node: NodeId(6),
+                replaces,
+                state: OperationState::Queued,
+                step: holdfast_ledger::OperationStep::Learn,
+                note: String::new(),
+                ticket: None,
+                begun_at: UnixMs(1),
+                changed_at: UnixMs(1),
+            };
+            let checked = check_queued(&queued, &view(&seats, alive)).map_err(|rule| rule.name);
+            assert_eq!(checked, expected, "{kind:?} with {alive:?} alive");
+        }
+    }
+
+    #[test]
+    fn change_that_counts_on_a_dead_or_drained_voter_is_refused() {
+        let mut seats = VOTERS[..3].to_vec();
+        seats.push((6, RosterRole::Learner));
+        let valid = Duration::from_secs(60);
+        let replace = |node| ClusterChange::Replace { node: NodeId(node), valid };
+        let judge =
+            |change, view: &ClusterView| plan(&change, view).map(drop).map_err(|it| it.name);
+        let promote = ClusterChange::Promote { node: NodeId(6) };
+        assert_eq!(judge(promote, &view(&seats, &[1, 6])), Err("quorum"));
+        assert_eq!(judge(replace(3), &view(&seats, &[1])), Err("quorum"));
+        assert_eq!(judge(replace(5), &view(&VOTERS[..5], &[1, 2])), Err("quorum"));
+        assert_eq!(judge(replace(4), &view(&VOTERS[..4], &[1, 2])), Err("quorum"));
+        assert_eq!(judge(replace(2), &view(&seats, &[1, 2])), Ok(()), "it votes until the end");
+        let mut drained = view(&seats, &[1, 2, 3]);
+        drained.roster.nodes.get_mut(&NodeId(2)).expect("it has a seat").drained = true;
+        let drain = |node| ClusterChange::Drain { node: NodeId(node) };
+        assert_eq!(judge(drain(3), &drained), Err("somebody-may-lead"));
+        assert_eq!(judge(drain(2), &drained), Err("node-leads"));
+    }
 }

@@ -239,3 +239,138 @@ fn caught_up(node: NodeId, view: &ClusterView) -> (bool, String) {
     }
     (false, detail)
 }
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::{LeaderId, LogIndex, RosterNode};
+
+    use super::*;
+    use crate::membership::report::NodeReport;
+
+    const THIRD: NodeId = NodeId(3);
+
+    fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
+        nodes.iter().copied().map(NodeId).collect()
+    }
+
+    /// Returns the report of a leader that has committed this membership.
+    fn leader(voters: &[&[u64]], members: &[u64]) -> ReplicaReport {
+        ReplicaReport {
+            leads: Some(LeaderId { term: 1, node: NodeId(1) }),
+            voters: voters.iter().map(|nodes| set(nodes)).collect(),
+            members: set(members),
+            settled: true,
+            committed: LogIndex(1_000),
+            ..ReplicaReport::default()
+        }
+    }
+
+    fn report(first: &ReplicaReport, second: &ReplicaReport) -> NodeReport {
+        let second = ReplicaReport { shard: ShardId(1), ..second.clone() };
+        NodeReport { stands: true, shards: vec![first.clone(), second] }
+    }
+
+    /// Returns a running operation on node 3.
+    fn operation(kind: OperationKind, step: OperationStep) -> NodeOperation {
+        NodeOperation {
+            kind,
+            node: THIRD,
+            replaces: None,
+            state: OperationState::Running,
+            step,
+            note: String::new(),
+            ticket: None,
+            begun_at: UnixMs(1),
+            changed_at: UnixMs(1),
+        }
+    }
+
+    fn three_voters() -> Roster {
+        let voter = RosterNode { role: RosterRole::Voter, ..RosterNode::default() };
+        let nodes = [1, 2, 3].map(|node| (NodeId(node), voter.clone())).into();
+        Roster { nodes, ..Roster::default() }
+    }
+
+    /// Returns whether a step of node 3 is complete on two shards.
+    fn is_complete(step: OperationStep, reports: &[(NodeId, NodeReport)]) -> bool {
+        let (roster, told) = (three_voters(), reports.iter().cloned().collect());
+        let view = ClusterView { roster, shards: 2, told, ..ClusterView::default() };
+        let (is_complete, _) = step_status(step, &operation(OperationKind::Add, step), &view);
+        is_complete
+    }
+
+    #[test]
+    fn promotion_takes_a_vote_away_only_in_a_replacement() {
+        for (kind, replaces, voters) in [
+            (OperationKind::Promote, None, set(&[1, 2, 3])),
+            (OperationKind::Replace, Some(NodeId(2)), set(&[1, 3])),
+        ] {
+            let mut roster = three_voters();
+            roster.nodes.get_mut(&THIRD).expect("it has a seat").role = RosterRole::Learner;
+            let running = NodeOperation { replaces, ..operation(kind, OperationStep::CatchUp) };
+            roster.operations.insert(1, running);
+            enter_step(&mut roster, 1, OperationStep::Promote, "", UnixMs(2));
+            assert_eq!(BTreeSet::from_iter(roster.seated(RosterRole::Voter)), voters, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn node_stays_drained_until_it_is_undrained() {
+        let mut roster = three_voters();
+        roster.operations.insert(1, operation(OperationKind::Drain, OperationStep::HandOver));
+        enter_step(&mut roster, 1, OperationStep::HandOver, "", UnixMs(2));
+        enter_step(&mut roster, 1, OperationStep::End, "", UnixMs(3));
+        assert!(roster.nodes[&THIRD].drained);
+        roster.operations.insert(2, operation(OperationKind::Undrain, OperationStep::End));
+        enter_step(&mut roster, 2, OperationStep::End, "", UnixMs(4));
+        assert!(!roster.nodes[&THIRD].drained);
+    }
+
+    #[test]
+    fn step_is_complete_only_when_every_leader_has_committed_its_membership() {
+        let absent = leader(&[&[1, 2]], &[1, 2]);
+        let learns = leader(&[&[1, 2]], &[1, 2, 3]);
+        let votes = leader(&[&[1, 2, 3]], &[1, 2, 3]);
+        let joint = leader(&[&[1, 2], &[1, 2, 3]], &[1, 2, 3]);
+        let joint_of_others = leader(&[&[1], &[1, 2]], &[1, 2]);
+        for (step, done, pending) in [
+            (OperationStep::Learn, &learns, vec![&absent]),
+            (OperationStep::Promote, &votes, vec![&learns, &joint]),
+            (OperationStep::Demote, &learns, vec![&votes, &joint, &joint_of_others]),
+            (OperationStep::Forget, &absent, vec![&learns, &joint_of_others]),
+        ] {
+            let with = |second| is_complete(step, &[(NodeId(1), report(done, second))]);
+            assert!(with(done), "{step:?}");
+            let uncommitted = ReplicaReport { settled: false, ..done.clone() };
+            let leaderless = ReplicaReport { leads: None, ..done.clone() };
+            for second in pending.into_iter().chain([&uncommitted, &leaderless]) {
+                assert!(!with(second), "{step:?}: {second:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn learner_has_caught_up_only_when_it_lags_little_on_every_shard() {
+        let leads = leader(&[&[1, 2]], &[1, 2, 3]);
+        let behind = |lag| ReplicaReport { applied: LogIndex(1_000 - lag), ..Default::default() };
+        let has_caught_up = |lag| {
+            let learner = report(&behind(0), &behind(lag));
+            let reports = [(NodeId(1), report(&leads, &leads)), (THIRD, learner)];
+            is_complete(OperationStep::CatchUp, &reports)
+        };
+        assert!(has_caught_up(LAG_MAX));
+        assert!(!has_caught_up(LAG_MAX + 1));
+    }
+
+    #[test]
+    fn handover_is_complete_only_when_other_nodes_lead_every_shard() {
+        let (leads, follows) = (leader(&[&[1, 2, 3]], &[1, 2, 3]), ReplicaReport::default());
+        let is_over = |on_first, on_third| {
+            let (first, third) = (report(&leads, on_first), report(&follows, on_third));
+            is_complete(OperationStep::HandOver, &[(NodeId(1), first), (THIRD, third)])
+        };
+        assert!(is_over(&leads, &follows));
+        assert!(!is_over(&follows, &leads));
+        assert!(!is_over(&follows, &follows), "the node may still win the election");
+    }
+}

@@ -323,3 +323,179 @@ impl Reconciler {
         roster
     }
 }
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use holdfast_ledger::{NodeOperation, OperationKind, RosterRole, Ticket};
+
+    use super::*;
+    use crate::membership::fixtures::{Answering, Cluster};
+    use crate::raft::fixtures::{eventually, run};
+
+    const THIRD: NodeId = NodeId(3);
+    const NOW: UnixMs = UnixMs(1);
+
+    /// Returns the task of node 1. The tests take its steps themselves.
+    fn reconciler(cluster: &Cluster) -> Reconciler {
+        let (_, stop) = watch::channel(false);
+        Reconciler::for_shard(cluster.shard().clone(), Arc::clone(cluster.coordinator()), stop)
+    }
+
+    async fn reconcile_until(task: &mut Reconciler, is_so: impl Fn(&Reconciler) -> bool) {
+        eventually("the reconciliation", async || {
+            task.reconcile().await;
+            is_so(task).then_some(())
+        })
+        .await;
+    }
+
+    /// Returns a running operation on node 3.
+    fn operation(kind: OperationKind, step: OperationStep) -> NodeOperation {
+        NodeOperation {
+            kind,
+            node: THIRD,
+            replaces: None,
+            state: OperationState::Running,
+            step,
+            note: String::new(),
+            ticket: None,
+            begun_at: NOW,
+            changed_at: NOW,
+        }
+    }
+
+    /// Waits until the task advances operation 1 of a roster, and returns that operation.
+    async fn advanced(task: &mut Reconciler, roster: &Roster) -> NodeOperation {
+        let next = eventually("a step", async || task.next(roster.clone(), NOW).await).await;
+        next.operations[&1].clone()
+    }
+
+    /// The addition was safe when it was ordered, and two nodes died while it was queued.
+    #[test]
+    fn queued_change_of_members_starts_only_if_a_quorum_of_its_voters_is_alive() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut task = reconciler(&cluster);
+            let mut roster = cluster.roster_with(THIRD, RosterRole::Learner);
+            let add = operation(OperationKind::Add, OperationStep::Learn);
+            roster.operations.insert(1, NodeOperation { state: OperationState::Queued, ..add });
+            cluster.let_answer(NodeId(2), Answering::Never);
+            cluster.let_answer(THIRD, Answering::Never);
+            assert_eq!(task.next(roster.clone(), NOW).await, None);
+            let why = "operation 1 waits: quorum: would leave 1 of 3 voters alive: needs 2";
+            assert_eq!(task.last_logged, why);
+            cluster.let_answer(THIRD, Answering::Truly);
+            assert_eq!(advanced(&mut task, &roster).await.state, OperationState::Running);
+        });
+    }
+
+    #[test]
+    fn operation_stays_at_its_step_until_that_is_complete() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut task = reconciler(&cluster);
+            let mut roster = cluster.roster_with(THIRD, RosterRole::Learner);
+            roster.operations.insert(1, operation(OperationKind::Promote, OperationStep::CatchUp));
+            cluster.let_answer(THIRD, Answering::Never);
+            assert_eq!(task.next(roster.clone(), NOW).await, None);
+            cluster.let_answer(THIRD, Answering::Truly);
+            assert_eq!(advanced(&mut task, &roster).await.step, OperationStep::Promote);
+        });
+    }
+
+    #[test]
+    fn readers_of_events_delay_a_removal_only_while_the_node_is_alive() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut task = reconciler(&cluster);
+            task.wait_for_readers(Box::new(|_, _| Box::pin(async { true })));
+            let mut roster = cluster.roster();
+            roster.operations.insert(1, operation(OperationKind::Remove, OperationStep::HandOver));
+            // A stall can make the node seem dead.
+            let waits = async || task.next(roster.clone(), NOW).await.is_none().then_some(());
+            eventually("the wait for readers", waits).await;
+            cluster.let_answer(THIRD, Answering::Never);
+            assert_eq!(advanced(&mut task, &roster).await.step, OperationStep::Forget);
+        });
+    }
+
+    #[test]
+    fn learner_votes_only_after_it_has_reported_every_committed_entry() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut task = reconciler(&cluster);
+            cluster.store(cluster.roster_with(THIRD, RosterRole::Learner)).await;
+            reconcile_until(&mut task, |_| cluster.voters() == [1, 2].into()).await;
+            cluster.store(cluster.roster_with(THIRD, RosterRole::Voter)).await;
+            let votes = || cluster.voters().contains(&3);
+            for (answering, why) in [
+                (Answering::Never, "node 3 does not answer"),
+                (Answering::WithEmptyLog, "node 3 lacks"),
+            ] {
+                cluster.let_answer(THIRD, answering);
+                reconcile_until(&mut task, |task| votes() || task.last_logged.contains(why)).await;
+                assert!(!votes(), "{why}");
+            }
+            cluster.let_answer(THIRD, Answering::Truly);
+            reconcile_until(&mut task, |_| votes()).await;
+        });
+    }
+
+    #[test]
+    fn leader_changes_the_voters_only_to_a_set_whose_quorum_it_hears() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let (task, roster) = (reconciler(&cluster), cluster.roster());
+            // Nodes 8 and 9 are voters that the leader has never heard.
+            let voters = vec![[1, 2, 3, 8, 9].map(NodeId).into()];
+            let membership = Membership { voters, ..cluster.shard().group().membership() };
+            let may_vote = async |target: [u64; 3]| {
+                task.may_vote(&target.map(NodeId).into(), &membership, &roster).await
+            };
+            let why = "1 of 3 voters would be alive: needs 2";
+            assert_eq!(may_vote([1, 8, 9]).await, Err(why.to_owned()));
+            eventually("two of three", async || may_vote([1, 2, 9]).await.ok()).await;
+        });
+    }
+
+    /// Otherwise openraft would move the leadership while the gate is open.
+    #[test]
+    fn leader_hands_over_instead_of_demoting_itself() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut task = reconciler(&cluster);
+            cluster.store(cluster.roster_with(NodeId(1), RosterRole::Learner)).await;
+            let has_acted = || !cluster.shard().is_leader() || cluster.voters().len() < 3;
+            reconcile_until(&mut task, |_| has_acted()).await;
+            assert_eq!(cluster.voters(), [1, 2, 3].into());
+        });
+    }
+
+    #[test]
+    fn queued_replacement_of_a_removed_node_starts_as_an_addition() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut roster = cluster.roster_with(THIRD, RosterRole::Learner);
+            roster.nodes.get_mut(&NodeId(2)).expect("it has a seat").role = RosterRole::Removed;
+            let mut replace = operation(OperationKind::Replace, OperationStep::Learn);
+            (replace.state, replace.replaces) = (OperationState::Queued, Some(NodeId(2)));
+            roster.operations.insert(1, replace);
+            let started = advanced(&mut reconciler(&cluster), &roster).await;
+            assert_eq!((started.kind, started.replaces), (OperationKind::Add, None));
+        });
+    }
+
+    #[test]
+    fn invitation_is_cancelled_when_its_token_expires() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut roster = cluster.roster_with(THIRD, RosterRole::Invited);
+            let mut add = operation(OperationKind::Add, OperationStep::AwaitMachine);
+            add.state = OperationState::Waiting;
+            add.ticket = Some(Ticket { print: 7, expires_at: NOW });
+            roster.operations.insert(1, add);
+            let next = reconciler(&cluster).next(roster, NOW).await.expect("a change");
+            assert_eq!(next.operations[&1].state, OperationState::Cancelled);
+        });
+    }
+}

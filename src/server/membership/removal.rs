@@ -63,6 +63,8 @@ pub(super) fn rejection_message(roster: &Roster, members: &[MemberSpec], peer: &
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::RosterNode;
+
     use super::*;
 
     /// A voter that had slept advised replacing the node with the newest data.
@@ -75,5 +77,23 @@ mod tests {
         };
         assert!(advice(2).contains("holdfast node replace 2"));
         assert!(!advice(4).contains("replace"));
+    }
+
+    /// A node with a new log has forgotten its votes, and must not vote again.
+    #[test]
+    fn membership_ends_with_a_removal_or_with_the_recorded_log() {
+        let (recorded, other, none) = ([1; 16], [2; 16], [0; 16]);
+        for (role, on_record, log_uuid, is_member) in [
+            (RosterRole::Voter, recorded, recorded, true),
+            (RosterRole::Leaving, recorded, recorded, true),
+            (RosterRole::Invited, none, other, true),
+            (RosterRole::Voter, recorded, other, false),
+            (RosterRole::Removed, recorded, recorded, false),
+        ] {
+            let seat = RosterNode { role, log_uuid: on_record, ..RosterNode::default() };
+            let roster = Roster { nodes: [(NodeId(2), seat)].into(), ..Roster::default() };
+            let status = member_status(&roster, &PeerId { node: NodeId(2), log_uuid });
+            assert_eq!(status == MemberStatus::Member, is_member, "{role:?}: {status:?}");
+        }
     }
 }
