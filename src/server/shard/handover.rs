@@ -260,3 +260,72 @@ impl Drop for ReopenGuard<'_> {
         }
     }
 }
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::FutureExt;
+    use holdfast_ledger::{Command, PauseReason};
+
+    use super::*;
+    use crate::raft::fixtures::{Three, apply_on, run, until};
+    use crate::shard::{ShardLimits, open_shard};
+
+    const OWN: NodeId = NodeId(1);
+    const LEVEL: NodeId = NodeId(2);
+    const LAGGING: NodeId = NodeId(3);
+
+    /// Returns the leader of three nodes. [`LAGGING`] has just answered, and lacks one entry.
+    async fn leader() -> (Three, ShardHandle) {
+        let mut three = Three::start().await;
+        let limits = ShardLimits { heartbeat: Duration::from_secs(60), ..ShardLimits::for_tests() };
+        let group = three.seats[0].group.clone();
+        let shard = open_shard(group, limits, Arc::new(|| None), Default::default());
+        until("a level voter", || shard.could_lead(OWN, LAGGING)).await;
+        three.seats.pop().expect("the third").stop().await;
+        apply_on(&shard.group, &Command::Advance).await;
+        let has_the_entry = || shard.group.state().last_log >= shard.group.committed();
+        until("a successor", || has_the_entry() && shard.could_lead(OWN, LEVEL)).await;
+        (three, shard)
+    }
+
+    #[test]
+    fn successor_is_another_voter_that_stands_and_has_the_whole_log() {
+        run(async {
+            let (_three, shard) = leader().await;
+            for unable in [OWN, LAGGING, NodeId(9)] {
+                assert!(!shard.could_lead(OWN, unable), "node {unable}");
+            }
+            shard.abstaining.note(LEVEL, false);
+            assert!(!shard.could_lead(OWN, LEVEL));
+            assert_eq!(shard.hand_over(OWN, Some(LEVEL)).await, Err(shard.unable(LEVEL)));
+            assert!(shard.leads(), "the gate was never closed");
+        });
+    }
+
+    #[test]
+    fn gate_is_closed_while_a_successor_catches_up_and_reopens_if_the_handover_is_dropped() {
+        run(async {
+            let (_three, shard) = leader().await;
+            let mut handover = Box::pin(shard.hand_over(OWN, Some(LAGGING)));
+            assert_eq!((&mut handover).now_or_never(), None);
+            assert_eq!(shard.fence.may_propose(), Err(PauseReason::Moving));
+            drop(handover);
+            until("an open gate", || shard.leads()).await;
+            apply_on(&shard.group, &Command::Advance).await;
+        });
+    }
+
+    /// The successor may grant from the request on, even if this node never hears of it.
+    #[test]
+    fn gate_stays_closed_once_the_transfer_is_requested() {
+        run(async {
+            let (_three, shard) = leader().await;
+            let leadership = shard.fence.may_propose().expect("it leads");
+            shard.hand_over(OWN, Some(LEVEL)).await.expect("node 2 has the whole log");
+            assert!(!shard.is_leader());
+            assert_eq!(shard.fence.closed_leadership(), Some(leadership));
+        });
+    }
+}

@@ -4,8 +4,10 @@
 // A test expects one answer and panics on any other.
 #![allow(clippy::wildcard_enum_match_arm)]
 
+mod draw;
 mod history;
 mod keys;
+mod memory;
 mod queue;
 mod quorum;
 
@@ -110,6 +112,18 @@ impl Harness {
             self.batcher.decided(ticket, result);
             self.work().await;
         }
+    }
+
+    fn outcome_from_memory(&self, command: Command) -> Option<Outcome> {
+        let reply = self.handle.answer_from_memory(&command.into(), Consistency::Leader);
+        reply.map(|reply| reply.outcome)
+    }
+
+    /// Passes a command through the gate and the log.
+    async fn execute(&mut self, command: Command) -> Outcome {
+        let answers = self.take(command).await;
+        self.commit().await;
+        one(answers).await
     }
 
     /// Builds an entry and reports its outcome as unknown.
