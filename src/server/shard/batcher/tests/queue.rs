@@ -239,12 +239,13 @@ fn units_of_one_bucket_are_weighed_together_and_given_back_once() {
 fn memory_refuses_nothing_when_a_deadline_has_passed_that_it_does_not_know_of() {
     run(async {
         let mut harness = Harness::open(limits(), 1).await;
-        let short = PlaceCommand { ttl_ms: Some(100), ..place_of("a", 1) };
-        let first = harness.take(Command::Place(short)).await;
-        harness.commit().await;
-        held(one(first).await);
+        // A stall of the machine would end a short hold before this refusal.
+        let (long, _) = held(harness.execute(place("long", 1)).await);
         let soon = harness.take(place("b", 1)).await;
         assert!(is_sold_out(&one(soon).await), "the hold is alive");
+        harness.execute(release(long, "r")).await;
+        let short = PlaceCommand { ttl_ms: Some(1), ..place_of("a", 1) };
+        held(harness.execute(Command::Place(short)).await);
         let answer_from_memory = || harness.handle.replica.read().is_behind();
         until("the deadline passes", answer_from_memory).await;
         let later = harness.take(place("c", 1)).await;
