@@ -17,7 +17,7 @@ use crate::context::LedgerContext;
 use crate::holds::bucket::Bucket;
 use crate::holds::record::{HoldRecord, RecordStatus};
 
-/// The indexes that only some buckets have.
+/// The indexes that only some buckets have. A copy lets the bucket's records stay borrowed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OptionalIndexes {
     is_book: bool,

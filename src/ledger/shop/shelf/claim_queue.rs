@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 
-/// A sale's place in the queue of its item. The fields compare from top to bottom. Those of the
-/// order come before those of the line, so two orders have the same sequence at each of their
-/// items.
+/// A sale's place in the queue of its item. The fields compare from top to bottom. The order's
+/// fields come before the line's, so two orders have the same sequence at each of their items.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ClaimRank {
     /// The time of the sale's order if this shard has that, and else the sale's own.
