@@ -9,7 +9,6 @@ use std::ops::Bound;
 use super::find::HoldFilter;
 use crate::holds::item::ItemKey;
 use crate::holds::key::hashes::slot_of;
-use crate::shop::cart::LinePart;
 use crate::{BucketId, HoldState, HoldView, Ledger, NameRef};
 
 /// The work of one step, in records read. The shard waits for the step.
@@ -111,7 +110,7 @@ impl Ledger {
                         if filter.names(&record, self.context.now.0)
                             && (!only_unshipped || record.awaits_shipment())
                             && let Some(item) = self.items.get(&key)
-                            && (!only_unshipped || item.ships() || record.parts.has::<LinePart>())
+                            && (!only_unshipped || item.ships() || record.is_line())
                         {
                             left = left.saturating_sub(HOLD_COST);
                             holds.push(*self.view(item, bucket, slot, sequence, &record));

@@ -15,7 +15,6 @@ use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::shop::cart::is_line_key;
-use crate::shop::history::Recalled;
 use crate::{Ledger, RegionOrdinal, respelled};
 
 /// The record part of a referred hold. A hold needs none if it has its bucket's region, and its
@@ -148,7 +147,7 @@ impl Ledger {
                 continue;
             }
             // As in the index, an expired hold and a sale recalled from history do not count.
-            if record.is_due(now) || record.parts.has::<Recalled>() {
+            if record.is_due(now) || record.is_recalled() {
                 continue;
             }
             held = held.saturating_add(record.claimed());

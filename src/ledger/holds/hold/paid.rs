@@ -24,8 +24,8 @@ use super::transitions::{HoldEffect, HoldRef};
 use crate::holds::bucket::Bucket;
 use crate::holds::item::StoredItem;
 use crate::holds::record::{HoldRecord, RecordStatus};
+use crate::shop::cart::CartPart;
 use crate::shop::cart::line_check::{Exemptions, LineClaim};
-use crate::shop::cart::{CartPart, LinePart};
 use crate::shop::seats::{UnitChoice, UnitIds};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
@@ -176,7 +176,7 @@ impl Ledger {
             return self.ended(hold);
         }
         let is_sold = record.confirmed > 0;
-        if record.parts.has::<CartPart>() || record.parts.has::<LinePart>() {
+        if record.parts.has::<CartPart>() || record.is_line() {
             if !is_sold && record.note != Some(PAID_NOTE) && hold.order().is_none() {
                 check_paused(hold.item)?;
             }

@@ -335,7 +335,7 @@ impl Ledger {
         self.check_returnable(old, units, returned.options()).map_err(within_returns)?;
         let totals = ReturnTotals::of(units, returned.write_off);
         let mut parts = self.parts_after_return(old, seats, totals, returned.options());
-        let is_counted = self.has_v9_rules() && record.parts.has::<LinePart>();
+        let is_counted = self.has_v9_rules() && record.is_line();
         if let Some(total) = record.exchanged_with(units).filter(|_| is_counted) {
             record.parts.amend(&mut parts, &total);
         }

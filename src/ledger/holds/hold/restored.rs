@@ -19,7 +19,7 @@ use super::paid::PAID_NOTE;
 use super::transitions::HoldRef;
 use crate::holds::item::StoredItem;
 use crate::holds::record::RecordStatus;
-use crate::shop::cart::{CartPart, LinePart, RECOVERY_NOTE, WholeLine};
+use crate::shop::cart::{CartPart, RECOVERY_NOTE, WholeLine};
 use crate::shop::order::ChangeObstacle;
 use crate::{
     Answer, ChangeOrder, Command, HoldId, Ledger, Mode, NameRef, OrderBook, PauseReason, PlaceRef,
@@ -185,7 +185,7 @@ impl<'a> RestoredShard<'a> {
         };
         let is_old = record.placed_at <= self.recovered_at.0 || record.has_recovery_note();
         is_undecided
-            && !record.parts.has::<LinePart>()
+            && !record.is_line()
             && ((is_old && self.has_paused_item(hold))
                 || (!is_open(item) && self.has_paused_book(&item.record.name.tenant)))
             && !self.ledger.is_sold_by_substitute(hold)

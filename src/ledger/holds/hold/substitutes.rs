@@ -13,7 +13,7 @@ use super::paid::PAID_NOTE;
 use super::replace::Successor;
 use super::transitions::HoldRef;
 use crate::holds::record::{HoldOperation, HoldRecord, RecordStatus};
-use crate::shop::cart::{CartPart, LinePart, RECOVERY_NOTE};
+use crate::shop::cart::{CartPart, RECOVERY_NOTE};
 use crate::validate::{Checked, refuse};
 use crate::{HoldId, Ledger, RecordAddress, Refusal, ScopeRef, unquoted};
 
@@ -69,7 +69,7 @@ impl HoldRef<'_> {
                 && (record.parts.has::<CartPart>() || self.item.is_bundle())
         };
         // Without a buyer, another key may belong to another bucket.
-        has_lapsed && record.buyer.is_some() && !record.parts.has::<LinePart>()
+        has_lapsed && record.buyer.is_some() && !record.is_line()
     }
 }
 

@@ -8,8 +8,8 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
+use super::CartProgress;
 use super::settle::SETTLED_LINES_MAX;
-use super::{CartProgress, LinePart};
 use crate::holds::bucket::HOUR_MS;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::planted::{Fault, planted};
@@ -54,7 +54,7 @@ impl CartShare {
         let owes_returns = record.owes_returns();
         let is_unfinished = owes_returns
             || (is_cart && !planted(Fault::ForgetsOwingCart))
-            || (is_held && record.parts.has::<LinePart>() && !planted(Fault::ForgetsHeldLine));
+            || (is_held && record.is_line() && !planted(Fault::ForgetsHeldLine));
         CartShare {
             unfinished: is_unfinished.then_some(record.placed_at / HOUR_MS),
             owes: owes_returns || (is_cart && (!is_held || planted(Fault::ClockEndsLines))),

@@ -50,7 +50,7 @@ impl VolumeDraft {
 impl HoldRef<'_> {
     /// Returns whether a forgotten sale would count units as shipped that a shop expects to ship.
     fn ships_by_filing(&self) -> bool {
-        let is_line = self.record.parts.has::<LinePart>();
+        let is_line = self.record.is_line();
         self.bucket.has_stock() && self.record.awaits_shipment() && (is_line || self.item.ships())
     }
 }

@@ -31,7 +31,6 @@ pub(crate) use self::known::KnownRecords;
 pub(crate) use self::known::MissListener;
 pub(crate) use self::list::VolumeList;
 pub use self::list::{HistoryFigures, HistoryPoint, RowStatus};
-pub(crate) use self::recall::Recalled;
 pub use self::search::FiledHolds;
 pub use self::terms::{IndexRange, IndexTerms, RecordPlace, Sought};
 pub use self::uses::HistoryUse;

@@ -18,7 +18,7 @@ use crate::{Command, Ledger, Recall, RecordAddress, ShardId};
 
 /// The record part of a record that has been filed before.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Recalled {
+struct Recalled {
     /// False if a newer record had its placing key. The gate prevents that, but no log is trusted
     /// to: with two answers for a key, a restarted replica could choose the other one.
     has_key: bool,

@@ -15,7 +15,6 @@ use super::spelling::{KeyForm, damaged_forms, loose};
 use super::{PaidSale, SalesMatch, Shards};
 use crate::holds::hold::substitutes::is_paid_key;
 use crate::holds::record::HoldRecord;
-use crate::shop::cart::LinePart;
 use crate::shop::history::{FiledHit, KnownRecords, Sought};
 use crate::shop::order::references::references;
 use crate::{HoldView, Ledger, RecordAddress, UnixMs};
@@ -90,7 +89,7 @@ impl WantedRows {
     fn is_line_or_order_of_a_buyer(&self, record: &HoldRecord<'_>) -> bool {
         let Some(buyer) = record.buyer else { return false };
         let Some(wanted) = self.references_by_buyer.get(buyer) else { return false };
-        record.parts.has::<LinePart>()
+        record.is_line()
             || references(record).into_iter().flatten().any(|reference| wanted.contains(reference))
     }
 
@@ -207,7 +206,7 @@ impl FetchedHold {
     /// Returns `None` for a line or a voided key.
     fn read<'a>(records: KnownRecords<'a>, hit: &'a FiledHit) -> Option<FetchedHold> {
         let found = records.record(hit)?;
-        if found.record.parts.has::<LinePart>() {
+        if found.record.is_line() {
             return None;
         }
         let mut order_references = Vec::new();

@@ -17,7 +17,6 @@ use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::planted::{Fault, planted};
 use crate::shop::cart::ReturnTotals;
-use crate::shop::history::Recalled;
 use crate::stock::shift;
 
 /// The record part with the running total of a hold's shipped units.
@@ -93,7 +92,7 @@ impl HoldRecord<'_> {
     /// Returns the hold's share of its bucket's `shipped`. A sale that was filed counts in full,
     /// even if it never ships, so that its recall changes no figure.
     pub(crate) fn off_shelf(&self) -> u64 {
-        let was_filed = self.compacted && self.parts.has::<Recalled>();
+        let was_filed = self.compacted && self.is_recalled();
         if was_filed { self.sold } else { self.with_buyer() }
     }
 
