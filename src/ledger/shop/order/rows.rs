@@ -107,7 +107,7 @@ impl Ledger {
     }
 
     /// Returns whether a hold's row also covers its lines. A cart's row does so only with history.
-    fn leaves_with_its_lines(&self, hold: &HoldRef<'_>) -> bool {
+    pub(crate) fn leaves_with_its_lines(&self, hold: &HoldRef<'_>) -> bool {
         self.has_history() || hold.order().is_some()
     }
 

@@ -112,8 +112,7 @@ impl Ledger {
             return false;
         }
         let Ok(own_hold) = self.hold(cart, tenant) else { return false };
-        // Without history, only an order leaves together with its lines.
-        if !self.has_history() && own_hold.order().is_none() {
+        if !self.leaves_with_its_lines(&own_hold) {
             return false;
         }
         match self.lines_that_may_keep(cart, tenant, at) {
