@@ -21,7 +21,7 @@ impl Gateway {
     /// Returns whether an id belongs to a tenant's book in this node's replica.
     pub(crate) fn is_order(&self, tenant: &str, HoldId { home, item, bucket, .. }: HoldId) -> bool {
         let (book, bucket) = (OrderBook::of(tenant), BucketRef { home, item, bucket });
-        self.read_local(self.home_of(book), |it| it.is_bucket_of(book, bucket)) == Some(true)
+        self.has_bucket_of(self.home_of(book), book, bucket)
     }
 
     /// Creates a tenant's book if it is missing. A failure is definite for the caller's own change.

@@ -61,9 +61,7 @@ impl Gateway {
         let home = self.home_of(name);
         let site_on = |shard| self.read_local(shard, |ledger| ledger.site_of(line)).flatten();
         // Another shard may still have a copy of a deleted item of this name.
-        let is_current = |(site, _): &(LineSite, u64)| {
-            self.read_local(home, |ledger| ledger.is_bucket_of(name, site.bucket)) == Some(true)
-        };
+        let is_current = |(site, _): &(LineSite, u64)| self.has_bucket_of(home, name, site.bucket);
         site_on(home).or_else(|| shards.iter().copied().filter_map(site_on).find(is_current))
     }
 

@@ -88,8 +88,17 @@ impl Gateway {
     /// Returns whether the replica has this very item, and not a later one of the same name.
     pub(crate) fn has_same_item(&self, shard: ShardId, item: &ItemView) -> bool {
         let first = BucketRef { home: item.home_shard(), item: item.number, bucket: BucketId(0) };
-        let read = |ledger: &Ledger| ledger.is_bucket_of(item.name.borrowed(), first);
-        self.read_local(shard, read) == Some(true)
+        self.has_bucket_of(shard, item.name.borrowed(), first)
+    }
+
+    /// Returns whether `bucket` belongs to the item that has this name in a shard's replica.
+    pub(crate) fn has_bucket_of(
+        &self,
+        shard: ShardId,
+        name: NameRef<'_>,
+        bucket: BucketRef,
+    ) -> bool {
+        self.read_local(shard, |ledger| ledger.is_bucket_of(name, bucket)) == Some(true)
     }
 
     /// Returns the time up to which a result of [`Gateway::adjustments`] may lack forgotten ones.

@@ -87,8 +87,8 @@ impl Gateway {
     fn has_item_of(&self, hold: &HoldView, found_on: ShardId) -> bool {
         let HoldId { home, item, bucket, .. } = hold.id;
         let bucket = BucketRef { home, item, bucket };
-        let exists = |ledger: &Ledger| ledger.is_bucket_of(hold.name.borrowed(), bucket);
-        let home = self.home_of(hold.name.borrowed());
-        found_on == home || self.read_local(home, exists) == Some(true)
+        let name = hold.name.borrowed();
+        let home = self.home_of(name);
+        found_on == home || self.has_bucket_of(home, name, bucket)
     }
 }
