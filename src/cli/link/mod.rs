@@ -1,6 +1,6 @@
 //! `holdfast link`: trades an item's stock between the clusters of several regions.
 //!
-//! The command keeps no state. `server/ledger/shop/link/` has the protocol and its safety argument.
+//! The command keeps no state. `ledger/shop/link/` has the protocol and its safety argument.
 
 pub(super) mod regions;
 pub(super) mod retire;
