@@ -1,4 +1,4 @@
-//! Pages of an item that has more holds than one step reads.
+//! Pages of an item that has more holds or adjustments than one step reads.
 
 use serde_json::{Value, json};
 
@@ -49,5 +49,24 @@ async fn list_of_an_item_that_is_deleted_between_two_steps_is_not_cut_off() {
     };
     let (list, deleted) = tokio::join!(shop.get("/v1/holds?item=cap&state=sold"), deletion);
     assert!(deleted.status.is_success(), "{deleted:?}");
+    assert_eq!(list.slug(), "not-found");
+}
+
+#[tokio::test]
+async fn adjustments_of_an_item_that_is_replaced_between_two_steps_are_not_cut_off() {
+    let shop = Shop::selling("cap", 1).await;
+    for number in 0..900 {
+        let (key, delivery) = (format!("a-{number}"), r#"{"delta": 1, "reason": "delivery"}"#);
+        assert!(shop.post("/v1/items/cap/adjustments", &key, delivery).await.status.is_success());
+    }
+    let reads_before = shop.backend.replica_reads();
+    let replacement = async {
+        while shop.backend.replica_reads() == reads_before {
+            tokio::task::yield_now().await;
+        }
+        assert!(shop.call("DELETE", "/v1/items/cap", &[], "").await.status.is_success());
+        assert!(shop.put("cap", r#"{"total": 1}"#).await.status.is_success());
+    };
+    let (list, ()) = tokio::join!(shop.get("/v1/items/cap/adjustments?limit=1000"), replacement);
     assert_eq!(list.slug(), "not-found");
 }
