@@ -472,6 +472,17 @@ mod tests {
     }
 
     #[test]
+    fn leader_that_is_being_removed_hands_over_to_a_voter_that_stays() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let (task, membership) = (reconciler(&cluster), cluster.shard().group().membership());
+            let forget = MemberChange::Forget([1, 2].map(NodeId).into());
+            let leave = async || task.leave(&forget, &membership).await.ok();
+            assert_eq!(eventually("the handover", leave).await, THIRD);
+        });
+    }
+
+    #[test]
     fn queued_replacement_of_a_removed_node_starts_as_an_addition() {
         run(async {
             let cluster = Cluster::start().await;

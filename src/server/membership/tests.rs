@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join;
 use holdfast_ledger::{NodeId, OperationState, PauseReason, ROSTER_SHARD, RosterRole};
 use tokio::sync::watch;
 
 use super::fixtures::{Answering, Cluster, MemberConversation, deadline};
 use super::{
-    ClusterChange, ClusterChangeError, ClusterChangeOutcome, Coordinator, Reconciler,
+    ClusterChange, ClusterChangeError, ClusterChangeOutcome, Coordinator, JoinClaim, Reconciler,
     RunningProcess,
 };
 use crate::peer::{AcceptedConnection, ConnectionHandler, Hello, Spawner};
@@ -91,6 +92,36 @@ fn invitation_ends_when_it_is_cancelled_or_its_node_is_removed() {
         use OperationState::{Cancelled, Done, Waiting};
         assert_eq!(states, [Cancelled, Cancelled, Waiting, Done]);
         assert_eq!(Vec::from_iter(roster.nodes.into_keys()), [1, 2, 3, 6].map(NodeId));
+    });
+}
+
+/// Both machines read the same roster, so the later one must read and write it again.
+#[test]
+fn two_machines_that_join_at_once_both_get_their_seats() {
+    run(async {
+        let cluster = Cluster::start().await;
+        let coordinator = cluster.coordinator();
+        let claim_for = async |replaced: u8| {
+            let node = NodeId(replaced.into());
+            let invite = ClusterChange::Replace { node, valid: 10 * PATIENCE };
+            let outcome = order(&cluster, &invite, false).await;
+            let Ok(ClusterChangeOutcome::Begun(started)) = outcome else { panic!("{outcome:?}") };
+            JoinClaim {
+                token: started.token.expect("an invitation has a token"),
+                log_uuid: [100 + replaced; 16],
+                peer_addr: format!("127.0.0.1:{replaced}"),
+                http_addr: format!("127.0.0.1:1{replaced}"),
+                region: String::new(),
+                reads: coordinator.supported_schemas(),
+            }
+        };
+        let (first, second) = (claim_for(2).await, claim_for(3).await);
+        let admit = |claim| coordinator.admit(claim, deadline());
+        let (first, second) = join(admit(first), admit(second)).await;
+        for admission in [first, second] {
+            let node = admission.expect("its token is valid").node;
+            assert_eq!(cluster.roster().nodes[&node].role, RosterRole::Learner, "node {node}");
+        }
     });
 }
 

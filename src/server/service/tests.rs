@@ -401,6 +401,22 @@ fn leader_that_was_suspended_answers_nothing_from_memory() {
     });
 }
 
+#[test]
+fn long_silence_makes_a_leader_stale_and_is_noticed_by_its_follower() {
+    run(async {
+        let cluster = Cluster::open(1).await;
+        let at = cluster.leader().await;
+        let (leader, follower) = (&cluster.shards[at].fence, &cluster.shards[(at + 1) % 3].fence);
+        assert!(!leader.is_stale());
+        assert!(!follower.leader_is_silent());
+        suspend_for_an_hour();
+        assert!(leader.is_stale());
+        assert!(follower.leader_is_silent());
+        assert!(!follower.is_stale(), "a follower has no quorum of its own");
+        assert!(!leader.leader_is_silent(), "a leader listens to no other");
+    });
+}
+
 /// A shard's copy of a spread item can have holds from before its draw. Here they bypass the gate.
 #[test]
 fn buyer_whom_a_draw_has_not_admitted_cannot_reacquire() {

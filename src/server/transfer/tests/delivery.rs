@@ -4,8 +4,8 @@ use holdfast_ledger::Delete;
 use tokio::sync::watch;
 
 use super::*;
-use crate::transfer::Delivery;
 use crate::transfer::lowering::advance_lowering;
+use crate::transfer::{Delivery, NoTransfers};
 
 /// A ledger time that no test reaches.
 const NEVER: UnixMs = UnixMs(1 << 45);
@@ -72,6 +72,20 @@ fn lowering_gives_up_when_all_buckets_together_have_too_little() {
         node.begin_lowering(51, NEVER).await;
         node.deliver_all().await;
         assert_eq!((node.total(), node.free()), (TOTAL, [50, 0, 0]));
+    });
+}
+
+/// The donor sends nothing in this step, and has 50 or 49 of the 50 missing units.
+#[test]
+fn lowering_goes_on_while_the_other_buckets_have_just_enough() {
+    run(async {
+        for (held_abroad, gives_up) in [(40, false), (41, true)] {
+            let node = Node::with(Plan { policy: Arc::new(NoTransfers), ..Plan::default() }).await;
+            node.transfer(FIRST, ABROAD, 90).await;
+            node.hold(ABROAD, "k", held_abroad).await;
+            node.begin_lowering(60, NEVER).await;
+            assert_eq!(node.step_lowering().await, Some(gives_up), "{held_abroad} are held");
+        }
     });
 }
 

@@ -6,7 +6,8 @@ use holdfast_ledger::shop::draw::DrawRules;
 use holdfast_ledger::{DrawValue, SchemaVersion};
 
 use super::*;
-use crate::raft::fixtures::propose_after;
+use crate::raft::fixtures::{Three, apply, entry, eventually, propose_after};
+use crate::runtime::suspend::tests::suspend_for_an_hour;
 use crate::shard::fence::FenceCause;
 
 const OPENS_AT: UnixMs = UnixMs(10);
@@ -91,5 +92,55 @@ fn paused_leader_refuses_no_buyer_from_memory() {
         assert!(outcome.as_ref().is_some_and(is_not_admitted), "{outcome:?}");
         harness.handle.bar(FenceCause::Node, Some(PauseReason::QuorumLost));
         assert_eq!(harness.outcome_from_memory(buyers.far_behind), None);
+    });
+}
+
+#[test]
+fn follower_that_keeps_up_refuses_only_a_buyer_whom_the_next_raise_cannot_admit() {
+    run(async {
+        let three = Three::start().await;
+        let leader = &three.seats[three.led().await].group;
+        let buyers = draw_on(leader).await;
+        propose_after(leader, OPENS_AT.0, &[Command::Advance]).await;
+        three.agreed().await;
+        let (follower, ..) =
+            assemble(three.seats[1].group.clone(), limits(), Arc::new(|| None), Default::default());
+        follower.admission.attach(&[Arc::clone(follower.replica())]);
+        let outcome = |placement: &Command| {
+            let reply = follower.answer_from_memory(&placement.clone().into(), Consistency::Leader);
+            reply.map(|reply| reply.outcome)
+        };
+        // A follower takes the ledger's time only from an entry that arrives while it keeps up.
+        let refusal = eventually("an early refusal", async || {
+            propose_after(leader, 1, &[Command::Advance]).await;
+            outcome(&buyers.far_behind)
+        })
+        .await;
+        assert!(is_not_admitted(&refusal), "{refusal:?}");
+        assert_eq!(outcome(&buyers.admitted), None);
+        assert_eq!(outcome(&buyers.next), None);
+        follower.replica().set_suspect(true);
+        assert_eq!(outcome(&buyers.far_behind), None, "its state may be wrong");
+        follower.replica().set_suspect(false);
+        suspend_for_an_hour();
+        assert_eq!(outcome(&buyers.far_behind), None, "it may have missed several raises");
+    });
+}
+
+/// An earlier leader's entry may create the item with a draw, and the log does not check the mark.
+#[test]
+fn new_leader_proposes_no_placement_for_an_item_that_it_does_not_know_yet() {
+    run(async {
+        let mut harness = Harness::open(limits(), 1).await;
+        let brief = PlaceCommand { ttl_ms: Some(1), ..place_of("brief", 1) };
+        held(harness.execute(Command::Place(brief)).await);
+        let replica = Arc::clone(harness.handle.replica());
+        apply(&replica, &entry(0, 0));
+        until("the hold's deadline", || replica.read().is_behind()).await;
+        let unknown = harness.take(Command::Place(kit::place(item(2), Some("ann"), "k", 1))).await;
+        assert_eq!(harness.queued(), 0);
+        assert_eq!(one(unknown).await, Outcome::Paused(PauseReason::Restoring));
+        let _known = harness.take(place("next", 1)).await;
+        assert_eq!(harness.queued(), 1, "the log decides whether the hold has expired");
     });
 }
