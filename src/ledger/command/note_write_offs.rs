@@ -2,6 +2,7 @@
 //! (`shop/shelf/write_off.rs`).
 
 use super::prelude::*;
+use crate::holds::item::total::TotalDelta;
 
 /// Raises a bucket's counter of reported write-offs: first at bucket 0, and then at the sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,10 +41,8 @@ impl Handler for NoteWriteOffs {
             item.revise();
             let region = item.placement(note.from).map(|it| item.region_name(it.region));
             let Some(home) = &mut item.record.home else { return Answer::Noted };
-            home.total = home.total.saturating_add(known).saturating_sub(note.units);
-            if let Some(plan) = region.and_then(|name| home.plans.get_mut(&(*name).to_owned())) {
-                plan.shift_quota(known, note.units);
-            }
+            let region = region.map(|name| (*name).to_owned());
+            home.shift_total(TotalDelta { raise: known, lower: note.units, region });
             ledger.fit_quotas(key);
         }
         Answer::Noted

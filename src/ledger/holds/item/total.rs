@@ -1,10 +1,10 @@
 //! Changes an item's total on its home shard. The commands decide what is allowed.
 
-use super::ItemKey;
 use super::lookup::first_bucket;
+use super::{HomeRecord, ItemKey};
 use crate::Ledger;
 
-/// A checked change of an item's total. At most one of `raise` and `lower` is above zero.
+/// A checked change of an item's total.
 #[derive(Debug, Clone)]
 pub(crate) struct TotalDelta {
     pub(crate) raise: u64,
@@ -13,10 +13,21 @@ pub(crate) struct TotalDelta {
     pub(crate) region: Option<String>,
 }
 
+impl HomeRecord {
+    /// Changes the total and the region's quota. The caller accounts for the units in a bucket.
+    pub(crate) fn shift_total(&mut self, TotalDelta { raise, lower, region }: TotalDelta) {
+        self.total = self.total.saturating_add(raise).saturating_sub(lower);
+        if let Some(plan) = region.and_then(|region| self.plans.get_mut(&region)) {
+            plan.shift_quota(raise, lower);
+        }
+    }
+}
+
 impl Ledger {
-    /// Changes the total, bucket 0 and the region's quota together. Returns the previous total.
+    /// Changes the total, bucket 0 and the region's quota together. At most one of `raise` and
+    /// `lower` may be above zero. Returns the previous total.
     pub(crate) fn shift_total(&mut self, key: ItemKey, delta: TotalDelta) -> Option<u64> {
-        let TotalDelta { raise, lower, region } = delta;
+        let TotalDelta { raise, lower, .. } = delta;
         let is_no_op = raise == 0 && lower == 0;
         if let Some(bucket) = self.buckets.get_mut(&first_bucket(key)).filter(|_| !is_no_op) {
             bucket.reclaim(lower, &mut self.context);
@@ -27,10 +38,7 @@ impl Ledger {
         let home = self.touch_item(key).and_then(|item| item.record.home.as_mut());
         let total_before = home.as_ref().map(|home| home.total);
         if let Some(home) = home {
-            home.total = home.total.saturating_add(raise).saturating_sub(lower);
-            if let Some(plan) = region.and_then(|region| home.plans.get_mut(&region)) {
-                plan.shift_quota(raise, lower);
-            }
+            home.shift_total(delta);
         }
         if lower > 0 && self.has_v9_rules() {
             self.fit_quotas(key);
