@@ -175,7 +175,7 @@ test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package an
 	BINARY="$(PACKED)" $(PYTHON_BIN)/pytest --quiet packaging/tests
 
 ##@ Examples
-.PHONY: examples example-checkout example-orders
+.PHONY: examples example-checkout example-webshop example-orders
 
 examples: $(PYTHON_BIN)/pytest client-driver ## run the load and strategy examples; needs wrk, k6 and PostgreSQL
 	$(PYTHON_BIN)/pytest --quiet -rs tests/operations/test_examples.py
@@ -183,6 +183,10 @@ examples: $(PYTHON_BIN)/pytest client-driver ## run the load and strategy exampl
 example-checkout: ## run the checkout saga against an unreliable payment service; ARGS="…" is passed on
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(EXAMPLE_ENV) python3 examples/checkout/run_checkout.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
+
+example-webshop: ## run one day of the checkout guide's shop on a temporary node
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
+	PYTHONPATH=clients/python:examples python3 -m webshop --holdfast "$(DEBUG_BINARY)"
 
 example-orders: $(PYTHON_BIN)/pytest ## keep a table in step through 100 kills; needs PostgreSQL; ARGS="…" is passed on
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)

@@ -1,0 +1,94 @@
+"""Ships the paid orders, and lists their parcels for the packers.
+
+The shop stores an order, reports its shipment, and then packs the units by which each line's
+`shipped` has grown. So a parcel has no unit that was cancelled meanwhile, and a crash neither
+loses nor repeats one. Nothing else may ship an order while it is in the table `packing`.
+"""
+
+import json
+from dataclasses import asdict, dataclass
+
+from holdfast import Hold
+
+from . import purchases
+from .shop import Shop
+
+
+@dataclass(frozen=True)
+class ParcelLine:
+    item: str
+    units: int
+    # The units are inside a bundle that the parcel lists too.
+    is_included: bool
+
+
+@dataclass(frozen=True)
+class Parcel:
+    number: int
+    order_id: str
+    reference: str | None
+    contents: list[ParcelLine]
+
+
+def ship(shop: Shop, order: Hold) -> None:
+    """Reports the shipment of an order from the list to ship, unless it must wait for stock."""
+    if order.missing_lines:
+        # An item was deleted, and its unshipped units are owed back.
+        for key in shop.db.column("SELECT key FROM purchases WHERE order_id = ?", order.id):
+            purchases.request_review(shop, key)
+    if order.short:
+        return
+    shop.db.run("INSERT OR IGNORE INTO packing VALUES (?, ?)", order.id, _shipped_as_json(order))
+    # The result does not matter: `pack` reads which units have shipped, and the others stay listed.
+    shop.client.ship(order)
+
+
+def pack(shop: Shop, order_id: str) -> None:
+    """Makes a parcel of the units that have shipped since the order's last parcel."""
+    order = shop.client.get_hold(order_id)
+    with shop.db.transaction():
+        if order is None:
+            shop.tell_staff(order_id, "Holdfast has lost this order. Check its last parcel.")
+            shop.db.run("DELETE FROM packing WHERE order_id = ?", order_id)
+            return
+        [stored] = shop.db.column("SELECT packed FROM packing WHERE order_id = ?", order_id)
+        packed: dict[str, int] = json.loads(stored)
+        _add_parcel(shop, order, packed)
+        lines = order.lines or []
+        if packed.keys() - {line.id for line in lines}:
+            shop.tell_staff(order_id, "An item was deleted during the packing. Check the parcel.")
+        if any(line.to_ship for line in lines if line.ships):
+            # An unanswered shipment may still act, so the order stays stored.
+            update = "UPDATE packing SET packed = ? WHERE order_id = ?"
+            shop.db.run(update, _shipped_as_json(order), order_id)
+        else:
+            shop.db.run("DELETE FROM packing WHERE order_id = ?", order_id)
+
+
+def stored_order_ids(shop: Shop) -> list[str]:
+    return shop.db.column("SELECT order_id FROM packing ORDER BY rowid")
+
+
+def parcels(shop: Shop, after: int = 0) -> list[Parcel]:
+    """Lists the parcels whose number is above `after`, oldest first."""
+    found = []
+    for row in shop.db.rows("SELECT * FROM parcels WHERE number > ? ORDER BY number", after):
+        contents = [ParcelLine(**line) for line in json.loads(row["contents"])]
+        found.append(Parcel(row["number"], row["order_id"], row["reference"], contents))
+    return found
+
+
+def _add_parcel(shop: Shop, order: Hold, packed: dict[str, int]) -> None:
+    contents = []
+    for line in order.lines or []:
+        units = line.shipped - packed.get(line.id, 0)
+        # A bundle's part counts as shipped with its bundle, even if it is a ticket.
+        if line.ships and units > 0:
+            contents.append(asdict(ParcelLine(line.item, units, line.included)))
+    if contents:
+        insert = "INSERT INTO parcels (order_id, reference, contents) VALUES (?, ?, ?)"
+        shop.db.run(insert, order.id, order.reference, json.dumps(contents))
+
+
+def _shipped_as_json(order: Hold) -> str:
+    return json.dumps({line.id: line.shipped for line in order.lines or []})

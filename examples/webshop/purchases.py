@@ -1,0 +1,94 @@
+"""The shop's record of each purchase: its terms, its verdict, its order and its payment."""
+
+import json
+from dataclasses import dataclass
+from typing import Literal
+
+from holdfast import Hold, Purchase
+
+from . import lines
+from .shop import Postponed, Shop
+
+
+@dataclass(frozen=True)
+class StoredPurchase:
+    """A row of `purchases`. The state leaves `open` once, and then never changes."""
+
+    key: str
+    terms: Purchase
+    pay_within_ms: int | None
+    state: Literal["open", "sold", "ended"]
+    order_id: str | None
+    paid_cents: int
+    was_returned: bool
+    exchange_attempt: int
+    reviews_requested: int
+
+
+def insert(shop: Shop, key: str, terms: Purchase, pay_within_ms: int | None) -> None:
+    statement = "INSERT INTO purchases (key, terms, pay_within_ms) VALUES (?, ?, ?)"
+    shop.db.run(statement, key, json.dumps(terms), pay_within_ms)
+
+
+def exists(shop: Shop, key: str) -> bool:
+    return shop.db.row("SELECT 1 FROM purchases WHERE key = ?", key) is not None
+
+
+def load(shop: Shop, key: str) -> StoredPurchase:
+    row = shop.db.row("SELECT * FROM purchases WHERE key = ?", key)
+    if row is None:
+        raise LookupError(f"no purchase has the key {key!r}")
+    return StoredPurchase(
+        key=key,
+        terms=json.loads(row["terms"]),
+        pay_within_ms=row["pay_within_ms"],
+        state=row["state"],
+        order_id=row["order_id"],
+        paid_cents=row["paid_cents"],
+        was_returned=bool(row["was_returned"]),
+        exchange_attempt=row["exchange_attempt"],
+        reviews_requested=row["reviews_requested"],
+    )
+
+
+def book_sale(shop: Shop, key: str, order: Hold, paid_cents: int) -> None:
+    """Books the payment once, and stores the order's id each time: a restore can change the id."""
+    with shop.db.transaction():
+        purchase = load(shop, key)
+        if purchase.state == "ended":
+            shop.tell_staff(key, f"The purchase was refunded, but {order.id} is sold. Return it.")
+            return
+        if purchase.state == "open":
+            update = "UPDATE purchases SET state = 'sold', paid_cents = ? WHERE key = ?"
+            shop.db.run(update, paid_cents, key)
+        if purchase.order_id != order.id:
+            shop.db.run("UPDATE purchases SET order_id = ? WHERE key = ?", order.id, key)
+            # After a crash, the order may have lost units before the shop knew of it.
+            request_review(shop, key)
+        lines.remember(shop, key, order)
+
+
+def order_id(shop: Shop, key: str) -> str:
+    """Returns the id of a purchase's order. Raises `ValueError` unless the purchase is sold."""
+    purchase = load(shop, key)
+    if purchase.order_id is None:
+        raise ValueError(f"the purchase {key!r} is {purchase.state}, not sold")
+    return purchase.order_id
+
+
+def read_order(shop: Shop, key: str) -> Hold:
+    """Reads the order of a sold purchase from Holdfast, and remembers its lines."""
+    order = shop.client.get_hold(order_id(shop, key))
+    if order is None:
+        raise Postponed(f"Holdfast lacks the order of {key!r}. After a restore, repeat `check_out`")
+    lines.remember(shop, key, order)
+    return order
+
+
+def request_review(shop: Shop, key: str) -> None:
+    """Lets the next run of the jobs refund whatever the buyer has paid too much.
+
+    Call it also after a return that your staff has made outside of this program.
+    """
+    update = "UPDATE purchases SET reviews_requested = reviews_requested + 1 WHERE key = ?"
+    shop.db.run(update, key)

@@ -1,0 +1,117 @@
+-- The shop's tables. Money is in cents.
+
+-- Every key that a caller has used, with its request as JSON. The provider names payments by
+-- these keys, so purchases, changes and returns share them.
+CREATE TABLE IF NOT EXISTS keys (
+    key TEXT PRIMARY KEY,
+    request TEXT NOT NULL
+);
+
+-- Today's prices. A discount's price is negative.
+CREATE TABLE IF NOT EXISTS prices (
+    item TEXT PRIMARY KEY,
+    cents INTEGER NOT NULL
+);
+
+-- One row for each attempt to buy. Other tables name an order by this key, because an order
+-- number is optional and can be shared, and a restore can change Holdfast's id.
+CREATE TABLE IF NOT EXISTS purchases (
+    key TEXT PRIMARY KEY,
+    terms TEXT NOT NULL,
+    pay_within_ms INTEGER,
+    state TEXT NOT NULL DEFAULT 'open' CHECK (state IN ('open', 'sold', 'ended')),
+    order_id TEXT UNIQUE,
+    paid_cents INTEGER NOT NULL DEFAULT 0,
+    -- The whole order has been returned. A later change can make it sold again.
+    was_returned INTEGER NOT NULL DEFAULT FALSE,
+    -- For a waiting list: the number in the key of the exchange that makes the order.
+    exchange_attempt INTEGER NOT NULL DEFAULT 1,
+    -- A flag would lose a request that arrives during a review, so these are counters.
+    reviews_requested INTEGER NOT NULL DEFAULT 0,
+    reviews_done INTEGER NOT NULL DEFAULT 0
+);
+CREATE INDEX IF NOT EXISTS purchases_by_state ON purchases (state);
+CREATE INDEX IF NOT EXISTS purchases_to_review ON purchases (key)
+    WHERE reviews_done < reviews_requested;
+
+-- The prices that a purchase keeps.
+CREATE TABLE IF NOT EXISTS quotes (
+    purchase TEXT NOT NULL REFERENCES purchases,
+    item TEXT NOT NULL,
+    cents INTEGER NOT NULL,
+    PRIMARY KEY (purchase, item)
+);
+
+-- Each order's lines as Holdfast last showed them.
+CREATE TABLE IF NOT EXISTS lines (
+    order_id TEXT NOT NULL,
+    id TEXT NOT NULL,
+    item TEXT NOT NULL,
+    sold INTEGER NOT NULL,
+    billable INTEGER,
+    ships INTEGER NOT NULL,
+    PRIMARY KEY (order_id, id)
+);
+
+CREATE TABLE IF NOT EXISTS changes (
+    key TEXT PRIMARY KEY,
+    purchase TEXT NOT NULL REFERENCES purchases,
+    returns TEXT NOT NULL,
+    lines TEXT NOT NULL,
+    surcharge_cents INTEGER NOT NULL,
+    -- In seconds of Unix time.
+    pay_by REAL NOT NULL,
+    state TEXT NOT NULL DEFAULT 'unpaid' CHECK (state IN ('unpaid', 'paid', 'done', 'ended'))
+);
+CREATE INDEX IF NOT EXISTS changes_by_purchase ON changes (purchase);
+CREATE INDEX IF NOT EXISTS changes_by_state ON changes (state);
+
+-- Returns of whole orders.
+CREATE TABLE IF NOT EXISTS returns (
+    key TEXT PRIMARY KEY,
+    purchase TEXT NOT NULL REFERENCES purchases,
+    after_shipment INTEGER NOT NULL,
+    is_answered INTEGER NOT NULL DEFAULT FALSE
+);
+
+CREATE TABLE IF NOT EXISTS refunds (
+    key TEXT PRIMARY KEY,
+    purchase TEXT NOT NULL REFERENCES purchases,
+    cents INTEGER NOT NULL,
+    is_sent INTEGER NOT NULL DEFAULT FALSE
+);
+CREATE INDEX IF NOT EXISTS refunds_by_purchase ON refunds (purchase);
+
+CREATE TABLE IF NOT EXISTS gift_cards (
+    item TEXT PRIMARY KEY
+);
+
+-- The orders that take money from a gift card again, after it has got too much back.
+CREATE TABLE IF NOT EXISTS card_charges (
+    key TEXT PRIMARY KEY,
+    purchase TEXT NOT NULL REFERENCES purchases,
+    terms TEXT NOT NULL,
+    order_id TEXT
+);
+CREATE INDEX IF NOT EXISTS card_charges_by_purchase ON card_charges (purchase);
+
+-- The orders that are being shipped. `packed` is JSON: each line's units that need no new parcel.
+CREATE TABLE IF NOT EXISTS packing (
+    order_id TEXT PRIMARY KEY,
+    packed TEXT NOT NULL
+);
+
+CREATE TABLE IF NOT EXISTS parcels (
+    number INTEGER PRIMARY KEY AUTOINCREMENT,
+    order_id TEXT NOT NULL,
+    reference TEXT,
+    contents TEXT NOT NULL
+);
+
+-- Cases that only the staff can decide. The subject is a key or an order's id.
+CREATE TABLE IF NOT EXISTS notes (
+    kind TEXT NOT NULL CHECK (kind IN ('check', 'unpaid')),
+    subject TEXT NOT NULL,
+    text TEXT NOT NULL,
+    PRIMARY KEY (subject, text)
+);

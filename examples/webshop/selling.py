@@ -1,0 +1,91 @@
+"""Sells a purchase through a payment page.
+
+The buyer's button, the provider's callback and a job run the same checkout, even at the same time.
+"""
+
+from functools import partial
+
+from holdfast import Hold, NotSold, Pending, Purchase, Sold
+
+from . import prices, purchases, waiting
+from .shop import Shop
+
+PAY_WITHIN_MS = 30 * 60_000
+
+
+def begin(
+    shop: Shop, key: str, terms: Purchase, pay_within_ms: int = PAY_WITHIN_MS
+) -> Sold | NotSold | Pending:
+    """Stores a purchase with today's prices, and begins its checkout. This is the button."""
+    with shop.db.transaction():
+        if shop.claim_key(key, terms):
+            # A single hold, as in a waiting list, has only its `ttl_ms` for the payment.
+            is_order = "item" not in terms
+            purchases.insert(shop, key, terms, pay_within_ms if is_order else None)
+            for line in terms["lines"] if is_order else [terms]:
+                prices.quote_unit(shop, key, line)
+    return check_out(shop, key)
+
+
+def check_out(shop: Shop, key: str) -> Sold | NotSold | Pending:
+    """Takes a stored purchase as far as its payment allows. It is safe to repeat."""
+    purchase = purchases.load(shop, key)
+    if order := waiting.known_order(shop, purchase):
+        return Sold(order)
+    result = shop.client.checkout(
+        purchase.terms,
+        key=key,
+        charge=partial(charge, shop),
+        refund=partial(refund, shop),
+        pay_within_ms=purchase.pay_within_ms,
+        paid=shop.provider.received_cents(key) > 0,
+    )
+    if isinstance(result, Sold) and "item" in purchase.terms:
+        result = waiting.exchange_for_order(shop, purchase, result.hold)
+    if isinstance(result, Sold):
+        purchases.book_sale(shop, key, result.hold, shop.provider.received_cents(key))
+    if isinstance(result, NotSold) and purchases.load(shop, key).state == "open":
+        # The order was sold and returned before the shop booked it, so nobody has refunded it.
+        refund(shop, key)
+    return result
+
+
+def charge(shop: Shop, key: str, order: Hold) -> bool | None:
+    """Begins the payment for held units, and returns its result so far."""
+    cents = prices.quote(shop, key).order_cents(order)
+    if cents == 0:
+        return True
+    return shop.provider.charge(key, cents)
+
+
+def refund(shop: Shop, key: str) -> None:
+    """Ends a purchase that can never buy, and pays back all its money."""
+    shop.db.run("UPDATE purchases SET state = 'ended' WHERE key = ? AND state = 'open'", key)
+    if purchases.load(shop, key).state == "sold":
+        # The buyer may have the goods, or a part of the money, already.
+        shop.tell_staff(key, "Holdfast has lost this sale. Record it, or refund it by hand.")
+        return
+    shop.provider.refund(key)
+
+
+def book_exchange(shop: Shop, key: str, order: Hold, giver: str) -> None:
+    """Books the order with which an exchange has passed units on from the purchase `giver`.
+
+    `key` is that of the exchange. The units keep the giver's prices, and count as paid.
+    After a crash, repeat the exchange and this call.
+    """
+    with shop.db.transaction():
+        if shop.claim_key(key, {"giver": giver}):
+            # No checkout has made this order, so it has no terms to repeat.
+            purchases.insert(shop, key, terms={}, pay_within_ms=None)
+            prices.copy_quotes(shop, giver, key, [line.item for line in order.lines or []])
+        purchases.book_sale(shop, key, order, prices.quote(shop, key).order_cents(order))
+        purchases.request_review(shop, giver)
+
+
+def open_keys(shop: Shop) -> list[str]:
+    return shop.db.column("SELECT key FROM purchases WHERE state = 'open' ORDER BY rowid")
+
+
+def ended_keys(shop: Shop) -> list[str]:
+    return shop.db.column("SELECT key FROM purchases WHERE state = 'ended' ORDER BY rowid")

@@ -1,0 +1,49 @@
+"""The shop's three connections. The shop keeps nothing else in memory."""
+
+import json
+from pathlib import Path
+from typing import Literal
+
+from holdfast import Client
+
+from .database import Database
+from .provider import Provider
+
+SCHEMA = Path(__file__).with_name("schema.sql").read_text()
+# Holdfast allows 128 characters, and the shop derives further keys by adding to a caller's key.
+KEY_LENGTH_MAX = 100
+
+NoteKind = Literal["check", "unpaid"]
+
+
+class Postponed(Exception):
+    """The work cannot go on yet. The next run of the jobs tries again."""
+
+
+class Shop:
+    """Threads may share a shop, and several processes may open the same database."""
+
+    def __init__(self, client: Client, provider: Provider, path: Path) -> None:
+        self.client = client
+        self.provider = provider
+        self.db = Database(path, SCHEMA)
+
+    def claim_key(self, key: str, request: object) -> bool:
+        """Returns whether the key is new. Call it in the transaction that stores the request.
+
+        Raises `ValueError` if the key belongs to another request, whose payment it would get.
+        """
+        if len(key) > KEY_LENGTH_MAX:
+            raise ValueError(f"a key has at most {KEY_LENGTH_MAX} characters: {key!r}")
+        text = json.dumps(request, sort_keys=True)
+        known = self.db.row("SELECT request FROM keys WHERE key = ?", key)
+        if known is None:
+            self.db.run("INSERT INTO keys VALUES (?, ?)", key, text)
+            return True
+        if known["request"] != text:
+            raise ValueError(f"the key {key!r} belongs to another request: make a new key")
+        return False
+
+    def tell_staff(self, subject: str, text: str, kind: NoteKind = "check") -> None:
+        """Adds a row to the table `notes`, unless it is there."""
+        self.db.run("INSERT OR IGNORE INTO notes VALUES (?, ?, ?)", kind, subject, text)
