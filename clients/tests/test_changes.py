@@ -14,7 +14,8 @@ from test_clients import ROOT, Shop, assert_documented, bound
 from test_orders import Fatal, X, Y, leader_of, two_items
 from test_seats import verdicts
 from test_stock import each_language
-from test_verdicts import blocks_of
+from test_verdicts import open_webshop
+from webshop import jobs, packing
 
 ONE_X = X | {"quantity": 1}
 WRONG_CHANGES = [
@@ -163,18 +164,17 @@ def test_parcel_with_a_cancelled_unit_is_refused(shop_node, language):
     ("mishaps", "units"),
     [("cancel", 2), ("cancel ship", 2), ("ship crash", 3), ("add", 4), ("cancel " * 3, 0)],
 )
-def test_packing_job_of_the_manual_sends_each_sold_unit_once(shop_node, mishaps, units):
+def test_packing_job_of_the_manual_sends_each_sold_unit_once(shop_node, tmp_path, mishaps, units):
     """With a spread item, `order-changed` can come although the rest has shipped."""
     client = Shop(shop_node, 4).client
-    program = {"client": client}
-    exec(next(it for it in blocks_of("guides/checkout.md") if "def pack" in it), program)
+    webshop = open_webshop(client, tmp_path)
     buy(client, X | {"quantity": 3})
 
     def disturbed(order):
         del client.ship
         for key, mishap in zip("abc", mishaps.split(), strict=False):
             if mishap == "crash":
-                raise InterruptedError
+                raise SystemExit
             change = {"lines": [X]} if mishap == "add" else {"returns": [ONE_X]}
             if mishap == "ship":
                 client.ship(order.id)
@@ -184,25 +184,25 @@ def test_packing_job_of_the_manual_sends_each_sold_unit_once(shop_node, mishaps,
 
     client.ship = disturbed
     for _ in range(3):
-        with suppress(InterruptedError):
-            program["pack"]()
-    assert sum(n for _, contents in program["parcels"] for _, n in contents) == units
-    assert not program["packing"] and not list(client.orders_to_ship())
+        with suppress(SystemExit):
+            jobs.pack(webshop)
+    assert sum(line.units for it in packing.parcels(webshop) for line in it.contents) == units
+    assert not packing.stored_order_ids(webshop) and not list(client.orders_to_ship())
 
 
-def test_packing_job_of_the_manual_skips_a_returned_part_that_never_ships(shop_node):
+def test_packing_job_of_the_manual_skips_a_returned_part_that_never_ships(shop_node, tmp_path):
     client = Shop(shop_node, 4).client
     client.put_item("code", {"total": 4, "ships": False})
     client.put_item("set", {"total": 4, "includes": [{"item": "code", "quantity": 1}]})
-    program = {"client": client}
-    exec(next(it for it in blocks_of("guides/checkout.md") if "def pack" in it), program)
+    webshop = open_webshop(client, tmp_path)
     order = buy(client, {"item": "set", "quantity": 2}).hold
-    program["packing"][order.id] = {}
+    webshop.db.run("INSERT INTO packing VALUES (?, '{}')", order.id)
     client.ship(order.id)
     returns = [{"item": "set", "quantity": 1, "after_shipment": True}]
     assert isinstance(client.change(order.id, key="c", returns=returns), Done)
-    program["pack"]()
-    assert [contents for _, contents in program["parcels"]] == [[("set", 2)]]
+    jobs.pack(webshop)
+    [parcel] = packing.parcels(webshop)
+    assert parcel.contents == [packing.ParcelLine("set", 2, is_included=False)]
 
 
 @each_implementation

@@ -26,6 +26,8 @@ from test_checkout import (
 from test_clients import DRIVERS, ROOT, Shop
 from test_seats import verdicts
 from test_stock import eventually
+from webshop.provider import StandInProvider
+from webshop.shop import Shop as Webshop
 
 PAGE = {"pay_within_ms": 30 * MINUTE, "charge": None}
 INVOICE = {"pay_within_ms": 14 * DAY, "charge": None}
@@ -300,6 +302,10 @@ def blocks_of(page):
     return re.findall(r"(?ms)^```python\n(.*?)^```", (ROOT / "docs" / page).read_text())
 
 
+def open_webshop(client, folder):
+    return Webshop(client, StandInProvider(folder / "provider.db"), folder / "shop.db")
+
+
 def test_program_without_a_client_releases_before_it_refunds(shop_node):
     shop, refunds, program = Shop(shop_node, 1, "ported", "default"), [], {"__name__": "page"}
     exec(blocks_of("reference/retries.md")[0], program)
@@ -338,7 +344,8 @@ def test_program_of_the_manual_sells_through_a_killed_leader(start_cluster, proc
         return Client(url).request("GET", "/admin/v1/cluster")["shards"][0]["role"] == "leader"
 
     leader = eventually(lambda: next(filter(leads, nodes), None), bool)
-    selling = blocks_of("guides/checkout.md")
+    # The other blocks are excerpts of the program.
+    selling = [it for it in blocks_of("guides/checkout.md") if not it.startswith("# examples/")]
     with KillsAtConfirm(leader, processes[leader]) as proxy:
         arguments = f"{[proxy.url, *nodes]}, timeout=90, attempt_timeout=30"
         text, changes = re.subn(r'"http://127\.0\.0\.1:7101"', arguments, "".join(selling))

@@ -1,28 +1,27 @@
-"""Runs the program of docs/guides/checkout.md over random histories with the goods of all guides.
+"""Runs examples/webshop over random histories with the goods of all guides.
 
-The test keeps its own record of shelves, parcels and money. In the end each buyer has paid for
-exactly what they keep, and each parcel has had what was on the shelf. `SHOP_SEEDS=200` runs more.
+The shop is killed between its steps, its callbacks are lost, and its prices change. The test keeps
+its own record of shelves, parcels and prices. In the end each buyer has paid for exactly what they
+keep, and each parcel has had what was on the shelf. `SHOP_SEEDS=200` runs more.
 """
 
 import os
 import random
-import re
 from collections import Counter
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import count
-from pathlib import Path
-from unittest.mock import patch
 
-from holdfast import Client, Done, Held, Pending, Sold
+from holdfast import Client, Done, Held
 from servers import dev_node, wait_until
+from shop_rig import Rig, failures_in
+from webshop import changes, gift_cards, jobs, packing, prices, purchases, returns, selling
 
-PAGE = (Path(__file__).parents[2] / "docs/guides/checkout.md").read_text()
-PROGRAM = "".join(re.findall(r"(?ms)^```python\n(.*?)^```", PAGE))
 SEEDS, STEPS = int(os.environ.get("SHOP_SEEDS", "20")), 80
 WAREHOUSES = ["tea/berlin", "tea/lyon"]
-PRICES = {"coat": 9000, "scarf": 700, "mug": 1200, "set": 2000, "teapot": 3100}
+PRICES = {"coat": 9000, "scarf": 700, "mug": 1200, "set": 2000, "teapot": 3100, "lamp": 4500}
 PRICES |= {"show": 4300, "opera": 6100, "vip": 8900} | dict.fromkeys(WAREHOUSES, 530)
 PARTS = {"set": {"mug": 2, "day": 1}, "vip": {"cap": 1, "day": 1}}
 NEVER_SHIP = {"day", "show", "opera", "vip"}
@@ -31,6 +30,7 @@ TOTALS = dict.fromkeys(["day", "cap", *PRICES], 200) | {"teapot": 0, "opera": 0,
 # Every second history spreads some of these.
 MAY_SPREAD = ["coat", "scarf", "mug", "cap", "day", "show", "set", "vip"]
 PRE_ORDERS, CARD_CENTS = 6, 9500
+WAITING_LIST = {"waiting": {}, "limit_per_buyer": TOTALS["lamp"], "buyer_required": True}
 
 
 def contents(item, units):
@@ -55,34 +55,31 @@ class Line:
 
 @dataclass
 class Order:
+    key: str
     id: str
-    cents: int
+    # The first price that the order has seen for each item.
+    prices: dict[str, int]
     card: str | None = None
-    is_reported: bool = False
+    # Money that no provider has seen: from a deleted card, or moved by an exchange.
+    other_cents: int = 0
+    surcharges: list[str] = field(default_factory=list)
     lines: list[Line] = field(default_factory=list)
-
-    def add(self, lines):
-        new = [it for it in lines if it.item in PRICES and not it.included]
-        self.lines += [Line(it.id, it.item, it.quantity) for it in new]
-
-
-class Crash(Exception):
-    pass
 
 
 class History:
-    def __init__(self, url, seed, done):
+    def __init__(self, url, folder, seed, done):
         self.dice, self.done, self.keys = random.Random(seed), done, map("k{}".format, count())
-        self.shop = {"print": lambda *_: None}
-        exec(PROGRAM.replace('"http://127.0.0.1:7101"', f'"{url}", tenant="t{seed}"'), self.shop)
-        self.shop["print"], self.client = self.report, self.shop["client"]
-        self.shop["PRICES"] |= PRICES
-        self.shop["parcels"].clear()
+        connect = partial(Client, url, tenant=f"t{seed}")
+        self.client, self.rig = connect(), Rig(connect, folder / f"t{seed}", seed, done)
+        self.prices, self.last_parcel = {}, 0
+        for item, cents in PRICES.items():
+            self.set_price(item, cents)
         self.orders, self.shelf, self.deleted = {}, Counter(TOTALS), set()
         self.spread = self.dice.sample(MAY_SPREAD, seed % 2 * 4)
         for item, total in TOTALS.items():
             parts = [{"item": it, "quantity": n} for it, n in PARTS.get(item, {}).items()]
             rules = {"total": total, "ships": item not in NEVER_SHIP, "includes": parts}
+            rules |= WAITING_LIST if item == "lamp" else {}
             self.client.put_item(item, rules | {"buckets": 3 if item in self.spread else 1})
         self.client.put_section("opera", {"section": "stalls", "rows": [{"numbers": [1, 60]}]})
         self.client.set_allowance(self.stock("teapot"), PRE_ORDERS, key="pre-orders")
@@ -90,16 +87,33 @@ class History:
     def stock(self, item):
         return self.client.stock([item])[item]
 
-    def report(self, kind, number, cents):
-        if kind == "check" and self.deleted:
-            self.orders[number].is_reported = True
-        else:
-            assert kind == "refund", (kind, number, cents)
-            self.orders[number].cents -= cents
+    def set_price(self, item, cents):
+        self.prices[item] = cents
+        prices.set_price(self.rig.shop, item, cents)
 
-    def pay_back(self, order):
-        with patch.dict(self.shop["PRICES"], dict.fromkeys(PRICES, 10)):  # a later sale
-            self.shop["pay_back"](order.id)
+    def change_prices(self):
+        for item in self.dice.sample(list(PRICES), 4):
+            self.set_price(item, PRICES[item] * self.dice.randint(50, 150) // 100)
+
+    def prices_of(self, lines):
+        items = (item for line in lines for item in line.get("from") or [line["item"]])
+        return {item: self.prices[item] for item in items}
+
+    def add_lines(self, order, lines):
+        for line in (it for it in lines if it.item in PRICES):
+            order.prices.setdefault(line.item, self.prices[line.item])
+            if not line.included:
+                order.lines.append(Line(line.id, line.item, line.quantity))
+
+    def maybe_settle(self):
+        """The job runs only each minute, so an order can change again before its review."""
+        if self.dice.random() < 0.6:
+            self.rig.settle()
+
+    def review(self, order):
+        """Follows a call that the staff has made without the shop."""
+        self.rig.finish(purchases.request_review, order.key)
+        self.rig.settle()
 
     def pick(self, is_wanted):
         """Returns a random order with one of its lines. Raises `StopIteration` if none fits."""
@@ -124,35 +138,62 @@ class History:
 
     def buy(self, basket=None):
         key, (lines, cents), card = next(self.keys), basket or self.basket(3), None
+        quoted = self.prices_of(lines)
         if self.dice.random() < 0.4:
             card = f"card/{key}"
-            self.client.put_item(card, {"total": CARD_CENTS, "ships": False})
-            self.shop["PRICES"][card] = -1
+            self.rig.finish(gift_cards.issue, card, CARD_CENTS)
             lines.append({"item": card, "quantity": self.dice.randint(1, min(cents, CARD_CENTS))})
-        begun = self.shop["begin"](key, {"buyer": key, "reference": key, "lines": lines})
-        if isinstance(begun, Pending):
-            self.shop["payments"][key]["state"] = "paid"
-            sold = self.shop["check_out"](key)
-            assert isinstance(sold, Sold), sold
-            self.orders[key] = Order(sold.hold.id, self.shop["payments"][key]["cents"], card)
-            self.orders[key].add(sold.hold.lines)
+        # An order number is optional, and need not be unique.
+        reference = self.dice.choice([key, "same", None])
+        self.rig.submit(selling.begin, key, {"buyer": key, "reference": reference, "lines": lines})
+        self.pay_for(key, quoted, card)
+
+    def wait_for_a_lamp(self):
+        key, units = next(self.keys), self.dice.randint(1, 2)
+        if "lamp" in self.deleted or self.stock("lamp").state != "on-sale":
+            raise StopIteration
+        rival = self.client.place("lamp", self.stock("lamp").available, key=key, buyer="rival")
+        terms = {"buyer": key, "item": "lamp", "quantity": units, "wait_ms": 3_600_000}
+        quoted = self.prices_of([terms])
+        self.rig.submit(selling.begin, key, terms)
+        assert self.rig.payment(key) is None
+        self.change_prices()
+        self.client.release(rival.hold.id, key="gives-up")
+        self.rig.settle()
+        self.pay_for(key, quoted)
+        assert key in self.orders
+
+    def pay_for(self, key, quoted, card=None):
+        if self.rig.payment(key) == "open":
+            if self.dice.random() < 0.2:
+                self.change_prices()
+            self.rig.pay(key)
+            assert self.rig.state("purchases", key) == "sold"
+        if order_id := purchases.load(self.rig.shop, key).order_id:
+            order = self.orders[key] = Order(key, order_id, quoted, card)
+            self.add_lines(order, self.client.get_hold(order_id).lines)
 
     def repeat_callback(self):
-        for key in self.dice.sample(list(self.shop["payments"]), 1):
-            self.shop["make_change" if key in self.shop["changes"] else "check_out"](key)
+        keys = self.rig.provider.db.column("SELECT key FROM payments ORDER BY rowid")
+        self.rig.attempt(jobs.on_payment, next(iter(self.dice.sample(keys, len(keys)))))
 
     def buy_more(self):
-        (order, _), key, (lines, cents) = self.pick(bool), next(self.keys), self.basket(1)
-        self.shop["changes"][key] = {"order_id": order.id, "lines": lines}
-        payment = self.shop["payments"][key] = {"cents": cents, "state": "paid"}
-        if isinstance(changed := self.shop["make_change"](key), Done):
-            order.add(it for it in changed.hold.lines if it.change == changed.hold.changes)
-        order.cents += cents if payment["state"] == "paid" else 0
+        (order, _), key, (lines, _) = self.pick(bool), next(self.keys), self.basket(1)
+        order.prices = self.prices_of(lines) | order.prices
+        order.surcharges.append(key)
+        self.rig.submit(changes.begin, key, order.key, added=lines)
+        self.rig.pay(key)
+        if self.rig.state("changes", key) == "done":
+            now = self.client.get_hold(order.id)
+            self.add_lines(order, [it for it in now.lines if it.change == now.changes])
+        else:
+            assert self.rig.payment(key) == "cancelled"
 
     def take_back(self, order, returned):
-        changed = self.client.change(order.id, key=next(self.keys), returns=[returned])
-        assert isinstance(changed, Done), changed
-        self.pay_back(order)
+        key = next(self.keys)
+        self.rig.submit(changes.begin, key, order.key, returns=[returned])
+        assert self.rig.state("changes", key) == "done"
+        self.maybe_settle()
 
     def cancel_units(self):
         order, line = self.pick(lambda it: it.unsent)
@@ -162,18 +203,32 @@ class History:
 
     def cancel_the_rest(self):
         order, _ = self.pick(lambda it: it.unsent and it.item not in NEVER_SHIP)
-        assert isinstance(self.shop["cancel"](order.id, next(self.keys)), Done)
+        key = next(self.keys)
+        self.rig.submit(returns.cancel, key, order.key)
+        assert self.rig.state("changes", key) == "done"
+        self.maybe_settle()
         for line in order.lines:
             line.unsent *= line.item in NEVER_SHIP
 
-    def return_the_rest_by_hand(self):
+    def return_order(self, order, after_shipment):
+        key = next(self.keys)
+        self.rig.submit(returns.take_back, key, order.key, after_shipment)
+        repeat = self.client.return_units(order.id, key=key, after_shipment=after_shipment)
+        assert isinstance(repeat, Done) and repeat.replayed, repeat
+        self.maybe_settle()
+
+    def return_the_rest(self):
         order, _ = self.pick(lambda it: it.unsent and it.item not in NEVER_SHIP)
         # The buyer would keep the cap of a ticket.
-        if not any(it.item == "vip" for it in order.lines):
+        if any(it.item == "vip" for it in order.lines):
+            return
+        if self.dice.random() < 0.5:
             assert isinstance(self.client.return_units(order.id, key=next(self.keys)), Done)
-            self.pay_back(order)
-            for line in order.lines:
-                line.unsent = 0
+            self.review(order)
+        else:
+            self.return_order(order, after_shipment=False)
+        for line in order.lines:
+            line.unsent = 0
 
     def send_units_back(self):
         order, line = self.pick(lambda it: it.sent)
@@ -185,9 +240,7 @@ class History:
 
     def send_all_back(self):
         order, _ = self.pick(lambda it: it.sent)
-        returned = self.client.return_units(order.id, key=next(self.keys), after_shipment=True)
-        assert isinstance(returned, Done), returned
-        self.pay_back(order)
+        self.return_order(order, after_shipment=True)
         for line in order.lines:
             self.shelf.update(contents(line.item, line.sent))
         order.lines.clear()
@@ -199,12 +252,14 @@ class History:
         wish = {"item": line.item} | {name: it for name, it in given.items() if name != "hold"}
         terms = {"key": key, "buyer": key, "reference": key, "returns": given, "confirm": True}
         if isinstance(new := self.client.place_order([wish], **terms), Held):
-            self.shop["book"](new.hold, key, PRICES[line.item] * units)
-            self.orders[key] = Order(new.hold.id, PRICES[line.item] * units)
-            self.orders[key].add(new.hold.lines)
-            order.cents -= self.orders[key].cents
+            self.rig.finish(selling.book_exchange, key, new.hold, order.key)
+            price = order.prices[line.item]
+            gift = Order(key, new.hold.id, {line.item: price}, other_cents=price * units)
+            self.orders[key] = gift
+            self.add_lines(gift, new.hold.lines)
+            order.other_cents -= gift.other_cents
             line.unsent -= units
-        self.pay_back(order)
+        self.maybe_settle()
 
     def is_stranded(self, line):
         """Only the staff can settle the deleted cap of a deleted ticket."""
@@ -223,16 +278,19 @@ class History:
         assert isinstance(self.client.ship(line.id), Done)
         self.send(line)
 
+    def order_with(self, order_id):
+        [order] = (it for it in self.orders.values() if it.id == order_id)
+        return order
+
     def pack(self):
-        self.shop["pack"]()
-        for number, parcel in self.shop["parcels"]:
-            packed = sum((Counter({item: units}) for item, units in parcel), Counter())
-            assert packed == sum(map(self.send, self.orders[number].lines), Counter()), number
-        self.shop["parcels"].clear()
+        self.rig.finish(jobs.pack)
+        for parcel in packing.parcels(self.rig.shop, after=self.last_parcel):
+            order, self.last_parcel = self.order_with(parcel.order_id), parcel.number
+            packed = sum((Counter({it.item: it.units}) for it in parcel.contents), Counter())
+            assert packed == sum(map(self.send, order.lines), Counter()), order.key
 
     def pack_after_a_crash(self):
-        with patch.object(self.client, "get_hold", side_effect=Crash), suppress(Crash):
-            self.shop["pack"]()
+        self.rig.kill_at(self.dice.randint(1, 6), jobs.pack)
         self.pack()
 
     def count_teapots(self, delivered=None):
@@ -254,6 +312,7 @@ class History:
         item = self.dice.choice(
             [it for it in (sold, *PARTS.get(sold, ())) if it not in self.deleted]
         )
+        self.rig.settle()
         named = self.client.request("DELETE", f"/v1/items/{item.replace('/', '%2F')}")
         self.deleted.add(item)
         for line in (it for order in self.orders.values() for it in order.lines if it.item == item):
@@ -269,7 +328,8 @@ class History:
     def delete_card(self):
         order, _ = self.pick(bool)
         if order.card:
-            order.cents += CARD_CENTS - self.stock(order.card).available
+            self.rig.settle()
+            order.other_cents += CARD_CENTS - self.stock(order.card).available
             self.client.delete_item(order.card)
             self.deleted.add(order.card)
             order.card = None
@@ -277,21 +337,22 @@ class History:
     def cancel_broken_bundles(self):
         """Does as the staff do with the orders that still wait when every shelf is full."""
         for waiting in self.client.orders_to_ship():
-            order = self.orders[waiting.reference]
+            order = self.order_with(waiting.id)
             for short in (it for it in waiting.lines if it.short):
                 self.done["broken"] += 1
                 assert isinstance(self.client.return_units(short.id, key="broken"), Done)
                 for line in (it for it in order.lines if it.id == short.id):
                     assert self.deleted & set(PARTS[line.item])
                     line.unsent = 0
-            self.pay_back(order)
+            self.review(order)
 
     def run(self):
         rare = [self.close, self.delete, self.delete, self.pack_after_a_crash, self.send_all_back]
         rare += [self.delete_card, self.collapse, self.collapse]
+        rare += [self.wait_for_a_lamp, self.change_prices] * 2
         usual = [self.buy] * 3 + [self.buy_more, self.cancel_units, self.cancel_the_rest]
         usual += [self.send_units_back, self.pass_on, self.ship_a_line_by_hand, self.pack]
-        usual += [self.count_teapots, self.repeat_callback, self.return_the_rest_by_hand]
+        usual += [self.count_teapots, self.repeat_callback, self.return_the_rest]
         for step in [*self.dice.choices(rare + 4 * usual, k=STEPS), self.break_a_bundle]:
             with suppress(StopIteration):
                 step()
@@ -301,17 +362,24 @@ class History:
         # An order is short while the lines of a deleted item are being erased.
         wait_until("none waits", lambda: not any(it.short for it in self.client.orders_to_ship()))
         self.pack()
+        self.rig.settle()
 
     def check(self):
         wait_until("write-offs are at home", lambda: is_at_rest(self.client, MAY_SPREAD))
         assert list(self.client.orders_to_ship()) == []
+        assert not self.rig.has_work()
+        reported = set()
+        for kind, subject in self.rig.notes():
+            assert kind == "check" and self.deleted and subject in self.orders, (kind, subject)
+            reported.add(subject)
         sold = Counter()
         for number, order in self.orders.items():
             by_card = CARD_CENTS - self.stock(order.card).available if order.card else 0
-            kept = sum(PRICES[it.item] * (it.sent + it.unsent) for it in order.lines)
-            assert order.cents + by_card == kept, (number, order)
+            paid = self.rig.net_cents(number, *order.surcharges) + order.other_cents
+            kept = sum(order.prices[it.item] * (it.sent + it.unsent) for it in order.lines)
+            assert paid + by_card == kept, (number, order)
             for line in order.lines:
-                is_reported = order.is_reported and self.is_stranded(line)
+                is_reported = number in reported and self.is_stranded(line)
                 assert is_reported or not contents(line.item, line.unsent), (number, line)
                 each = {line.item: 1} | PARTS.get(line.item, {})
                 sold.update({it: n * (line.sent + line.unsent) for it, n in each.items()})
@@ -327,38 +395,40 @@ class History:
                 )
 
 
-def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary):
+def test_buyers_pay_for_what_they_keep_and_parcels_come_from_the_shelf(binary, tmp_path, caplog):
     done = Counter()
     with dev_node(binary, "--shop") as url:
         for seed in range(SEEDS):
             print("seed", seed)
-            history = History(url, seed, done)
-            history.run()
-            history.check()
-    assert len(+done) == 20, done
+            history = History(url, tmp_path, seed, done)
+            with history.client, closing(history.rig):
+                history.run()
+                history.check()
+            assert not failures_in(caplog)
+    assert len(+done) == 24, done
 
 
-def test_refunds_survive_discounts_lost_prices_and_deleted_cards(binary):
+def test_refunds_survive_discounts_lost_prices_and_deleted_cards(binary, tmp_path):
     with dev_node(binary, "--shop") as url:
-        history = History(url, 0, Counter())
-        shop, client = history.shop, history.client
-        shop["print"] = print
-        for item, cents in {"promo": -500, "card": -1}.items():
-            client.put_item(item, {"total": 5000, "ships": False})
-            shop["PRICES"][item] = cents
+        history = History(url, tmp_path, 0, Counter())
+        rig, client = history.rig, history.client
+        client.put_item("promo", {"total": 5000, "ships": False})
+        history.set_price("promo", -500)
+        rig.finish(gift_cards.issue, "card", 5000)
 
         def buy(key, **units):
             lines = [{"item": item, "quantity": count} for item, count in units.items()]
-            shop["begin"](key, {"buyer": key, "reference": key, "lines": lines})
-            shop["payments"][key]["state"] = "paid"
-            return shop["check_out"](key).hold
+            rig.submit(selling.begin, key, {"buyer": key, "reference": key, "lines": lines})
+            rig.pay(key)
+            return purchases.read_order(rig.shop, key)
 
         def balance(order):
-            shop["pay_back"](order.id)
-            return shop["money"][order.id].total()
+            rig.finish(purchases.request_review, order.reference)
+            rig.settle()
+            return rig.net_cents(order.reference)
 
         order = buy("discount", coat=1, promo=1)
-        shop["cancel"](order.id, "cancel")
+        rig.submit(returns.cancel, "cancel", "discount")
         assert balance(order) == 0
 
         order = buy("card", coat=1, scarf=1, card=5000)
@@ -371,5 +441,5 @@ def test_refunds_survive_discounts_lost_prices_and_deleted_cards(binary):
 
         order = buy("price", coat=1, scarf=1)
         client.delete_item("coat")
-        del shop["PRICES"]["coat"]
+        rig.shop.db.run("DELETE FROM prices WHERE item = 'coat'")
         wait_until("the coat is refunded", lambda: balance(order) == 700)

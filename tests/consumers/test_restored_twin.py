@@ -1,34 +1,40 @@
-"""Burns the shop of docs/guides/checkout.md, and restores it by the steps of the manual.
+"""Burns the cluster of examples/webshop, and restores it by the steps of the manual.
 
-Each seed is a tenant, whose random history is backed up at a random point. The restored twin gets
-every callback again, also between the steps. It must end with the stock and the verdicts of the
-twin that never burned. `TWIN_SEEDS=200` runs more.
+Each seed is a tenant, whose random history is backed up at a random point. The shop is killed
+between its steps, and loses callbacks. The restored twin gets every callback again and runs its
+job, also between the steps. It must end with the stock, the verdicts and the money of the twin that
+never burned. `TWIN_SEEDS=200` runs more.
 """
 
 import csv
 import os
 import random
 import re
+import shutil
 import subprocess
 import time
 from collections import Counter
 from contextlib import contextmanager, suppress
-from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from itertools import count
 
 import pytest
-from holdfast import Client, Done, Pending, Refused
+from holdfast import Client, Done, Held, Pending
 from servers import Failure, free_addresses, retry, run, serve, wait_until
-from test_manual_shop import PROGRAM, is_at_rest
+from shop_rig import Rig, failures_in
+from test_manual_shop import is_at_rest
+from webshop import changes, jobs, prices, purchases, selling, waiting
 
 SEEDS, TENANTS, STEPS = int(os.environ.get("TWIN_SEEDS", "10")), 10, 50
 WAREHOUSES = ["tea/berlin", "tea/lyon"]
 TOTALS = {"mug": 14, "cap": 8, "kit": 9, "tea/berlin": 2, "tea/lyon": 9}
 SPREAD = {"shoe": {}, "boot": {"limit_per_buyer": 6}}
+LAMP = {"total": 40, "waiting": {}, "limit_per_buyer": 40, "buyer_required": True}
+ITEMS = [*TOTALS, *SPREAD, "hall", "print", "lamp"]
 COLUMNS = "tenant item buyer key quantity seats as_order order_reference checkout_paid_at"
 COLUMNS += " checkout_refunded line_included line_change"
+COLUMNS += " replaces returns returns_item returns_restock"
 RESTORE_FLAGS = "--sales=paid.csv", "--to=new", "--accept-loss", "--yes"
 
 
@@ -53,7 +59,9 @@ class Site:
 
     def export(self, name, rows):
         with (self.folder / name).open("w", newline="") as file:
-            csv.writer(file).writerows([COLUMNS.split(), *rows])
+            writer = csv.DictWriter(file, COLUMNS.split())
+            writer.writeheader()
+            writer.writerows(rows)
 
 
 def names_of(order):
@@ -72,13 +80,15 @@ class Twin:
         self.dice, self.keys = random.Random(seed), count()
         operator = (site.folder / "operator-token").read_text().strip()
         self.staff = Client(site.url, tenant=self.tenant, token=operator)
-        self.shop = {"print": lambda *_: None, "staff": self.staff}
-        exec(PROGRAM.replace('Client("http://127.0.0.1:7101")', "staff"), self.shop)
-        self.shop["client"] = Client(site.url, tenant=self.tenant, token=token)
+        connect = partial(Client, site.url, tenant=self.tenant, token=token)
+        self.rig = Rig(connect, site.folder / self.tenant, seed, done)
         self.goods = ["mug", "mug", "cap", "kit", "hall", "hall", "from"]
-        self.shop["PRICES"] |= dict.fromkeys([*TOTALS, "hall", "print", *SPREAD], 100)
+        self.change_prices()
         # The rows of the export, and the calls that an operator would repeat.
-        self.rows, self.journal, self.numbers, self.changed = [], [], [], {}
+        self.rows, self.journal, self.numbers = [], [], []
+        # The hold that keeps every lamp from the waiting list.
+        self.rival = None
+        self.staff.put_item("lamp", LAMP)
         for item, total in (TOTALS | {"hall": 0}).items():
             self.staff.put_item(item, {"total": total})
         self.staff.put_section("hall", {"section": "s", "rows": [{"numbers": [1, 4]}]})
@@ -103,24 +113,73 @@ class Twin:
         return self.find(next(iter(self.dice.sample(self.numbers, len(self.numbers)))))
 
     def open_keys(self):
-        return [key for key, it in self.shop["payments"].items() if it["state"] == "open"]
+        return [key for key, state in self.rig.payments().items() if state == "open"]
 
-    def note(self, order, lines, refunded="no"):
-        key, now = order.reference, time.time_ns() // 1_000_000
+    def row(self, key, item, buyer, quantity, **more):
+        sale = {"tenant": self.tenant, "key": key, "item": item, "buyer": buyer}
+        now = time.time_ns() // 1_000_000
+        self.rows.append(sale | {"quantity": quantity, "checkout_paid_at": now} | more)
+
+    def note(self, order, lines, refunded="no", **more):
+        purchase = purchases.load(self.rig.shop, order.reference)
+        key = waiting.exchange_key(purchase) if "wait_ms" in purchase.terms else purchase.key
+        more |= {"as_order": "yes", "order_reference": order.reference}
         for it in lines:
-            units = it.quantity, " ".join(it.units or [])
-            facts = "yes", key, now, refunded, "yes" if it.included else "no", it.change or ""
-            self.rows.append((self.tenant, it.item, order.buyer, key, *units, *facts))
+            facts = {"seats": " ".join(it.units or []), "checkout_refunded": refunded}
+            facts |= {"line_included": "yes" if it.included else "no", "line_change": it.change}
+            self.row(key, it.item, order.buyer, it.quantity, **facts, **more)
 
-    def begin(self):
+    def note_purchase(self, key, refunded):
+        terms = purchases.load(self.rig.shop, key).terms
+        order = next(self.staff.find_orders(key), None)
+        if "lines" in terms:
+            self.note(order, order.lines, refunded)
+            return
+        # A sale from the waiting list has two rows: the single hold and its exchange.
+        self.row(key, "lamp", terms["buyer"], terms["quantity"], checkout_refunded=refunded)
+        if refunded == "no":
+            back = {"replaces": f"key:{key}", "returns": terms["quantity"], "returns_item": "lamp"}
+            self.note(order, order.lines, returns_restock="yes", **back)
+
+    def change_prices(self):
+        for item in ITEMS:
+            prices.set_price(self.rig.shop, item, self.dice.randint(50, 150))
+
+    def begin(self, **terms):
         key, buyer = f"k{next(self.keys)}", self.dice.choice(["ann", "max", "zed"])
-        self.shop["begin"](key, {"buyer": buyer, "reference": key, "lines": self.lines(3)})
+        terms = terms or {"lines": self.lines(3)}
+        self.rig.submit(selling.begin, key, {"buyer": buyer, "reference": key} | terms)
+        return key
 
-    def pay(self):
-        key = next(reversed(self.open_keys()))
-        self.shop["payments"][key]["state"] = "paid"
-        order = self.shop["check_out"](key).hold
-        self.note(order, order.lines)
+    def wait(self):
+        if self.rival is None:
+            free = self.staff.availability("lamp", linearizable=True)["available"]
+            placed = self.staff.place("lamp", free, key=f"r{next(self.keys)}", buyer="rival")
+            assert isinstance(placed, Held), placed
+            self.rival = placed.hold.id
+        return self.begin(item="lamp", quantity=self.dice.randint(1, 2), wait_ms=3_600_000)
+
+    def release_rival(self):
+        """Lets the waiting list have the lamps. The job then begins the payments."""
+        if self.rival:
+            release = partial(self.staff.release, self.rival, key="gives-up")
+            release()
+            self.journal.append(release)
+            self.rig.settle()
+
+    def buy_a_lamp(self):
+        """Serves the buyer who has waited longest."""
+        self.wait()
+        self.release_rival()
+        self.rival = None
+        terms = {key: purchases.load(self.rig.shop, key).terms for key in self.open_keys()}
+        self.pay(next(key for key in terms if "wait_ms" in terms[key]))
+
+    def pay(self, key=None):
+        key = key or next(reversed(self.open_keys()))
+        self.rig.pay(key)
+        assert self.rig.state("purchases", key) == "sold"
+        self.note_purchase(key, refunded="no")
         self.numbers.append(key)
 
     def buy(self):
@@ -129,10 +188,9 @@ class Twin:
 
     def decline(self):
         key = next(iter(self.open_keys()))
-        order = next(self.staff.find_orders(key))
-        self.shop["payments"][key]["state"] = "declined"
-        self.shop["check_out"](key)
-        self.note(order, order.lines, refunded="yes")
+        self.note_purchase(key, refunded="yes")
+        self.rig.provider.decline(key)
+        self.rig.finish(jobs.on_payment, key)
 
     def some_of(self, line):
         units = {"units": line.units[:1]} if line.units else {"quantity": 1}
@@ -143,13 +201,14 @@ class Twin:
         sold = [it for it in order.lines if it.sold and not it.included]
         returns = [self.some_of(it) for it in sold if self.dice.random() < 0.5]
         lines = self.lines(2) if self.dice.random() < 0.6 or not returns else []
-        self.shop["changes"][key] = {"order_id": order.id, "returns": returns, "lines": lines}
-        self.shop["payments"][key] = {"cents": 1, "state": "paid"}
-        if isinstance(result := self.shop["make_change"](key), Refused):
+        self.rig.submit(changes.begin, key, order.reference, returns, lines)
+        if self.rig.payment(key) == "open":
+            self.rig.pay(key)
+        if self.rig.state("changes", key) == "ended":
             return
-        added = result.hold.lines[order.line_count :]
+        assert self.rig.state("changes", key) == "done"
+        added = self.staff.get_hold(order.id).lines[order.line_count :]
         self.note(order, added)
-        self.changed[key] = order.reference
         got = [
             {"item": it.item} | ({"units": it.units} if it.units else {"quantity": it.quantity})
             for it in added
@@ -167,6 +226,7 @@ class Twin:
         order = self.pick()
         if isinstance(call(order, order), Done):
             self.journal.append(partial(self.repeat, order.reference, partial(call, order)))
+            self.rig.finish(purchases.request_review, order.reference)
 
     def ship(self):
         self.act(lambda packed, new: self.staff.ship(replace(packed, id=new.id)))
@@ -201,6 +261,7 @@ class Twin:
 
     def live(self, steps):
         rare = [self.change_kit, self.create_print, self.decline, self.pay, self.collapse]
+        rare += [self.change_prices, self.wait, self.wait, self.buy_a_lamp, self.buy_a_lamp]
         usual = [self.begin, self.ship, self.take_back, *[self.buy, self.change] * 2]
         for step in self.dice.choices(rare + 2 * usual, k=steps):
             with suppress(StopIteration):
@@ -218,34 +279,57 @@ class Twin:
 
     def call_back(self):
         """Repeats every callback, and returns the results. No payment may be refunded."""
-        payments, results = self.shop["payments"], {}
-        for key in self.dice.sample(list(payments), len(payments)):
-            was_paid = self.shop["is_paid"](key)
-            result = self.shop["make_change" if key in self.shop["changes"] else "check_out"](key)
-            assert self.shop["is_paid"](key) == was_paid, (self.tenant, key, result)
+        keys = self.rig.shop.db.column("SELECT key FROM changes") + list(self.rig.payments())
+        keys, results = sorted(set(keys)), {}
+        for key in self.dice.sample(keys, len(keys)):
+            received = self.rig.provider.received_cents(key)
+            result = self.rig.finish(jobs.on_payment, key)
+            assert self.rig.provider.received_cents(key) == received, (self.tenant, key, result)
             results[key] = type(result)
+        self.rig.settle()
+        # The shop tells its staff instead of refunding a sale that it has booked.
+        assert "check" not in dict(self.rig.notes()), self.tenant
         return results
+
+    @contextmanager
+    def databases_put_back(self):
+        """Lets the shop and its provider forget the block."""
+        folder, copy = self.rig.folder, self.rig.folder.with_suffix(".copy")
+        self.rig.close()
+        shutil.copytree(folder, copy)
+        self.rig.start()
+        yield
+        self.rig.close()
+        shutil.rmtree(folder)
+        copy.rename(folder)
+        self.rig.start()
 
     def stock_at_rest(self):
         """Reads the stock. A transfer can begin after the audit, so the rows must add up too."""
         wait_until("the stock has arrived", lambda: is_at_rest(self.staff, SPREAD))
-        stock = self.staff.stock(list(self.shop["PRICES"]))
+        stock = self.staff.stock(ITEMS)
         for item, it in stock.items():
             if item in SPREAD and it.total != it.available + it.sold:
                 raise Failure(f"units are on their way: {it}")
         return stock
 
     def outcome(self):
-        """Lets the open baskets be abandoned, and returns the verdicts, stock and orders."""
+        """Lets the open baskets be abandoned, and returns the verdicts, stock, orders and money."""
+        if self.rival:
+            self.staff.release(self.rival, key="gives-up")
+        self.rig.settle()
         for key in self.open_keys():
-            self.shop["payments"][key]["state"] = "declined"
-        for key, number in self.changed.items():
-            self.shop["changes"][key]["order_id"] = self.find(number).id
+            self.rig.provider.decline(key)
+        for number in self.numbers:
+            purchases.request_review(self.rig.shop, number)
         found = self.call_back()
         assert Pending not in found.values()
+        assert not selling.open_keys(self.rig.shop) and not self.rig.has_work()
         for item, it in retry(self.stock_at_rest).items():
             found[item] = it.total, it.available, it.held, it.sold, it.shipped
         for order in map(self.find, self.numbers):
+            assert purchases.order_id(self.rig.shop, order.reference) == order.id
+            found[order.reference, "refunds"] = self.rig.provider.paid_out_cents(order.reference)
             for it in order.lines:
                 name = order.reference, *names_of(order)[it.id]
                 found[name] = it.sold, it.shipped, it.billable, it.units
@@ -256,7 +340,7 @@ def restore(site, twins):
     """Takes the steps after a fire, and returns the outcomes."""
     for twin in twins:
         # A shop's export need not be in the order of time.
-        twin.rows.sort(key=lambda row: row[2])
+        twin.rows.sort(key=lambda row: row["buyer"])
         site.export(f"{twin.tenant}.csv", twin.rows)
     site.export("paid.csv", [row for twin in twins for row in twin.rows])
     assert site.exit_code("restore", "backup", *RESTORE_FLAGS) in (0, 4)
@@ -272,14 +356,14 @@ def restore(site, twins):
         site.call("reopen", "--from=new.resume.csv")
         for twin in twins:
             twin.call_back()
-            for item in twin.staff.stock(list(twin.shop["PRICES"])):
+            for item in twin.staff.stock(ITEMS):
                 twin.staff.resume_item(item)
             twin.call_back()
         return [twin.outcome() for twin in twins]
 
 
 @pytest.mark.parametrize("first", range(0, SEEDS, TENANTS))
-def test_restored_shop_equals_the_one_that_never_burned(binary, tmp_path, first):
+def test_restored_shop_equals_the_one_that_never_burned(binary, tmp_path, caplog, first):
     site, done, unburnt = Site(binary, tmp_path), Counter(), []
     with site.node("old"):
         site.call("cluster", "init", "--nodes", site.url, "--shop")
@@ -294,13 +378,14 @@ def test_restored_shop_equals_the_one_that_never_burned(binary, tmp_path, first)
         done["saved collapse"] = done.pop("collapse", 0)
         for twin, point in zip(twins, points, strict=True):
             twin.live(STEPS - point)
-            payments = deepcopy(twin.shop["payments"])
-            unburnt.append(twin.outcome())
-            twin.shop["payments"] = payments
+            with twin.databases_put_back():
+                unburnt.append(twin.outcome())
     for twin, restored, expected in zip(twins, restore(site, twins), unburnt, strict=True):
         assert restored == expected, twin.tenant
+        twin.rig.close()
+    assert not failures_in(caplog)
     # The seeds of CI take every step, and have an order that waits for a lost call.
-    assert first > 0 or len(+done) == 12, done
+    assert first > 0 or len(+done) == 17, done
 
 
 def test_operator_learns_of_a_misstep_and_can_mend_it(binary, tmp_path, capfd):

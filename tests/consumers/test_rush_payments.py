@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import partial
 from threading import Barrier
 from typing import Any
 from unittest.mock import Mock, patch
@@ -15,10 +14,11 @@ import pytest
 from holdfast import Client, NotSold, Pending, Refused, Sold
 from proxy import Proxy
 from servers import DIRECT, wait_until
-from test_manual_shop import PROGRAM as CHECKOUT
-from test_manual_shop import Crash
+from shop_rig import Killed, failures_in
 from test_rush import OUTPUT, PAGE
 from test_walkthroughs import ROOT
+from test_webshop import SETUP
+from webshop import jobs, prices, selling
 
 [RECIPE] = re.findall(r"(?ms)^```python\n(.*?)^```", (ROOT / PAGE).read_text())
 LOSERS, GROUP = 200, 20
@@ -34,45 +34,48 @@ class Shop:
         self.scope = "order=true"
         self.page: dict[str, Any] = {"print": Mock()}
         address = f'"{",".join(urls)}", tenant="{self.tenant}"'
-        exec(CHECKOUT.replace('"http://127.0.0.1:7101"', address) + RECIPE, self.page)
+        exec(SETUP.replace('"http://127.0.0.1:7101"', address) + RECIPE, self.page)
         assert [" ".join(self.page["print"].call_args.args)] == OUTPUT.findall(RECIPE)
-        for table in ("payments", "checkouts", "verdicts"):
-            self.page[table].clear()
-        self.page["PRICES"]["hot"] = 100
-        self.client, self.provider = self.page["client"], Mock()
-        for name in ("charge", "refund", "is_paid"):
-            self.provider.attach_mock(Mock(wraps=self.page[name]), name)
-            self.page[name] = getattr(self.provider, name)
+        self.webshop, self.bank = self.page["shop"], self.page["provider"]
+        self.bank.db.run("DELETE FROM payments")
+        for table in ("quotes", "purchases", "keys"):
+            self.webshop.db.run(f"DELETE FROM {table}")
+        prices.set_price(self.webshop, "hot", 100)
+        self.client = self.webshop.client
+        self.provider = self.webshop.provider = Mock(wraps=self.bank)
 
     def use_single_holds(self) -> None:
         self.terms, self.scope = {"item": "hot"}, "item=hot"
-        self.page["begin"] = partial(self.page["begin"], pay_within_ms=None)
-        self.page.update(worth=Mock(return_value=100), book=Mock())  # A hold has no lines.
-        self.client.place_order = self.client.place
+        # The recipe calls `place` in place of `place_order`.
+        self.page["client"] = Mock(place_order=self.client.place)
 
     def offer(self, total: int, **rules: object) -> None:
         self.client.put_item("hot", {"total": total, "buckets": self.buckets, **rules})
 
     def click(self, buyer: str, button: str = "click") -> Any:
-        return self.page[button](buyer, {"buyer": buyer} | self.terms)
+        terms = {"buyer": buyer} | self.terms
+        if button == "begin":
+            return selling.begin(self.webshop, buyer, terms)
+        return self.page["click"](buyer, terms)
 
     def win(self, buyer: str) -> None:
         assert self.click(buyer).reason == "payment"
 
     def pay(self, buyer: str) -> None:
-        self.page["payments"][buyer]["state"] = "paid"
+        self.bank.pay(buyer)
 
     def payments(self) -> dict[str, str]:
         """Returns the state of each payment after a run of the job."""
-        self.page["settle"]()
-        return {key: it["state"] for key, it in self.page["payments"].items()}
+        jobs.settle(self.webshop)
+        return dict(self.bank.db.rows("SELECT key, state FROM payments"))
 
     def wait_for(self, **units: int) -> None:
         path = "/v1/items/hot/audit"
         wait_until(str(units), lambda: units.items() <= self.client.request("GET", path).items())
 
     def costs(self) -> Counter[str]:
-        costs = Counter(calls=len(self.provider.mock_calls), rows=len(self.page["checkouts"]))
+        rows = self.webshop.db.rows("SELECT key FROM purchases")
+        costs = Counter(calls=len(self.provider.mock_calls), rows=len(rows))
         for url in self.urls:
             with DIRECT.open(f"{url}/metrics") as response:
                 found = re.findall(rb"(?m)^holdfast_entries_total\S* (\d+)", response.read())
@@ -89,6 +92,7 @@ class Shop:
             Proxy(self.urls[0].removeprefix("http://"), script) as proxy,
             Client(proxy.url, tenant=self.tenant) as client,
             patch.dict(self.page, client=client),
+            patch.object(self.webshop, "client", client),
         ):
             yield proxy
 
@@ -100,10 +104,13 @@ def urls(start_cluster: Callable[..., list[str]]) -> list[str]:
 
 
 @pytest.fixture(params=[1, 4], ids=["plain", "spread"])
-def shop(urls: list[str], request: pytest.FixtureRequest) -> Iterator[Shop]:
+def shop(
+    urls: list[str], request: pytest.FixtureRequest, caplog: pytest.LogCaptureFixture
+) -> Iterator[Shop]:
     shop = Shop(urls, request.param)
-    with shop.client:
+    with shop.client, shop.page["folder"]:
         yield shop
+    assert not failures_in(caplog)
 
 
 @pytest.mark.parametrize("is_single", [False, True], ids=["orders", "holds"])
@@ -141,11 +148,12 @@ def test_crowd_of_double_clicks_pays_once_for_each_unit(shop: Shop) -> None:
         together.wait()
         return shop.click(f"fan-{n // 2}")
 
-    with ThreadPoolExecutor(together.parties) as pool:
-        list(pool.map(click, range(80)))
-    winners = shop.payments()
+    with patch.object(selling, "charge", wraps=selling.charge) as charge:
+        with ThreadPoolExecutor(together.parties) as pool:
+            list(pool.map(click, range(80)))
+        winners = shop.payments()
     assert list(winners.values()) == ["open"] * 10
-    assert len({call.args[1].id for call in shop.provider.charge.mock_calls}) == 10
+    assert len({call.args[2].id for call in charge.mock_calls}) == 10
     for buyer in winners:
         shop.pay(buyer)
     shop.provider.reset_mock()
@@ -171,7 +179,7 @@ def test_refused_key_wins_a_unit_that_comes_back(shop: Shop) -> None:
     shop.offer(1)
     shop.win("ann")
     assert isinstance(shop.click("bob"), Refused)
-    shop.page["payments"]["ann"]["state"] = "declined"
+    shop.bank.decline("ann")
     assert shop.click("ann").reason == "declined"
     wait_until("Bob wins", lambda: isinstance(shop.click("bob"), Pending))
     shop.pay("bob")
@@ -200,7 +208,7 @@ def test_job_finishes_a_click_without_any_answer(shop: Shop) -> None:
 @pytest.mark.parametrize("step", ["begin", "charge"])
 def test_click_after_a_crash_finds_its_order(shop: Shop, step: str) -> None:
     shop.offer(1)
-    with patch.dict(shop.page, {step: Mock(side_effect=Crash)}), pytest.raises(Crash):
+    with patch.object(selling, step, side_effect=Killed), pytest.raises(Killed):
         shop.click("ann")
     assert shop.payments() == ({} if step == "begin" else {"ann": "open"})
     shop.win("ann")
@@ -208,7 +216,7 @@ def test_click_after_a_crash_finds_its_order(shop: Shop, step: str) -> None:
 
 def test_order_that_was_never_stored_expires_unpaid_and_can_still_buy(shop: Shop) -> None:
     shop.offer(1, hold=BRIEF)
-    with patch.dict(shop.page, begin=Mock(side_effect=Crash)), pytest.raises(Crash):
+    with patch.object(selling, "begin", side_effect=Killed), pytest.raises(Killed):
         shop.click("ann")
     shop.wait_for(available=1)
     assert shop.payments() == {}

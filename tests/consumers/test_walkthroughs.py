@@ -43,6 +43,7 @@ NOT_RUN = {
     "holdfast cluster init": "starts another cluster",
     "api.drand.sh": "needs the internet and a later date",
     "holdfast item export --count": "needs a stock-take between its commands",
+    "# examples/webshop/": "is an excerpt, which test_webshop.py compares with its file",
     SERVE: "starts the node, as the fixture `dev` does",
 }
 OUTPUT_ENDS = "<<output ends>>"
@@ -99,7 +100,7 @@ def script_of(page: str) -> tuple[str, list[str]]:
     script = script.replace("holdfast status\n", "holdfast status || [ $? = 4 ]\n")
     script = output.sub(f"echo '{OUTPUT_ENDS}'", script)
     if program := output.sub(f"print('{OUTPUT_ENDS}')", code["python"]):
-        script += f"PYTHONPATH=clients/python python3 - <<'END'\n{program}END\n"
+        script += f"PYTHONPATH=clients/python:examples python3 - <<'END'\n{program}END\n"
     return script, output.findall(code["sh"] + code["python"])
 
 
