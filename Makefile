@@ -153,7 +153,7 @@ clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' share
 	$(PYTHON_BIN)/pytest --quiet clients/tests
 	$(PYTHON_BIN)/pytest --quiet tests/operations/test_draw.py tests/operations/test_certificates.py
 
-test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the examples checkout and orders briefly, the basket, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
+test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the examples webshop, basket and orders, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
 
@@ -175,14 +175,10 @@ test-packages: $(if $(BINARY),,build) $(PYTHON_BIN)/pytest ## try the package an
 	BINARY="$(PACKED)" $(PYTHON_BIN)/pytest --quiet packaging/tests
 
 ##@ Examples
-.PHONY: examples example-checkout example-webshop example-orders
+.PHONY: examples example-webshop example-orders
 
 examples: $(PYTHON_BIN)/pytest client-driver ## run the load and strategy examples; needs wrk, k6 and PostgreSQL
 	$(PYTHON_BIN)/pytest --quiet -rs tests/operations/test_examples.py
-
-example-checkout: ## run the checkout saga against an unreliable payment service; ARGS="…" is passed on
-	$(if $(BINARY),,$(CARGO) build --bin holdfast)
-	$(EXAMPLE_ENV) python3 examples/checkout/run_checkout.py --holdfast "$(DEBUG_BINARY)" $(ARGS)
 
 example-webshop: ## run one day of the checkout guide's shop on a temporary node
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)

@@ -1,24 +1,12 @@
-"""Runs examples/checkout and examples/orders briefly, and shows that their reports can fail."""
+"""Runs examples/orders briefly, and shows that its report can fail."""
 
 import shutil
-from dataclasses import replace
 from pathlib import Path
 
 import run_orders
 from consumer import consume_page
 from holdfast import Client, Done, Held
-from run_checkout import run_sale
 from servers import cluster, free_addresses, run, serve, wait_until
-
-
-def test_checkout_books_agree_and_each_undo_runs(binary: Path, tmp_path: Path) -> None:
-    with cluster(tmp_path, str(binary)) as nodes:
-        books = run_sale(tmp_path, nodes, customers=90)
-    assert not list(books.differences())
-    outcomes = {order.reason or order.state for order in books.orders}
-    assert outcomes >= {"paid", "payment-declined", "payment-timeout", "capture-declined"}
-    for wrong in replace(books, orders=[]), replace(books, payments={}), replace(books, holds=[]):
-        assert list(wrong.differences())
 
 
 def test_orders_survive_kills_and_an_expired_cursor(binary: Path, tmp_path: Path) -> None:
