@@ -48,7 +48,8 @@ def review(shop: Shop, key: str) -> None:
     try:
         due = balance.cents - _settle_cards(shop, key, balance).money_cents
     except NeedsStaff as reason:
-        shop.tell_staff(key, f"Refund this order by hand: {reason}.")
+        # A refund outside of the table would be paid again once the worth is known.
+        shop.tell_staff(key, f"Decide the refund, and add it to the table `refunds`: {reason}.")
         due = 0
     with shop.db.transaction():
         # A callback may have booked a surcharge while the order was being read.

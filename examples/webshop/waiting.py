@@ -48,8 +48,7 @@ def exchange_for_order(shop: Shop, purchase: StoredPurchase, hold: Hold) -> Sold
     if not isinstance(result, Refused):
         return Pending("outcome-unknown", result.detail)
     if result.reason in LASTING_REFUSALS:
-        advice = "Ship and refund it by hand."
-        shop.tell_staff(purchase.key, f"The sale {hold.id} cannot become an order. {advice}")
+        shop.tell_staff(purchase.key, f"{hold.id} cannot become an order. Ship it by hand.")
         return Sold(hold)
     if result.reason == "key-voided":
         # The client has voided the key after a lost answer. A second key cannot make a second
