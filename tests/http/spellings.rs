@@ -24,6 +24,19 @@ async fn null_for_an_optional_field_means_absent() {
     assert_eq!(shop.stock("gig").await, (4, 0, 2));
 }
 
+/// Generated clients send `null` for a body that their caller has left out.
+#[tokio::test]
+async fn null_for_an_optional_body_means_absent() {
+    let shop = Shop::selling("gig", 9).await;
+    let id = shop.placed("gig", "k", r#"{"quantity":2}"#).await;
+    for (verb, stock) in [("extend", (7, 2, 0)), ("confirm", (7, 0, 2)), ("return", (9, 0, 0))] {
+        let answer = shop.post(&format!("/v1/holds/{id}/{verb}"), verb, "null\n").await;
+        assert_eq!((answer.status.as_u16(), shop.stock("gig").await), (200, stock), "{answer:?}");
+    }
+    assert_eq!(shop.post(&format!("/v1/holds/{id}/change"), "c", "null").await.status, 422);
+    assert_eq!(shop.post("/v1/orders", "o", "null").await.status, 422);
+}
+
 #[tokio::test]
 async fn whole_number_has_its_exact_value_in_every_spelling() {
     let shop = Shop::new();

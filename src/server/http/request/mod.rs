@@ -82,7 +82,7 @@ impl HttpCall {
         Ok(ItemName { tenant: self.tenant()?.to_owned(), item: self.id_in_path(2, "item")? })
     }
 
-    /// Returns the hold id in `/v1/holds/{id}…`. A malformed id is a 404.
+    /// Returns the id in `/v1/holds/{id}…` or `/v1/orders/{id}…`. A malformed id is a 404.
     pub(crate) fn hold(&self) -> Result<HoldId, HttpError> {
         let id = std::str::from_utf8(&self.segment(2)?).ok().and_then(|text| text.parse().ok());
         id.ok_or_else(|| not_found("hold").into())
@@ -218,9 +218,14 @@ impl HttpCall {
         Fields::of(self.json()?, "body")
     }
 
-    /// As [`HttpCall::fields`], but an empty body means `{}`.
+    /// As [`HttpCall::fields`], but an empty body means `{}`. So does `null`, which generated
+    /// clients send for a body that their caller has left out.
     pub(crate) fn optional_fields(&self) -> Result<Fields<'_>, HttpError> {
-        if self.body.is_empty() { Ok(Fields::default()) } else { self.fields() }
+        if self.body.is_empty() {
+            return Ok(Fields::default());
+        }
+        let json = self.json()?;
+        if matches!(json, Json::Null) { Ok(Fields::default()) } else { Fields::of(json, "body") }
     }
 
     /// Returns whether the content type is JSON.
