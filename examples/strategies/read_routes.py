@@ -124,5 +124,5 @@ def fill(cluster: Cluster, url: str, size: int) -> list[str]:
 
 def calls_of(route: str, order: str) -> list[str]:
     item = next((item for part, item in ITEM_OF.items() if f"/{part}" in route), "hot")
-    path = route.format(item=item, id=order if "/holds/" in route else "1", **PATH_VALUES)
+    path = route.format(item=item, id=order if route.startswith("/v1/") else "1", **PATH_VALUES)
     return [f"{path}?{query}" if query else path for query in QUERIES.get(route, [""])]

@@ -141,11 +141,12 @@ fn each_member_that_may_be_a_log_position_is_hidden_or_known_to_be_safe() {
     let hidden = "BucketAudit.applied Hold.revision OperationResult.commit UnitMap.revision";
     let refused_to_such_tenants = "Digest.applied ItemEvent.revision ReplicaOf.applied \
                                    Shard.applied Shard.last_log ShardMembers.committed \
-                                   StockEvent.revision";
+                                   StockEvent.revision HoldEvent.revision EventState.revision";
     let no_positions = "AccessChange.revision AccessStatus.revision Availability.revision \
                         Item.revision ItemLayout.revision LayoutPlan.revision \
                         NodeAccess.revision Problem.revision Section.revision \
-                        TenantLimits.hide_positions AdjustedItem.revision";
+                        TenantLimits.hide_positions AdjustedItem.revision \
+                        ItemLayoutOrLayoutPlan.revision";
     let known = [hidden, refused_to_such_tenants, no_positions];
     let mut found = BTreeSet::new();
     for (schema, body) in schemas().as_object().expect("schemas") {

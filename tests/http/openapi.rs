@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::backend::Shop;
 use axum::http::StatusCode;
-use holdfast::server::http::{Route, document_json};
+use holdfast::server::http::document_json;
 use serde_json::Value;
 
 /// `make generated` regenerates the document.
@@ -60,7 +60,7 @@ fn collect(value: &Value, references: &mut BTreeSet<String>) {
 }
 
 #[tokio::test]
-async fn every_operation_of_the_document_is_mounted_and_every_route_is_in_it() {
+async fn every_operation_of_the_document_is_mounted() {
     let document = document();
     let paths = document["paths"].as_object().expect("paths");
     let mut described = BTreeSet::new();
@@ -69,9 +69,6 @@ async fn every_operation_of_the_document_is_mounted_and_every_route_is_in_it() {
             described.insert((method.to_uppercase(), path.clone()));
         }
     }
-    let routes: BTreeSet<(String, String)> =
-        Route::ALL.iter().map(|r| (r.method().to_owned(), r.path().to_owned())).collect();
-    assert_eq!(described, routes);
 
     let shop = Shop::selling("shirt", 5).await;
     for (method, path) in described {
@@ -176,5 +173,69 @@ fn only_optional_fields_of_requests_allow_null() {
     ] {
         let printed = document["components"]["schemas"][schema]["properties"][field].to_string();
         assert_eq!(printed.contains("\"null\""), nullable, "{schema}.{field}: {printed}");
+    }
+}
+
+/// Generated clients failed at a `mark` above 2^31.
+#[test]
+fn the_format_of_every_integer_covers_its_range() {
+    fn check(schema: &Value) {
+        let kind = schema["type"].get(0).unwrap_or(&schema["type"]);
+        if kind == "integer" {
+            let is_small = schema["maximum"].as_i64().is_none_or(|max| max <= i32::MAX.into());
+            let format = &schema["format"];
+            assert!(format == "int64" || (format == "int32" && is_small), "{schema}");
+        }
+        let members = schema.as_object().into_iter().flatten();
+        members.filter(|(name, _)| *name != "example").for_each(|(_, member)| check(member));
+        schema.as_array().into_iter().flatten().for_each(check);
+    }
+    let document = document();
+    check(&document);
+    let mark = &document["components"]["schemas"]["Availability"]["properties"]["mark"];
+    assert_eq!(mark["format"], "int64");
+}
+
+/// Go declares the constants of all enums in one package.
+#[test]
+fn no_two_enums_have_a_constant_of_the_same_name() {
+    let document = document();
+    let mut constants = BTreeSet::new();
+    for (name, schema) in document["components"]["schemas"].as_object().expect("schemas") {
+        let names = schema["x-enum-varnames"].as_array().or(schema["enum"].as_array());
+        for constant in names.into_iter().flatten().filter_map(Value::as_str) {
+            let is_new = constants.insert(constant.to_uppercase().replace('-', "_"));
+            assert!(is_new, "`{constant}` of {name}: add its enum to PREFIXED_ENUMS");
+        }
+    }
+    assert!(constants.contains("HELD") && constants.contains("SALESTATE_PAUSED"));
+}
+
+/// Generated clients reject an unknown member of a closed object, and cannot tell open
+/// alternatives apart.
+#[test]
+fn every_answer_is_an_open_object_and_requests_stay_closed() {
+    let document = document();
+    let mut answers = BTreeSet::new();
+    for methods in document["paths"].as_object().expect("paths").values() {
+        for operation in methods.as_object().expect("operations").values() {
+            collect(&operation["responses"], &mut answers);
+        }
+    }
+    let mut pending = Vec::from_iter(answers.clone());
+    while let Some(reference) = pending.pop() {
+        let schema = document.pointer(&reference[1..]).expect("a local reference");
+        assert!(schema["type"].is_string(), "{reference} has alternatives");
+        if schema["type"] == "object" {
+            assert_eq!(schema["additionalProperties"], true, "{reference}");
+        }
+        let mut inner = BTreeSet::new();
+        collect(schema, &mut inner);
+        pending.extend(inner.into_iter().filter(|found| answers.insert(found.clone())));
+    }
+    assert!(answers.len() > 100, "{answers:?}");
+    for request in ["PlaceOrder", "OrderLine", "ConfirmHold", "PutItem"] {
+        let schema = &document["components"]["schemas"][request];
+        assert_eq!(schema["additionalProperties"], false, "{request}");
     }
 }

@@ -5,6 +5,8 @@ use serde_json::{Value, json};
 
 use crate::after_sale::{has, is_problem};
 use crate::backend::Shop;
+use crate::reference::fits;
+use crate::schemas::DOCUMENT;
 
 /// A shop of 3 caps and 5 mugs.
 async fn open() -> Shop {
@@ -36,6 +38,34 @@ async fn recorded_sale_waits_for_an_order_in_flight_with_its_key() {
     shop.backend.force(Outcome::InFlight);
     let sale = post(&shop, "sales", "o7", body).await;
     assert_eq!((&sale["id"], &sale["state"]), (&order["id"], &json!("sold")), "{sale}");
+}
+
+/// These paths answered 404, with advice about `%2F`.
+#[tokio::test]
+async fn every_call_on_an_order_works_under_its_own_path() {
+    let shop = open().await;
+    let call = async |order: &Value, verb: &str, body: Value| {
+        let id = order["id"].as_str().expect("an order");
+        let answer = post(&shop, &format!("orders/{id}/{verb}"), verb, body).await;
+        assert!(fits(&answer, &DOCUMENT["components"]["schemas"]["Hold"]), "{verb}: {answer}");
+        let read = shop.get(&format!("/v1/orders/{id}")).await.json();
+        has(&read, json!({"id": id, "state": answer["state"], "revision": answer["revision"]}));
+        answer
+    };
+    let unpaid = post(&shop, "orders", "unpaid", both()).await;
+    has(&call(&unpaid, "extend", json!({"ttl_ms": 660_000})).await, json!({"extends_left": 0}));
+    has(&call(&unpaid, "release", json!({})).await, json!({"state": "released"}));
+
+    let order = post(&shop, "orders", "paid", both()).await;
+    has(&call(&order, "confirm", json!({})).await, json!({"state": "sold"}));
+    let more = json!({"lines": [{"item": "cap", "quantity": 1}]});
+    has(&call(&order, "change", more.clone()).await, json!({"line_count": 3}));
+    // Both paths share their keys.
+    has(&act(&shop, &order, "change", more).await, json!({"line_count": 3}));
+    assert_eq!(shop.stock("cap").await, (0, 0, 3));
+    has(&call(&order, "ship", json!({})).await["lines"][1], json!({"shipped": 2}));
+    call(&order, "return", json!({"after_shipment": true})).await;
+    assert_eq!(shop.stock("cap").await, (3, 0, 0));
 }
 
 #[tokio::test]

@@ -31,7 +31,9 @@ fn has_type(value: &Value, name: &Value) -> bool {
 }
 
 /// Checks a value's types, members and ranges. Lengths and patterns are not checked.
-fn fits(value: &Value, schema: &Value) -> bool {
+///
+/// An open object must list its members too: it is open only for those of later releases.
+pub(crate) fn fits(value: &Value, schema: &Value) -> bool {
     let obeys = |keyword: &str, rule: &Value| match keyword {
         "$ref" => {
             let target = rule.as_str().and_then(|path| DOCUMENT.pointer(&path[1..]));
@@ -48,8 +50,9 @@ fn fits(value: &Value, schema: &Value) -> bool {
             elements(rule).filter_map(Value::as_str).all(|name| value.get(name).is_some())
         }
         "properties" => members(value).all(|(name, member)| fits(member, &rule[name])),
-        "additionalProperties" => members(value)
-            .all(|(name, member)| schema["properties"].get(name).is_some() || fits(member, rule)),
+        "additionalProperties" => members(value).all(|(name, member)| {
+            schema["properties"].get(name).is_some() || (rule.is_object() && fits(member, rule))
+        }),
         _ => true,
     };
     schema.as_bool().unwrap_or_else(|| members(schema).all(|(keyword, rule)| obeys(keyword, rule)))
@@ -85,6 +88,15 @@ fn example_that_breaks_its_schema_is_noticed() {
     assert!(!fits(&order(json!({"item": "mug", "quantity": "1"})), schema));
     assert!(!fits(&order(json!({"item": "mug", "quantity": -1})), schema));
     assert!(!fits(&json!({"buyer": "cus_1"}), schema));
+}
+
+#[test]
+fn member_that_the_document_lacks_is_noticed() {
+    let answer = &operation(Route::PlaceOrder)["responses"]["201"]["content"]["application/json"];
+    let mut order = answer["example"].clone();
+    assert!(fits(&order, &answer["schema"]));
+    order["lines"][0]["undocumented"] = json!(1);
+    assert!(!fits(&order, &answer["schema"]));
 }
 
 #[test]
@@ -136,7 +148,8 @@ async fn the_page_begins_with_the_five_verbs_and_the_document_keeps_its_released
         (Route::ReturnHold, "holds"),
     ];
     for (at, (route, released)) in verbs.into_iter().enumerate() {
-        let call = &content["paths"][route.path()]["post"];
+        let path = route.order_path().map_or(route.path(), |it| it.path);
+        let call = &content["paths"][path]["post"];
         assert_eq!((&order[at], &call["tags"]), (&json!(route.word()), &json!(["orders"])));
         let example = &call["responses"]["200"]["content"]["application/json"]["example"];
         assert_eq!(example["reference"], "order-81", "{route:?} shows the same order");

@@ -16,8 +16,15 @@ fn the_document_describes_exactly_the_routes_of_the_server() {
             described.insert((method.to_uppercase(), path.as_str(), id));
         }
     }
-    let routes = Route::ALL.iter().map(|it| (it.method().to_owned(), it.path(), it.word()));
-    assert_eq!(described, routes.collect());
+    let mut routes = BTreeSet::new();
+    for route in Route::ALL {
+        let method = route.method().to_owned();
+        routes.extend(route.order_path().map(|it| (method.clone(), it.path, it.word)));
+        routes.insert((method, route.path(), route.word()));
+    }
+    assert_eq!(described, routes);
+    let ids: BTreeSet<_> = described.iter().map(|(_, _, id)| id).collect();
+    assert_eq!(ids.len(), described.len(), "each operation has its own id");
 }
 
 #[test]

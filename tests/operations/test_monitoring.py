@@ -33,7 +33,7 @@ SELLING_PATHS = {
     operation["operationId"]: path
     for path, methods in json.loads((ROOT / "docs/openapi.json").read_text())["paths"].items()
     for operation in methods.values()
-    if {"token": ["sell"]} in operation.get("security", [])
+    if {"token": ["sell"]} in operation.get("security", []) and "x-same-as" not in operation
 }
 
 SERIES = re.compile(r"\b(holdfast_\w+)(?:{(.*?)})?")

@@ -15,7 +15,9 @@ fn unmatched(document: &Value) -> Vec<String> {
     let mut known = BTreeSet::new();
     for (path, methods) in document["paths"].as_object().expect("the document has paths") {
         let writes = ["post", "put", "patch", "delete"].into_iter();
-        let writes = writes.filter(|method| methods.get(method).is_some());
+        // A second path of a call reaches the same handler.
+        let is_own = |operation: &Value| operation.get("x-same-as").is_none();
+        let writes = writes.filter(|method| methods.get(method).is_some_and(is_own));
         known.extend(writes.map(|method| format!("{} {path}", method.to_uppercase())));
     }
     let listed: BTreeSet<_> = claims().map(|claim| claim.0.to_owned()).collect();

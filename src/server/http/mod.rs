@@ -57,7 +57,7 @@ pub use problem::pages::page;
 pub(crate) use problem::refusals::describe_refusal;
 pub use request::names::NameRule;
 pub use response::without_nulls;
-pub use route::Route;
+pub use route::{OrderPath, Route};
 pub use seats::draft::HallDraft;
 pub use server::connections::Connections;
 pub(crate) use server::dispatch::Dispatcher;

@@ -253,7 +253,35 @@ routes! {
         => items::{collapse, collapse_doc};
 }
 
+/// The path under `/v1/orders/{id}` of a call on a hold.
+///
+/// It leads to the same [`Route`], so the call has the same handler, scope, limits and metrics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OrderPath {
+    /// The path with its parameter in braces.
+    pub path: &'static str,
+    /// The OpenAPI operation id.
+    pub word: &'static str,
+}
+
+const ORDER_PATHS: [(Route, &str, &str); 7] = [
+    (Route::ReadHold, "/v1/orders/{id}", "read_order"),
+    (Route::ExtendHold, "/v1/orders/{id}/extend", "extend_order"),
+    (Route::ConfirmHold, "/v1/orders/{id}/confirm", "confirm_order"),
+    (Route::ReleaseHold, "/v1/orders/{id}/release", "release_order"),
+    (Route::ShipHold, "/v1/orders/{id}/ship", "ship_order"),
+    // The released path has the id `change_order`.
+    (Route::ChangeOrder, "/v1/orders/{id}/change", "change_paid_order"),
+    (Route::ReturnHold, "/v1/orders/{id}/return", "return_order"),
+];
+
 impl Route {
+    /// Returns the route's second path, if it acts on an order.
+    pub fn order_path(self) -> Option<OrderPath> {
+        let (_, path, word) = ORDER_PATHS.into_iter().find(|(route, ..)| *route == self)?;
+        Some(OrderPath { path, word })
+    }
+
     /// Returns whether the request is a list of operations.
     pub(crate) fn is_batch(self) -> bool {
         matches!(self, Route::BatchHolds | Route::BatchAdjustments)

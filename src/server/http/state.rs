@@ -82,6 +82,9 @@ pub fn router(state: &Arc<HttpState>) -> Router {
         if *route == Route::ProblemIndex {
             router = router.route("/problems", handler.clone());
         }
+        if let Some(order_path) = route.order_path() {
+            router = router.route(order_path.path, handler.clone());
+        }
         router = router.route(route.path(), handler);
     }
     let (no_path, no_method) = (state.clone(), state.clone());

@@ -76,6 +76,7 @@ struct HoldEvent {
     #[schema(nullable = false)]
     parcel: Option<u64>,
     /// The number of the event within its revision.
+    #[schema(format = Int64)]
     step: u32,
 }
 
@@ -105,6 +106,7 @@ struct StockEvent {
     /// The log index of the change.
     revision: u64,
     /// The number of the event within its revision.
+    #[schema(format = Int64)]
     step: u32,
 }
 
@@ -195,6 +197,7 @@ struct ItemEvent {
     /// The log index of the change.
     revision: u64,
     /// The number of the event within its revision.
+    #[schema(format = Int64)]
     step: u32,
 }
 

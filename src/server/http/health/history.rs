@@ -29,6 +29,7 @@ pub struct HistoryReport {
     /// The volumes that this node has yet to index.
     pub unindexed: u64,
     /// The numbers of the missing volumes that no member gives.
+    #[schema(value_type = Vec<u64>)]
     pub lost: Vec<u32>,
     /// The rows of those volumes.
     pub lost_rows: u64,

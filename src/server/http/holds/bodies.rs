@@ -56,6 +56,7 @@ pub(crate) struct HoldBody {
     /// The ledger time left until the deadline, in ms; 0 unless the hold is `held` or `waiting`.
     expires_in_ms: u64,
     /// How many extensions are left.
+    #[schema(format = Int64)]
     extends_left: u32,
     /// The log index of the hold's last change.
     #[schema(value_type = u64)]

@@ -4,38 +4,40 @@
 //! in `operations.md`. A test keeps `docs/openapi.json` equal to the generated document.
 
 mod access;
+mod answers;
 mod examples;
 pub(super) mod page;
 pub(super) mod parameter;
 pub(super) mod route_doc;
 mod schemas;
 mod tags;
+mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::api;
 use utoipa::openapi::path::{Operation, OperationBuilder, Parameter, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
-use utoipa::openapi::schema::{AnyOfBuilder, Object, Schema, Type};
+use utoipa::openapi::schema::{Object, Schema, Type};
 use utoipa::openapi::{
     ComponentsBuilder, Content, ContentBuilder, HttpMethod, InfoBuilder, LicenseBuilder, OpenApi,
-    OpenApiBuilder, Ref, RefOr, ResponseBuilder, Server, ServerBuilder, ServerVariableBuilder,
+    OpenApiBuilder, Ref, RefOr, Response, ResponseBuilder, Server, ServerBuilder,
+    ServerVariableBuilder,
 };
 
 use self::examples::CallExample;
 use self::parameter::{id, integer, key, parameter, text, unicode_name};
-use self::route_doc::{NOT_MODIFIED, RouteDoc};
+use self::route_doc::{NOT_MODIFIED, RouteDoc, SuccessDoc};
 pub(super) use self::schemas::nullable;
 use super::asset::{Asset, OnDemand};
 use super::problem::advice;
 use super::request::HttpCall;
 use super::response::HandlerResult;
-use super::route::Route;
+use super::route::{OrderPath, Route};
 use super::state::HttpState;
 
-pub(super) fn either(one: RefOr<Schema>, other: RefOr<Schema>) -> RefOr<Schema> {
-    Schema::AnyOf(AnyOfBuilder::new().item(one).item(other).build()).into()
-}
+/// The name of the schema of every error.
+const PROBLEM: &str = "Problem";
 
 static DOCUMENT: OnDemand<Asset> =
     OnDemand::new(|| Asset::new("application/json", document_json()));
@@ -47,9 +49,9 @@ pub(crate) async fn read(_: &HttpState, call: &HttpCall) -> HandlerResult {
 }
 
 pub(crate) fn read_doc() -> RouteDoc {
-    let mut doc = RouteDoc::new("node", "Reads the API description");
-    doc.successes.push((200, "This document.", Some(Object::with_type(Type::Object).into())));
-    doc.returns_text(304, NOT_MODIFIED)
+    RouteDoc::new("node", "Reads the API description")
+        .returns_bytes("application/json", "This document.")
+        .returns_text(304, NOT_MODIFIED)
 }
 
 /// Returns the document as JSON, as it is served and checked in: indented, with a line end.
@@ -61,15 +63,22 @@ pub fn document_json() -> String {
 
 /// Returns the OpenAPI 3.1 document of HTTP v1.
 pub fn document() -> OpenApi {
-    let mut registry = SchemaRegistry::default();
+    let mut registry = SchemaRegistry { answers: vec![PROBLEM.to_owned()], ..Default::default() };
     let mut paths = utoipa::openapi::Paths::new();
     for &route in Route::ALL {
-        paths.add_path_operation(route.path(), vec![method(route)], registry.operation(route));
+        let operation = registry.operation(route);
+        if let Some(order_path) = route.order_path() {
+            let same = for_orders(&operation, route, order_path);
+            paths.add_path_operation(order_path.path, vec![method(route)], same);
+        }
+        paths.add_path_operation(route.path(), vec![method(route)], operation);
     }
     registry.name_operations();
-    for mut body in std::mem::take(&mut registry.bodies) {
-        registry.allow_null(&mut body);
-    }
+    registry.name_constants();
+    registry.allow_null();
+    registry.widen_integers();
+    registry.unite_event_states();
+    registry.open_answers();
     let components = ComponentsBuilder::new()
         .schemas_from_iter(registry.schemas)
         .security_scheme(access::SCHEME, access::scheme())
@@ -121,9 +130,10 @@ fn method(route: Route) -> HttpMethod {
 #[derive(Default)]
 pub(super) struct SchemaRegistry {
     schemas: BTreeMap<String, RefOr<Schema>>,
-    bodies: Vec<RefOr<Schema>>,
-    /// The schemas whose optional fields already allow `null`.
-    nullable: BTreeSet<String>,
+    /// The names of the schemas of requests.
+    bodies: Vec<String>,
+    /// The names of the schemas of responses.
+    answers: Vec<String>,
 }
 
 impl SchemaRegistry {
@@ -133,71 +143,110 @@ impl SchemaRegistry {
         if route.path().contains('{') {
             doc = doc.or(&[api::ProblemKind::NotFound]);
         }
-        for (name, schema) in doc.schemas {
+        for (name, schema) in std::mem::take(&mut doc.schemas) {
             // A released type must not replace the server's type of the same body.
             assert!(self.schemas.get(&name).is_none_or(|it| *it == schema), "two types are {name}");
             self.schemas.insert(name, schema);
         }
         let example = CallExample::of(route);
-        let v1 = route.path().starts_with("/v1/");
         let mut operation = OperationBuilder::new()
             .operation_id(Some(route.word()))
             .summary(Some(doc.summary))
             .description(description(route))
             .securities(Some(access::requirements(route)))
             .tag(doc.tag);
-        for name in route.path().split('/').filter_map(|s| s.strip_prefix('{')?.strip_suffix('}')) {
-            operation = operation.parameter(example.fill(path_parameter(name, v1)));
+        for parameter in parameters(route, &doc) {
+            operation = operation.parameter(example.fill(parameter));
         }
-        let mut parameters = doc.parameters;
-        let header = |name, schema, text| parameter(name, ParameterIn::Header, false, schema, text);
-        if v1 {
-            let about = "The tenant; when absent, the token's or `default`.";
-            parameters.push(header("Holdfast-Tenant", id(), about));
-            let about = "The caller's timeout in ms; 2,000 by default. Nothing is proposed later.";
-            let range = integer(1, api::DEADLINE_MS_MAX);
-            parameters.push(header("Holdfast-Deadline-Ms", range, about));
-        }
-        if doc.takes_if_match {
-            let about = "The ETag that the caller read, a list of ETags, or `*` for any revision.";
-            parameters.push(header("If-Match", text(), about));
-        }
-        let parameters = parameters.into_iter().map(|parameter| example.fill(parameter));
-        operation = parameters.fold(operation, OperationBuilder::parameter);
-        if let Some((schema, required)) = doc.body {
-            self.bodies.push(schema.clone());
-            let content =
-                ContentBuilder::new().schema(Some(schema)).example(example.request.clone()).build();
+        if let Some((name, required)) = doc.body.take() {
+            let content = ContentBuilder::new().schema(Some(Ref::from_schema_name(&name)));
+            let content = content.example(example.request.clone()).build();
             let body = RequestBodyBuilder::new().content("application/json", content);
             operation = operation.request_body(Some(body.required(Some(required)).build()));
+            self.bodies.push(name);
         }
-        for (status, description, schema) in doc.successes {
-            let mut response = ResponseBuilder::new().description(description);
-            let content = ContentBuilder::new().example(example.response(status));
-            response = match schema {
-                Some(schema) => {
-                    response.content("application/json", content.schema(Some(schema)).build())
-                }
-                None if status < 300 || status == 503 => match doc.media_type {
-                    Some(media_type) => response.content(media_type, content.build()),
-                    None => response.content("text/plain", content.schema(Some(text())).build()),
-                },
-                None => response,
-            };
-            operation = operation.response(status.to_string(), response.build());
+        for success in &doc.successes {
+            let response = self.success(success, &doc, &example);
+            operation = operation.response(success.status.to_string(), response);
         }
         let mut slugs: BTreeMap<u16, BTreeSet<&str>> = BTreeMap::new();
         for kind in doc.problems {
             slugs.entry(kind.status).or_default().insert(kind.slug());
         }
         for (status, slugs) in slugs {
-            let content = Content::new(Some(Ref::from_schema_name("Problem")));
+            let content = Content::new(Some(Ref::from_schema_name(PROBLEM)));
             let response = ResponseBuilder::new().description(Vec::from_iter(slugs).join(", "));
             let response = response.content("application/problem+json", content).build();
             operation = operation.response(status.to_string(), response);
         }
         operation.build()
     }
+
+    fn success(&mut self, success: &SuccessDoc, doc: &RouteDoc, example: &CallExample) -> Response {
+        let response = ResponseBuilder::new().description(success.description);
+        let content = ContentBuilder::new().example(example.response(success.status));
+        let mut names: Vec<&str> = success.schemas.iter().map(String::as_str).collect();
+        if names.is_empty() {
+            let response = match (success.status, doc.media_type) {
+                (300..500, _) => response,
+                (_, Some("application/json")) => {
+                    let object = Object::with_type(Type::Object);
+                    response.content("application/json", content.schema(Some(object)).build())
+                }
+                (_, Some(media_type)) => response.content(media_type, content.build()),
+                (_, None) => response.content("text/plain", content.schema(Some(text())).build()),
+            };
+            return response.build();
+        }
+        self.answers.extend_from_slice(&success.schemas);
+        // Generated clients decode every success with the schema of the 200.
+        if success.status == 200 {
+            for name in doc.successes.iter().flat_map(|other| &other.schemas) {
+                if !names.contains(&name.as_str()) {
+                    names.push(name);
+                }
+            }
+        }
+        let content = content.schema(Some(self.any_answer_of(&names)));
+        response.content("application/json", content.build()).build()
+    }
+}
+
+/// Describes a call on a hold under its path for orders.
+fn for_orders(same: &Operation, route: Route, order_path: OrderPath) -> Operation {
+    let mut operation = same.clone();
+    operation.operation_id = Some(order_path.word.to_owned());
+    operation.tags = Some(vec!["orders".to_owned()]);
+    operation.extensions = Some([("x-same-as", route.word())].into_iter().collect());
+    let note = format!(
+        "This is the same call as `{} {}`, which older nodes know too. Metrics count it as `{}`.",
+        route.method(),
+        route.path(),
+        route.word()
+    );
+    operation.description = same.description.as_ref().map(|text| format!("{text}\n\n{note}"));
+    operation
+}
+
+/// Returns the parameters in the path, the query and the headers.
+fn parameters(route: Route, doc: &RouteDoc) -> Vec<Parameter> {
+    let is_v1 = route.path().starts_with("/v1/");
+    let in_path = route.path().split('/').filter_map(|s| s.strip_prefix('{')?.strip_suffix('}'));
+    let mut parameters: Vec<_> = in_path.map(|name| path_parameter(name, is_v1)).collect();
+    parameters.extend_from_slice(&doc.parameters);
+    let header = |name, schema, text| parameter(name, ParameterIn::Header, false, schema, text);
+    if is_v1 {
+        let about = "The tenant; when absent, the token's or `default`.";
+        parameters.push(header("Holdfast-Tenant", id(), about));
+        let about = "The caller's timeout in ms; 2,000 by default. Nothing is proposed later.";
+        let range = integer(1, api::DEADLINE_MS_MAX);
+        parameters.push(header("Holdfast-Deadline-Ms", range, about));
+    }
+    if doc.takes_if_match {
+        let about = "The ETag that the caller read, a list of ETags, or `*` for any revision.";
+        parameters.push(header("If-Match", text(), about));
+    }
+    parameters
 }
 
 fn path_parameter(name: &str, is_v1: bool) -> Parameter {

@@ -2,7 +2,10 @@
 
 /** Shows the OpenAPI document `content`, with its operations in the `order` of their ids. */
 export function showReference(content, order) {
-  const rank = ({ path, method }) => order.indexOf(content.paths[path][method].operationId);
+  const rank = ({ path, method }) => {
+    const operation = content.paths[path][method];
+    return order.indexOf(operation["x-same-as"] ?? operation.operationId);
+  };
   globalThis.Scalar.createApiReference("#reference", {
     content,
     operationsSorter: (a, b) => rank(a) - rank(b),

@@ -3,7 +3,7 @@
 use holdfast_client::api;
 use utoipa::PartialSchema;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
-use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
+use utoipa::openapi::schema::{KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type};
 use utoipa::openapi::{RefOr, Required};
 
 pub(crate) fn parameter(
@@ -50,7 +50,13 @@ fn name(pattern: &str) -> RefOr<Schema> {
 
 pub(crate) fn integer(min: u64, max: u64) -> RefOr<Schema> {
     let bound = |n: u64| Some(i64::try_from(n).unwrap_or(i64::MAX));
-    ObjectBuilder::new().schema_type(Type::Integer).minimum(bound(min)).maximum(bound(max)).into()
+    let format = i32::try_from(max).map_or(KnownFormat::Int64, |_| KnownFormat::Int32);
+    ObjectBuilder::new()
+        .schema_type(Type::Integer)
+        .format(Some(SchemaFormat::KnownFormat(format)))
+        .minimum(bound(min))
+        .maximum(bound(max))
+        .into()
 }
 
 pub(crate) fn one_of(values: &[&str]) -> RefOr<Schema> {

@@ -4,14 +4,21 @@ use holdfast_client::api::ProblemKind as K;
 use utoipa::ToSchema;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 use utoipa::openapi::schema::Schema;
-use utoipa::openapi::{Ref, RefOr, Required};
+use utoipa::openapi::{RefOr, Required};
 
-use super::either;
 use super::parameter::{consistency, cursor, dry_run, key, limit, parameter};
 use crate::http::problem::body::ProblemBody;
 use crate::http::problem::catalog::ProblemType;
 
 pub(crate) const NOT_MODIFIED: &str = "The ETag matches If-None-Match.";
+
+/// A response that is no problem.
+pub(super) struct SuccessDoc {
+    pub(super) status: u16,
+    pub(super) description: &'static str,
+    /// The names of the schemas that its JSON body can have. Empty for any other body.
+    pub(super) schemas: Vec<String>,
+}
 
 #[derive(Default)]
 pub(crate) struct RouteDoc {
@@ -20,8 +27,9 @@ pub(crate) struct RouteDoc {
     /// The query parameters and `Idempotency-Key`.
     pub(super) parameters: Vec<Parameter>,
     pub(super) takes_if_match: bool,
-    pub(super) body: Option<(RefOr<Schema>, Required)>,
-    pub(super) successes: Vec<(u16, &'static str, Option<RefOr<Schema>>)>,
+    /// The name of the request's schema.
+    pub(super) body: Option<(String, Required)>,
+    pub(super) successes: Vec<SuccessDoc>,
     /// The media type of a success without a schema, unless it is plain text.
     pub(super) media_type: Option<&'static str>,
     pub(super) problems: Vec<ProblemType>,
@@ -32,7 +40,7 @@ pub(crate) struct RouteDoc {
 impl RouteDoc {
     pub(crate) fn new(tag: &'static str, summary: &'static str) -> Self {
         let mut doc = RouteDoc { tag, summary, ..RouteDoc::default() };
-        doc.reference::<ProblemBody>();
+        doc.register::<ProblemBody>();
         doc.or(&[K::Malformed])
     }
 
@@ -76,30 +84,31 @@ impl RouteDoc {
     }
 
     pub(crate) fn body<T: ToSchema>(mut self, required: Required) -> Self {
-        self.body = Some((self.reference::<T>(), required));
+        self.body = Some((self.register::<T>(), required));
         self.or(&[K::Validation])
     }
 
     pub(crate) fn returns<T: ToSchema>(mut self, status: u16, description: &'static str) -> Self {
-        let schema = self.reference::<T>();
-        self.successes.push((status, description, Some(schema)));
+        let schemas = vec![self.register::<T>()];
+        self.successes.push(SuccessDoc { status, description, schemas });
         self
     }
 
     /// Adds a 200 whose body is a `T`, or a `P` for a dry run.
     pub(crate) fn returns_or_plans<T: ToSchema, P: ToSchema>(mut self) -> Self {
-        let schema = either(self.reference::<T>(), self.reference::<P>());
-        self.successes.push((200, "The completed change, or the plan of a dry run.", Some(schema)));
+        let schemas = vec![self.register::<T>(), self.register::<P>()];
+        let description = "The completed change, or the plan of a dry run.";
+        self.successes.push(SuccessDoc { status: 200, description, schemas });
         self.with(dry_run())
     }
 
     /// Adds a response with a plain-text body, or with none for 304.
     pub(crate) fn returns_text(mut self, status: u16, description: &'static str) -> Self {
-        self.successes.push((status, description, None));
+        self.successes.push(SuccessDoc { status, description, schemas: Vec::new() });
         self
     }
 
-    /// Adds a 200 whose body is neither JSON nor plain text.
+    /// Adds a 200 whose body has no schema, and is not plain text.
     pub(crate) fn returns_bytes(self, media_type: &'static str, description: &'static str) -> Self {
         RouteDoc { media_type: Some(media_type), ..self }.returns_text(200, description)
     }
@@ -110,9 +119,10 @@ impl RouteDoc {
         self
     }
 
-    fn reference<T: ToSchema>(&mut self) -> RefOr<Schema> {
+    /// Adds the schemas of a type, and returns its name.
+    fn register<T: ToSchema>(&mut self) -> String {
         T::schemas(&mut self.schemas);
         self.schemas.push((T::name().into_owned(), T::schema()));
-        Ref::from_schema_name(T::name()).into()
+        T::name().into_owned()
     }
 }

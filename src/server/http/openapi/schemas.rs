@@ -1,45 +1,50 @@
-//! Adjusts the derived schemas: optional request fields take `null`, batch operations get names.
+//! Adjusts the derived schemas: optional request fields take `null`, integers get a format, and
+//! batch operations get names.
+
+use std::collections::BTreeSet;
 
 use utoipa::openapi::schema::{
-    AdditionalProperties, ArrayItems, Discriminator, Object, Schema, SchemaType, Type,
+    AnyOfBuilder, Discriminator, KnownFormat, Object, Schema, SchemaFormat, SchemaType, Type,
 };
 use utoipa::openapi::{Ref, RefOr};
 
-use super::{SchemaRegistry, either};
+use super::SchemaRegistry;
+use super::tree::{name_of, visit};
 
 /// The requests whose types say which members take `null`: their optional `quantity` does not.
 const PLACEMENTS: [&str; 2] = ["PlaceHold", "PlaceOperation"];
 
 impl SchemaRegistry {
     /// Allows `null` for every optional field of a request body, at any depth.
-    pub(super) fn allow_null(&mut self, schema: &mut RefOr<Schema>) {
-        if let RefOr::Ref(reference) = schema {
-            let name = reference.ref_location.rsplit('/').next().unwrap_or_default();
-            if !PLACEMENTS.contains(&name)
-                && self.nullable.insert(name.to_owned())
-                && let Some(mut named) = self.schemas.remove(name)
-            {
-                self.allow_null(&mut named);
-                self.schemas.insert(name.to_owned(), named);
-            }
-        } else if let RefOr::T(Schema::OneOf(choice)) = schema {
-            choice.items.iter_mut().for_each(|item| self.allow_null(item));
-        } else if let RefOr::T(Schema::Array(list)) = schema
-            && let ArrayItems::RefOrSchema(item) = &mut list.items
-        {
-            self.allow_null(item);
-        } else if let RefOr::T(Schema::Object(object)) = schema {
-            if let Some(AdditionalProperties::RefOr(value)) =
-                object.additional_properties.as_deref_mut()
-            {
-                self.allow_null(value);
-            }
-            for (name, field) in &mut object.properties {
-                self.allow_null(field);
-                if !object.required.contains(name) {
-                    or_null(field);
+    pub(super) fn allow_null(&mut self) {
+        let mut pending = std::mem::take(&mut self.bodies);
+        let mut done = BTreeSet::from(PLACEMENTS.map(String::from));
+        while let Some(name) = pending.pop() {
+            let Some(schema) = self.schemas.get_mut(&name).filter(|_| done.insert(name)) else {
+                continue;
+            };
+            visit(schema, &mut |inner| {
+                pending.extend(name_of(inner).map(str::to_owned));
+                let RefOr::T(Schema::Object(object)) = inner else { return };
+                for (name, field) in &mut object.properties {
+                    if !object.required.contains(name) {
+                        or_null(field);
+                    }
                 }
-            }
+            });
+        }
+    }
+
+    /// Gives `int64` to every integer that lacks a format. Generators would choose 32 bits.
+    pub(super) fn widen_integers(&mut self) {
+        for schema in self.schemas.values_mut() {
+            visit(schema, &mut |inner| {
+                if let RefOr::T(Schema::Object(object)) = inner
+                    && is_integer(&object.schema_type)
+                {
+                    object.format.get_or_insert(SchemaFormat::KnownFormat(KnownFormat::Int64));
+                }
+            });
         }
     }
 
@@ -64,6 +69,14 @@ impl SchemaRegistry {
     }
 }
 
+fn is_integer(kind: &SchemaType) -> bool {
+    match kind {
+        SchemaType::Type(only) => *only == Type::Integer,
+        SchemaType::Array(several) => several.contains(&Type::Integer),
+        SchemaType::AnyValue => false,
+    }
+}
+
 fn or_null(field: &mut RefOr<Schema>) {
     if let RefOr::T(Schema::Object(object)) = field {
         if let SchemaType::Type(only) = &object.schema_type {
@@ -76,5 +89,6 @@ fn or_null(field: &mut RefOr<Schema>) {
 
 /// Returns a schema that also accepts `null`.
 pub(crate) fn nullable(schema: RefOr<Schema>) -> RefOr<Schema> {
-    either(schema, Object::with_type(Type::Null).into())
+    let choice = AnyOfBuilder::new().item(schema).item(Object::with_type(Type::Null));
+    Schema::AnyOf(choice.build()).into()
 }

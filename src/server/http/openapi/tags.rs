@@ -10,9 +10,8 @@ pub(super) const FIVE_VERBS: [Route; 5] =
     [Route::PlaceOrder, Route::ConfirmHold, Route::ShipHold, Route::ChangeOrder, Route::ReturnHold];
 
 /// The chapters in which the page shows these calls, whatever their tags are.
-const CHAPTERS: [(&str, &[Route]); 4] = [
-    ("orders", &FIVE_VERBS),
-    ("orders", &[Route::ReadHold, Route::ExtendHold, Route::ReleaseHold]),
+const CHAPTERS: [(&str, &[Route]); 3] = [
+    ("holds", &[Route::ChangeOrder]),
     ("backup", &[Route::RecordOrder, Route::RecordSale, Route::RecordRefund]),
     ("backup", &[Route::CheckSales, Route::ResumeOrderBook]),
 ];
@@ -22,16 +21,16 @@ const TAGS: [(&str, &str); 13] = [
         "orders",
         "An order holds several items for one buyer, all or none. A shop needs five verbs:\n\n\
          1. **Place** the order: `POST /v1/orders`\n\
-         2. **Checkout**: take the payment, and then `POST /v1/holds/{id}/confirm`\n\
-         3. **Ship** it: `POST /v1/holds/{id}/ship`\n\
-         4. **Change** it: `POST /v1/holds/{id}/change`\n\
-         5. **Return** it: `POST /v1/holds/{id}/return`\n\n\
+         2. **Checkout**: take the payment, and then `POST /v1/orders/{id}/confirm`\n\
+         3. **Ship** it: `POST /v1/orders/{id}/ship`\n\
+         4. **Change** it: `POST /v1/orders/{id}/change`\n\
+         5. **Return** it: `POST /v1/orders/{id}/return`\n\n\
          In these paths, `{id}` is the order's id.",
     ),
     (
         "holds",
-        "A single hold reserves units of one item without an order. It is read, extended, \
-         confirmed, released, shipped and returned by the same calls as an order.",
+        "A single hold reserves units of one item without an order. The calls under \
+         `/v1/holds/{id}` also take the id of an order or of one of its lines.",
     ),
     ("items", "An item is one thing to sell, with its stock and the rules of its sale."),
     ("seats", "Sections give names to an item's units, such as seats, so that buyers can choose."),

@@ -101,7 +101,7 @@ pub(crate) struct ProblemBody {
     pub closes_at: Option<Timestamp>,
     /// How many times the hold was extended.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[schema(nullable = false, format = Int64)]
     pub extends_used: Option<u32>,
     /// The latest deadline that the hold can have.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -63,9 +63,10 @@ struct RowBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     names: Option<Vec<String>>,
-    /// The best place; the middle when absent.
+    /// The best place, by its number or its name; the middle when absent.
+    // Generated clients cannot decode a choice between an integer and a string.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[schema(nullable = false, value_type = Option<Value>)]
     focus: Option<PlaceName>,
     /// Lower is better; the row's position in its section, from 1, when absent.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -87,7 +88,7 @@ struct RowBody {
 }
 
 /// A place, by its number or its name.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
 #[serde(untagged)]
 enum PlaceName {
     Number(u64),

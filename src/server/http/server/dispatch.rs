@@ -62,7 +62,8 @@ fn direct_route(path: &str) -> Option<Route> {
     } else if path == Route::PlaceOrder.path() {
         return Some(Route::PlaceOrder);
     }
-    is_between("/v1/holds/", "/confirm").then_some(Route::ConfirmHold)
+    let is_confirm = is_between("/v1/holds/", "/confirm") || is_between("/v1/orders/", "/confirm");
+    is_confirm.then_some(Route::ConfirmHold)
 }
 
 /// A handler that runs in its connection's task. If a change is dropped before it ends, it moves
@@ -107,6 +108,9 @@ mod tests {
         for route in Route::ALL {
             let mut direct = [Route::PlaceHold, Route::PlaceOrder, Route::ConfirmHold].into_iter();
             assert_eq!(direct_route(route.path()), direct.find(|it| it.path() == route.path()));
+            if let Some(order_path) = route.order_path() {
+                assert_eq!(direct_route(order_path.path), direct_route(route.path()));
+            }
         }
         for other in ["/v1/items/holds", "/v1/holds//confirm", "/v1/items/a/b/holds"] {
             assert_eq!(direct_route(other), None, "{other}");

@@ -38,6 +38,7 @@ pub(crate) struct WebhookBody {
     item: Option<String>,
     #[serde(rename = "type")]
     types: Option<String>,
+    #[schema(format = Int64)]
     secret_version: u32,
     state: WebhookState,
     /// Unless active: `bad-status`, `redirect`, `no-connection`, `tls`, `no-response`,
@@ -53,6 +54,7 @@ pub(crate) struct WebhookBody {
     /// The HTTP status of the last attempt; `null` if it got no response.
     last_status: Option<u16>,
     /// The number of failures in a row.
+    #[schema(format = Int64)]
     failures: u32,
 }
 
