@@ -123,7 +123,7 @@ fuzz-bytes: ## fuzz every byte format for FUZZ_SECONDS each (default 300)
 	FUZZ_SECONDS=$${FUZZ_SECONDS:-300} $(CARGO) test --package holdfast --test fuzz -- --nocapture
 
 ##@ Clients and scripts
-.PHONY: typescript scripts client-driver clients test-consumers
+.PHONY: typescript scripts client-driver clients test-consumers test-languages
 
 $(PYTHON_BIN)/pytest: .ci/requirements.txt
 	python3 -m venv target/python
@@ -156,6 +156,10 @@ clients: $(PYTHON_BIN)/pytest typescript client-driver ## run the clients' share
 test-consumers: $(PYTHON_BIN)/pytest $(NODE_TOOLS) ## run the examples webshop, basket and orders, the selling pages, webhook receivers and stream readers; needs PostgreSQL and jq
 	$(if $(BINARY),,$(CARGO) build --bin holdfast)
 	$(PYTHON_BIN)/pytest --quiet tests/consumers
+
+test-languages: $(PYTHON_BIN)/pytest ## generate Go and Java clients, and run them and the checkouts without a client; needs Go, a JDK and the libraries that .ci/run names
+	$(if $(BINARY),,$(CARGO) build --bin holdfast)
+	$(PYTHON_BIN)/pytest --quiet tests/plain_http
 
 ##@ Operations
 .PHONY: monitoring test-offsite test-packages

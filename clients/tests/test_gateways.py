@@ -8,7 +8,6 @@ from test_changes import buy
 from test_clients import Shop
 from test_orders import X
 from test_seats import verdicts
-from test_verdicts import blocks_of
 
 ANSWERS = ["302 json", "404 json", "404 rfc", "404 alike", "404 path", "409 final", "200 json"]
 STEPS = ["401", *(f"gateway {it}" for it in ANSWERS)]
@@ -64,13 +63,3 @@ def test_call_without_a_key_outlasts_the_limit_of_a_gateway(shop_node, language)
     shop = Shop(shop_node, 1)
     run(shop, language, call("delete_item", "x"), script=["429", "pass"])
     assert shop.client.get_item("x") is None
-
-
-@pytest.mark.parametrize("step", STEPS)
-def test_program_without_a_client_refunds_nothing_after_a_foreign_void(shop_node, step):
-    program = {"__name__": "page"}
-    exec(blocks_of("reference/retries.md")[0], program)
-    with Proxy(shop_node[0].removeprefix("http://"), ["409 sold-out", step]) as proxy:
-        program["NODES"] = [proxy.url.removeprefix("http://")]
-        with pytest.raises(program["Unanswered"], match="not from Holdfast"):
-            program["checkout"]("foreign", "ann", [X], pytest.fail, pytest.fail)

@@ -306,21 +306,6 @@ def open_webshop(client, folder):
     return Webshop(client, StandInProvider(folder / "provider.db"), folder / "shop.db")
 
 
-def test_program_without_a_client_releases_before_it_refunds(shop_node):
-    shop, refunds, program = Shop(shop_node, 1, "ported", "default"), [], {"__name__": "page"}
-    exec(blocks_of("reference/retries.md")[0], program)
-    program["NODES"], lines = [shop.node], [{"item": shop.item, "quantity": 1}]
-
-    def callback():
-        return program["checkout"]("ported", "ann", lines, pytest.fail, refunds.append, paid=True)
-
-    expire(shop, "ported", {"buyer": "ann", "lines": lines})
-    rival = shop.client.place(shop.item, key="rival").hold
-    assert (callback(), refunds) == ("cancelled", ["ported"])
-    shop.client.release(rival.id, key="back")
-    assert (callback(), shop.figures()) == ("cancelled", {"held": 0, "sold": 0})
-
-
 class KillsAtConfirm(Proxy):
     """Lets the first confirm take effect, kills its node, and answers nothing from then on."""
 
