@@ -22,6 +22,7 @@ GUIDES = sorted(str(page.relative_to(ROOT)) for page in ROOT.glob("docs/guides/*
 # These also run on a cluster that was founded without `--shop`.
 REFERENCE = [f"docs/reference/{topic}.md" for topic in ("payments", "retries", "requests", "older")]
 LEFT_OUT = {
+    "docs/guides/languages.md": "needs Go and Java; see tests/plain_http",
     "docs/guides/rush.md": "starts its own cluster; see test_rush.py",
     "docs/guides/testing-a-shop.md": "starts its own node; see clients/tests/test_shop_page.py",
     "docs/guides/webhooks.md": "needs a receiver; test_webhooks.py has one",
