@@ -16,7 +16,7 @@ from typing import Literal
 
 from holdfast import Done, Hold, Json, Pending, Refused, Unknown
 
-from . import lines, prices, purchases
+from . import baskets, lines, prices, purchases
 from .shop import Shop
 
 PAY_WITHIN_SECONDS = 30 * 60
@@ -40,6 +40,8 @@ def begin(
     shop: Shop, key: str, purchase: str, returns: Sequence[Json] = (), added: Sequence[Json] = ()
 ) -> Result:
     """Stores a change with its surcharge, and begins it. The lists are those of `Client.change`."""
+    baskets.check_lines(returns, baskets.RETURN_MEMBERS)
+    baskets.check_lines(added, baskets.LINE_MEMBERS)
     order = purchases.read_order(shop, purchase)
     with shop.db.transaction():
         if shop.claim_key(key, {"purchase": purchase, "returns": returns, "added": added}):
@@ -96,26 +98,21 @@ def ended_keys(shop: Shop) -> list[str]:
 def _surcharge_cents(
     shop: Shop, purchase: str, order: Hold, returns: Sequence[Json], added: Sequence[Json]
 ) -> int:
-    """Returns the most that the change can cost. The review afterwards refunds any excess."""
-    if not added:
-        return 0
+    """Returns the most that the change can cost. The review afterwards refunds any excess.
+
+    A return costs money too, if it takes a gift card or a discount out of the order.
+    """
     cents = 0
     for line in added:
-        cents += prices.quote_unit(shop, purchase, line) * _units(line)
+        cents += prices.quote_unit(shop, purchase, line) * baskets.units_of(line)
     quote = prices.quote(shop, purchase)
     item_by_line = {line.id: line.item for line in order.lines or []}
     for returned in returns:
         item = returned.get("item") or item_by_line.get(returned["hold"])
         if item is None:
             raise ValueError(f"the order {order.id} has no line {returned['hold']!r}")
-        cents -= quote.cents(item) * _units(returned)
+        cents -= quote.cents_by_item.get(item, 0) * baskets.units_of(returned)
     return max(cents, 0)
-
-
-def _units(line: Json) -> int:
-    if "units" in line:
-        return len(line["units"])
-    return int(line.get("quantity", 1))
 
 
 def _collect_surcharge(shop: Shop, change: Change) -> None:
@@ -156,7 +153,25 @@ def _end(shop: Shop, change: Change) -> None:
 
 def _move(shop: Shop, change: Change, old: State, new: State) -> None:
     """Changes the state, unless the callback or the job has got there first."""
-    shop.db.run("UPDATE changes SET state = ? WHERE key = ? AND state = ?", new, change.key, old)
+    with shop.db.transaction():
+        if _load(shop, change.key).state != old:
+            return
+        shop.db.run("UPDATE changes SET state = ? WHERE key = ?", new, change.key)
+        if new == "ended":
+            _drop_unused_quotes(shop, change)
+
+
+def _drop_unused_quotes(shop: Shop, ended: Change) -> None:
+    """A buyer must not keep today's price for later by a change that they never pay for."""
+    purchase = purchases.load(shop, ended.purchase)
+    wanted = baskets.lines_of(purchase.terms)
+    for change in of_purchase(shop, purchase.key):
+        if change.state != "ended":
+            wanted += change.lines
+    in_use = {item for line in wanted for item in baskets.items_of(line)}
+    in_use.update(shop.db.column("SELECT item FROM lines WHERE order_id = ?", purchase.order_id))
+    quoted = {item for line in ended.lines for item in baskets.items_of(line)}
+    prices.drop_quotes(shop, purchase.key, quoted - in_use)
 
 
 def _load(shop: Shop, key: str) -> Change:

@@ -24,14 +24,20 @@ def is_card(shop: Shop, item: str) -> bool:
     return shop.db.row("SELECT 1 FROM gift_cards WHERE item = ?", item) is not None
 
 
-def read_lines(shop: Shop, purchase: str, order: Hold) -> list[Line]:
-    """Returns the lines with which cards pay for an order, also those of `charge_again`."""
-    found = [line for line in lines.recall(shop, order) if is_card(shop, line.item)]
+def read_lines(shop: Shop, orders: list[Hold]) -> list[Line]:
+    """Returns the lines with which cards pay in these orders."""
+    known = (line for order in orders for line in lines.recall(shop, order))
+    return [line for line in known if is_card(shop, line.item)]
+
+
+def finish_charges(shop: Shop, purchase: str) -> list[Hold]:
+    """Makes the charges that `charge_again` has stored, and returns their orders."""
+    orders = []
     for key in shop.db.column("SELECT key FROM card_charges WHERE purchase = ?", purchase):
-        if charge := _finish_charge(shop, key):
-            lines.remember(shop, purchase, charge)
-            found += lines.recall(shop, charge)
-    return found
+        if order := _finish_charge(shop, key):
+            lines.remember(shop, purchase, order)
+            orders.append(order)
+    return orders
 
 
 def give_back(shop: Shop, card_lines: list[Line], cents: int) -> bool:
@@ -53,7 +59,8 @@ def charge_again(shop: Shop, purchase: str, order: Hold, cents: int) -> bool:
     """Stores a charge of up to `cents` to one card. Returns false if every card has been tried.
 
     The return of a whole order refills its cards, even if the buyer keeps a parcel that they have
-    paid for. The next `read_lines` makes the charge.
+    paid for. `returns.take_back` refuses that, but the staff or a late shipment can cause it.
+    `finish_charges` makes the charge.
     """
     for line in order.lines or []:
         refilled = line.quantity - line.sold

@@ -1,15 +1,16 @@
 """Today's prices, and the quotes that keep them for one purchase.
 
 A purchase keeps the first price that it has got for an item, also in its changes and refunds.
-Quotes belong to the purchase's key, so no other attempt or buyer ever gets them.
+Quotes belong to the purchase's key, so no other attempt or buyer ever gets them. A change that ends
+unsold leaves no quote behind.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
 
 from holdfast import Hold
 
+from .baskets import BasketLine, items_of
 from .shop import Shop
 
 
@@ -66,11 +67,16 @@ def copy_quotes(shop: Shop, source: str, target: str, items: Iterable[str]) -> N
         )
 
 
-def quote_unit(shop: Shop, purchase: str, line: Mapping[str, Any]) -> int:
+def drop_quotes(shop: Shop, purchase: str, items: Iterable[str]) -> None:
+    for item in items:
+        shop.db.run("DELETE FROM quotes WHERE purchase = ? AND item = ?", purchase, item)
+
+
+def quote_unit(shop: Shop, purchase: str, line: BasketLine) -> int:
     """Quotes each item that may serve a requested line, and returns the highest price.
 
     Raises `NoPrice`.
     """
-    items = line["from"] if "from" in line else [line["item"]]
+    items = items_of(line)
     prices = quote(shop, purchase, items)
     return max(prices.cents(item) for item in items)

@@ -31,7 +31,6 @@ class Balance:
 class Bill:
     """An order's worth, and the gift cards that pay a part of it."""
 
-    order: Hold
     worth_cents: int
     card_lines: list[Line]
 
@@ -95,20 +94,28 @@ def _read_balance(shop: Shop, key: str) -> Balance:
 
 
 def _settle_cards(shop: Shop, key: str, balance: Balance) -> Bill:
-    """Corrects one gift card after another, and returns the bill that remains."""
+    """Corrects one gift card after another, and returns the bill that remains.
+
+    The loop ends, because each turn pays back an excess, empties a line or stores a card's only
+    further charge.
+    """
     while True:
-        bill = _read_bill(shop, key, balance)
+        order = _read_settled_order(shop, key, balance)
+        worth_cents = _worth_cents(shop, key, order)
+        charges = gift_cards.finish_charges(shop, key)
+        bill = Bill(worth_cents, gift_cards.read_lines(shop, [order, *charges]))
         excess = -bill.money_cents
         if excess > 0 and gift_cards.give_back(shop, bill.card_lines, excess):
             continue
         shortfall = bill.money_cents - balance.cents
         has_refilled_too_much = shortfall > 0 and purchases.load(shop, key).was_returned
-        if has_refilled_too_much and gift_cards.charge_again(shop, key, bill.order, shortfall):
+        if has_refilled_too_much and gift_cards.charge_again(shop, key, order, shortfall):
             continue
         return bill
 
 
-def _read_bill(shop: Shop, key: str, balance: Balance) -> Bill:
+def _read_settled_order(shop: Shop, key: str, balance: Balance) -> Hold:
+    """Reads an order once it shows every return and change that the balance counts."""
     order = purchases.read_order(shop, key)
     if not order.order:
         raise NeedsStaff("it is a single hold")
@@ -116,11 +123,16 @@ def _read_bill(shop: Shop, key: str, balance: Balance) -> Bill:
         raise Postponed("the return has not yet reached every line")
     if order.changes < balance.done_changes:
         raise Postponed("a restore has lost a change of the order, which must be repeated first")
-    return Bill(order, _worth_cents(shop, key, order), gift_cards.read_lines(shop, key, order))
+    return order
 
 
 def _worth_cents(shop: Shop, key: str, order: Hold) -> int:
-    """Returns the price of the billable units, whichever way the buyer has paid for them."""
+    """Returns the price of the billable units, whichever way the buyer has paid for them.
+
+    A line's `billable` units are those that the buyer has not given back. The deletion of an item
+    erases its lines (`missing_lines`), so `lines.recall` adds the shop's copies of them. Their
+    unshipped units are `undeliverable`, and cost nothing.
+    """
     known = lines.recall(shop, order)
     if len(known) != order.line_count or any(line.billable is None for line in known):
         raise NeedsStaff("one of its lines is unknown")

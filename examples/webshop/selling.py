@@ -7,7 +7,7 @@ from functools import partial
 
 from holdfast import Hold, NotSold, Pending, Purchase, Sold
 
-from . import prices, purchases, waiting
+from . import baskets, prices, purchases, waiting
 from .shop import Shop
 
 PAY_WITHIN_MS = 30 * 60_000
@@ -17,12 +17,13 @@ def begin(
     shop: Shop, key: str, terms: Purchase, pay_within_ms: int = PAY_WITHIN_MS
 ) -> Sold | NotSold | Pending:
     """Stores a purchase with today's prices, and begins its checkout. This is the button."""
+    baskets.check_purchase(terms)
     with shop.db.transaction():
         if shop.claim_key(key, terms):
             # A single hold, as in a waiting list, has only its `ttl_ms` for the payment.
             is_order = "item" not in terms
             purchases.insert(shop, key, terms, pay_within_ms if is_order else None)
-            for line in terms["lines"] if is_order else [terms]:
+            for line in baskets.lines_of(terms):
                 prices.quote_unit(shop, key, line)
     return check_out(shop, key)
 

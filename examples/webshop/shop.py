@@ -1,6 +1,7 @@
 """The shop's three connections. The shop keeps nothing else in memory."""
 
 import json
+import re
 from pathlib import Path
 from typing import Literal
 
@@ -11,7 +12,8 @@ from .provider import Provider
 
 SCHEMA = Path(__file__).with_name("schema.sql").read_text()
 # Holdfast allows 128 characters, and the shop derives further keys by adding to a caller's key.
-KEY_LENGTH_MAX = 100
+# Holdfast ignores quotes around a key, so two keys of the shop could name one order.
+KEY = re.compile(r"[!#-~]{1,100}")
 
 NoteKind = Literal["check", "unpaid"]
 
@@ -33,8 +35,8 @@ class Shop:
 
         Raises `ValueError` if the key belongs to another request, whose payment it would get.
         """
-        if len(key) > KEY_LENGTH_MAX:
-            raise ValueError(f"a key has at most {KEY_LENGTH_MAX} characters: {key!r}")
+        if not KEY.fullmatch(key):
+            raise ValueError(f"a key has 1 to 100 ASCII characters, no space or quote: {key!r}")
         text = json.dumps(request, sort_keys=True)
         known = self.db.row("SELECT request FROM keys WHERE key = ?", key)
         if known is None:

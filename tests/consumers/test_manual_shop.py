@@ -179,11 +179,12 @@ class History:
 
     def buy_more(self):
         (order, _), key, (lines, _) = self.pick(bool), next(self.keys), self.basket(1)
-        order.prices = self.prices_of(lines) | order.prices
+        quoted = self.prices_of(lines)
         order.surcharges.append(key)
         self.rig.submit(changes.begin, key, order.key, added=lines)
         self.rig.pay(key)
         if self.rig.state("changes", key) == "done":
+            order.prices = quoted | order.prices
             now = self.client.get_hold(order.id)
             self.add_lines(order, [it for it in now.lines if it.change == now.changes])
         else:
@@ -222,7 +223,9 @@ class History:
         # The buyer would keep the cap of a ticket.
         if any(it.item == "vip" for it in order.lines):
             return
-        if self.dice.random() < 0.5:
+        # Only the staff can refill a card that may have paid for a parcel.
+        has_card = any(it.item.startswith("card/") for it in self.client.get_hold(order.id).lines)
+        if self.dice.random() < 0.5 or (has_card and any(it.sent for it in order.lines)):
             assert isinstance(self.client.return_units(order.id, key=next(self.keys)), Done)
             self.review(order)
         else:

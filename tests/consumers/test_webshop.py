@@ -63,6 +63,11 @@ class Shop(Rig):
         self.settle()
         self.provider.pay("bob")
 
+    def return_by_hand(self, key):
+        """The staff returns all that has not shipped, also the lines of gift cards."""
+        self.client.return_units(purchases.order_id(self.shop, key), key="by-hand")
+        purchases.request_review(self.shop, key)
+
     def available(self, item):
         return self.client.availability(item, linearizable=True)["available"]
 
@@ -124,7 +129,9 @@ def test_job_makes_a_paid_change_whose_callback_is_lost(killed_at_each_step):
         assert (shop.net_cents("ann", "more"), shop.available("cap")) == (1900, 8)
 
 
-@pytest.mark.parametrize("added", [{"item": "cap", "quantity": 10}, {"item": "cap", "size": "L"}])
+@pytest.mark.parametrize(
+    "added", [{"item": "cap", "quantity": 10}, {"item": "cap", "section": "none"}]
+)
 def test_job_refunds_a_paid_change_that_cannot_be_made(shop, added):
     shop.buy("ann", mug=1)
     changes.begin(shop.shop, "more", "ann", added=[added])
@@ -164,13 +171,63 @@ def test_review_waits_for_a_change_without_an_answer(shop, shop_node):
 
 
 def test_basket_that_raises_stops_no_other_purchase(shop, caplog):
-    with pytest.raises(TypeError):
-        shop.begin("broken", mug="2")
+    broken = {"buyer": "bob", "lines": [{"item": "mug", "quantity": "2"}]}
+    purchases.insert(shop.shop, "broken", broken, pay_within_ms=None)
     shop.begin("ann", mug=1)
     shop.provider.pay("ann")
     shop.settle()
     assert shop.state("purchases", "ann") == "sold"
     assert failures_in(caplog) == ["broken has failed; the next run tries again"]
+
+
+@pytest.mark.parametrize(
+    ("key", "line"),
+    [
+        *(("k", {"item": "mug", "quantity": it}) for it in ("2", 1.5, 0, -1, 2**60, True)),
+        ("k", {"item": "mug", "qty": 2}),
+        *((key, ONE_MUG) for key in ("ü", '"k"', "", "k" * 101)),
+    ],
+)
+def test_malformed_request_is_neither_stored_nor_charged(shop, key, line):
+    shop.buy("ann", mug=1)
+    with pytest.raises(ValueError):
+        selling.begin(shop.shop, key, {"buyer": "bob", "lines": [line]})
+    with pytest.raises(ValueError):
+        changes.begin(shop.shop, key, "ann", added=[line])
+    assert not shop.has_stored(key) and shop.payments() == {"ann": "paid"}
+
+
+def test_change_that_takes_a_card_out_of_an_order_is_paid_first(shop):
+    gift_cards.issue(shop.shop, "card", 1200)
+    shop.buy("ann", mug=1, card=1200)
+    result = changes.begin(shop.shop, "out", "ann", returns=[{"item": "card", "quantity": 1200}])
+    assert isinstance(result, Pending) and shop.available("card") == 0
+    shop.pay("out")
+    shop.settle()
+    assert (shop.net_cents("ann", "out"), shop.available("card"), shop.notes()) == (1200, 1200, [])
+
+
+def test_declined_change_keeps_no_price_for_later(shop):
+    shop.buy("ann", mug=1)
+    changes.begin(shop.shop, "declined", "ann", added=[{"item": "cap"}, ONE_MUG])
+    shop.provider.decline("declined")
+    shop.settle()
+    for item in "mug", "cap":
+        prices.set_price(shop.shop, item, 5000)
+    changes.begin(shop.shop, "more", "ann", added=[{"item": "cap"}])
+    shop.pay("more")
+    shop.settle()
+    assert (shop.net_cents("ann", "more"), shop.notes()) == (1200 + 5000, [])
+
+
+def test_buyer_cannot_refill_a_card_that_has_paid_for_a_parcel(shop):
+    gift_cards.issue(shop.shop, "card", 1900)
+    shop.client.ship(shop.buy("ann", mug=1, cap=1, card=1900).lines[0].id)
+    refusal = returns.take_back(shop.shop, "rest", "ann")
+    assert isinstance(refusal, Refused) and shop.available("card") == 0
+    returns.cancel(shop.shop, "cap", "ann")
+    shop.settle()
+    assert (shop.available("card"), shop.notes()) == (700, [])
 
 
 def test_order_that_raises_stops_no_other_parcel_or_refund(shop):
@@ -290,7 +347,7 @@ def test_gift_card_pays_once_more_for_a_parcel_that_the_buyer_keeps(killed_at_ea
         gift_cards.issue(shop.shop, "card", 1500)
         order = shop.buy("ann", mug=1, cap=1, card=1500)
         shop.client.ship(order.lines[0].id)
-        returns.take_back(shop.shop, "rest", "ann")
+        shop.return_by_hand("ann")
 
     for shop in killed_at_each_step(prepare, jobs.settle):
         assert (shop.net_cents("ann"), shop.available("card")) == (400, 700)
@@ -300,7 +357,7 @@ def test_gift_card_pays_once_more_although_a_change_precedes_the_review(shop):
     gift_cards.issue(shop.shop, "card", 1900)
     assert isinstance(shop.begin("ann", mug=1, cap=1, card=1900), Sold)
     shop.client.ship(purchases.read_order(shop.shop, "ann").lines[0].id)
-    returns.take_back(shop.shop, "rest", "ann")
+    shop.return_by_hand("ann")
     changes.begin(shop.shop, "more", "ann", added=[{"item": "cap"}])
     shop.pay("more")
     shop.settle()
@@ -310,7 +367,7 @@ def test_gift_card_pays_once_more_although_a_change_precedes_the_review(shop):
 def test_staff_learns_of_a_gift_card_that_was_spent_meanwhile(shop):
     gift_cards.issue(shop.shop, "card", 1900)
     shop.client.ship(shop.buy("ann", mug=1, cap=1, card=1900).lines[0].id)
-    returns.take_back(shop.shop, "rest", "ann")
+    shop.return_by_hand("ann")
     shop.buy("bob", mug=2, card=1900)
     shop.settle()
     assert shop.notes() == [("unpaid", "ann")] and not shop.has_work()
