@@ -66,11 +66,13 @@ def build_java(document: Path, folder: Path, options: list[str]) -> list[str]:
     """Returns the command of a driver with a newly generated Java client."""
     generate(document, folder, options)
     libraries = ":".join([generator_archive(), *map(str, DEBIAN_JARS)])
-    sources = [*(folder / "src/main").rglob("*.java"), DRIVERS / "Driver.java"]
     classes = folder / "classes"
+    path = f"{classes}:{libraries}"
+    javac = ["javac", "-proc:none", "-cp", path, "-d", str(classes)]
     # The driver finds the arguments of a call by their names.
-    run("javac", "-parameters", "-proc:none", "-cp", libraries, "-d", classes, *sources)
-    return [*JAVA, "-cp", f"{classes}:{libraries}", "Driver"]
+    run(*javac, "-parameters", *(folder / "src/main").rglob("*.java"))
+    run(*javac, "-Xlint:all,-path,-classfile", "-Werror", DRIVERS / "Driver.java")
+    return [*JAVA, "-cp", path, "Driver"]
 
 
 @dataclass(frozen=True)

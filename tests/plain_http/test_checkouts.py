@@ -70,7 +70,11 @@ class Till:
     """One key and one item of the default tenant, with one of the programs."""
 
     def __init__(self, program, nodes, total=2):
-        self.program, self.nodes, self.key = program, nodes, f"order {uuid.uuid4().hex}/1"
+        self.program, self.nodes, self.key = (
+            program,
+            nodes,
+            f"{uuid.uuid4().hex}/%?".ljust(128, "x"),
+        )
         self.shop = Shop(nodes, total, uuid.uuid4().hex, "default")
         self.lines = [{"item": self.shop.item, "quantity": 2}]
 
@@ -123,10 +127,21 @@ def test_returned_order_gets_no_second_refund(till):
     assert till.checkout(paid=True) == ("returned", [], "")
 
 
-def test_unknown_item_is_no_verdict(till):
-    till.lines = [{"item": "misspelt", "quantity": 1}]
-    verdict, calls, error = till.checkout(paid=True)
-    assert (verdict, calls) == ("pending", []) and "not-found" in error
+@pytest.mark.parametrize("wrong", [{"item": "misspelt"}, {"quantity": 0}])
+def test_wrong_order_is_refused_for_good(till, wrong):
+    """A pending order would be charged whenever its item appears."""
+    right, till.lines = till.lines, [till.lines[0] | wrong]
+    assert till.checkout() == ("refused", ["refund"], "")
+    till.lines = right
+    assert (till.checkout(), till.figures()) == (("refused", ["refund"], ""), (0, 0))
+
+
+@pytest.mark.parametrize("key", ["", "ü", '"quoted"', "k" * 129])
+def test_go_charges_nothing_for_a_key_that_cannot_be_sent(go_module, shop_node, key):
+    till = Till(partial(go_checkout, go_module / "driver"), shop_node)
+    till.key = key
+    _, calls, error = till.checkout()
+    assert (calls, till.figures()) == ([], (0, 0)) and "must match" in error
 
 
 def test_late_payment_takes_the_units_again(till):

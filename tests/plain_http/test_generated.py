@@ -304,6 +304,11 @@ def test_client_of_the_released_document_still_sells(client, shop_node):
     shop.assert_decodes("read_hold", id=order)
 
 
+def test_go_driver_passes_its_linter(built):
+    folder, _, _ = built("go")
+    run("go", "vet", "driver.go", cwd=folder, env=go_environment(folder))
+
+
 def test_programs_of_the_guide_sell(built, shop_node):
     go_folder, _, _ = built("go")
     java_folder, _, java = built("java")

@@ -54,11 +54,20 @@ func (a *answer) problem() string {
 	return strings.TrimPrefix(a.Type, "/problems/")
 }
 
+// isRefusal returns whether a problem is about the order, and not about the caller or the cluster.
+func (a *answer) isRefusal() bool {
+	if a.Reason == "schema-version" {
+		return false
+	}
+	isWrongOrder := a.problem() == "not-found" || a.problem() == "validation"
+	return isWrongOrder || a.Status == http.StatusConflict || a.Status == http.StatusGone
+}
+
 func (a *answer) asError(key string) error {
 	return fmt.Errorf("%s: %d %s: %s", key, a.Status, a.problem(), a.Detail)
 }
 
-// isFromHoldfast tells a node's answer from that of a gateway, which may have passed the request on.
+// isFromHoldfast tells a node's answer from a gateway's. A gateway may have passed the request on.
 func (a *answer) isFromHoldfast(path string, status int) bool {
 	if status >= http.StatusMultipleChoices {
 		isProblem := strings.HasPrefix(a.Type, "/problems/") && a.Status == status

@@ -9,11 +9,16 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"time"
 )
 
-// payWithin is the time that a buyer has to pay.
+// payWithin is the time that a buyer has to pay. The order holds its units that long, up to the
+// tenant's max_lifetime_ms.
 const payWithin = 30 * time.Minute
+
+// validKey excludes quotes, because Holdfast ignores a pair of them around a key.
+var validKey = regexp.MustCompile(`^[!#-~]{1,128}$`)
 
 // A Line asks for units of one item.
 type Line struct {
@@ -25,7 +30,7 @@ type Line struct {
 
 // An Order is one attempt to buy. Every repeat must have the same key, buyer, reference and lines.
 type Order struct {
-	// Key names the attempt and its payment, in up to 120 ASCII characters.
+	// Key names the attempt and its payment: up to 128 ASCII characters, without spaces or quotes.
 	Key   string
 	Buyer string
 	// Reference is the shop's own order number, by which the staff finds the order.
@@ -92,6 +97,9 @@ type Shop struct {
 
 // Checkout takes an order as far as its payment allows. With an error, the verdict is Pending.
 func (s *Shop) Checkout(ctx context.Context, order Order) (Result, error) {
+	if !validKey.MatchString(order.Key) {
+		return Result{Verdict: Pending}, fmt.Errorf("the key %q must match %s", order.Key, validKey)
+	}
 	held, refusal, err := s.place(ctx, order)
 	if err != nil {
 		return Result{Verdict: Pending}, err
@@ -147,8 +155,7 @@ func (s *Shop) place(ctx context.Context, order Order) (*hold, string, error) {
 		}
 		return placed.Hold, "", nil
 	}
-	isRefusal := placed.Status == http.StatusConflict || placed.Status == http.StatusGone
-	if !isRefusal || placed.Reason == "schema-version" {
+	if !placed.isRefusal() {
 		return nil, "", placed.asError(order.Key)
 	}
 	held, err := s.void(ctx, order)
@@ -179,7 +186,8 @@ func (s *Shop) pay(ctx context.Context, order Order, id string) (Result, error) 
 			return s.cancel(ctx, order, id)
 		}
 	}
-	confirmed, err := s.post(ctx, "/v1/orders/"+id+"/confirm", order.Key+"-confirm", struct{}{})
+	// The key of a confirm or a release counts only within its order.
+	confirmed, err := s.post(ctx, "/v1/orders/"+id+"/confirm", "confirm", struct{}{})
 	if err != nil {
 		return Result{Verdict: Pending}, err
 	}
@@ -192,7 +200,7 @@ func (s *Shop) pay(ctx context.Context, order Order, id string) (Result, error) 
 
 // cancel releases an order before it refunds, because an expired order can still be sold.
 func (s *Shop) cancel(ctx context.Context, order Order, id string) (Result, error) {
-	released, err := s.post(ctx, "/v1/orders/"+id+"/release", order.Key+"-release", struct{}{})
+	released, err := s.post(ctx, "/v1/orders/"+id+"/release", "release", struct{}{})
 	if err != nil {
 		return Result{Verdict: Pending}, err
 	}

@@ -1,3 +1,4 @@
+import com.fasterxml.jackson.databind.JavaType;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.BufferedReader;
@@ -52,7 +53,8 @@ public final class Driver {
       } else if (value == null && parameter.getType().getName().contains(".model.")) {
         value = parameter.getType().isEnum() ? null : call.get("body");
       }
-      arguments.add(MAPPER.convertValue(value, MAPPER.constructType(parameter.getParameterizedType())));
+      JavaType type = MAPPER.constructType(parameter.getParameterizedType());
+      arguments.add(MAPPER.convertValue(value, type));
     }
     if (!named.isEmpty()) {
       throw new IllegalArgumentException("the call lacks " + named.keySet());
@@ -80,7 +82,8 @@ public final class Driver {
   }
 
   public static void main(String[] unused) throws Exception {
-    BufferedReader calls = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+    BufferedReader calls =
+        new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     PrintStream replies = new PrintStream(System.out, true, StandardCharsets.UTF_8);
     for (String line = calls.readLine(); line != null; line = calls.readLine()) {
       Map<String, Object> reply;
