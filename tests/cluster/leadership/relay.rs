@@ -1,6 +1,7 @@
 //! Moves the leadership of all shards from A to B and back, and takes the probes through each step.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, join_all};
 use serde_json::json;
@@ -9,8 +10,11 @@ use tokio::time::Instant;
 
 use super::PROBES;
 use super::stage::{A, B, BYSTANDER, SHARDS, STRANDED, Stage, Step, Venue};
-use crate::harness::{Fleet, Plan, SOON, Sluices, wait_for};
+use crate::harness::{Fleet, Plan, SOON, Sluices, pass, wait_for};
 use crate::webhooks::Receiver;
+
+/// An idle duty wakes once a second. It would sleep through a shorter absence of A.
+const AWAY_MIN: Duration = Duration::from_secs(2);
 
 pub(super) type Probe = fn(Rc<Stage>) -> LocalBoxFuture<'static, ()>;
 
@@ -92,6 +96,7 @@ async fn conduct(venue: &Venue, stages: &[Rc<Stage>], sluices: Option<&Sluices>)
         run(Step::Leaving).await;
     }
     stay(B, &[Step::Away]).await;
+    pass(AWAY_MIN).await;
     stay(A, &[Step::Back, Step::Quiet]).await;
 }
 
