@@ -36,6 +36,8 @@ fn sample(schema: &Value, flag: bool, depth: u8) -> Value {
         Some("string") => json!(schema["enum"][0].as_str().unwrap_or("2026-01-01T00:00:00.000Z")),
         Some("integer") => json!(1),
         Some("boolean") => json!(flag),
+        // A schema without a type, such as that of a row's `focus`, takes any value.
+        None if schema.is_object() => json!(1),
         Some(_) | None => Value::Null,
     }
 }
