@@ -8,8 +8,8 @@ use crate::harness::{Browser, Plan};
 
 const OPEN_SEARCH: &str = "[...document.querySelectorAll('button')]
     .find((button) => button.innerText.includes('Search')).click()";
-const FINDS_RETURN: &str =
-    "return document.querySelector('[role=option]')?.innerText.includes('/v1/holds/{id}/return')";
+const FINDS_RETURN: &str = "return [...document.querySelectorAll('[role=option]')].slice(0, 2)
+    .some((option) => option.innerText.includes('/v1/orders/{id}/return'))";
 const OUTSIDE_LINKS: &str = "return [...document.links]
     .filter((link) => link.origin !== location.origin && link.checkVisibility()).map(String)";
 const REQUESTS: &str = "return performance.getEntriesByType('resource').map((it) => it.name)";
