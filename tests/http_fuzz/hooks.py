@@ -65,8 +65,15 @@ def _dial_no_stranger(case):
         case.body["old_process_is_gone"] = False
 
 
+def _keep_wrong_body_wrong(case):
+    """Sends a list in place of `null`, which the node reads as an absent optional body."""
+    if case.body is None and not any(body.is_required for body in case.operation.body):
+        case.body = []
+
+
 @schemathesis.hook
 def before_call(context, case, kwargs):
+    _keep_wrong_body_wrong(case)
     _spare_the_cluster(case)
     _shorten_waits(case)
     _end_backups(case)
