@@ -1,5 +1,5 @@
-//! The final phase: voids unsettled keys, buys the rest of the spread items, then reads every item
-//! from its leader and each replica.
+//! The final phase: voids unsettled keys, waits for the floors, buys the rest of the spread items,
+//! then reads every item from its leader and each replica.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use crate::observer::Observer;
 use crate::recorder::Recorder;
 use crate::worker::{Context, Placed, Worker};
 use crate::workload::old_orders::OldOrders;
-use crate::workload::{Workload, orders, read_request, spread};
+use crate::workload::{Workload, floors, orders, read_request, spread};
 
 /// Attempts per read or void.
 const TRIES: u32 = 12;
@@ -21,14 +21,15 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The phase's timeout, and its increase per item.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 const PER_ITEM: Duration = Duration::from_millis(60);
-/// The further increase for buying the rest of an item.
-const PER_SPREAD_ITEM: Duration = Duration::from_secs(2);
+/// The further increase for moving the floors of an item and buying its rest.
+const PER_SPREAD_ITEM: Duration = Duration::from_secs(5);
 /// How long the replicas may take to reach the same index.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the last carts may take to expire, to end their lines and to deliver their returns.
 const CARTS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Runs the phase under a generous timeout. Returns a description if it could not finish.
+/// `fills_floors` says whether the nodes' builds must fill the floors.
 pub(crate) async fn phase(
     worker: &mut Worker,
     context: &Context,
@@ -36,13 +37,14 @@ pub(crate) async fn phase(
     items: &[Value],
     old_orders: &OldOrders,
     now: &Arc<Mutex<String>>,
+    fills_floors: bool,
 ) -> Option<String> {
     // A thousand items take half a minute.
     let lists = items.len() + old_orders.local_lists().len();
     let buying: Duration =
         items.iter().filter(|it| Workload::spreads(it)).map(|_| PER_SPREAD_ITEM).sum();
     let within = PHASE_TIMEOUT + buying + PER_ITEM * u32::try_from(lists).unwrap_or(u32::MAX);
-    let phase = settle_and_read(worker, context, observer, items, old_orders, now);
+    let phase = settle_and_read(worker, context, observer, items, old_orders, now, fills_floors);
     match tokio::time::timeout(within, phase).await {
         Ok(done) => done,
         Err(_) => Some(format!("the final reads were not done within {within:?}")),
@@ -56,11 +58,16 @@ async fn settle_and_read(
     items: &[Value],
     old_orders: &OldOrders,
     now: &Arc<Mutex<String>>,
+    fills_floors: bool,
 ) -> Option<String> {
     let set_activity =
         |text: &str| text.clone_into(&mut now.lock().expect("the lock is not poisoned"));
     set_activity("voiding unsettled keys");
     settle(worker, context).await;
+    if fills_floors {
+        set_activity("waiting for the floors to be filled");
+        Box::pin(floors::await_and_move(worker, items)).await;
+    }
     set_activity("buying the rest of the spread items");
     let unsold = Box::pin(sell_out(worker, items)).await;
     settle(worker, context).await;

@@ -129,6 +129,7 @@ pub(crate) async fn run(run_plan: &RunPlan) -> Result<RunReport, String> {
     minimums.extend(run_plan.no_skips.then(|| coverage::tools_minimum(&nemesis.scores)));
     coverage.skipped.extend(coverage::needing_more_shards(&run_plan.profile));
     coverage.skipped.extend(coverage.missing_order_features());
+    coverage.skipped.extend(coverage.unjudged_floors());
     coverage.skipped.extend(unproven_faults(&nemesis, &cluster));
     let harness = worked.and(monitored).err().or(nemesis.broken.clone());
     let run_report = RunReport {
@@ -272,9 +273,18 @@ async fn work(
     let mut observer = Observer::new(&cluster.roster, Arc::clone(recorder));
     items.extend(running.created.lock().expect("the lock is not poisoned").iter().cloned());
     items.extend(prober.created());
-    let level =
-        final_phase::phase(&mut reader, &context, &mut observer, &items, &old_orders, &nemesis.now)
-            .await;
+    coverage.has_older_build = cluster.has_older_build();
+    let (now, fills_floors) = (&nemesis.now, !coverage.has_older_build);
+    let level = final_phase::phase(
+        &mut reader,
+        &context,
+        &mut observer,
+        &items,
+        &old_orders,
+        now,
+        fills_floors,
+    )
+    .await;
     if level.is_none() {
         coverage.skipped.extend(consumer.finish(recorder).await);
     }

@@ -95,6 +95,7 @@ properties! {
     HealthyMajoritySells: "each node of a healthy majority sells on every shard every 10 s";
     SlowVoterCatchesUp: "a voter catches up over 2 Mbit/s within 30 s";
     FloorIsKept: "no other region takes a floor that has arrived";
+    FloorIsFilled: "at rest, no floor lacks units that another region can spare";
     ClosedRegionRefuses: "a closed region grants nothing once every shard knows";
     TransitIsBounded: "a bucket has at most 5 %, or one request, in transit";
     SoldOutIsTrue: "a spread item's `sold-out` was true at most 100 ms before its request";
@@ -155,8 +156,9 @@ impl Property {
     ];
 
     /// The properties of spread items, each with its minimum and the workloads that exercise it.
-    pub(crate) const OF_SPREAD: [(Property, &str, &[Workload]); 5] = [
+    pub(crate) const OF_SPREAD: [(Property, &str, &[Workload]); 6] = [
         (Property::FloorIsKept, "checks of a region's floor", &[Workload::Regions]),
+        (Property::FloorIsFilled, "checks of floors at rest", &[Workload::ReLayout]),
         (Property::ClosedRegionRefuses, "checks of a closed region", &[Workload::ReLayout]),
         (Property::TransitIsBounded, "checks of stock in transit", &Workload::SPREAD),
         (Property::SoldOutIsTrue, "checks of a spread sold-out", &Workload::SPREAD),

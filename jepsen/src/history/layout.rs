@@ -41,11 +41,32 @@ impl LayoutRow {
     pub(crate) fn taken(&self, region: &str) -> u64 {
         self.buckets_of(region).iter().map(|bucket| bucket.held + bucket.sold).sum()
     }
+
+    /// Returns whether every shard knows the regions, and no stock is in transit.
+    pub(crate) fn is_still(&self) -> bool {
+        self.behind.is_empty() && self.buckets.iter().all(|bucket| bucket.in_transit == 0)
+    }
+
+    /// Returns an open region that is below its floor, although another has units to spare.
+    pub(crate) fn unfilled(&self) -> Option<&str> {
+        let mut open = self.regions.iter().filter(|(_, terms)| !terms.closed);
+        let found = open.find(|(region, terms)| {
+            let units: u64 = self.buckets_of(region).into_iter().map(BucketRow::units).sum();
+            let mut others = self.buckets.iter().filter(|bucket| bucket.region != **region);
+            units < terms.floor && others.any(|bucket| bucket.spare() > 0)
+        });
+        found.map(|(region, _)| region.as_str())
+    }
 }
 
 impl BucketRow {
     /// Returns the units that count towards a floor.
     pub(crate) fn units(&self) -> u64 {
         self.available + self.held + self.sold
+    }
+
+    /// Returns the free units above its share of the floor.
+    fn spare(&self) -> u64 {
+        self.available.min(self.units().saturating_sub(self.floor))
     }
 }

@@ -319,8 +319,11 @@ value! {
     seats: u64;
     buckets: u64;
     regions: serde_json::Value;
+    local_regions: bool;
     includes: Vec<Value>;
     delta: i64;
+    /// Whether an adjustment raises the floor of its `region`.
+    protect: bool;
     /// The figures of a ship, a count or a read of the stock.
     shipped: u64;
     on_hand: i64;
@@ -338,6 +341,8 @@ value! {
     row: HoldRow;
     rows: Vec<HoldRow>;
     layout: Box<LayoutRow>;
+    /// Numbers an item's waits for rest. The last reading of each wait is judged.
+    rest_round: u8;
     /// `committed`, `voided`, `not_found` or `in_flight`.
     receipt: String;
     replayed: bool;
@@ -483,7 +488,8 @@ impl<'a> Op<'a> {
 
     /// Returns whether this attempt certainly appended a change. Voids, deletions and mode changes
     /// may instead repeat or join an earlier attempt, and ships, counts, collapses and records may
-    /// change nothing. A creation has no key, so only its 201 rules out a repeat.
+    /// change nothing. A creation has no key, so only its 201 rules out a repeat. A protected
+    /// delivery takes several entries, and a retry may only wait for them.
     pub(crate) fn is_fresh_change(&self) -> bool {
         let replayed = self.output().is_some_and(|output| {
             output.replayed == Some(true)
@@ -492,7 +498,7 @@ impl<'a> Op<'a> {
         let may_repeat = matches!(
             self.f(),
             Action::Void | Action::Delete | Action::Pause | Action::Resume | Action::Close
-        );
+        ) || self.input().protect.is_some();
         let may_be_idle = matches!(
             self.f(),
             Action::Ship

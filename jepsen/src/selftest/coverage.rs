@@ -40,7 +40,17 @@ fn each_law_of_spread_items_has_a_minimum() {
     let (mut history, workloads) = (regions::history(), [Workload::ReLayout, Workload::Regions]);
     assert!(missed(&history, &workloads[..1]).is_empty());
     history.events.retain(|event| event.f != Action::Layout && event.error.is_none());
-    assert_eq!(missed(&history, &workloads)[..5], check::Property::OF_SPREAD.map(|it| it.1));
+    assert_eq!(missed(&history, &workloads)[..6], check::Property::OF_SPREAD.map(|it| it.1));
+}
+
+#[test]
+fn floors_at_rest_have_no_minimum_beside_an_older_build() {
+    let workloads = vec![Workload::ReLayout];
+    let coverage = Coverage { workloads, has_older_build: true, ..Coverage::default() };
+    let (history, thin) = (History::default(), profile::named("thin").expect("a profile"));
+    let minimums = coverage.minimums(&history, &check::judge(&history), &thin.minimums);
+    assert!(minimums.iter().all(|minimum| minimum.name != "checks of floors at rest"));
+    assert!(coverage.unjudged_floors().is_some());
 }
 
 #[test]
@@ -121,8 +131,9 @@ fn every_feature_of_orders_has_a_minimum_or_is_reported_as_skipped() {
     let history = orders::history();
     let (report, wanted) = (check::judge(&history), profile::named("fast").expect("a profile"));
     let clusters = [
-        (4, true, 9, 0),
-        (4, true, 8, 1),
+        (4, true, 10, 0),
+        (4, true, 9, 1),
+        (4, true, 8, 2),
         (1, false, 8, 1),
         (4, false, 8, 2),
         (1, false, 7, 2),

@@ -5,6 +5,7 @@ mod changes;
 mod collapse;
 mod coverage;
 mod detection;
+mod floors;
 mod majority;
 mod mutations;
 mod old_orders;
@@ -51,6 +52,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             pauses::history(),
             majority::history(),
             regions::history(),
+            floors::history(),
             collapse::history(),
             old_orders::history(),
         ]
@@ -173,6 +175,7 @@ mutation_tests! {
     healthy_node_without_sales_is_found HealthyMajoritySells;
     voter_that_stays_behind_is_found SlowVoterCatchesUp;
     lent_floor_is_found FloorIsKept;
+    unfilled_floor_is_found FloorIsFilled;
     grant_of_a_closed_region_is_found ClosedRegionRefuses;
     transfer_above_its_bound_is_found TransitIsBounded;
     false_sold_out_of_a_spread_item_is_found SoldOutIsTrue;

@@ -158,6 +158,7 @@ pub(super) fn history() -> History {
     ];
     let mut history = play_sale(Workload::ReLayout, &script, ["one", "retry"]);
     edit(&mut history, "at once", sold_out);
+    edit(&mut history, "spread", |e| e.value.rest_round = Some(0));
     edit(&mut history, "close", |e| shown(e).behind.push(1));
     history
 }

@@ -203,7 +203,11 @@ fn definition(input: &Value) -> Json {
     if let Some(regions) = &input.regions {
         members.insert("regions".to_owned(), regions.clone());
     }
-    members.extend(present([("includes", json!(input.includes)), ("ships", json!(input.ships))]));
+    members.extend(present([
+        ("includes", json!(input.includes)),
+        ("ships", json!(input.ships)),
+        ("local_regions", json!(input.local_regions)),
+    ]));
     body
 }
 
@@ -216,6 +220,8 @@ fn present<const N: usize>(members: [(&str, Json); N]) -> Map<String, Json> {
 fn adjustment(input: &Value) -> Json {
     Json::Object(present([
         ("delta", json!(input.delta)),
+        ("region", json!(input.region)),
+        ("protect", json!(input.protect)),
         ("on_hand", json!(input.on_hand)),
         ("shipped", json!(input.shipped)),
         ("allowance", json!(input.allowance)),

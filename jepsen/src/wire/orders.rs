@@ -9,8 +9,13 @@ use crate::history::Value;
 /// Places or records an order. The key goes along as the reference, so that lists show it.
 pub(super) fn placement(path: &str, input: &Value) -> Request {
     let line = |line: &Value| {
-        let Value { item, locations, quantity, .. } = line;
-        present([("item", json!(item)), ("from", json!(locations)), ("quantity", json!(quantity))])
+        let Value { item, locations, quantity, region, .. } = line;
+        present([
+            ("item", json!(item)),
+            ("from", json!(locations)),
+            ("quantity", json!(quantity)),
+            ("region", json!(region)),
+        ])
     };
     let body = present([
         ("buyer", json!(input.buyer)),
@@ -28,8 +33,14 @@ pub(super) fn placement(path: &str, input: &Value) -> Request {
 
 /// Changes a paid order. The key goes along as the reference of each new line.
 pub(super) fn change(path: String, input: &Value) -> Request {
-    let line =
-        |it: &Value| json!({"item": it.item, "quantity": it.quantity, "reference": input.key});
+    let line = |it: &Value| {
+        present([
+            ("item", json!(it.item)),
+            ("quantity", json!(it.quantity)),
+            ("region", json!(it.region)),
+            ("reference", json!(input.key)),
+        ])
+    };
     let body = present([
         ("returns", json!(input.taken_back)),
         ("lines", input.lines.iter().flatten().map(line).collect()),

@@ -8,6 +8,7 @@ mod carts;
 mod chains;
 mod collapse;
 mod expiry;
+pub(crate) mod floors;
 mod freshness;
 mod last_unit;
 mod life_cycle;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::{new_placement, on_hold_request, place_or_batch, read_request, shared_hold};
+use super::{new_placement, on_hold_request, on_item, place_or_batch, read_request, shared_hold};
 use crate::group::ClientGroup;
 use crate::history::{Action, HoldState, LayoutRow, Value};
 use crate::worker::{Placed, Worker};
@@ -20,6 +20,8 @@ const FIRST_READINGS: u32 = 12;
 const LARGE_QUANTITY: u64 = 4;
 /// The holds that are released before an item's rest is bought.
 const RELEASED_AT_LAST: usize = 3;
+/// The first schema version with protected deliveries.
+const DELIVERY_VERSION: u64 = 10;
 
 /// Gives an item two regions with floors.
 pub(super) fn with_regions(plain: Value, eu_buckets: u64) -> Value {
@@ -80,13 +82,33 @@ pub(super) async fn watched_turn(
 }
 
 /// Two items in three have buyers in one region only, so that they press on the other's floor.
+/// Every second item also gets deliveries.
 pub(super) async fn regions_turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     let regions: [&[&str]; 3] = [&["eu", "us"], &["us"], &["eu"]];
-    watched_turn(group, worker, item, regions[(group.generation().0 % 3) as usize]).await;
+    let (generation, is_new) = group.generation();
+    let gets_deliveries = group.orders.schema >= DELIVERY_VERSION && generation % 2 == 0;
+    if gets_deliveries && !is_new && worker.rng.percent(4) {
+        return Box::pin(deliver(worker, item)).await;
+    }
+    watched_turn(group, worker, item, regions[(generation % 3) as usize]).await;
+}
+
+/// Sends one protected delivery for `us` twice with the same key, and reads the layout.
+async fn deliver(worker: &mut Worker, item: &Value) {
+    let delivery = Value {
+        key: Some(worker.fresh_key()),
+        delta: Some(worker.rng.between(1, 5).cast_signed()),
+        region: Some("us".to_owned()),
+        protect: Some(true),
+        ..on_item(item)
+    };
+    worker.finish(Action::Adjust, delivery.clone()).await;
+    worker.call(Action::Layout, read_request(item, "linearizable")).await;
+    worker.finish(Action::Adjust, delivery).await;
 }
 
 /// A turn of selling, or a change of the regions: new quotas and floors, a third region that opens,
-/// one that closes.
+/// one that closes. Half of the changes have floors up to the quotas, which stock must follow.
 pub(super) async fn relayout_turn(group: &ClientGroup, worker: &mut Worker, item: &Value) {
     if !worker.rng.percent(6) {
         return Box::pin(watched_turn(group, worker, item, &["eu", "us", "asia"])).await;
@@ -95,10 +117,11 @@ pub(super) async fn relayout_turn(group: &ClientGroup, worker: &mut Worker, item
     let Some(revision) = read.value.revision else { return };
     let is_open = read.value.layout.is_some_and(|it| !it.regions["us"].closed);
     let closes = is_open && (revision == item.revision.unwrap_or(0) || worker.rng.percent(25));
-    let us = if closes { 0 } else { worker.rng.between(4, 10) };
+    let us = if closes { 0 } else { worker.rng.between(4, 20) };
     let asia = worker.rng.below(6);
     let eu = 30 - us - asia;
-    let (eu_floor, us_floor) = (worker.rng.below(6), worker.rng.below(us / 2 + 1));
+    let floors_max = if worker.rng.percent(50) { [eu, us] } else { [5, us.min(10) / 2] };
+    let [eu_floor, us_floor] = floors_max.map(|floor_max| worker.rng.below(floor_max + 1));
     let regions = json!({
         "eu": {"quota": eu, "floor": eu_floor},
         "us": {"quota": us, "floor": us_floor},
@@ -119,10 +142,7 @@ pub(super) async fn relayout_turn(group: &ClientGroup, worker: &mut Worker, item
 /// Returns `None` after a timeout.
 pub(crate) async fn buy_the_rest(worker: &mut Worker, item: &Value) -> Option<()> {
     let reading = read_request(item, "linearizable");
-    let holds = worker.finish(Action::Holds, reading.clone()).await.value.rows.unwrap_or_default();
-    for hold in holds.iter().filter(|it| it.state == HoldState::Held).take(RELEASED_AT_LAST) {
-        worker.finish(Action::Release, on_hold_request(item, &hold.id, "back")).await;
-    }
+    Box::pin(release_some(worker, item, RELEASED_AT_LAST)).await;
     let layout = Box::pin(settled_layout(worker, &reading)).await?;
     tokio::time::sleep(SOLD_OUT_AGE).await;
     let mut open = Vec::from_iter(layout.regions.into_iter().filter(|(_, terms)| !terms.closed));
@@ -145,6 +165,15 @@ pub(crate) async fn buy_the_rest(worker: &mut Worker, item: &Value) -> Option<()
         (is_sold_out && after.behind.is_empty()).then_some(())?;
     }
     Some(())
+}
+
+/// Releases up to `count` of an item's holds.
+pub(super) async fn release_some(worker: &mut Worker, item: &Value, count: usize) {
+    let reading = read_request(item, "linearizable");
+    let holds = worker.finish(Action::Holds, reading).await.value.rows.unwrap_or_default();
+    for hold in holds.iter().filter(|it| it.state == HoldState::Held).take(count) {
+        worker.finish(Action::Release, on_hold_request(item, &hold.id, "back")).await;
+    }
 }
 
 /// Reads the layout until every shard knows it, or the time is up. Returns the last reading.

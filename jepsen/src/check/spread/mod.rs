@@ -1,8 +1,8 @@
 //! Quotas and escrow: floors, closed regions, stock in transit, and the last units of a sale.
 //!
 //! The checks use only real time, because an item's buckets lie in several logs. They cover the
-//! spread workloads, whose totals never change, whose holds never expire, and whose transfers are
-//! all automatic.
+//! spread workloads, whose totals change only by protected deliveries, whose holds never expire,
+//! and whose transfers are all automatic.
 
 mod buyers;
 mod regions;
@@ -21,6 +21,7 @@ const TRANSIT_PERCENT: u64 = 5;
 /// A spread item with its operations, in the order of their invocations.
 struct SpreadItem<'a> {
     definition: &'a Value,
+    /// The total at its creation.
     total: u64,
     ops: Vec<Op<'a>>,
     layouts: Vec<(Op<'a>, &'a LayoutRow)>,
@@ -38,6 +39,7 @@ pub(super) fn check(indexed: &HistoryIndex<'_>, report: &mut Report) {
         let item = SpreadItem::new(definition, ops.collect());
         regions::shown_terms(&item, report);
         regions::floors(&item, report.of(Property::FloorIsKept));
+        regions::filled(&item, &indexed.starvation, report.of(Property::FloorIsFilled));
         regions::closings(&item, report.of(Property::ClosedRegionRefuses));
         buyers::limits(&item, report.of(Property::BuyerLimit));
         buyers::repeats(&item, report.of(Property::OneKeyOneHold));
@@ -67,6 +69,29 @@ impl<'a> SpreadItem<'a> {
         self.ops.iter().filter(move |op| op.f() == action)
     }
 
+    /// Sums the deliveries of which some attempt counts. A key delivers once.
+    fn delivered(&self, counts: impl Fn(&Op<'a>) -> bool) -> u64 {
+        let attempts = self.calls(Action::Adjust).filter(|op| counts(op)).map(Op::input);
+        let by_key = BTreeMap::from_iter(attempts.map(|input| (&input.key, input.delta)));
+        by_key.into_values().flatten().map(i64::unsigned_abs).sum()
+    }
+
+    /// Returns the total with the deliveries that were acknowledged before a time.
+    fn total_at_least(&self, time: u64) -> u64 {
+        self.total + self.delivered(|op| op.is_ok() && op.ended() < time)
+    }
+
+    /// Returns the total with the deliveries that may have acted before a time.
+    fn total_at_most(&self, time: u64) -> u64 {
+        self.total + self.delivered(|op| op.kind() != Kind::Fail && op.invoke.time < time)
+    }
+
+    /// Returns whether a delivery may have raised a region's floor before a time.
+    fn may_be_protected(&self, region: &str, time: u64) -> bool {
+        let mut deliveries = self.calls(Action::Adjust).filter(|op| region_of(op) == region);
+        deliveries.any(|op| op.kind() != Kind::Fail && op.invoke.time < time)
+    }
+
     fn may_be_collapsed(&self, time: u64) -> bool {
         self.calls(Action::Collapse).any(|op| op.kind() != Kind::Fail && op.invoke.time < time)
     }
@@ -86,6 +111,7 @@ impl<'a> SpreadItem<'a> {
 
     /// Returns all terms that a bucket of the region may have had between two times: the newest
     /// that every shard knew at `from`, and those of each change that could still follow them.
+    /// A delivery's floor depends on the region's sales, so only the total bounds it.
     fn terms(&self, region: &str, from: u64, to: u64) -> Vec<RegionRow> {
         let settled =
             self.layouts.iter().filter(|it| it.0.ended() <= from && it.1.behind.is_empty());
@@ -100,7 +126,11 @@ impl<'a> SpreadItem<'a> {
         };
         let changes = self.calls(Action::Relayout).filter(may_follow);
         let collapsed = self.may_be_collapsed(to).then_some(RegionRow { floor: 0, ..known });
-        changes.map(|op| requested(op.input(), region)).chain([known]).chain(collapsed).collect()
+        let raised = self
+            .may_be_protected(region, to)
+            .then(|| RegionRow { floor: self.total_at_most(to), ..known });
+        let changed = changes.map(|op| requested(op.input(), region));
+        changed.chain([known]).chain(collapsed).chain(raised).collect()
     }
 }
 
@@ -124,7 +154,7 @@ fn transit(item: &SpreadItem<'_>, outcome: &mut Outcome) {
     for (op, layout) in &item.layouts {
         let earlier = item.calls(Action::Place).filter(|it| it.invoke.time < op.ended());
         let largest = earlier.filter_map(|it| it.input().quantity).fold(1, u64::max);
-        let bound = (item.total * TRANSIT_PERCENT).div_ceil(100).max(largest);
+        let bound = (item.total_at_most(op.ended()) * TRANSIT_PERCENT).div_ceil(100).max(largest);
         for units in layout.buckets.iter().map(|it| it.in_transit).filter(|units| *units > 0) {
             outcome.expect(units <= bound, || {
                 format!("a bucket has {units} units in transit, above {bound}: {}", op.show())

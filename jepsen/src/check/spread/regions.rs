@@ -1,12 +1,17 @@
-//! A region keeps the part of its floor that has arrived, and grants nothing once it is closed.
+//! A region gets its floor, keeps the part that has arrived, and grants nothing once it is closed.
 
-use super::{SpreadItem, requested};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::{SpreadItem, region_of, requested};
 use crate::check::{Outcome, Property, Report};
-use crate::history::{Action, Kind, LayoutRow, Op};
+use crate::history::{Action, Kind, LayoutRow, Op, millis};
+use crate::starvation::Starvation;
+use crate::workload::spread::REST_TIMEOUT;
 
 /// The other checks trust a reading's terms, so they must be those of the request that made its
 /// revision. This covers the regions that began with a quota, and counts towards no minimum.
-/// A collapse asks for floors of 0.
+/// A collapse asks for floors of 0, and a delivery raises a floor by at least its units.
 pub(super) fn shown_terms(item: &SpreadItem<'_>, report: &mut Report) {
     let first = item.definition.regions.as_ref().and_then(|it| it.as_object());
     for (op, layout) in &item.layouts {
@@ -23,7 +28,10 @@ pub(super) fn shown_terms(item: &SpreadItem<'_>, report: &mut Report) {
             let shown = layout.regions.get(region).copied().unwrap_or_default();
             let why = || format!("nobody asked for these terms of {region}: {}", op.show());
             let has_ended = shown.floor == 0 && item.may_be_collapsed(op.ended());
-            let is_requested = makers.iter().any(|it| requested(it, region).floor == shown.floor);
+            let is_requested = makers.iter().any(|it| {
+                floors_after_deliveries(item, op, region, requested(it, region).floor)
+                    .contains(&shown.floor)
+            });
             if !has_ended && (is_collapsed || !is_requested) {
                 report.of(Property::FloorIsKept).expect(false, why);
             }
@@ -31,6 +39,40 @@ pub(super) fn shown_terms(item: &SpreadItem<'_>, report: &mut Report) {
                 report.of(Property::ClosedRegionRefuses).expect(false, why);
             }
         }
+    }
+}
+
+/// Returns the floors that a reading may show. No change of the regions follows a delivery.
+fn floors_after_deliveries(
+    item: &SpreadItem<'_>,
+    reading: &Op<'_>,
+    region: &str,
+    floor: u64,
+) -> RangeInclusive<u64> {
+    if !item.may_be_protected(region, reading.ended()) {
+        return floor..=floor;
+    }
+    let is_seen = |op: &Op<'_>| op.is_ok() && op.ended() < reading.invoke.time;
+    let seen = item.delivered(|op| region_of(op) == region && is_seen(op) && !reading.is_local());
+    floor + seen..=item.total_at_most(reading.ended())
+}
+
+/// Judges the last reading of each wait for rest. A check that passes counts only if a floor needs
+/// free units.
+pub(super) fn filled(item: &SpreadItem<'_>, starvation: &Starvation, outcome: &mut Outcome) {
+    let waits = item.calls(Action::Layout).filter_map(|op| Some((op.input().rest_round?, op)));
+    for op in BTreeMap::from_iter(waits).into_values() {
+        let Some(layout) = op.output().and_then(|it| it.layout.as_deref()) else { continue };
+        let unfilled = layout.unfilled();
+        let holds = layout.is_still() && unfilled.is_none();
+        if holds && layout.regions.iter().all(|(name, terms)| terms.floor <= layout.taken(name)) {
+            continue;
+        }
+        let starved = starvation.took_half_of(op.invoke.time, millis(REST_TIMEOUT));
+        outcome.expect_in_time(holds, starved, || match unfilled {
+            Some(region) => format!("{region} stays below its floor: {}", op.show()),
+            None => format!("the stock does not come to rest: {}", op.show()),
+        });
     }
 }
 
@@ -47,7 +89,7 @@ pub(super) fn floors(item: &SpreadItem<'_>, outcome: &mut Outcome) {
                 (terms.iter().map(|it| it.floor).fold(arrived(then, region), u64::min), first)
             });
             let Some((kept, first)) = kept.max_by_key(|(units, _)| *units) else { continue };
-            let left = units_at_most(item.total, layout, region);
+            let left = units_at_most(item.total_at_most(op.ended()), layout, region);
             if kept > layout.taken(region).min(left) {
                 outcome.expect(left >= kept, || {
                     let (first, op) = (first.show(), op.show());

@@ -38,7 +38,8 @@ pub(super) fn verdicts(item: &SpreadItem<'_>, outcome: &mut Outcome) {
         let starts =
             claims.iter().map(|it| *it.during.start()).filter(|it| (from..to).contains(it));
         let gone = |moment| floors.iter().map(|region| gone_from(*region, moment)).sum();
-        let left = item.total.saturating_sub(starts.map(gone).fold(gone(from), u64::max));
+        let left =
+            item.total_at_least(from).saturating_sub(starts.map(gone).fold(gone(from), u64::max));
         outcome.expect(left == 0, || format!("{left} units were for sale: {}", op.show()));
     }
 }
@@ -74,7 +75,7 @@ pub(super) fn rest(item: &SpreadItem<'_>, starvation: &Starvation, outcome: &mut
             let floor = if served.contains(region.as_str()) { 0 } else { terms.floor };
             out_of_reach(item, region, layout.taken(region), floor)
         });
-        let left = item.total.saturating_sub(gone.sum());
+        let left = item.total_at_least(op.invoke.time).saturating_sub(gone.sum());
         let starved = starvation.took_half_of(op.invoke.time, millis(REST_TIMEOUT));
         outcome.expect_in_time(left == 0 && layout.behind.is_empty(), starved, || {
             let (region, behind) = (region_of(op), &layout.behind);

@@ -15,7 +15,7 @@ use nodes::{
 use order::{answered, from_the_past, leaders_back, time_back, time_leaps, two_leaders};
 use units::oversold_for_a_moment;
 
-use super::{changes, collapse, orders, regions, stock_keeping};
+use super::{changes, collapse, floors, orders, regions, stock_keeping};
 use crate::check::Property;
 use crate::check::index::FINAL;
 use crate::history::{Action, Event, History, HoldRow, HoldState, Kind, Process, Value};
@@ -101,12 +101,16 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::HealthyMajoritySells => super::majority::SALE_MUTATIONS.to_vec(),
         Property::SlowVoterCatchesUp => super::majority::CATCH_UP_MUTATIONS.to_vec(),
-        Property::FloorIsKept => [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS].concat(),
+        Property::FloorIsKept => {
+            [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS, floors::FLOOR_MUTATIONS].concat()
+        }
         Property::ClosedRegionRefuses => regions::CLOSING_MUTATIONS.to_vec(),
         Property::TransitIsBounded => regions::TRANSIT_MUTATIONS.to_vec(),
         Property::SoldOutIsTrue => {
-            [regions::VERDICT_MUTATIONS, collapse::VERDICT_MUTATIONS].concat()
+            [regions::VERDICT_MUTATIONS, collapse::VERDICT_MUTATIONS, floors::VERDICT_MUTATIONS]
+                .concat()
         }
+        Property::FloorIsFilled => floors::FILL_MUTATIONS.to_vec(),
         Property::RestCanBeBought => [regions::REST_MUTATIONS, collapse::REST_MUTATIONS].concat(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
         Property::NothingLost => {

@@ -7,7 +7,8 @@ use crate::history::{Action, HoldRow, LineRow, Value};
 impl ShopClient<'_> {
     pub(super) async fn deliver(&mut self, id: &str, terms: &Value) -> Option<()> {
         let after_shipment = self.worker.rng.percent(50).then_some(true);
-        let spread = terms.lines.iter().flatten().find(|line| line.buckets.is_some());
+        let mut lines = terms.lines.iter().flatten();
+        let spread = lines.find(|line| line.buckets.is_some() || line.region.is_some());
         if let Some(spread) = spread.filter(|_| self.has(OrderFeature::SpreadChange)) {
             Box::pin(self.cancel_unit(id, spread, after_shipment.is_some())).await;
         }

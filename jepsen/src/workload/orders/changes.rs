@@ -5,7 +5,7 @@
 //! Every return of a part, and every wait, is for one unit. An order with a spread ticket gets no
 //! return by a line's own id, which could overtake a call that the order has yet to deliver.
 
-use super::{ShopClient, TTL_MS, is_ticket, on_shop, page_to_ship};
+use super::{ShopClient, TTL_MS, is_local, is_ticket, on_shop, page_to_ship};
 use crate::history::{Action, HoldRow, Kind, LineRow, Value};
 use crate::worker::Placed;
 use crate::workload::{new_placement, on_hold_request, read_stock, shared_hold};
@@ -193,7 +193,11 @@ impl ShopClient<'_> {
         old.dedup_by(|one, other| one.item == other.item);
         let mut lines = vec![self.new_line(SHIRT)];
         match self.worker.rng.below(100) {
-            // A change cannot add a spread line.
+            0..25 if is_local(old[0]) => {
+                (lines[0].item, lines[0].quantity) = (Some(old[0].item.clone()), Some(1));
+                lines[0].region = Some(self.any_region());
+            }
+            // A change cannot add any other spread line.
             0..25 if is_ticket(old[0]) => {}
             0..25 => (lines[0].item, lines[0].quantity) = (Some(old[0].item.clone()), Some(1)),
             25..35 => lines.clear(),

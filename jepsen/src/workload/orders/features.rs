@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::{SIGNED_IN, is_ticket};
+use super::{SIGNED_IN, is_local, is_ticket};
 use crate::history::{Action, Event, Kind, LineRow};
 
 /// The first schema version with renewals, `final`, recorded refunds and changes.
 const VERDICTS_VERSION: u64 = 8;
 /// The first schema version that changes an order with a spread line.
 const SPREAD_CHANGES_VERSION: u64 = 9;
+/// The first schema version that keeps an item's regions on its home shard.
+const LOCAL_REGIONS_VERSION: u64 = 10;
 
 /// One use of orders beyond placing, confirming and releasing them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +37,7 @@ pub(crate) enum OrderFeature {
     VoucherWriteOff,
     ListToShip,
     SpreadChange,
+    LocalRegion,
 }
 
 /// The facts about a cluster that decide which features it has.
@@ -71,6 +74,9 @@ impl OrderSupport {
             F::SpreadChange => self.lacks(F::SpreadLine).or_else(|| {
                 (self.schema < SPREAD_CHANGES_VERSION).then_some("schema version 9 on every node")
             }),
+            F::LocalRegion => self.lacks(F::SpreadLine).or_else(|| {
+                (self.schema < LOCAL_REGIONS_VERSION).then_some("schema version 10 on every node")
+            }),
             F::RecordedSale | F::Void | F::Shipment | F::Return => None,
         }
     }
@@ -94,7 +100,7 @@ impl OrderSupport {
 
 impl OrderFeature {
     /// Every feature with its name in a verdict.
-    pub(crate) const NAMED: [(OrderFeature, &str); 22] = [
+    pub(crate) const NAMED: [(OrderFeature, &str); 23] = [
         (Self::Edit, "edits"),
         (Self::Exchange, "exchanges"),
         (Self::Locations, "lines with `from`"),
@@ -117,6 +123,7 @@ impl OrderFeature {
         (Self::VoucherWriteOff, "write-offs beside `ships: false`"),
         (Self::ListToShip, "pages of orders to ship"),
         (Self::SpreadChange, "lines added beside a spread line"),
+        (Self::LocalRegion, "lines added in a local region"),
     ];
 
     /// Returns whether an event shows the feature at work. Most need a success that is no replay.
@@ -136,7 +143,11 @@ impl OrderFeature {
             Self::BatchedChange => *f == Action::Change && value.is_batched.is_some(),
             Self::SpreadChange => {
                 let adds = value.lines.iter().any(|new| !new.is_empty());
-                *f == Action::Change && adds && lines().any(is_ticket)
+                *f == Action::Change && adds && lines().any(|it| is_ticket(it) && !is_local(it))
+            }
+            Self::LocalRegion => {
+                (*f == Action::Change || value.predecessor().is_some())
+                    && value.lines.iter().flatten().any(|line| line.region.is_some())
             }
             Self::LateShip => {
                 return value.line_count.is_some() && lines().any(|line| line.due() > 0);

@@ -1,5 +1,6 @@
 //! Orders: a *shop* sells three scarce items, of which two are the warehouses of one product.
-//! With `--shop`, it also sells a ticket that has a bucket on every shard.
+//! With `--shop`, it also sells a ticket that has a bucket on every shard. In every second shop
+//! the ticket is *local* instead: it has two regions, both on the shop's own shard.
 //!
 //! A shop has two buyers, so that two lists find its orders. The checkers rely on what this
 //! workload leaves out: no request names an item twice, nothing is written off, and only moves
@@ -14,6 +15,8 @@ pub(crate) mod features;
 mod staff;
 
 use std::time::Duration;
+
+use serde_json::json;
 
 use self::features::{OrderFeature, OrderSupport};
 use super::{Workload, granted, read_stock};
@@ -39,6 +42,8 @@ pub(super) const CHANGE_CLIENTS: u64 = 2;
 const CHANGE_GROUP: u64 = 2;
 /// The suffix of a shop's second buyer, who gets baskets only by edits.
 const SIGNED_IN: &str = "-signed-in";
+/// The suffix of a ticket whose regions are local.
+const LOCAL_TICKET: &str = "-local-ticket";
 
 /// Returns the number of a client's group, or `None` if the cluster refuses that group's calls.
 pub(crate) fn group_of(workload: Workload, client: u64, support: OrderSupport) -> Option<u64> {
@@ -88,8 +93,28 @@ fn ticket(group: &ClientGroup, first: &Value) -> Option<Value> {
         CHANGE_GROUP => (OrderFeature::SpreadChange, Some(changes::TOTAL)),
         _ => (OrderFeature::SpreadLine, first.total),
     };
+    if has_local_ticket(group, first) {
+        let item = first.item.as_ref().map(|name| format!("{name}{LOCAL_TICKET}"));
+        // `us` soon has to borrow.
+        let regions = Some(json!({
+            "eu": {"quota": total? - 3, "floor": 2},
+            "us": {"quota": 3, "floor": 1},
+        }));
+        return Some(Value { item, total, regions, local_regions: Some(true), ..first.clone() });
+    }
     let is_sold = group.orders.has(feature);
     is_sold.then(|| Value { item, total, buckets: Some(group.shards), ..first.clone() })
+}
+
+/// Decides by the generation at the end of the shop's name. The two groups begin differently.
+fn has_local_ticket(group: &ClientGroup, first: &Value) -> bool {
+    let generation = first.item.as_ref().and_then(|name| name.rsplit('-').next()?.parse().ok());
+    group.orders.has(OrderFeature::LocalRegion)
+        && generation.is_some_and(|generation: u64| generation % 2 == group.number % 2)
+}
+
+fn is_local(line: &LineRow) -> bool {
+    line.item.ends_with(LOCAL_TICKET)
 }
 
 fn is_ticket(line: &LineRow) -> bool {
@@ -158,13 +183,17 @@ impl ShopClient<'_> {
         Value { basket: key.clone(), key, lines, ttl_ms: Some(ttl_ms), ..on_shop(self.item) }
     }
 
-    /// As [`Self::plain_basket`], but a line may be missing or may choose its warehouse.
+    /// As [`Self::plain_basket`], but a line may be missing or may choose its warehouse. Some
+    /// have a local ticket.
     fn basket(&mut self, ttl_ms: u64) -> Value {
         let mut terms = self.plain_basket(ttl_ms);
         let lines = terms.lines.get_or_insert_default();
         if self.tries(OrderFeature::Locations, 40) {
             lines[1].item = None;
             lines[1].locations = self.warehouses.iter().map(|it| it.item.clone()).collect();
+        }
+        if has_local_ticket(self.group, self.item) {
+            lines.extend(self.ticket_line());
         }
         self.worker.rng.shuffle(lines);
         if self.worker.rng.percent(20) {
@@ -173,7 +202,8 @@ impl ShopClient<'_> {
         terms
     }
 
-    /// As [`Self::basket`], but some have a ticket, which no edit, exchange or `from` can go with.
+    /// As [`Self::basket`], but more have a ticket. No edit, exchange or `from` can go with a
+    /// ticket that is not local.
     fn first_basket(&mut self, ttl_ms: u64) -> Value {
         let Some(ticket) = self.ticket_line() else { return self.basket(ttl_ms) };
         let mut terms = self.plain_basket(ttl_ms);
@@ -185,10 +215,15 @@ impl ShopClient<'_> {
 
     /// Draws a line of the shop's spread item, for some of the orders.
     fn ticket_line(&mut self) -> Option<Value> {
-        let Value { item, buckets, .. } =
+        let Value { item, buckets, local_regions, .. } =
             ticket(self.group, self.item).filter(|_| self.worker.rng.percent(30))?;
         let quantity = Some(self.worker.rng.between(1, 3));
-        Some(Value { item, buckets, quantity, ..Value::default() })
+        let region = local_regions.map(|_| self.any_region());
+        Some(Value { item, buckets, quantity, region, ..Value::default() })
+    }
+
+    fn any_region(&mut self) -> String {
+        if self.worker.rng.percent(60) { "us" } else { "eu" }.to_owned()
     }
 
     /// Builds a call with a fresh key on an order or a line.
