@@ -159,6 +159,7 @@ _FLAG_DEFAULTS = {
     "after_shipment": False,
     "confirm": False,
     "only_free": False,
+    "protect": False,
 }
 _LINE_MEMBER = re.compile(
     "item|quantity|units|category|section|row|adjacent|region|reference|buyer"
@@ -399,6 +400,7 @@ class StockChange(_WithKey, total=False):
     delta: int
     only_free: bool
     region: str
+    protect: bool
     row: Stock
     on_hand: int
     allowance: int
@@ -420,9 +422,10 @@ class ItemDefinition(TypedDict, total=False):
     buckets: int
     regions: dict[str, Region]
     metadata: dict[str, str]
-    # Unlike the other rules, these two are kept when they are absent. 0 removes the retention.
+    # Unlike the other rules, these are kept when they are absent. 0 removes the retention.
     sold_retention_ms: int
     ships: bool
+    local_regions: bool
 
 
 @dataclass(frozen=True)
@@ -456,6 +459,8 @@ class Item:
     short: int | None = field(default=None, compare=False)
     # True once bucket 0 takes all new holds of a spread item.
     collapsed: bool = False
+    # True if all regions are kept on the item's home shard.
+    local_regions: bool = False
 
 
 class Row(TypedDict, total=False):
@@ -1326,7 +1331,8 @@ def _row(value: object) -> Stock:
 def _stock_call(name: str, change: object) -> _StockCall:
     given = _dict(name, change)
     key = _check_header(f"{name}.key", given.pop("key", None))
-    by_row, by_item = "row on_hand allowance set_total reason", "item delta only_free region reason"
+    by_row = "row on_hand allowance set_total reason"
+    by_item = "item delta only_free region protect reason"
     known = (by_row if "row" in given else by_item).split()
     for member in given.keys() - known:
         raise TypeError(_wrong(f"a member of {name}", f"one of {', '.join(known)}", member))
@@ -1340,6 +1346,7 @@ def _stock_call(name: str, change: object) -> _StockCall:
         item, revision = given.pop("item", None), None
         body = {"delta": _integer(f"{name}.delta", given.pop("delta", None))}
         body |= _flags(f"{name}.", only_free=given.pop("only_free", False))
+        body |= _flags(f"{name}.", protect=given.pop("protect", False))
     _segment(f"{name}.item", item)
     return _StockCall(item, body | _members(f"{name}.", **given), key, revision)
 
@@ -1926,14 +1933,16 @@ class _BaseClient(ABC):
         reason: str,
         region: str | None = None,
         only_free: bool = False,
+        protect: bool = False,
         again: bool = False,
     ) -> Adjusted | Refused | Unknown:
         """Adds units to an item's total, or removes them. The quota of `region` changes with it.
 
         With `only_free`, a removal takes only units that are on the shelf and promised to nobody.
+        With `protect`, the region's floor rises over the added units.
         """
         body = {"delta": _integer("delta", delta), "reason": _text("reason", reason)}
-        body |= _members(region=region) | _flags(only_free=only_free)
+        body |= _members(region=region) | _flags(only_free=only_free, protect=protect)
         return await self._adjust(Adjusted, _StockCall(item, body, key), again)
 
     async def set_total(

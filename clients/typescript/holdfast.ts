@@ -159,9 +159,19 @@ export interface AdjustedTogether {
   replayed: boolean;
 }
 
+/** The options of `Client.adjust`. */
+export interface DeltaOptions {
+  reason: string;
+  /** The region whose quota changes with the total. */
+  region?: string;
+  only_free?: boolean;
+  /** Raises the floor of `region` over the added units. */
+  protect?: boolean;
+}
+
 /** One change of `Client.adjustMany`, with the arguments of its single call. */
 export type StockChange = { key: string; reason?: string } & (
-  | { item: string; delta: number; reason: string; region?: string; only_free?: boolean }
+  | ({ item: string; delta: number } & DeltaOptions)
   | { row: StockRow; on_hand: number; allowance?: number }
   | { row: StockRow; allowance: number }
   | { row: StockRow; set_total: number }
@@ -237,6 +247,8 @@ export interface ItemDefinition {
   sold_retention_ms?: number;
   /** `false` keeps new sales off the lists of things to ship. It is kept when absent. */
   ships?: boolean;
+  /** Keeps all regions on the item's home shard. It is kept when absent. */
+  local_regions?: boolean;
 }
 
 /** An item's definition and state. `Client.stock` reads its figures. */
@@ -1223,13 +1235,13 @@ function deltaBody(delta: unknown, given: Json, prefix = ""): Json {
   return {
     delta: checkInteger(`${prefix}delta`, delta),
     ...members(given, ["reason", "region"], prefix),
-    ...changedFlags(given, { only_free: false }, prefix),
+    ...changedFlags(given, { only_free: false, protect: false }, prefix),
   };
 }
 
 function stockChange(name: string, change: unknown): StockCall {
   if (!("row" in checkObject(name, change))) {
-    const known = ["key", "item", "delta", "reason", "region", "only_free"];
+    const known = ["key", "item", "delta", "reason", "region", "only_free", "protect"];
     const given = rejectUnknown(name, change, known);
     const body = deltaBody(given.delta, given, `${name}.`);
     return stockCall(segment(`${name}.item`, given.item), body, given.key);
@@ -1821,9 +1833,9 @@ export class Client {
   async adjust(
     item: string,
     delta: number,
-    options: Keyed & { reason: string; region?: string; only_free?: boolean },
+    options: Keyed & DeltaOptions,
   ): Promise<Adjusted | Refused | Unknown> {
-    const known = ["key", "again", "reason", "region", "only_free"];
+    const known = ["key", "again", "reason", "region", "only_free", "protect"];
     const given = rejectUnknown("options", options, known);
     const body = deltaBody(delta, given);
     return adjusted(await this.#adjust(segment("item", item), body, given));

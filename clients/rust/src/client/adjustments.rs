@@ -24,6 +24,8 @@ pub struct AdjustOptions {
     pub again: bool,
     /// Whether a removal takes only units that are on the shelf and promised to nobody.
     pub only_free: bool,
+    /// Whether the floor of `region` rises over the units that are added.
+    pub protect: bool,
 }
 
 #[derive(Serialize)]
@@ -32,6 +34,8 @@ pub(super) struct TotalChangeBody {
     change: AdjustItem,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     only_free: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    protect: bool,
 }
 
 impl AdjustOptions {
@@ -59,10 +63,17 @@ impl AdjustOptions {
         AdjustOptions { only_free: true, ..self }
     }
 
+    /// Raises the floor of the region over a positive delta, so that no other region can buy those
+    /// units. Needs [`AdjustOptions::in_region`] and schema version 10.
+    #[must_use]
+    pub fn protect(self) -> AdjustOptions {
+        AdjustOptions { protect: true, ..self }
+    }
+
     pub(super) fn body(&self, delta: Option<i64>, set_total: Option<u64>) -> TotalChangeBody {
         let (region, reason) = (self.region.clone(), self.reason.clone());
         let change = AdjustItem { delta, set_total, region, reason };
-        TotalChangeBody { change, only_free: self.only_free }
+        TotalChangeBody { change, only_free: self.only_free, protect: self.protect }
     }
 }
 

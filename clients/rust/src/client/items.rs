@@ -64,6 +64,10 @@ pub struct ItemDefinition {
     /// False if the units never ship, as for a ticket. Kept when absent. Needs schema version 8.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ships: Option<bool>,
+    /// Keeps all regions on the item's home shard, so that orders treat its lines like any other.
+    /// Kept when absent. Needs schema version 10.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_regions: Option<bool>,
 }
 
 impl ItemDefinition {
@@ -175,6 +179,9 @@ pub struct ItemInfo {
     /// True after a collapse: bucket 0 takes all new holds, and the other buckets are dormant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub collapsed: bool,
+    /// True if all regions are kept on the item's home shard.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local_regions: bool,
     /// After a tracked item's adjustment: the units on the shelf.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_hand: Option<i64>,
@@ -210,6 +217,7 @@ impl ItemInfo {
             draw: self.draw.clone(),
             sold_retention_ms: self.sold_retention_ms,
             ships: (!self.ships).then_some(false),
+            local_regions: self.local_regions.then_some(true),
         }
     }
 
