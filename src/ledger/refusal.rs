@@ -193,6 +193,16 @@ pub enum Refusal {
     Unreferred { scopes: Vec<(ShardId, KeyScope)> },
     /// The count of a collapsed item needs the units that these shards have shipped.
     ShipmentsUnread { shards: Vec<ShardId> },
+    /// A count or a change cannot be judged until stock has moved between the item's buckets.
+    StockMoving,
+}
+
+/// A line that has found too little stock in its bucket.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DryLine {
+    /// The line's index. A part of a bundle may have that of its bundle.
+    pub line: usize,
+    pub item: String,
 }
 
 impl Refusal {
@@ -210,6 +220,16 @@ impl Refusal {
         } else {
             (self, None)
         }
+    }
+
+    /// Returns the line whose lack of stock has caused this refusal.
+    pub fn dry_line(&self) -> Option<DryLine> {
+        if let Refusal::NotRenewed { why, .. } = self {
+            return why.dry_line();
+        }
+        let Refusal::Line { line, item, why } = self else { return None };
+        let is_dry = matches!(**why, Refusal::InsufficientStock { .. });
+        is_dry.then(|| DryLine { line: *line, item: item.clone() })
     }
 
     /// Replaces the [`Refusal::cause`].

@@ -238,6 +238,7 @@ impl SpreadShop {
             }
             (Refusal::ShipmentsUnread { shards }, Command::Count(count)) => {
                 count.shipped_elsewhere = Some(shards.iter().map(|it| self.shipped(*it)).sum());
+                count.promised_elsewhere = Some(shards.iter().map(|it| self.promised(*it)).sum());
             }
             (Refusal::LinesUnread { hold }, it) => it.carry(Carried::of(hold, &self.lines(hold))),
             (_, _) => return None,
@@ -359,7 +360,7 @@ impl SpreadShop {
     }
 
     /// Puts units in transit.
-    fn transfer(&mut self, from: BucketRef, to: BucketId, quantity: u64) {
+    pub(crate) fn transfer(&mut self, from: BucketRef, to: BucketId, quantity: u64) {
         let pairs = self.levels_at(from).remove(from.bucket.0.into()).pairs;
         let if_sent = pairs.iter().find(|pair| pair.peer == to).map_or(0, |pair| pair.sent);
         let same_region = from.bucket.0.max(to.0) == 1;
@@ -399,6 +400,25 @@ impl SpreadShop {
         stock.and_then(|it| it.0.facts).expect("a copy").shipped
     }
 
+    /// Returns the shoes that a shard holds or has sold.
+    fn promised(&self, shard: ShardId) -> u64 {
+        let (stock, _) = self.at(shard).stock_here(named("shoe").borrowed()).expect("a copy");
+        stock.buckets.iter().map(|bucket| bucket.held + bucket.sold).sum()
+    }
+
+    /// Returns an adjustment of the shoes. Its key is the change.
+    pub(crate) fn adjust(&self, change: Change) -> Adjust {
+        let (name, key, reason) = (named("shoe"), format!("{change:?}"), "van".into());
+        Adjust { name, key, change, reason, only_free: false, protect: None }
+    }
+
+    /// Returns a protected delivery of shoes. `region` is an index of [`REGIONS`].
+    pub(crate) fn protected(&self, region: usize, units: u64, taken_elsewhere: u64) -> Command {
+        let region = self.item("shoe").region_list[region].ordinal;
+        let protect = Some(Protection { taken_elsewhere });
+        Command::Adjust(Adjust { protect, ..self.adjust(Change::RaiseIn { units, region }) })
+    }
+
     /// Reads the figures for a count of the shoes, which finds `on_hand`.
     pub(crate) fn count(&self, on_hand: u64) -> Command {
         let shipped = self.shipped(self.home()) + self.shipped(self.other());
@@ -410,6 +430,7 @@ impl SpreadShop {
             report: ShelfReport { counted, allowance: None },
             reason: "count".into(),
             shipped_elsewhere: None,
+            promised_elsewhere: None,
         })
     }
 

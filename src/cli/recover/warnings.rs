@@ -23,6 +23,10 @@ const MISSPELT: &str = "a spreadsheet or an export seems to have changed the key
 const ASSUMED_PARTS: &str = "the bundles of ROWS took the parts that they include now. If they \
     were sold with others, those would sell again. In that case, restore again with a row for each \
     part, marked in `line_included`";
+const WITHOUT_REGION: &str = "ROWS without a `region` took units of an item with several regions, \
+    and were booked to its default one. A sale of another region then counts against the wrong \
+    floor and limit, and its repeated callback can buy again. In that case, restore again with the \
+    column `region`, or return those sales and record them with it";
 const REPEATED: &str = "the item of ROWS stands again in the same order, and each row counts as a \
     line. If two exports overlap, correct the file and restore again, or return the surplus lines. \
     `holdfast sales record` does not take them back";
@@ -30,10 +34,11 @@ const TIED: &str = "ROWS share seats and have equal or no times, so the upper ro
     first. If that buyer came later, sort the rows by their payments, and restore again";
 
 pub(crate) fn warnings(warned: &WarnedRows) -> impl Iterator<Item = String> {
-    let WarnedRows { unknown_predecessors, undated, misspelt, assumed_parts } = warned.clone();
-    let texts = [UNKNOWN_PREDECESSORS, UNDATED, MISSPELT, ASSUMED_PARTS];
-    let all = [unknown_predecessors, undated, misspelt, assumed_parts].into_iter().zip(texts);
-    all.filter_map(warning)
+    let WarnedRows { unknown_predecessors, undated, misspelt, assumed_parts, without_region } =
+        warned.clone();
+    let texts = [UNKNOWN_PREDECESSORS, UNDATED, MISSPELT, ASSUMED_PARTS, WITHOUT_REGION];
+    let rows = [unknown_predecessors, undated, misspelt, assumed_parts, without_region];
+    rows.into_iter().zip(texts).filter_map(warning)
 }
 
 pub(super) fn notes_on_file(sales: &[PaidSale]) -> impl Iterator<Item = String> {

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::check::{check, check_failure};
 use super::recorder::{RowProgress, RowState, SalesRecorder, items_of};
-use crate::item::outline::read_stock;
+use crate::item::outline::{find_item, read_stock};
 use crate::json::without_nulls;
 use crate::output::format::counted;
 use crate::output::{Console, escape_controls};
@@ -156,6 +156,15 @@ async fn record_one(
             );
         }
     }
+    if region.is_none()
+        && let Some(default) = default_among_several(client, &name.item).await?
+    {
+        console.message(&format!(
+            "warning: without --region, the sale is booked to {default:?}. If it was made in \
+             another region, its repeated callback can buy again: return it, and record it with \
+             --region"
+        ));
+    }
     let (path, units) = (item_path(&name.item, "/sales"), Some(seats).filter(|it| !it.is_empty()));
     let body = json!({"buyer": buyer, "region": region, "quantity": quantity, "units": units});
     let body = without_nulls(body);
@@ -194,15 +203,63 @@ async fn record_all(
         let client = GlobalArgs { tenant: Some(tenant.clone()), ..global.clone() }.bulk_client()?;
         let items = SalesRecorder::run(&client, &sales, rows).await?;
         warn_of_deficits(&client, items, global.console()).await?;
+        mark_missing_regions(&client, &sales, rows).await?;
+        warn_of_floors(&client, &sales, rows, global.console()).await?;
     }
     Ok(())
+}
+
+/// Names the items of refused rows whose free units may lie in the floors of other regions.
+async fn warn_of_floors(
+    client: &Client,
+    sales: &[&PaidSale],
+    rows: &BTreeMap<usize, RowProgress>,
+    console: Console,
+) -> Result<(), CliError> {
+    let is_refused = |row| matches!(rows.get(&row).map(|it| &it.state), Some(RowState::Refused(_)));
+    let refused = sales.iter().filter(|sale| is_refused(sale.row));
+    for item in BTreeSet::from_iter(refused.map(|sale| &sale.scope.name.item)) {
+        let Some(found) = find_item(client, item).await? else { continue };
+        if found.regions.len() > 1 && found.regions.values().any(|region| region.floor > 0) {
+            console.message(&format!(
+                "warning: a sale of {item:?} cannot take the units of another region's floor. If \
+                 its row lacks units, lower the floors with `holdfast item regions`, and repeat \
+                 this command"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Marks the rows that were just recorded without a region, on an item that has several.
+async fn mark_missing_regions(
+    client: &Client,
+    sales: &[&PaidSale],
+    rows: &mut BTreeMap<usize, RowProgress>,
+) -> Result<(), CliError> {
+    let mut has_regions = BTreeMap::new();
+    for sale in sales.iter().filter(|sale| sale.lacks_region() && !sale.is_refunded) {
+        let Some(row) = rows.get_mut(&sale.row).filter(|row| row.has_changed) else { continue };
+        let item = &sale.scope.name.item;
+        if !has_regions.contains_key(item) {
+            has_regions.insert(item, default_among_several(client, item).await?.is_some());
+        }
+        row.lacks_region = has_regions[item];
+    }
+    Ok(())
+}
+
+/// Returns an item's default region, if it has others too.
+async fn default_among_several(client: &Client, item: &str) -> Result<Option<String>, CliError> {
+    let found = find_item(client, item).await?;
+    Ok(found.filter(|found| found.regions.len() > 1).map(|found| found.default_region))
 }
 
 impl RecordReport {
     fn of(sales: &[PaidSale], mut rows: BTreeMap<usize, RowProgress>) -> RecordReport {
         let mut report = RecordReport::default();
         for sale in sales {
-            let RowProgress { state, has_changed, has_parts, warnings } =
+            let RowProgress { state, has_changed, has_parts, lacks_region, warnings } =
                 rows.remove(&sale.row).unwrap_or_default();
             report
                 .warned
@@ -218,6 +275,7 @@ impl RecordReport {
                 }
             }
             let warned = &mut report.warned;
+            warned.without_region.extend(lacks_region.then_some(sale.row));
             for warning in warnings {
                 match warning {
                     CheckWarning::Misspelt => warned.misspelt.push(sale.row),

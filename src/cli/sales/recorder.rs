@@ -27,6 +27,8 @@ pub(super) struct RowProgress {
     pub(super) has_changed: bool,
     /// Whether that sale has got parts of bundles.
     pub(super) has_parts: bool,
+    /// Whether the row names no region, although its item has several.
+    pub(super) lacks_region: bool,
     pub(super) warnings: Vec<CheckWarning>,
 }
 

@@ -5,6 +5,7 @@
 
 use super::manual_transfer::move_of;
 use super::prelude::*;
+use super::protect::ProtectedUnits;
 use super::send_stock::SendPlan;
 use crate::events::MovementKind;
 use crate::holds::bucket::Bucket;
@@ -29,6 +30,9 @@ pub struct Adjust {
     /// always does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_free: bool,
+    /// Keeps the units of a [`Change::RaiseIn`] for their region (`protect.rs`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protect: Option<Protection>,
 }
 
 /// The kind and size of an adjustment.
@@ -82,6 +86,7 @@ impl Change {
 
 pub(crate) enum AdjustPlan {
     Total(ItemKey, TotalDelta, Demand),
+    Protected(ItemKey, TotalDelta, ProtectedUnits),
     Shelf(ShelfChange),
     Claim,
     Move(SendStock, SendPlan),
@@ -92,7 +97,9 @@ impl AdjustPlan {
         match self {
             AdjustPlan::Total(.., demand) => *demand,
             AdjustPlan::Move(_, plan) => plan.demand,
-            AdjustPlan::Shelf(_) | AdjustPlan::Claim => Demand::default(),
+            AdjustPlan::Protected(..) | AdjustPlan::Shelf(_) | AdjustPlan::Claim => {
+                Demand::default()
+            }
         }
     }
 }
@@ -106,7 +113,13 @@ impl Handler for Adjust {
     type Plan = AdjustPlan;
 
     fn since(adjust: &Self) -> SchemaVersion {
-        if adjust.only_free { SchemaVersion::SEVENTH } else { adjust.change.since() }
+        if adjust.protect.is_some() {
+            SchemaVersion::TENTH
+        } else if adjust.only_free {
+            SchemaVersion::SEVENTH
+        } else {
+            adjust.change.since()
+        }
     }
 
     fn destination(adjust: &Self) -> Destination<'_> {
@@ -142,7 +155,7 @@ impl Handler for Adjust {
 
     fn apply(adjust: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
         match plan {
-            AdjustPlan::Total(..) | AdjustPlan::Shelf(_) => {
+            AdjustPlan::Total(..) | AdjustPlan::Protected(..) | AdjustPlan::Shelf(_) => {
                 match ledger.change_stock(adjust, plan, MovementKind::Delta) {
                     Some((key, effect)) => ledger.conclude_adjustment(key, adjust, effect),
                     None => Answer::Noted,
@@ -172,6 +185,11 @@ impl Ledger {
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         self.check_adjustment_key(key, item, adjust)?;
         self.check_counted(key)?;
+        if let Some(protection) = adjust.protect {
+            let protected = self.plan_protection(key, adjust.change, protection)?;
+            let (delta, _) = self.check_total_change((key, item), home, adjust.change)?;
+            return Ok(AdjustPlan::Protected(key, delta, protected));
+        }
         if let Some(bucket) = self.tracked(key) {
             if let Some(needed) = adjust.change.removed().filter(|_| adjust.only_free) {
                 check_free(bucket, needed, self.context.now)?;
@@ -241,6 +259,11 @@ impl Ledger {
                 }
                 Some((key, self.adjust_total(key, adjust, delta, cause)))
             }
+            AdjustPlan::Protected(key, delta, protected) => {
+                let effect = self.adjust_total(key, adjust, delta, cause);
+                self.protect(key, protected);
+                Some((key, effect))
+            }
             AdjustPlan::Shelf(change) => {
                 Some((change.item, self.adjust_shelf(adjust, change, cause)))
             }
@@ -285,6 +308,9 @@ impl Ledger {
     ) -> StockEffect {
         let is_no_op = delta.raise == 0 && delta.lower == 0;
         self.note_adjustment(key, cause, delta.units(), &adjust.reason);
+        if delta.region.is_some() && !is_no_op {
+            self.note_moved_quotas(key);
+        }
         let rest = self.pay_deficit(key, delta);
         StockEffect { total_before: self.shift_total(key, rest), is_no_op }
     }

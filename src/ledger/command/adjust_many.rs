@@ -133,7 +133,7 @@ impl AdjustMany {
         require(is_sole || (*delta > 0 && ledger.has_v9_rules()), "item", rule)?;
         let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
         let (key, reason) = (self.key.clone(), self.reason.clone());
-        let adjust = Adjust { name, key, change, reason, only_free: *only_free };
+        let adjust = Adjust { name, key, change, reason, only_free: *only_free, protect: None };
         Adjust::check(&adjust, ledger).map(|plan| (adjust, plan))
     }
 

@@ -3,6 +3,9 @@
 //! A plain refusal stores nothing, so an earlier attempt with the same key may still act after it.
 //! A *final* change stores its refusal. The receipt has no room for the cause, so a repeat shows
 //! the present one.
+//!
+//! A line at a dry bucket must borrow first. Its refusal is stored only once the node repeats the
+//! change with the finding that no other bucket can help.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -38,6 +41,9 @@ pub struct ChangeOrder {
     /// The referrals of the new lines (`holds/collapse/referral.rs`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub referrals: Vec<Referral>,
+    /// A line for which all of its item's buckets together have too little.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub exhausted: Option<DryLine>,
 }
 
 /// The sold units that a change gives back.
@@ -70,6 +76,9 @@ impl Handler<Box<ChangeOrder>> for ChangeOrder {
     type Plan = ();
 
     fn since(change: &Box<Self>) -> SchemaVersion {
+        if change.exhausted.is_some() {
+            return SchemaVersion::TENTH;
+        }
         let has_facts = change.carried.is_some() || !change.referrals.is_empty();
         if has_facts { SchemaVersion::NINTH } else { SchemaVersion::EIGHTH }
     }
@@ -171,11 +180,20 @@ impl ChangeOrder {
         }
         match ledger.plan_change(order, self) {
             Ok(plan) => Ok((acts, ChangeVerdict::Acts(Box::new(plan)))),
+            Err(answer) if self.may_borrow(&answer, ledger) => Err(answer),
             Err(answer) => {
                 let why = lasting(&answer).filter(|_| self.is_final).ok_or(answer)?;
                 Ok((ends, ChangeVerdict::Ends(why)))
             }
         }
+    }
+
+    /// Returns whether a line is refused for units that another bucket may have.
+    pub(crate) fn may_borrow(&self, answer: &Answer, ledger: &Ledger) -> bool {
+        let Answer::Refused(why) = answer else { return false };
+        let Some(dry) = why.dry_line().filter(|_| ledger.has_v10_rules()) else { return false };
+        let item = ledger.named(NameRef { tenant: &self.tenant, item: &dry.item });
+        item.is_some_and(|(_, item)| item.record.layout.len() > 1) && self.exhausted != Some(dry)
     }
 
     /// Refuses an id that no later attempt can change, so that the refusal needs no receipt.

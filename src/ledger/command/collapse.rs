@@ -30,6 +30,7 @@ impl Handler for Collapse {
     fn apply(_: &Self, key: ItemKey, ledger: &mut Ledger) -> Answer {
         if let Some(item) = ledger.touch_item(key) {
             item.revise_copies();
+            item.record.has_moved_quotas = false;
             if let Some(HomeRecord { plans, .. }) = &mut item.record.home {
                 let without_floor = |(name, plan)| (name, RegionPlan { floor: 0, ..plan });
                 *plans = plans.to_tree().into_iter().map(without_floor).collect();

@@ -21,6 +21,9 @@ pub struct Count {
     /// For a collapsed item: the units that its other shards have shipped, as read just now.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shipped_elsewhere: Option<u64>,
+    /// With `shipped_elsewhere`: the units that those shards hold or have sold, shipped or not.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub promised_elsewhere: Option<u64>,
 }
 
 /// The figures of a count. At least one must be given.
@@ -43,6 +46,9 @@ impl Handler for Count {
     type Plan = (ShelfChange, CountReceipt);
 
     fn since(count: &Self) -> SchemaVersion {
+        if count.promised_elsewhere.is_some() {
+            return SchemaVersion::TENTH;
+        }
         count.shipped_elsewhere.map_or(SchemaVersion::SIXTH, |_| SchemaVersion::NINTH)
     }
 
@@ -76,10 +82,12 @@ impl Handler for Count {
         ledger.check_idle(home)?;
         check_revision(if_revision, item.record.revision)?;
         // The old sales of a ticket would keep its allowance waiting for ever.
+        let mut shipped_elsewhere = bucket.stock.units_elsewhere();
         if item.is_collapsed() && (report.counted.is_some() || item.ships()) {
-            count.check_dormant(field, (key, home), ledger)?;
+            shipped_elsewhere =
+                ledger.check_dormant_units(count, field, key)?.min(shipped_elsewhere);
         }
-        let change = report.change_of(key, bucket)?;
+        let change = report.change_of(key, bucket, shipped_elsewhere)?;
         let is_equal = bucket.has_shelf(change);
         if !is_equal {
             bucket.check_shelf(field, change)?;
@@ -92,6 +100,9 @@ impl Handler for Count {
 
     fn apply(count: &Self, (change, receipt): Self::Plan, ledger: &mut Ledger) -> Answer {
         let is_equal = receipt.is_equal;
+        if count.promised_elsewhere.is_some() {
+            ledger.share_shelf(change.item);
+        }
         if is_equal {
             // The new revision fails an older count, which would undo this one.
             ledger.revise_without_event(change.item);
@@ -129,31 +140,6 @@ impl Count {
         Ok(())
     }
 
-    /// Refuses while a dormant bucket's units could lie on the shelf, which is that of bucket 0.
-    fn check_dormant(
-        &self,
-        field: &str,
-        (key, home): (ItemKey, &HomeRecord),
-        ledger: &Ledger,
-    ) -> Checked<()> {
-        let shards = Vec::from_iter(home.copies.iter().map(|copy| copy.shard));
-        if home.copies.iter().any(|copy| copy.revision < home.config) {
-            return refuse(Refusal::NotAnswered { shards });
-        }
-        let Some(read) = self.shipped_elsewhere else {
-            return refuse(Refusal::ShipmentsUnread { shards });
-        };
-        let dormant = ledger.buckets_of(key).filter(|it| it.key.bucket != BucketId(0));
-        let shipped = dormant.map(Bucket::shipped).fold(read, u64::saturating_add);
-        let left =
-            ledger.live_bucket(first_bucket(key))?.stock.units_elsewhere().saturating_sub(shipped);
-        let rule = format!(
-            "must wait for {left} of the units from before the collapse, which are held, unshipped \
-             or on their way home. Until then, or if they never ship, adjust by `delta`"
-        );
-        require(left == 0, field, &rule)
-    }
-
     /// Returns the first field in which the count differs from the receipt of its key.
     fn conflict_with(&self, known: &AdjustmentRecord) -> Option<&'static str> {
         let RecordedChange::Count(first) = &known.change else { return Some("on_hand") };
@@ -171,9 +157,14 @@ impl Count {
 }
 
 impl ShelfReport {
-    fn change_of(self, item: ItemKey, bucket: &Bucket) -> Checked<ShelfChange> {
+    fn change_of(
+        self,
+        item: ItemKey,
+        bucket: &Bucket,
+        shipped_elsewhere: u64,
+    ) -> Checked<ShelfChange> {
         let elsewhere = bucket.stock.units_elsewhere();
-        let most = bucket.shipped().saturating_add(elsewhere);
+        let most = bucket.shipped().saturating_add(shipped_elsewhere);
         let real_units = match self.counted {
             None => bucket.wanted().saturating_sub(bucket.shelf_allowance()),
             Some(CountedUnits { shipped, .. }) if shipped > most => {

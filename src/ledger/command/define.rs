@@ -75,13 +75,16 @@ impl Handler for Define {
 
 impl Define {
     /// Returns the new definition of an existing item. A caller that does not know of the item's
-    /// retention must not make it forget its sales, and likewise for `ships`.
+    /// retention must not make it forget its sales, and likewise for `ships` and `local_regions`.
     fn definition_for(&self, item: &StoredItem) -> Definition {
         let mut definition = self.definition.clone();
         let retention = &mut definition.settings.sold_retention_ms;
         *retention = retention.or(item.settings().sold_retention_ms);
         definition.settings.ships = definition.settings.ships.or(item.settings().ships);
+        let local_regions = &mut definition.settings.local_regions;
+        *local_regions = local_regions.or(item.settings().local_regions);
         definition.settings.collapsed = item.is_collapsed();
+        definition.settings.shares_shelf = item.settings().shares_shelf;
         definition
     }
 
@@ -123,6 +126,8 @@ impl Ledger {
             let regions = regions(total)?;
             let buckets = regions.iter().map(|region| region.shards.len()).sum();
             self.check_settings(define, None, buckets)?;
+            let shards = regions.iter().flat_map(|region| region.shards.iter().copied());
+            self.check_local_regions(&define.definition.settings, "local_regions", shards)?;
             return Ok(DefinePlan::Create(regions));
         };
         let record = &item.record;
@@ -141,6 +146,8 @@ impl Ledger {
             return self.item_unchanged(key);
         }
         self.check_settings(define, found, if item.is_whole() { 1 } else { record.layout.len() })?;
+        let shards = record.layout.iter().map(|bucket| bucket.shard);
+        self.check_local_regions(&define.definition.settings, "local_regions", shards)?;
         Ok(DefinePlan::Change(key))
     }
 
@@ -153,6 +160,7 @@ impl Ledger {
         let total = sum_of_quotas(added.iter().map(|new| &new.plan));
         let revision = self.first_revision(&define.name);
         let mut record = ItemRecord::new(&define.name, &define.definition, revision, self.now());
+        let quotas = Vec::from_iter(added.iter().map(|new| new.plan.quota));
         let plans = added.into_iter().map(|new| (new.name, new.plan)).collect();
         record.home = Some(HomeRecord { total, plans, config: revision, ..HomeRecord::default() });
         self.add_item(key, record);
@@ -161,6 +169,12 @@ impl Ledger {
             bucket.stock.receive(total);
         }
         self.note_adjustment(key, MovementKind::Created, signed(total), "");
+        if define.definition.settings.has_local_regions() {
+            // Each region has one bucket, so their numbers are the regions' ordinals.
+            for (to, quota) in (0..=u16::MAX).map(BucketId).zip(quotas).skip(1) {
+                self.move_from_first_bucket(key, to, quota);
+            }
+        }
         key
     }
 }

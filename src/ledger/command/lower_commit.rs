@@ -33,7 +33,7 @@ impl Handler<LowerEnd> for LowerCommit {
             return refuse(Refusal::NotOwner);
         };
         let (now, units) = (ledger.context.now.0, lowering.units);
-        let earmarked = bucket.earmarked(now);
+        let earmarked = bucket.gathered(now);
         let reach = bucket.reachable_with_earmark(now, units, ledger.context.sweeps_left);
         if earmarked < units || reach < units {
             return refuse(Refusal::StockCommitted {

@@ -13,6 +13,7 @@ mod adjust;
 mod adjust_many;
 mod advance;
 mod archive;
+mod at_revision;
 mod batch;
 mod change_order;
 mod collapse;
@@ -52,6 +53,8 @@ mod open_bucket;
 mod orders_told;
 mod place;
 mod prelude;
+mod protect;
+mod quotas_met;
 mod read_line;
 mod recall;
 mod record_actions;
@@ -83,16 +86,17 @@ mod webhook_reached;
 pub use self::example::SetLabel;
 pub use self::final_adjust::*;
 pub use self::{
-    accept_stock::*, adjust::*, adjust_many::*, archive::*, batch::*, change_order::*, collapse::*,
-    configure::*, confirm::*, copy_answered::*, count::*, define::*, define_spread::*,
-    delete_at_revision::*, delete_begin::*, draw_value::*, end_line::*, end_referred::*,
-    erase_copy::*, extend::*, gathered::*, give_up_volume::*, irregular::*, lines_ended::*,
-    lines_returned::*, lower_begin::*, lower_commit::*, move_line::*, note_lines::*,
-    note_write_offs::*, open_bucket::*, orders_told::*, place::*, read_line::*, recall::*,
-    record_actions::*, record_refund::*, release::*, remove_webhook::*, retire::*, return_line::*,
-    return_units::*, scope::*, send_stock::*, set_access::*, set_layout::*, set_limits::*,
-    set_link::*, set_mark::*, set_mode::*, set_order_book::*, set_roster::*, set_schema::*,
-    set_section::*, set_webhook::*, settle_stock::*, ship::*, void::*, webhook_reached::*,
+    accept_stock::*, adjust::*, adjust_many::*, archive::*, at_revision::*, batch::*,
+    change_order::*, collapse::*, configure::*, confirm::*, copy_answered::*, count::*, define::*,
+    define_spread::*, delete_at_revision::*, delete_begin::*, draw_value::*, end_line::*,
+    end_referred::*, erase_copy::*, extend::*, gathered::*, give_up_volume::*, irregular::*,
+    lines_ended::*, lines_returned::*, lower_begin::*, lower_commit::*, move_line::*,
+    note_lines::*, note_write_offs::*, open_bucket::*, orders_told::*, place::*,
+    protect::Protection, quotas_met::*, read_line::*, recall::*, record_actions::*,
+    record_refund::*, release::*, remove_webhook::*, retire::*, return_line::*, return_units::*,
+    scope::*, send_stock::*, set_access::*, set_layout::*, set_limits::*, set_link::*, set_mark::*,
+    set_mode::*, set_order_book::*, set_roster::*, set_schema::*, set_section::*, set_webhook::*,
+    settle_stock::*, ship::*, void::*, webhook_reached::*,
 };
 pub(super) use self::{delete_abort::*, delete_commit::*, lower_abort::*, move_stock::*};
 
@@ -333,6 +337,10 @@ commands! {
     9 EndReferred(EndReferred),
     /// Moves the site of a line whose bucket has become dormant.
     9 MoveLine(MoveLine),
+    /// Ends the distribution that a change of quotas has asked for (home shard).
+    10 QuotasMet(QuotasMet),
+    /// Pauses, resumes, closes or collapses an item if it has this revision (home shard).
+    10 AtRevision(AtRevision),
     /// A command of the old formats that no build writes.
     #[serde(skip)]
     1 Irregular(Box<Irregular>),

@@ -2,8 +2,22 @@
 
 use super::prelude::*;
 use super::send_stock::SendPlan;
+use crate::holds::item::lookup::first_bucket;
+use crate::stock::TransferCounters;
 
 pub(crate) struct MoveStock;
+
+impl Ledger {
+    /// Moves units that bucket 0 has just received to another region's bucket, if that is on this
+    /// shard. They are never in transit, so no bound applies.
+    pub(super) fn move_from_first_bucket(&mut self, key: ItemKey, to: BucketId, quantity: u64) {
+        let from = first_bucket(key);
+        let TransferCounters { sent: if_sent, acked, .. } = self.pair(from, to);
+        let (same_region, bound) = (false, u64::MAX);
+        let send = SendStock { from, to, quantity, acked, if_sent, same_region, bound };
+        MoveStock::execute(&send, self);
+    }
+}
 
 impl Handler<SendStock> for MoveStock {
     type Plan = SendPlan;

@@ -56,7 +56,7 @@ impl Handler for SendStock {
         refuse_transfer_if(send.to == send.from.bucket, "a bucket does not send to itself")?;
         ledger.check_receiver(bucket, send)?;
         let now = ledger.context.now.0;
-        let free = bucket.reachable(now, send.quantity, ledger.context.sweeps_left);
+        let free = bucket.reachable_for(send.to, now, send.quantity, ledger.context.sweeps_left);
         let parcel = bucket.stock.check_send(&send.request(), free, bucket.due(now))?;
         let demand = Demand { bucket: Some(send.from), quantity: send.quantity, free, buyer: None };
         Ok(SendPlan { parcel, demand })

@@ -82,6 +82,8 @@ impl Handler for SetLayout {
             ledger.check_not_linked(key, "regions")?;
             ledger.check_no_deficit(key, "regions")?;
         }
+        let shards = added.iter().flat_map(|new| new.shards.iter().copied());
+        ledger.check_local_regions(item.settings(), "regions", shards)?;
         check_layout_size(&added, &regions, &item.record.layout)?;
         let (regions, layout) = extended(&added, &regions, &item.record.layout);
         plans.extend(added.into_iter().map(|new| (new.name, new.plan)));
@@ -99,6 +101,7 @@ impl Handler for SetLayout {
             }
         }
         ledger.apply_layout(plan.item, &plan.regions, plan.layout);
+        ledger.note_moved_quotas(plan.item);
         ledger.answer_item(plan.item, false, false)
     }
 }

@@ -283,10 +283,11 @@ impl Ledger {
         }
         let ttl_ms = first.ttl_ms.unwrap_or(item.rules.hold.ttl_ms);
         // The general path sets the retention timer for the first hold, and handles earmarks,
-        // waiting lists, named units and bundles.
+        // pledges, waiting lists, named units and bundles.
         if !(1..=item.rules.hold.ttl_ms_max).contains(&ttl_ms)
             || bucket.holds.generations.is_empty()
             || bucket.stock.has_earmark()
+            || bucket.stock.pledged() > 0
             || (bucket.stock.excess() > 0 && !planted(Fault::RunSellsExcess))
             || bucket.hall.is_some()
             || (item.is_bundle() && !planted(Fault::RunSkipsParts))

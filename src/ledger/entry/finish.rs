@@ -47,7 +47,7 @@ impl Ledger {
             self.cover_claims(key);
             self.summarise_bucket(key);
             // A shipment, a return or the first count may have changed which sales must be kept.
-            if self.buckets.get(&key).is_some_and(Bucket::is_tracked) {
+            if self.buckets.get(&key).is_some_and(Bucket::is_on_tracked_shelf) {
                 self.schedule_forgetting(key);
             }
             let Ledger { buckets, items, context, .. } = self;

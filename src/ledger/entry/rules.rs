@@ -49,6 +49,13 @@
 //! | an unshipped line of a deleted item | is erased | also leaves a note in its order |
 //! | a bundle that never ships, in a parcel | leaves its shipped parts sold | takes them back |
 //! | a part that never ships, in a parcel | ships, and then comes back | only comes back |
+//!
+//! | | up to version 9 | version 10 |
+//! |---|---|---|
+//! | a line whose region's only bucket is at home | local in bucket 0, if it must be | local |
+//! | a final change at a dry bucket | stores its refusal | lets the node borrow first |
+//! | a change of quotas | is only stored | also asks for a new distribution |
+//! | a collapsed item's shelf | ignores its dormant buckets | has their unshipped units |
 
 use serde::{Deserialize, Serialize};
 
@@ -120,6 +127,12 @@ impl Ledger {
     /// Returns whether this shard has switched to the rules of schema version 9.
     pub fn has_v9_rules(&self) -> bool {
         *self.rules_version.get() >= SchemaVersion::NINTH
+    }
+
+    /// Returns whether this shard has switched to the rules of schema version 10.
+    #[inline]
+    pub fn has_v10_rules(&self) -> bool {
+        *self.rules_version.get() >= SchemaVersion::TENTH
     }
 
     /// Sets the rules and the budget for the entry that is about to be applied.

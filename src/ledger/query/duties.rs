@@ -164,7 +164,7 @@ impl Ledger {
         if let Some(lowering) = &home.lowering
             && let Some(bucket) = self.buckets.get(&bucket_ref(key, BucketId(0)))
         {
-            let (earmarked, needed) = (bucket.earmarked(self.context.now.0), lowering.units);
+            let (earmarked, needed) = (bucket.gathered(self.context.now.0), lowering.units);
             duties.push(Duty::Lower { item, begun: lowering.begin.clone(), earmarked, needed });
         }
         if home.deleting.is_some() {

@@ -11,11 +11,13 @@
 //! | `paid/` | the comparison of a shop's paid sales with all shards |
 //! | `history/` | the sales that have left memory for files, and their recall |
 //! | `link/` | stock that clusters in several regions trade |
+//! | `lack.rs` | the stock that a command lacks at a dry bucket |
 //! | `record_indexes.rs` | the calls by which a bucket tells these features of a changed record |
 
 pub mod cart;
 pub mod draw;
 pub mod history;
+pub(crate) mod lack;
 pub mod link;
 pub mod order;
 pub mod paid;

@@ -1,7 +1,7 @@
 //! Writes and reads the counters as varints. Their order is part of the page format.
 //!
-//! The excess and the reports follow in the bucket's page (`shop/shelf/`), and the totals of
-//! transfers have pages of their own.
+//! The excess, the reports and the pledges follow in the bucket's page (`shop/shelf/`), and the
+//! totals of transfers have pages of their own.
 
 use super::{StockCounters, TransferCounters};
 use crate::format::page::varint::{VarintReader, put_all};

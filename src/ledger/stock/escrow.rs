@@ -80,7 +80,8 @@ pub(crate) enum TransferRefusal {
 impl StockCounters {
     /// Checks a send at the donor, and returns the parcel that would leave.
     ///
-    /// `reachable` is the part of the sellable units that this entry can make available.
+    /// `reachable` is the part of the sellable units, and of those pledged to the receiver, that
+    /// this entry can make available.
     pub(crate) fn check_send(
         &self,
         request: &SendRequest,
@@ -123,6 +124,7 @@ impl StockCounters {
     /// Gives up a checked parcel. The caller has made its units available.
     pub(crate) fn send(&mut self, request: &SendRequest, parcel: Parcel) {
         self.take_available(parcel.units);
+        self.fulfil_pledge(request.to, parcel.units);
         self.sent = self.sent.saturating_add(parcel.units);
         shift(&mut self.floor, 0, parcel.floor, &mut self.is_out_of_range);
         let pair = self.pairs.or_default(request.to);

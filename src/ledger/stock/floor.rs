@@ -37,7 +37,11 @@ impl StockCounters {
         request: &SendRequest,
         due: u64,
     ) -> Result<u64, TransferRefusal> {
-        let units_left = self.units_for_floor(due).saturating_sub(request.quantity);
+        let unpledged = request.quantity.saturating_sub(self.pledged_to(request.to));
+        if unpledged == 0 {
+            return Ok(0);
+        }
+        let units_left = self.units_for_floor(due).saturating_sub(unpledged);
         let uncovered = self.floor.saturating_sub(units_left);
         if uncovered > 0 && !request.is_same_region && !planted(Fault::FloorIgnored) {
             return Err(TransferRefusal::BelowFloor);

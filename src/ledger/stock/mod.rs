@@ -47,6 +47,7 @@
 //! | `escrow.rs` | transfers, and the bound on transit |
 //! | `floor.rs` | the units that a region never lends |
 //! | `quota.rs` | a region's share of the total |
+//! | `pledge.rs` | new units that only one other bucket may get |
 //! | `conservation.rs` | the check of the equation |
 //! | `encoding.rs` | the counters as bytes |
 //!
@@ -58,6 +59,7 @@ mod encoding;
 mod escrow;
 mod floor;
 mod off_sale;
+mod pledge;
 mod quota;
 mod sale;
 #[cfg(test)]
@@ -94,6 +96,8 @@ pub(crate) struct StockCounters {
     pairs: LazyBox<SmallMap<BucketId, TransferCounters>>,
     /// The write-offs that have left the item's total, by the bucket that made them.
     reported: LazyBox<SmallMap<BucketId, u64>>,
+    /// The free units that wait for their transfer, by the bucket that must get them.
+    pledges: LazyBox<SmallMap<BucketId, u64>>,
     /// Whether a counter has left its range in this entry. Not stored.
     is_out_of_range: bool,
 }

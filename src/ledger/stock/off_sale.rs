@@ -1,12 +1,14 @@
 //! Decides which free units may be sold. Units are *free* if they are available or due.
 //!
-//! Two figures keep free units off sale. Neither moves a unit, so a unit that comes back later
+//! Three figures keep free units off sale. None moves a unit, so a unit that comes back later
 //! stays off sale without a further write.
 //!
 //! - The *excess* is the part of the total that the item does not have, because a count has found
 //!   fewer units than are promised.
 //! - The *earmark* is the number of units that a lowering of the total waits for, or the number of
 //!   blocked seats. It is derived from the item, and not stored.
+//! - The *pledges* are new units on their way to another region (`pledge.rs`). An item with an
+//!   excess sells from one bucket, and has none.
 
 use super::StockCounters;
 
@@ -16,17 +18,24 @@ impl StockCounters {
         self.available.saturating_add(due)
     }
 
-    /// Returns the free units that are off sale. An earmark takes none that the floor protects.
+    /// Returns the free units that are off sale.
     #[inline]
     pub(crate) fn off_sale(&self, due: u64) -> u64 {
         if self.excess > 0 {
             return self.excess.min(self.free(due));
         }
+        self.pledged().saturating_add(self.earmarked(due))
+    }
+
+    /// Returns the free units that the earmark takes: none that are pledged, or that the floor
+    /// protects.
+    #[inline]
+    fn earmarked(&self, due: u64) -> u64 {
         if self.earmark == 0 {
             return 0;
         }
         let above_floor = self.units().saturating_sub(self.floor);
-        self.earmark.min(self.free(due)).min(above_floor)
+        self.earmark.min(self.free(due).min(above_floor).saturating_sub(self.pledged()))
     }
 
     /// Returns the units that a hold, or a transfer within the region, may take.
@@ -53,7 +62,7 @@ impl StockCounters {
 
     /// Puts the units of a cancelled lowering on sale again.
     pub(crate) fn lift_earmark(&mut self, due: u64) {
-        self.credit(self.off_sale(due));
+        self.credit(self.off_sale(due).saturating_sub(self.pledged()));
         self.earmark = 0;
     }
 }

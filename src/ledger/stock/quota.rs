@@ -1,7 +1,7 @@
 //! A region's *quota*: its share of the item's total.
 //!
 //! A quota is a target, and moves no unit itself. Transfers bring each region's stock towards it
-//! (`server/transfer/spreading.rs`), and a region that runs dry borrows beyond it, down to the
+//! (`server/transfer/distribution.rs`), and a region that runs dry borrows beyond it, down to the
 //! lender's floor. The home shard keeps two rules: floor ≤ quota for each region, and the quotas
 //! sum to at most the total.
 

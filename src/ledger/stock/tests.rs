@@ -21,6 +21,7 @@ impl StockCounters {
             excess: _,
             pairs: _,
             reported: _,
+            pledges: _,
             // Derived.
             accepted,
             sent,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use holdfast_ledger::{
     Answer, Command, Found, KeyScope, PauseReason, PlaceOptions, Query, Receipt, Referral, Refusal,
-    ScopeRef, ShardId,
+    SchemaVersion, ScopeRef, ShardId,
 };
 
 use super::entrance::Service;
@@ -117,7 +117,7 @@ impl Service {
         } else if let (Refusal::ShipmentsUnread { shards }, Command::Count(count)) =
             (why, &mut command)
         {
-            let mut shipped = 0_u64;
+            let (mut shipped, mut promised) = (0_u64, 0_u64);
             for shard in shards {
                 let query = Query::Stock(count.name.clone());
                 let Found::Availability(stock) = self.ask_shard(*shard, query, deadline).await?
@@ -125,8 +125,13 @@ impl Service {
                     return None;
                 };
                 shipped = shipped.saturating_add(stock.facts?.shipped);
+                let taken = stock.buckets.iter().flat_map(|bucket| [bucket.held, bucket.sold]);
+                promised = taken.fold(promised, u64::saturating_add);
             }
             count.shipped_elsewhere = Some(shipped);
+            let home = self.router.shard(self.router.homes.of(count.name.borrowed()))?;
+            let has_schema = home.replica.schema.version() >= SchemaVersion::TENTH;
+            count.promised_elsewhere = has_schema.then_some(promised);
         } else {
             return None;
         }

@@ -60,7 +60,7 @@ refusal_labels! {
     UseAdjustments => "use-adjustments",
     RevisionMismatch | OrderChanged => "revision-mismatch",
     NotOwner | Unexpanded | NotLocal | LinesEnding | MayBeFiled | NotCompared | LinesUnread
-        | OrderDecides | Referred | Unreferred | ShipmentsUnread => "not-owner",
+        | OrderDecides | Referred | Unreferred | ShipmentsUnread | StockMoving => "not-owner",
     TransferRefused => "transfer-refused",
     UnderWay => "under-way",
     NotUnderWay => "not-under-way",

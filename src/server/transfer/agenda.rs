@@ -13,25 +13,10 @@ use crate::runtime::Instant;
 /// A bucket counts as recently changed for this long. A follower remembers it meanwhile, in case
 /// it becomes the leader.
 const RECENT: Duration = Duration::from_secs(60);
-/// The delay before a search for surplus is repeated, and before work that has long been stuck.
+/// The delay between the visits to a bucket whose work has long been stuck.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The most visits at once. Each may wait for a commit on two shards.
 const VISITS_MAX: usize = 512;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct BucketVisit {
-    pub(super) bucket: BucketRef,
-    /// Whether the visit may ask the other buckets for their surplus.
-    pub(super) may_collect: bool,
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct WorkLeft {
-    /// The bucket is selling, or has more to send.
-    pub(super) is_busy: bool,
-    /// Quotas are not met, and no surplus has arrived.
-    pub(super) lacks: bool,
-}
 
 #[derive(Debug)]
 struct AgendaEntry {
@@ -40,8 +25,6 @@ struct AgendaEntry {
     /// Whether the bucket has changed since its last visit began.
     has_changed: bool,
     recent_until: Instant,
-    /// The earliest time for the next search for surplus.
-    collect_at: Instant,
 }
 
 /// One shard's agenda. `queue` has exactly the entries that are not being visited.
@@ -63,43 +46,36 @@ impl Agenda {
         }
     }
 
-    /// Schedules a visit to a bucket, unless it has one. An unmet quota gets a single attempt.
+    /// Schedules a visit to a bucket, unless it has one.
     pub(super) fn add(&mut self, bucket: BucketRef, now: Instant) {
         self.entries.entry(bucket).or_insert_with(|| {
             self.queue.insert((now, bucket));
-            AgendaEntry { due: Some(now), has_changed: false, recent_until: now, collect_at: now }
+            AgendaEntry { due: Some(now), has_changed: false, recent_until: now }
         });
     }
 
     /// Begins the visit that has been due for longest. [`Agenda::end_visit`] must follow.
-    pub(super) fn begin_visit(&mut self, now: Instant) -> Option<BucketVisit> {
+    pub(super) fn begin_visit(&mut self, now: Instant) -> Option<BucketRef> {
         if self.entries.len() - self.queue.len() >= VISITS_MAX || self.queue.first()?.0 > now {
             return None;
         }
         let (_, bucket) = self.queue.pop_first()?;
         let entry = self.entries.get_mut(&bucket)?;
         (entry.due, entry.has_changed) = (None, false);
-        Some(BucketVisit { bucket, may_collect: entry.collect_at <= now })
+        Some(bucket)
     }
 
-    /// Schedules the bucket's next visit, or drops the bucket.
-    pub(super) fn end_visit(&mut self, visit: BucketVisit, left: WorkLeft, now: Instant) {
-        let Some(entry) = self.entries.get_mut(&visit.bucket) else { return };
-        if left.lacks && visit.may_collect {
-            entry.collect_at = now + RETRY_DELAY;
-        }
-        let is_recent = now < entry.recent_until;
-        let due = if entry.has_changed || (left.is_busy && is_recent) {
-            now
-        } else if left.is_busy {
-            now + RETRY_DELAY
-        } else if left.lacks && is_recent {
-            entry.collect_at
+    /// Schedules the bucket's next visit, or drops the bucket. A bucket `is_busy` if it is selling,
+    /// or if its item has more to move.
+    pub(super) fn end_visit(&mut self, bucket: BucketRef, is_busy: bool, now: Instant) {
+        let Some(entry) = self.entries.get(&bucket) else { return };
+        if entry.has_changed || (is_busy && now < entry.recent_until) {
+            self.schedule(bucket, now);
+        } else if is_busy {
+            self.schedule(bucket, now + RETRY_DELAY);
         } else {
-            self.entries.remove(&visit.bucket);
-            return;
-        };
-        self.schedule(visit.bucket, due);
+            self.entries.remove(&bucket);
+        }
     }
 
     /// Drops buckets that have not changed recently. For a follower, which visits none.
@@ -134,34 +110,27 @@ mod tests {
     use crate::raft::fixtures::run;
     use crate::runtime;
 
-    const NONE: WorkLeft = WorkLeft { is_busy: false, lacks: false };
-    const BUSY: WorkLeft = WorkLeft { is_busy: true, lacks: false };
-    const LACKS: WorkLeft = WorkLeft { is_busy: false, lacks: true };
-
     fn bucket(item: u64) -> BucketRef {
         BucketRef { item: ItemNumber(item), ..BucketRef::default() }
     }
 
-    /// Polls ten times a second for two minutes after one change. Returns the number of visits, and
-    /// of those that may collect.
-    fn visits_after_a_change(left: WorkLeft) -> (usize, usize) {
+    /// Polls ten times a second for two minutes after one change. Returns the number of visits.
+    fn visits_after_a_change(is_busy: bool) -> usize {
         run(async {
             let (mut agenda, began) = (Agenda::default(), runtime::now());
             agenda.note_change(bucket(1), began);
             let polls = (0..1_200).map(|poll| began + Duration::from_millis(100 * poll));
-            let visits = Vec::from_iter(polls.filter_map(|now| {
-                agenda.begin_visit(now).inspect(|visit| agenda.end_visit(*visit, left, now))
-            }));
-            (visits.len(), visits.iter().filter(|visit| visit.may_collect).count())
+            let visits = polls.filter_map(|now| {
+                agenda.begin_visit(now).inspect(|bucket| agenda.end_visit(*bucket, is_busy, now))
+            });
+            visits.count()
         })
     }
 
     #[test]
     fn bucket_is_visited_only_while_it_has_work() {
-        assert_eq!(visits_after_a_change(NONE).0, 1);
-        assert_eq!(visits_after_a_change(LACKS).0, 61, "once a second for a minute");
-        assert_eq!(visits_after_a_change(BUSY).0, 600 + 60, "stuck work is never given up");
-        assert_eq!(visits_after_a_change(WorkLeft { lacks: true, ..BUSY }), (660, 120));
+        assert_eq!(visits_after_a_change(false), 1);
+        assert_eq!(visits_after_a_change(true), 600 + 60, "stuck work is never given up");
     }
 
     #[test]
@@ -172,9 +141,9 @@ mod tests {
             let first = agenda.begin_visit(now).expect("it is due");
             agenda.note_change(bucket(1), now);
             assert_eq!(agenda.begin_visit(now), None, "one visit at a time");
-            agenda.end_visit(first, NONE, now);
+            agenda.end_visit(first, false, now);
             let second = agenda.begin_visit(now).expect("the change is not lost");
-            agenda.end_visit(second, NONE, now);
+            agenda.end_visit(second, false, now);
             assert_eq!(agenda.buckets().count(), 0);
         });
     }
@@ -187,9 +156,8 @@ mod tests {
             let begun = Vec::from_iter(std::iter::from_fn(|| agenda.begin_visit(now)));
             assert_eq!(begun.len(), VISITS_MAX);
             let later = now + Duration::from_millis(1);
-            agenda.end_visit(begun[0], BUSY, later);
-            let next = agenda.begin_visit(later).map(|visit| visit.bucket);
-            assert_eq!(next, Some(bucket(VISITS_MAX as u64)));
+            agenda.end_visit(begun[0], true, later);
+            assert_eq!(agenda.begin_visit(later), Some(bucket(VISITS_MAX as u64)));
         });
     }
 

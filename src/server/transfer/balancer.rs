@@ -1,20 +1,22 @@
-//! Distributes a new item's stock over its buckets, and refills buckets ahead of demand.
+//! Distributes each item's stock by its floors and quotas, and refills buckets ahead of demand.
 //!
 //! The task visits the buckets that the ledger reports as changed, for as long as they have work
-//! (`agenda`). Without a change, only an item's bucket 0 can have work: that which an earlier
-//! leader left, or a quota that another bucket's surplus can now meet. A pass over the shard's own
+//! (`agenda`). The visit to bucket 0 distributes the whole item, so a change of any other bucket
+//! asks for one too: every node has a replica of that bucket's shard.
+//!
+//! Without a change, only the work of an earlier leader can be left. A pass over the shard's own
 //! spread items finds it, quickly at the start of a leadership and slowly from then on.
 //!
-//! This affects only performance: the ledgers check every transfer.
+//! The ledgers check every transfer, so a mistake here can only delay stock.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{BucketId, BucketRef, ItemCursor, LeaderId, ShardId};
+use holdfast_ledger::{BucketId, BucketRef, ItemCursor, ItemRef, LeaderId, ShardId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::agenda::{Agenda, BucketVisit, WorkLeft};
+use super::agenda::Agenda;
 use super::exchange::StockExchange;
 use super::spreading::Spreading;
 use crate::routing::item_of;
@@ -70,6 +72,7 @@ impl Balancer {
     fn poll(&mut self, now: Instant) {
         self.follow_leadership(now);
         self.note_changes(now);
+        self.note_changed_items(now);
         self.led_at = self.shard.leads().then_some(now);
         if self.led_at.is_some() {
             self.continue_pass(now);
@@ -99,6 +102,23 @@ impl Balancer {
             if let Some((given, at)) = given.zip(self.led_at) {
                 self.exchange.meter.begin_rate(bucket, given, at);
             }
+            let router = &self.exchange.router;
+            let home = router.directory.home_of(item_of(bucket));
+            // A later leader of the home shard begins with a pass.
+            if bucket.bucket != BucketId(0) && router.leads(home) {
+                self.exchange.changed_items.lock().insert((home, item_of(bucket)));
+            }
+        }
+    }
+
+    /// Puts bucket 0 on the agenda for each of the shard's items whose other buckets have changed.
+    fn note_changed_items(&self, now: Instant) {
+        let mut changed = self.exchange.changed_items.lock();
+        let own = Vec::from_iter(changed.extract_if(.., |(home, _)| *home == self.shard.shard()));
+        drop(changed);
+        let mut agenda = self.agenda.lock();
+        for (_, item) in own {
+            agenda.note_change(first_bucket(item), now);
         }
     }
 
@@ -116,12 +136,11 @@ impl Balancer {
         }
         let mut agenda = self.agenda.lock();
         for (item, _) in items {
-            let bucket = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
             if is_first {
-                // Other shards may be electing too, so a search for surplus gets its retries.
-                agenda.note_change(bucket, now);
+                // Other shards may be electing too, so a failed move gets its quick retries.
+                agenda.note_change(first_bucket(item), now);
             } else {
-                agenda.add(bucket, now);
+                agenda.add(first_bucket(item), now);
             }
         }
     }
@@ -129,34 +148,29 @@ impl Balancer {
     fn begin_visits(&self, now: Instant) {
         let shard = self.shard.shard();
         for _ in 0..VISITS_PER_POLL {
-            let Some(visit) = self.agenda.lock().begin_visit(now) else { return };
+            let Some(bucket) = self.agenda.lock().begin_visit(now) else { return };
             let (exchange, agenda) = (Arc::clone(&self.exchange), Arc::clone(&self.agenda));
             runtime::spawn(async move {
-                let left = balance(&exchange, shard, visit).await;
-                agenda.lock().end_visit(visit, left, runtime::now());
+                let is_busy = balance(&exchange, shard, bucket).await;
+                agenda.lock().end_visit(bucket, is_busy, runtime::now());
             });
         }
     }
 }
 
-/// Meets the quotas of a bucket's item and refills the bucket.
-async fn balance(exchange: &StockExchange, shard: ShardId, visit: BucketVisit) -> WorkLeft {
-    let BucketVisit { bucket, may_collect } = visit;
+/// Refills a bucket, and at bucket 0 distributes its item. Returns whether work is left.
+async fn balance(exchange: &StockExchange, shard: ShardId, bucket: BucketRef) -> bool {
     exchange.meter.visited();
     let handle = exchange.router.shard(shard);
     if handle.is_none_or(|handle| handle.replica.read().ledger.is_deleted(item_of(bucket))) {
         exchange.meter.end_rate(bucket);
-        return WorkLeft::default();
+        return false;
     }
-    let mut spreading = exchange.spread_out(shard, bucket).await;
-    if spreading == Spreading::Lacks && may_collect && exchange.collect_surplus(shard, bucket).await
-    {
-        exchange.spread_out(shard, bucket).await;
-        spreading = Spreading::Unfinished;
-    }
-    let is_selling = exchange.refill(shard, bucket).await;
-    WorkLeft {
-        is_busy: is_selling || spreading == Spreading::Unfinished,
-        lacks: spreading == Spreading::Lacks,
-    }
+    let is_unfinished = bucket.bucket == BucketId(0)
+        && exchange.distribute(shard, item_of(bucket)).await == Spreading::Unfinished;
+    exchange.refill(shard, bucket).await || is_unfinished
+}
+
+fn first_bucket(item: ItemRef) -> BucketRef {
+    BucketRef { home: item.home, item: item.item, bucket: BucketId(0) }
 }

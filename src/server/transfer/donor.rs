@@ -64,7 +64,7 @@ impl StockExchange {
         }
     }
 
-    /// Debits a bucket that this node leads, and returns the pair's total of units and floor sent.
+    /// Debits a bucket, and returns the pair's total of units and floor sent.
     /// Two buckets on the same shard complete the whole transfer in this one entry.
     pub(super) async fn send(
         &self,
@@ -75,7 +75,8 @@ impl StockExchange {
     ) -> Option<(u64, u64)> {
         let quantity = send.quantity;
         let command = if same_shard { Command::MoveStock(send) } else { Command::SendStock(send) };
-        let answer = self.router.command_on(shard, command, deadline).await.into_answer()?;
+        let answer =
+            self.router.send_to_shard(shard, command.into(), deadline).await.into_answer()?;
         let Answer::Sent { sent, floor_sent } = answer else { return None };
         self.meter.sent(quantity);
         Some((sent, floor_sent))

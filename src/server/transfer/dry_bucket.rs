@@ -1,24 +1,51 @@
-//! Holds a placement at a dry bucket until stock arrives, then submits it again.
+//! Holds a command at a dry bucket until stock arrives, then submits it again.
 //!
-//! The placement stays with the leader of its bucket. Nothing is proposed for it until the gate
-//! admits it. An order that one command decides waits likewise for bucket 0 of each line.
+//! The command stays with the leader of its bucket. Nothing is proposed for it until the gate
+//! admits it. Placements and late confirms wait like this, and so does an order or a change that
+//! one command decides, for the bucket of each line in turn.
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
-    Answer, BucketId, BucketRef, ChangeOrder, Command, Destination, ItemName, NameRef, PlaceRef,
-    Precheck, Refusal, ShardId,
+    Answer, BucketId, BucketRef, Destination, ItemName, Lack, NameRef, Refusal, ShardId,
 };
 
+use super::dry_change::as_exhausted;
 use super::exchange::StockExchange;
 use super::waiters::WaiterNotice;
 use crate::raft::PackedCommand;
-use crate::routing::{Routed, cause_of, is_dry, is_referred};
+use crate::routing::{Routed, SpreadLayout, cause_of, is_dry, is_referred, item_of};
 use crate::runtime::{self, Instant};
 use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
 use crate::trace::{Recorder, SpanStage};
+
+/// The bucket of a spread item that has refused a command for lack of stock.
+#[derive(Debug)]
+struct DrySite {
+    name: ItemName,
+    /// `None` if the bucket has become dormant, or its item is gone.
+    lack: Option<Lack>,
+}
+
+impl DrySite {
+    fn bucket(&self) -> Option<BucketId> {
+        self.lack.map(|lack| lack.bucket.bucket)
+    }
+
+    fn is_same(&self, other: &DrySite) -> bool {
+        self.name == other.name && self.bucket() == other.bucket()
+    }
+}
+
+/// The end of a wait at one bucket.
+enum WaitEnd {
+    /// All buckets together have too little, and the reply says so.
+    Exhausted(Reply),
+    /// The command's latest reply. It may still report a dry bucket.
+    Replied(Reply),
+}
 
 impl StockExchange {
     /// Replaces the refusals of dry buckets with the results of waiting for stock.
@@ -37,46 +64,7 @@ impl StockExchange {
         }
     }
 
-    /// Pulls the stock of final changes before they are submitted, since their first refusal lasts.
-    pub(crate) async fn supply_final_changes(
-        self: &Arc<Self>,
-        statements: &[Addressed],
-        deadline: Instant,
-    ) {
-        let mut arrived = None;
-        for Addressed { shard, statement, .. } in statements {
-            if let Statement::Command(PackedCommand::Other(command)) = statement
-                && let Command::ChangeOrder(change) = &**command
-                && change.is_final
-                && !self.router.directory.is_empty()
-                && self.router.leads(*shard)
-            {
-                let arrived = *arrived.get_or_insert_with(runtime::now);
-                let most = self.waiters.limits.wait_max.min(time_between(arrived, deadline) / 2);
-                let supply = async { while self.supply(*shard, change).await == Some(true) {} };
-                runtime::timeout_at(arrived + most, Box::pin(supply)).await.ok();
-            }
-        }
-    }
-
-    /// Waits for the first line of a change whose bucket is dry. Returns whether units arrived.
-    async fn supply(self: &Arc<Self>, shard: ShardId, change: &ChangeOrder) -> Option<bool> {
-        let plain = ChangeOrder { is_final: false, ..change.clone() };
-        let plain = Command::ChangeOrder(Box::new(plain));
-        let precheck = self.router.shard(shard)?.replica.read().ledger.precheck(&plain);
-        let Precheck::Answer(Answer::Refused(why)) = precheck else { return None };
-        let (Refusal::InsufficientStock { .. }, Some(item)) = why.cause() else { return None };
-        let layout = self.router.directory.named(NameRef { tenant: &change.tenant, item })?;
-        let bucket = layout.bucket(BucketId(0));
-        let more = self.local_level(shard, bucket)?.free + 1;
-        let mut wait = self.waiters.wait(bucket, more, self.ledger_time(shard), runtime::now())?;
-        if wait.begins_pull {
-            runtime::spawn(Arc::clone(self).pull_for(shard, layout, bucket));
-        }
-        Some(wait.notice().await? == WaiterNotice::Retry)
-    }
-
-    /// Returns `reply` unless it reports a dry bucket of a spread item. In that case the placement
+    /// Returns `reply` unless it reports a dry bucket of a spread item. In that case the command
     /// waits a bounded time for stock and is submitted again.
     pub(crate) async fn wait_if_dry(
         self: &Arc<Self>,
@@ -84,11 +72,25 @@ impl StockExchange {
         mut reply: Reply,
         deadline: Instant,
     ) -> Reply {
-        let mut awaited = Vec::new();
-        while let Some(name) = self.dry_item(addressed, &reply).filter(|it| !awaited.contains(it)) {
-            reply =
-                Box::pin(self.wait_for_stock(addressed, name.borrowed(), reply, deadline)).await;
-            awaited.push(name);
+        let mut awaited: Vec<DrySite> = Vec::new();
+        while let Some(site) = self.dry_site(addressed, &reply) {
+            let is_repeat = awaited.iter().any(|earlier| earlier.is_same(&site));
+            let end = if !is_repeat {
+                Box::pin(self.wait_for_stock(addressed, &site, reply, deadline)).await
+            } else if awaited.last().is_some_and(|it| it.name == site.name && !it.is_same(&site)) {
+                // Two lines in different regions have borrowed the same units from each other.
+                Box::pin(self.refuse(addressed, &site, None, deadline)).await
+            } else {
+                return self.unless_change(addressed, reply);
+            };
+            match end {
+                WaitEnd::Exhausted(refusal) => return refusal,
+                WaitEnd::Replied(next) if is_repeat && is_dry(&next) => {
+                    return self.unless_change(addressed, next);
+                }
+                WaitEnd::Replied(next) => reply = next,
+            }
+            awaited.push(site);
         }
         reply
     }
@@ -96,32 +98,19 @@ impl StockExchange {
     async fn wait_for_stock(
         self: &Arc<Self>,
         addressed: &Addressed,
-        name: NameRef<'_>,
+        site: &DrySite,
         mut last: Reply,
         deadline: Instant,
-    ) -> Reply {
-        let Statement::Command(command) = &addressed.statement else { return last };
-        let (arrived, shard, place) = (runtime::now(), addressed.shard, command.placing());
-        let locate = || {
-            let layout = self.router.directory.named(name)?;
-            let bucket = match place.filter(|it| it.name == name) {
-                Some(own) => {
-                    self.router.shard(shard)?.replica.read().ledger.bucket_for(own)?.bucket
-                }
-                None => BucketId(0),
-            };
-            // A layout that disagrees with this shard is stale.
-            layout.place_of(bucket).filter(|it| it.shard == shard)?;
-            Some((layout.bucket(bucket), layout))
-        };
-        let mut found = locate();
-        if found.is_none() {
+    ) -> WaitEnd {
+        let (arrived, shard, name) = (runtime::now(), addressed.shard, site.name.borrowed());
+        let mut found = self.locate(shard, site);
+        if found.is_none() && site.lack.is_some() {
             self.router.learn(name, deadline).await;
-            found = locate();
+            found = self.locate(shard, site);
         }
-        let Some((mut bucket, mut layout)) = found else {
+        let Some((mut lack, mut layout)) = found else {
             // The bucket may have become dormant.
-            return self.router.submit(addressed.clone(), deadline).await;
+            return WaitEnd::Replied(self.router.submit(addressed.clone(), deadline).await);
         };
         // A close deadline shortens the wait.
         let (limits, left) = (self.waiters.limits, time_between(arrived, deadline));
@@ -129,27 +118,24 @@ impl StockExchange {
         let until = arrived + limits.wait_max.min(left.saturating_sub(margin));
         let since = self.ledger_time(shard);
         loop {
-            if let Some(notice) = self.cached_verdict(shard, bucket) {
+            if let Some(notice) = self.cached_verdict(shard, lack.bucket) {
                 self.meter.waited(true);
-                return self.final_reply(addressed, last, notice, deadline).await;
+                return self.refuse(addressed, site, Some(notice), deadline).await;
             }
             // The layout may be that of a deleted item of this name. A pull for its bucket would
             // end at once, and this loop would spin.
-            if !self.is_current(shard, name, bucket) && !planted(Fault::StaleLayout) {
+            if !self.is_current(shard, name, lack.bucket) && !planted(Fault::StaleLayout) {
                 self.router.learn(name, deadline).await;
-                match locate() {
-                    Some(found) if self.is_current(shard, name, found.0) => {
-                        (bucket, layout) = found
-                    }
-                    Some(_) | None => return last,
-                }
+                let current = self.locate(shard, site);
+                let current = current.filter(|(now, _)| self.is_current(shard, name, now.bucket));
+                let Some(current) = current else { return WaitEnd::Replied(last) };
+                (lack, layout) = current;
             }
-            let quantity = self.units_needed(shard, place, &last);
-            let Some(mut wait) = self.waiters.wait(bucket, quantity, since, arrived) else {
-                return last;
+            let Some(mut wait) = self.waiters.wait(lack.bucket, lack.units, since, arrived) else {
+                return WaitEnd::Replied(last);
             };
             if wait.begins_pull {
-                runtime::spawn(Arc::clone(self).pull_for(shard, Arc::clone(&layout), bucket));
+                runtime::spawn(Arc::clone(self).pull_for(shard, Arc::clone(&layout), lack.bucket));
             }
             let traced = Recorder::current().map(|recorder| (recorder, runtime::now()));
             let notice = runtime::timeout_at(until, wait.notice()).await;
@@ -159,14 +145,16 @@ impl StockExchange {
             match notice {
                 Ok(Some(WaiterNotice::Retry)) => {
                     last = self.router.submit(addressed.clone(), deadline).await;
-                    if self.dry_item(addressed, &last).is_none_or(|it| it.borrowed() != name) {
+                    let again = self.dry_site(addressed, &last).filter(|now| now.is_same(site));
+                    let Some(again) = again.and_then(|now| now.lack) else {
                         self.meter.waited(false);
-                        return last;
-                    }
+                        return WaitEnd::Replied(last);
+                    };
+                    lack.units = again.units;
                 }
                 Ok(Some(notice)) => {
                     self.meter.waited(true);
-                    return self.final_reply(addressed, last, notice, deadline).await;
+                    return self.refuse(addressed, site, Some(notice), deadline).await;
                 }
                 // The pull task has ended. The next iteration starts another.
                 Ok(None) => {}
@@ -178,30 +166,25 @@ impl StockExchange {
         }
         // No stock arrived. The home shard may be able to prove that the item is sold out.
         self.meter.waited(true);
-        let region = layout.region_of(bucket.bucket).unwrap_or_default();
+        let region = layout.region_of(lack.bucket.bucket).unwrap_or_default();
         // Leave time to deliver the reply.
         let check_deadline = self.step_deadline().min(deadline - margin);
-        self.check_sold_out(shard, bucket, region, check_deadline).await;
-        match self.cached_verdict(shard, bucket) {
-            Some(notice) => self.final_reply(addressed, last, notice, deadline).await,
-            None if self.is_collapsed(shard, name) => {
-                self.router.submit(addressed.clone(), deadline).await
-            }
-            None => last,
+        self.check_sold_out(shard, lack.bucket, region, check_deadline).await;
+        if let Some(notice) = self.cached_verdict(shard, lack.bucket) {
+            return self.refuse(addressed, site, Some(notice), deadline).await;
         }
+        if self.is_collapsed(shard, name) {
+            last = self.router.submit(addressed.clone(), deadline).await;
+        }
+        WaitEnd::Replied(last)
     }
 
-    /// Returns the units that the bucket must supply. A replacement brings some of its own.
-    fn units_needed(&self, shard: ShardId, place: Option<PlaceRef<'_>>, reply: &Reply) -> u64 {
-        if let Some((Refusal::InsufficientStock { available }, Some(item))) = cause_of(reply) {
-            let plain = place.filter(|it| it.options.predecessor().is_none());
-            let lines = plain.iter().flat_map(|it| it.whole_lines()).filter(|it| it.item == item);
-            return lines.map(|it| it.quantity).fold(0, u64::saturating_add).max(available + 1);
-        }
-        let Some(place) = place else { return 1 };
-        let handle = place.options.predecessor().and(self.router.shard(shard));
-        let own = handle.map_or(0, |handle| handle.replica.read().ledger.given_back(place).units);
-        place.quantity.saturating_sub(own).max(1)
+    /// Finds a site in the cached layout. A layout that disagrees with this shard is stale.
+    fn locate(&self, shard: ShardId, site: &DrySite) -> Option<(Lack, Arc<SpreadLayout>)> {
+        let layout = self.router.directory.named(site.name.borrowed())?;
+        let lack = site.lack?;
+        layout.place_of(lack.bucket.bucket).filter(|place| place.shard == shard)?;
+        Some((Lack { bucket: layout.bucket(lack.bucket.bucket), ..lack }, layout))
     }
 
     fn is_current(&self, shard: ShardId, name: NameRef<'_>, bucket: BucketRef) -> bool {
@@ -213,22 +196,42 @@ impl StockExchange {
         self.router.shard(shard).is_some_and(|it| it.replica.read().ledger.is_collapsed(name))
     }
 
-    /// Returns the item whose bucket a reply reports as dry, if it is known to have several.
-    fn dry_item(&self, addressed: &Addressed, reply: &Reply) -> Option<ItemName> {
+    /// Returns the bucket that a reply reports as dry, if its item is known to have several.
+    fn dry_site(&self, addressed: &Addressed, reply: &Reply) -> Option<DrySite> {
         let Statement::Command(command) = &addressed.statement else { return None };
+        let Outcome::Answered(Answer::Refused(why)) = &reply.outcome else { return None };
         let (_, line) = cause_of(reply).filter(|_| is_dry(reply))?;
+        let name = self.spread_item(addressed.shard, command, line)?;
+        let state = self.router.shard(addressed.shard)?.replica.read();
+        let lack = match command {
+            PackedCommand::Place(place) => state.ledger.lack_of_placement(place.borrowed(), why),
+            PackedCommand::Other(other) => state.ledger.lack_of(other, why),
+        };
+        Some(DrySite { name, lack })
+    }
+
+    /// Returns the item of a command, or of its `line`, if that is known to have several buckets.
+    fn spread_item(
+        &self,
+        shard: ShardId,
+        command: &PackedCommand,
+        line: Option<&str>,
+    ) -> Option<ItemName> {
+        let directory = &self.router.directory;
         let name = match command {
             PackedCommand::Place(place) => {
                 let own = place.borrowed().name;
                 NameRef { item: line.unwrap_or(own.item), ..own }
             }
             PackedCommand::Other(other) => {
-                let Destination::Bucket(_, tenant) = other.destination() else { return None };
-                NameRef { tenant: tenant?, item: line? }
+                let Destination::Bucket(at, tenant) = other.destination() else { return None };
+                let Some(item) = line else {
+                    return Some(directory.numbered(item_of(at))?.view().name.clone());
+                };
+                NameRef { tenant: tenant?, item }
             }
         };
-        let is_spread = self.router.homes.of(name) != addressed.shard
-            || self.router.directory.named(name).is_some();
+        let is_spread = self.router.homes.of(name) != shard || directory.named(name).is_some();
         is_spread.then(|| name.owned())
     }
 
@@ -239,38 +242,45 @@ impl StockExchange {
         (own.free == 0).then_some(notice)
     }
 
-    /// Turns a notice into a refusal. The gate is checked last, because a duplicate request with
-    /// the same key may have succeeded meanwhile.
-    async fn final_reply(
+    /// Refuses a command for which all buckets together have too little. `notice` words the cause.
+    /// The gate is checked last, because a duplicate of the key may have succeeded meanwhile.
+    async fn refuse(
         &self,
         addressed: &Addressed,
-        last: Reply,
-        notice: WaiterNotice,
+        site: &DrySite,
+        notice: Option<WaiterNotice>,
         deadline: Instant,
-    ) -> Reply {
+    ) -> WaitEnd {
         let mut now = match self.router.answer_from_memory(addressed) {
             Some(reply) => reply,
             None => self.router.submit(addressed.clone(), deadline).await,
         };
-        let dry = self.dry_item(addressed, &now);
-        let Some(name) = dry.filter(|it| self.dry_item(addressed, &last).as_ref() == Some(it))
-        else {
-            return now;
-        };
-        let refusal = match notice {
-            WaiterNotice::SoldOut { may_return } => {
-                let handle = self.router.shard(addressed.shard);
-                match handle.and_then(|it| it.replica.read().ledger.waiting_for(name.borrowed())) {
-                    Some(list) => Refusal::SoldOutWithList { may_return, waiting: list.units },
-                    None => Refusal::SoldOut { may_return },
-                }
-            }
-            WaiterNotice::TooLittle { free } => Refusal::InsufficientStock { available: free },
-            WaiterNotice::Retry => return last,
-        };
-        if let Outcome::Answered(Answer::Refused(why)) = &mut now.outcome {
-            why.set_cause(refusal);
+        if self.dry_site(addressed, &now).is_none_or(|dry| !dry.is_same(site)) {
+            return WaitEnd::Replied(now);
         }
-        now
+        let Outcome::Answered(Answer::Refused(why)) = &mut now.outcome else {
+            return WaitEnd::Replied(now);
+        };
+        if let Some(exhausted) = as_exhausted(addressed, why) {
+            return WaitEnd::Replied(self.router.submit(exhausted, deadline).await);
+        }
+        match notice {
+            Some(WaiterNotice::SoldOut { may_return }) => {
+                why.set_cause(self.sold_out(addressed.shard, site.name.borrowed(), may_return));
+            }
+            Some(WaiterNotice::TooLittle { free }) => {
+                why.set_cause(Refusal::InsufficientStock { available: free });
+            }
+            Some(WaiterNotice::Retry) | None => {}
+        }
+        WaitEnd::Exhausted(now)
+    }
+
+    fn sold_out(&self, shard: ShardId, name: NameRef<'_>, may_return: bool) -> Refusal {
+        let handle = self.router.shard(shard);
+        match handle.and_then(|it| it.replica.read().ledger.waiting_for(name)) {
+            Some(list) => Refusal::SoldOutWithList { may_return, waiting: list.units },
+            None => Refusal::SoldOut { may_return },
+        }
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use holdfast_ledger::{Answer, Command, Duty, Found, Query, ShardId, UnixMs};
+use holdfast_ledger::{Answer, Command, Duty, Found, ItemRef, Query, ShardId, UnixMs};
+use parking_lot::Mutex;
 
 use super::meter::{StockMeter, StockTraffic};
 use super::policy::StockPolicy;
@@ -23,6 +24,8 @@ pub(crate) struct StockExchange {
     pub(super) policy: Arc<dyn StockPolicy>,
     pub(super) meter: StockMeter,
     pub(super) verdicts: VerdictCache,
+    /// The items with a changed bucket, each with the home shard whose balancer must look at it.
+    pub(super) changed_items: Mutex<BTreeSet<(ShardId, ItemRef)>>,
 }
 
 impl StockExchange {
@@ -31,8 +34,9 @@ impl StockExchange {
         limits: TransferLimits,
         policy: Arc<dyn StockPolicy>,
     ) -> Self {
-        let (meter, verdicts) = Default::default();
-        StockExchange { router, waiters: StockWaiters::new(limits), policy, meter, verdicts }
+        let (meter, verdicts, changed_items) = Default::default();
+        let waiters = StockWaiters::new(limits);
+        StockExchange { router, waiters, policy, meter, verdicts, changed_items }
     }
 
     pub(crate) fn traffic(&self) -> StockTraffic {

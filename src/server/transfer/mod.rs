@@ -2,14 +2,17 @@
 //!
 //! A placement at a dry bucket waits (`dry_bucket`) while its leader pulls stock (`pull`) from
 //! another bucket (`donor`). If no bucket has any, the item's home shard proves that (`sold_out`).
-//! Background tasks move stock ahead of demand (`balancer`) and repeat lost messages (`delivery`).
+//! Background tasks fill floors and quotas (`distribution`), move stock ahead of demand
+//! (`balancer`) and repeat lost messages (`delivery`).
 
 mod agenda;
 mod balancer;
 mod delivery;
+mod distribution;
 mod donor;
 mod double_collect;
 mod dry_bucket;
+mod dry_change;
 mod exchange;
 #[cfg(test)]
 mod fixtures;

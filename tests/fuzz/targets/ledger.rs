@@ -78,6 +78,7 @@ fn command(rng: &mut SmallRng, holds: &[HoldId]) -> Command {
             change: Change::Raise(rng.random_range(1..30)),
             reason: "more came".to_owned(),
             only_free: false,
+            protect: None,
         })),
         3 => {
             let Place { name, region, buyer, key, .. } = placement(rng);

@@ -20,7 +20,7 @@ pub struct Adjust {
 
 impl From<Adjust> for engine::Adjust {
     fn from(Adjust { name, key, change, reason }: Adjust) -> Self {
-        Self { name, key, change, reason, only_free: false }
+        Self { name, key, change, reason, only_free: false, protect: None }
     }
 }
 
@@ -28,8 +28,8 @@ impl Freeze for engine::Adjust {
     type Old = Adjust;
 
     fn freeze(self, is_exact: &mut bool) -> Adjust {
-        let engine::Adjust { name, key, change, reason, only_free } = self;
-        *is_exact &= !only_free;
+        let engine::Adjust { name, key, change, reason, only_free, protect } = self;
+        *is_exact &= !only_free && protect.is_none();
         Adjust { name, key, change, reason }
     }
 }

@@ -10,7 +10,7 @@ use super::Bucket;
 use crate::context::LedgerContext;
 use crate::holds::record::RecordStatus;
 use crate::holds::slot::HoldSlot;
-use crate::{BucketRef, Ledger};
+use crate::{BucketId, BucketRef, Ledger};
 
 /// The sweep budget of an entry that carries none, in holds. A command that needs more is refused;
 /// its retry finds more units swept. Part of the log format.
@@ -32,6 +32,11 @@ impl Bucket {
         self.stock.off_sale(self.due(now))
     }
 
+    /// Returns the units that a lowering of the total has gathered.
+    pub(crate) fn gathered(&self, now: u64) -> u64 {
+        self.earmarked(now).saturating_sub(self.stock.pledged())
+    }
+
     /// Returns the units that a placement or a transfer within the region may take.
     pub(crate) fn sellable(&self, now: u64) -> u64 {
         self.stock.sellable(self.due(now))
@@ -51,6 +56,12 @@ impl Bucket {
     /// returns only the units available after that many.
     pub(crate) fn reachable(&self, now: u64, units: u64, sweeps: u32) -> u64 {
         self.within(self.sellable(now), now, units, sweeps)
+    }
+
+    /// Like [`Bucket::reachable`], but includes the units that are pledged to the bucket `to`.
+    pub(crate) fn reachable_for(&self, to: BucketId, now: u64, units: u64, sweeps: u32) -> u64 {
+        let free = self.sellable(now).saturating_add(self.stock.pledged_to(to));
+        self.within(free, now, units, sweeps)
     }
 
     /// Like [`Bucket::reachable`], but includes earmarked units.

@@ -51,6 +51,8 @@ pub(crate) struct Bucket {
     pub(crate) fault: bool,
     /// Present if the item is tracked.
     pub(crate) shelf: Option<TrackedShelf>,
+    /// Whether the bucket is dormant, and its item is tracked (`shop/shelf/dormant.rs`).
+    pub(crate) shares_shelf: bool,
     /// Whether the records of a deleted item wait for `OrdersTold`.
     pub(crate) must_tell_orders: bool,
     /// The named units, if the item is distinct.

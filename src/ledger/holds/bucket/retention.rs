@@ -139,7 +139,8 @@ impl Ledger {
         now: UnixMs,
     ) -> impl Iterator<Item = &ItemName> {
         self.context.forget.iter().filter_map(move |(_, key)| {
-            let bucket = self.buckets.get(key).filter(|it| it.has_stock() && !it.is_tracked())?;
+            let bucket =
+                self.buckets.get(key).filter(|it| it.has_stock() && !it.is_on_tracked_shelf())?;
             let (hour, key) = (*bucket.holds.unshipped.first_key()?, (key.home, key.item));
             let item = self.live_item(key).filter(|item| item.ships())?;
             (self.retention_of(key, sold_ms).over(hour, true) <= now.0).then_some(&item.record.name)
@@ -148,7 +149,7 @@ impl Ledger {
 
     /// Returns whether a tracked item has an unshipped sale that is past its retention.
     pub(crate) fn has_overdue_shipment(&self) -> bool {
-        self.buckets.values().filter(|it| it.is_tracked()).any(|bucket| {
+        self.buckets.values().filter(|it| it.is_on_tracked_shelf()).any(|bucket| {
             bucket.holds.unshipped.first_key().is_some_and(|hour| {
                 let retention = self.retention((bucket.key.home, bucket.key.item));
                 !retention.retired && retention.over(*hour, true) <= self.now().0

@@ -30,8 +30,8 @@ use crate::shop::seats::{UnitChoice, UnitIds};
 use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require};
 use crate::{
     Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
-    NameRef, Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef,
-    QUANTITY_MAX, RecordAddress, Refusal, ScopeRef, validate,
+    Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef, QUANTITY_MAX,
+    RecordAddress, Refusal, ScopeRef, validate,
 };
 
 /// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
@@ -315,8 +315,11 @@ impl Ledger {
         if !self.is_recovered() || order.order().is_none() || order.options.paid {
             return Ok(());
         }
-        let sales = order.whole_lines().iter().flat_map(|line| line.items()).filter_map(|item| {
-            let scope = ScopeRef { name: NameRef { item, ..order.name }, ..order.key_scope() };
+        let lines = order.whole_lines().iter();
+        let scopes = lines.flat_map(|line| line.scopes(order.name.tenant, order.buyer));
+        let sales = scopes.filter_map(|scope| {
+            let region = scope.region.filter(|_| self.has_v10_rules());
+            let scope = ScopeRef { key: order.key, region, ..scope };
             self.hold_of_key(scope).ok()?.filter(|sale| self.full_view(sale).is_separate_sale())
         });
         let sales: Vec<_> = sales.collect();

@@ -32,6 +32,8 @@ const ONLY_FREE: u32 = 8;
 const JOINT: u32 = 9;
 /// The stored variant number of a final refusal.
 const REFUSED: u32 = 10;
+/// The stored variant number of a protected delivery.
+const PROTECTED: u32 = 11;
 
 /// The request that an adjustment's receipt keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,6 +41,8 @@ pub(crate) enum RecordedChange {
     Total(Change),
     /// A removal with `only_free`.
     OnlyFree(Change),
+    /// A delivery with `protect`.
+    Protected(Change),
     Count(Box<CountReceipt>),
     /// One change of an `AdjustMany`, and the hash of that request.
     Joint(Change, u64),
@@ -124,6 +128,9 @@ impl AdjustmentRecord {
             RecordedChange::OnlyFree(change) => {
                 value::encode(&(key, ONLY_FREE, reason, at, change), out);
             }
+            RecordedChange::Protected(change) => {
+                value::encode(&(key, PROTECTED, reason, at, change), out);
+            }
             RecordedChange::Joint(change, request) => {
                 value::encode(&(key, JOINT, reason, at, change, request), out);
             }
@@ -153,6 +160,7 @@ impl AdjustmentRecord {
             COUNT => RecordedChange::Count(tagged::decode(rest)?),
             REFUSED => RecordedChange::Refused(tagged::decode(rest)?),
             ONLY_FREE => RecordedChange::OnlyFree(value::decode(rest)?),
+            PROTECTED => RecordedChange::Protected(value::decode(rest)?),
             JOINT => {
                 value::decode(rest).map(|(change, hash)| RecordedChange::Joint(change, hash))?
             }
@@ -178,6 +186,7 @@ impl AdjustmentRecord {
         let (delta, set_total, region) = match &self.change {
             RecordedChange::Total(change)
             | RecordedChange::OnlyFree(change)
+            | RecordedChange::Protected(change)
             | RecordedChange::Joint(change, _) => self.effect(*change)?,
             RecordedChange::Count(count) => {
                 report = count.report;
@@ -253,9 +262,12 @@ impl Ledger {
     ) {
         let is_set = matches!(adjust.change, Change::Set { .. });
         let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
-        let change = match adjust.only_free {
-            true => RecordedChange::OnlyFree(adjust.change),
-            false => RecordedChange::Total(adjust.change),
+        let change = if adjust.protect.is_some() {
+            RecordedChange::Protected(adjust.change)
+        } else if adjust.only_free {
+            RecordedChange::OnlyFree(adjust.change)
+        } else {
+            RecordedChange::Total(adjust.change)
         };
         self.remember_change(key, (&adjust.key, &adjust.reason), change, total_before);
     }

@@ -96,8 +96,12 @@ impl Definition {
             hold_for_payment_ms: payment_ms,
             ships,
             collapsed,
+            local_regions,
+            shares_shelf,
         } = settings;
-        if *collapsed {
+        if local_regions.is_some() || *shares_shelf {
+            SchemaVersion::TENTH
+        } else if *collapsed {
             SchemaVersion::NINTH
         } else if payment_ms.is_some() || ships.is_some() {
             SchemaVersion::EIGHTH
@@ -128,6 +132,7 @@ impl StoredDefinition {
         definition.settings.includes.take_if(|parts| parts.is_empty());
         definition.settings.sold_retention_ms.take_if(|ms| *ms == 0);
         definition.settings.ships.take_if(|ships| *ships);
+        definition.settings.local_regions.take_if(|is_local| !*is_local);
         let metadata = std::mem::take(&mut definition.metadata).into_iter().collect();
         StoredDefinition { terms: Arc::new(definition), metadata }
     }
@@ -160,6 +165,9 @@ impl Ledger {
         item.define(definition.clone());
         if was_collapsed != definition.settings.collapsed {
             self.end_floors(key);
+        }
+        if definition.settings.shares_shelf {
+            self.mark_shared_shelf(key);
         }
         let buckets: Vec<BucketRef> = self.buckets_of(key).map(|bucket| bucket.key).collect();
         for bucket in buckets {

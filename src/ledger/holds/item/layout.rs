@@ -10,15 +10,19 @@ use super::{HomeRecord, ItemKey};
 use crate::collect::CollectTree;
 use crate::holds::bucket::Bucket;
 use crate::stock::{StockCounters, sum_of_quotas};
-use crate::validate::{Checked, infeasible, invalid, refuse};
+use crate::validate::{Checked, infeasible, invalid, refuse, require};
 use crate::{
-    BucketId, BucketPlacement, CopyView, Ledger, Obstacle, Operation, Refusal, RegionInfo,
-    RegionOrdinal, RegionPlan, ShardId, validate,
+    BucketId, BucketPlacement, CopyView, ItemSettings, Ledger, Obstacle, Operation, Refusal,
+    RegionInfo, RegionOrdinal, RegionPlan, ShardId, validate,
 };
 
 /// The maximum number of regions, closed ones included. Keeps the item's record within a page.
 pub(crate) const REGIONS_MAX: usize = 16;
 pub(crate) const BUCKETS_MAX: usize = 256;
+
+/// The refusal of a layout that an item with local regions cannot have.
+pub const LOCAL_REGIONS_RULE: &str = "must leave each local region with one bucket, on the item's \
+    home shard. Buckets never move, so create a new item for another layout";
 
 #[derive(Debug, Clone)]
 pub(crate) struct NewRegion {
@@ -88,6 +92,17 @@ impl Ledger {
         for bucket in missing {
             self.add_bucket(bucket);
         }
+    }
+
+    /// Refuses a bucket on another shard, if the settings keep all regions on the home shard.
+    pub(crate) fn check_local_regions(
+        &self,
+        settings: &ItemSettings,
+        field: &str,
+        mut shards: impl Iterator<Item = ShardId>,
+    ) -> Checked<()> {
+        let is_at_home = shards.all(|shard| shard == self.context.shard);
+        require(is_at_home || !settings.has_local_regions(), field, LOCAL_REGIONS_RULE)
     }
 
     /// Refuses while a lowering or a deletion is in progress.

@@ -42,7 +42,7 @@ impl Ledger {
 /// Returns the adjustment that is equivalent to a lowering.
 pub(crate) fn adjust_of(begin: &LowerBegin) -> Adjust {
     let LowerBegin { name, key, change, reason, .. } = begin.clone();
-    Adjust { name, key, change, reason, only_free: false }
+    Adjust { name, key, change, reason, only_free: false, protect: None }
 }
 
 /// Returns the receipt that a lowering will leave.

@@ -7,6 +7,7 @@ pub(crate) mod adjustments;
 pub(crate) mod copies;
 pub(crate) mod definition;
 pub(crate) mod deletion;
+pub(crate) mod distribution;
 pub(crate) mod layout;
 pub(crate) mod listing;
 pub(crate) mod lookup;
@@ -71,6 +72,10 @@ pub(crate) struct ItemRecord {
     /// has its encoding.
     #[serde(skip)]
     pub(crate) is_reopened: bool,
+    /// Whether the stock has yet to follow a change of quotas (`distribution.rs`). `pages.rs` has
+    /// its encoding.
+    #[serde(skip)]
+    pub(crate) has_moved_quotas: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -293,6 +298,7 @@ impl ItemRecord {
             created_at: now,
             home: None,
             is_reopened: false,
+            has_moved_quotas: false,
         }
     }
 

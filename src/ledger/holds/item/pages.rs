@@ -3,8 +3,8 @@
 //! The record is encoded by position, with the old form of its definition
 //! (`format/frozen/item.rs`). If that form lacks a setting, the definition follows once more,
 //! tagged and without its metadata. So the pages of versions 1 to 5 keep their bytes, and a later
-//! setting needs no change here. The page of an item that was resumed after a recovery ends with
-//! one more byte.
+//! setting needs no change here. Two marks of one byte each may end the page: the quotas have
+//! moved, and the item was resumed after a recovery.
 
 use std::sync::Arc;
 
@@ -14,6 +14,8 @@ use crate::{Definition, SchemaVersion};
 
 /// MessagePack's `true`, which is no tagged definition.
 const REOPENED: u8 = 0xc3;
+/// MessagePack's `false`, which is none either.
+const MOVED_QUOTAS: u8 = 0xc2;
 
 impl ItemRecord {
     /// Appends the encoding, which the digest covers.
@@ -22,6 +24,7 @@ impl ItemRecord {
         if self.definition.terms.since() > SchemaVersion::FIFTH {
             tagged::encode(&*self.definition.terms, out);
         }
+        out.extend(self.has_moved_quotas.then_some(MOVED_QUOTAS));
         out.extend(self.is_reopened.then_some(REOPENED));
     }
 
@@ -33,9 +36,16 @@ impl ItemRecord {
 
     /// Decodes a record from exactly these bytes.
     pub(crate) fn decode(bytes: &[u8]) -> Option<ItemRecord> {
-        ItemRecord::decode_unmarked(bytes).or_else(|| {
-            let record = ItemRecord::decode_unmarked(bytes.strip_suffix(&[REOPENED])?)?;
+        ItemRecord::decode_not_reopened(bytes).or_else(|| {
+            let record = ItemRecord::decode_not_reopened(bytes.strip_suffix(&[REOPENED])?)?;
             Some(ItemRecord { is_reopened: true, ..record })
+        })
+    }
+
+    fn decode_not_reopened(bytes: &[u8]) -> Option<ItemRecord> {
+        ItemRecord::decode_unmarked(bytes).or_else(|| {
+            let record = ItemRecord::decode_unmarked(bytes.strip_suffix(&[MOVED_QUOTAS])?)?;
+            Some(ItemRecord { has_moved_quotas: true, ..record })
         })
     }
 

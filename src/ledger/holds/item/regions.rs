@@ -83,6 +83,7 @@ impl Ledger {
             let Some(bucket) = self.buckets.get_mut(&key) else { continue };
             bucket.touch(&mut self.context);
             bucket.stock.end_floor();
+            bucket.stock.end_pledges();
         }
     }
 }

@@ -33,11 +33,24 @@ pub struct ItemSettings {
     /// Whether every bucket but 0 is dormant. Only `Collapse` sets it, and a [`Define`] keeps it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub collapsed: bool,
+    /// Whether every region has its one bucket on the home shard. A [`Define`] without it keeps the
+    /// item's value. False is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_regions: Option<bool>,
+    /// Whether the item was counted after its collapse (`shop/shelf/dormant.rs`). Only `Count` sets
+    /// it, and a [`Define`] keeps it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shares_shelf: bool,
 }
 
 impl ItemSettings {
     pub(crate) fn is_empty(&self) -> bool {
         *self == ItemSettings::default()
+    }
+
+    /// Returns whether all buckets must be on the item's home shard.
+    pub fn has_local_regions(&self) -> bool {
+        self.local_regions == Some(true)
     }
 }
 
@@ -69,6 +82,8 @@ impl Ledger {
             hold_for_payment_ms,
             ships: _,
             collapsed: _,
+            local_regions: _,
+            shares_shelf: _,
         } = &definition.settings;
         let fits = sold_retention_ms.is_none_or(|ms| ms <= SOLD_RETENTION_MS_MAX);
         require(fits, "sold_retention_ms", "must be at most 3,660 days")?;

@@ -76,7 +76,7 @@ impl Ledger {
         known: &AdjustmentRecord,
     ) -> Option<&'static str> {
         let (first, was_only_free) = match known.change {
-            RecordedChange::Total(first) => (first, false),
+            RecordedChange::Total(first) | RecordedChange::Protected(first) => (first, false),
             RecordedChange::OnlyFree(first) => (first, true),
             RecordedChange::Count(_) => return Some("on_hand"),
             RecordedChange::Joint(..) => return Some("changes"),
@@ -84,6 +84,7 @@ impl Ledger {
         };
         // Several buckets give up only free units, so there the option spells out a default.
         let differs = adjust.only_free != was_only_free && item.record.layout.len() == 1;
+        let was_protected = matches!(known.change, RecordedChange::Protected(_));
         let regions = &item.record.regions;
         let only = regions.first().filter(|_| regions.len() == 1 && self.has_v4_rules());
         let explicit = |change| match (change, only) {
@@ -95,6 +96,7 @@ impl Ledger {
         change_differs(explicit(adjust.change), explicit(first))
             .or(reason)
             .or(differs.then_some("only_free"))
+            .or((adjust.protect.is_some() != was_protected).then_some("protect"))
     }
 }
 

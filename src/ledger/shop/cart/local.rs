@@ -4,16 +4,20 @@
 //! draw; and several wishes for one hall all name their seats. The ledger decides that when it
 //! applies the entry, after the key and the cart's own item.
 //!
-//! A line's item may also be collapsed. An order that cannot take the steps may also have a line
-//! whose region has only bucket 0.
+//! A line's item may also be collapsed, or have regions if the line's own has one bucket, on the
+//! item's home shard. Under schema version 9 that must be bucket 0, and holds only for an order
+//! that cannot take the steps.
+//!
+//! Such a line takes only its own bucket's units. If they are too few, the leader borrows
+//! (`shop/lack.rs`) and proposes the command again.
 
 use super::new_lines::NewLines;
 use super::{CartOrder, CartTerms, LINES_MAX, LineSite};
-use crate::holds::item::StoredItem;
-use crate::holds::item::lookup::first_bucket;
+use crate::holds::item::lookup::{bucket_ref, first_bucket};
+use crate::holds::item::{ItemKey, StoredItem};
 use crate::shop::seats::UnitChoice;
 use crate::validate::{Checked, refuse, require};
-use crate::{Answer, BucketRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal};
+use crate::{Answer, BucketId, BucketRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal};
 
 /// The reason why an item keeps a cart from being local.
 #[derive(Debug, Clone, Copy)]
@@ -66,17 +70,12 @@ impl LocalItems<'_> {
         is_line: bool,
     ) -> Result<BucketRef, Distance> {
         let (key, item) = self.ledger.named(name).ok_or(Distance::NotHere)?;
-        let bucket = self.ledger.buckets.get(&first_bucket(key)).ok_or(Distance::Spread)?;
-        let is_at_home = || {
-            self.has_no_steps
-                && self.ledger.sells_at_home(
-                    item,
-                    item.region(region).map(|it| it.ordinal).unwrap_or_default(),
-                )
-        };
-        if item.record.layout.len() != 1 && !(is_line && item.is_collapsed()) && !is_at_home() {
+        if item.record.layout.len() != 1 && !(is_line && self.takes_line(item, region)) {
             return Err(Distance::Spread);
-        } else if is_line && item.draw_rules().is_some() {
+        }
+        let bucket = self.ledger.buckets.get(&item.bucket_of_line(key, region));
+        let bucket = bucket.ok_or(Distance::Spread)?;
+        if is_line && item.draw_rules().is_some() {
             // Only the gate enforces a draw, and only that of the cart's own item.
             return Err(Distance::Draw);
         }
@@ -94,6 +93,14 @@ impl LocalItems<'_> {
         self.has_bundle |= item.is_bundle();
         self.life_ms = self.life_ms.min(item.rules.hold.lifetime_ms_max);
         Ok(bucket.key)
+    }
+
+    /// Returns whether a line of an item with several buckets is local. An unknown region counts as
+    /// the default one, and the check of the line refuses it.
+    fn takes_line(&self, item: &StoredItem, region: Option<&str>) -> bool {
+        let region = item.region(region).map(|it| it.ordinal).unwrap_or_default();
+        let allows_regions = self.has_no_steps || self.ledger.has_v10_rules();
+        item.is_collapsed() || (allows_regions && self.ledger.sells_at_home(item, region))
     }
 
     /// Adds the items of lines. `ability` is the reason why they cannot take the steps.
@@ -127,11 +134,30 @@ impl LocalItems<'_> {
     }
 }
 
+impl StoredItem {
+    /// Returns the bucket of a local line in this region.
+    #[inline]
+    pub(crate) fn bucket_of_line(&self, key: ItemKey, region: Option<&str>) -> BucketRef {
+        if self.is_whole() {
+            return first_bucket(key);
+        }
+        let first = self.region(region).and_then(|region| self.first_of(region.ordinal));
+        first.map_or(first_bucket(key), |first| bucket_ref(key, first.bucket))
+    }
+}
+
 impl Ledger {
-    /// Returns whether bucket 0 takes all new holds of a region.
+    /// Returns whether one bucket on the item's home shard takes all new holds of a region.
     pub(crate) fn sells_at_home(&self, item: &StoredItem, region: RegionOrdinal) -> bool {
-        let mut others = item.record.layout.iter().skip(1);
-        item.is_whole() || (self.has_v9_rules() && others.all(|it| it.region != region))
+        if item.is_whole() {
+            return true;
+        }
+        let mut buckets = item.record.layout.iter().filter(|bucket| bucket.region == region);
+        let (Some(only), None) = (buckets.next(), buckets.next()) else { return false };
+        if self.has_v10_rules() {
+            return item.record.home.is_some() && only.shard == self.context.shard;
+        }
+        self.has_v9_rules() && only.bucket == BucketId(0)
     }
 
     /// Returns whether this replica would take an expanded order by one command.

@@ -65,7 +65,7 @@ impl WholeLine {
         xxhash_rust::xxh3::xxh3_64(&value::to_bytes(&line).unwrap_or_default())
     }
 
-    pub(super) fn has_from(&self) -> bool {
+    pub(crate) fn has_from(&self) -> bool {
         self.alternatives.is_some()
     }
 }
@@ -110,7 +110,7 @@ impl PlacePlan {
         std::iter::once(self).chain(&self.lines)
     }
 
-    fn units_of(&self, bucket: BucketRef) -> u64 {
+    pub(crate) fn units_of(&self, bucket: BucketRef) -> u64 {
         let own = self.with_lines().filter(|plan| plan.location.bucket == bucket);
         own.fold(0, |sum, plan| sum.saturating_add(plan.demand.quantity))
     }

@@ -89,7 +89,7 @@ impl Ledger {
             let mut parts = record.parts.with(&Recalled { has_key: record.has_key() && is_free });
             parts.set(&KeptUntil(until));
             // Units that never ship were filed as they were, and a count has taken them for gone.
-            if bucket.is_tracked() && record.unshipped() > 0 {
+            if bucket.is_on_tracked_shelf() && record.unshipped() > 0 {
                 parts.set(&Shipped(record.shippable()));
             }
             if let Some(bucket) = self.buckets.get_mut(&key) {

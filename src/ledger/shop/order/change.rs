@@ -166,6 +166,16 @@ impl Ledger {
         Ok(OrderChangePlan { returns, lines, head: plan, exemptions })
     }
 
+    /// Returns the units that a change gives back to a bucket, or `None` if its returns are wrong.
+    pub(crate) fn given_back_by(&self, change: &ChangeOrder, bucket: BucketRef) -> Option<u64> {
+        let head = self.hold(&change.order, &change.tenant).ok()?;
+        let order = head.order()?;
+        let lines = order.lines(self, order.check_carried(self, change.carried.as_deref()).ok()?);
+        let mut credits = OrderHandover::default();
+        self.plan_returns(order, &lines, &change.returns, &mut credits).ok()?;
+        Some(credits.credit_in(bucket).map_or(0, |credit| credit.units))
+    }
+
     /// Checks that the order is paid and can change now. Returns the rules that its new lines skip.
     fn check_changeable(&self, order: OrderRef<'_>, change: &ChangeOrder) -> Checked<Exemptions> {
         let head = order.head;

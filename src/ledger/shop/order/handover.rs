@@ -81,6 +81,10 @@ impl OrderHandover {
         credit
     }
 
+    pub(super) fn credit_in(&self, bucket: BucketRef) -> Option<&BucketCredit> {
+        self.credits.get(&bucket)
+    }
+
     /// Credits bucket 0 with a dormant line's share of the buyer's limit.
     pub(super) fn add_dormant(&mut self, line: HoldId, units: u64) {
         let credit = self.credits.entry(first_bucket((line.home, line.item))).or_default();
@@ -91,7 +95,7 @@ impl OrderHandover {
 
 impl PlacePlan {
     pub(crate) fn credit_in(&self, bucket: BucketRef) -> Option<&BucketCredit> {
-        self.handover.as_ref()?.credits.get(&bucket)
+        self.handover.as_ref()?.credit_in(bucket)
     }
 
     pub(crate) fn inherited_life(&self) -> Option<InheritedLife> {

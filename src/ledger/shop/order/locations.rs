@@ -6,8 +6,10 @@
 //! An item is *short* if it has promised more units than it has. The units that an order gives back
 //! to such an item are therefore not really there. From schema version 8 on, a line takes them only
 //! if no other item can serve it.
+//!
+//! From version 10 on, a line does not pass over an item whose other local regions can lend the
+//! units. It is refused, and the leader borrows them.
 
-use crate::holds::item::lookup::first_bucket;
 use crate::shop::cart::WholeLine;
 use crate::shop::cart::line_check::BucketCredit;
 use crate::validate::{Checked, invalid, refuse, require};
@@ -70,8 +72,8 @@ impl Ledger {
         let mut best_refusal = None;
         for item in line.items() {
             let name = NameRef { tenant, item };
-            let (key, _) = self.item_named(name)?;
-            let bucket = first_bucket(key);
+            let (key, stored) = self.item_named(name)?;
+            let bucket = stored.bucket_of_line(key, line.region.as_deref());
             let credit = order.credit_in(bucket);
             let needs_missing_units = |credit: &BucketCredit| {
                 self.has_v8_rules()
@@ -91,6 +93,10 @@ impl Ledger {
             let Some(prospect) = Prospect::of(&refusal) else {
                 return Err(refusal.of_line(number, item));
             };
+            let is_dry = matches!(prospect, Prospect::TooFewUnits { .. });
+            if is_dry && !stored.is_whole() && self.can_borrow(bucket, line.quantity, order) {
+                return Err(refusal.of_line(number, item));
+            }
             if best_prospect.is_none_or(|best| prospect > best) {
                 best_prospect = Some(prospect);
                 best_refusal = Some(refusal.of_line(number, item));
@@ -107,6 +113,10 @@ impl Ledger {
     /// a wrong item only when the items before it have sold out.
     fn check_locations(&self, tenant: &str, number: usize, line: &WholeLine) -> Checked<()> {
         require(line.items().count() <= LOCATIONS_MAX, "from", "must have at most 8 elements")?;
+        let has_local_regions = line.items().any(|item| {
+            let found = self.named(NameRef { tenant, item });
+            found.is_some_and(|(_, stored)| stored.settings().has_local_regions())
+        });
         for item in line.items() {
             let (key, stored) = self.item_named(NameRef { tenant, item })?;
             if self.hall(key).is_some() || stored.is_bundle() {
@@ -114,8 +124,27 @@ impl Ledger {
                     format!("must list counted items, and `{item}` is a bundle or has seats");
                 return invalid("from", &rule).map_err(|answer| answer.of_line(number, item));
             }
+            if has_local_regions && stored.region(line.region.as_deref()).is_none() {
+                return refuse(Refusal::RegionNotFound).map_err(|it| it.of_line(number, item));
+            }
         }
         Ok(())
+    }
+
+    /// Returns whether the item's other buckets on this shard can complete `quantity` units in the
+    /// bucket `at`, beside the order's other lines.
+    fn can_borrow(&self, at: BucketRef, quantity: u64, order: &PlacePlan) -> bool {
+        let now = self.now().0;
+        let given_back = order.credit_in(at).map_or(0, |credit| credit.units);
+        let within_reach = self.buckets_of((at.home, at.item)).map(|bucket| {
+            if bucket.key == at {
+                return bucket.sellable(now).saturating_add(given_back);
+            }
+            let unused = bucket.sellable(now).saturating_sub(order.units_of(bucket.key));
+            unused.min(bucket.stock.lendable(bucket.due(now)))
+        });
+        let needed = quantity.saturating_add(order.units_of(at));
+        self.has_v10_rules() && within_reach.fold(0, u64::saturating_add) >= needed
     }
 
     fn is_short(&self, key: BucketRef) -> bool {

@@ -62,6 +62,7 @@ impl Ledger {
             return Some(ChangeObstacle::LostChoice { line });
         }
 
+        let refusal = refusal.filter(|answer| !change.may_borrow(answer, self));
         let Answer::Refused(why) = *refusal? else { return None };
         if !matches!(why.without_line(), Refusal::ItemPaused { .. }) {
             return Some(ChangeObstacle::Refused(why));

@@ -64,6 +64,11 @@ pub struct RowShipment {
 }
 
 impl PaidSale {
+    /// Returns whether a line that could have named a region has none. A part never names one.
+    pub fn lacks_region(&self) -> bool {
+        self.scope.region.is_none() && self.kind != RowKind::Part
+    }
+
     /// Returns the sale of a row without optional columns.
     pub fn new(row: usize, scope: KeyScope, quantity: u64, seats: Vec<String>) -> PaidSale {
         PaidSale {

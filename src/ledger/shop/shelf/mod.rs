@@ -17,11 +17,14 @@
 //! A shipment lowers `on_hand` and raises `shipped`, and so leaves the wanted total as it is. A
 //! count brings the `shipped` that its caller read before counting. A unit that ships in between is
 //! then taken off the shelf once or twice, but never stays on it.
+//!
+//! `dormant.rs` extends this to the older sales of a collapsed item.
 
 mod claim_queue;
 pub(crate) mod claims;
 pub(crate) mod cover;
 mod deficit;
+mod dormant;
 mod overdue;
 pub(crate) mod shipments;
 mod write_off;
@@ -64,14 +67,20 @@ pub(crate) struct Shelf {
     reported: Vec<(u16, u64)>,
     #[serde(default, skip_serializing_if = "is_default")]
     must_tell_orders: bool,
+    /// The pledged units, by the number of the bucket that must get them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pledged: Vec<(u16, u64)>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    shares_shelf: bool,
 }
 
 impl Shelf {
     /// Returns `None` if the bucket has nothing to store.
     pub(crate) fn of(bucket: &Bucket) -> Option<Shelf> {
-        let Bucket { shelf, must_tell_orders, .. } = *bucket;
-        let excess = bucket.stock.excess();
-        if shelf.is_none() && excess == 0 && !must_tell_orders && !bucket.stock.has_reports() {
+        let Bucket { shelf, must_tell_orders, shares_shelf, ref stock, .. } = *bucket;
+        let excess = stock.excess();
+        let has_counters = excess > 0 || stock.has_reports() || stock.pledged() > 0;
+        if !bucket.is_on_tracked_shelf() && !must_tell_orders && !has_counters {
             return None;
         }
         Some(Shelf {
@@ -79,8 +88,10 @@ impl Shelf {
             excess,
             lost: shelf.and_then(|shelf| shelf.lost),
             untracked: shelf.is_none(),
-            reported: bucket.stock.reports().map(|(BucketId(from), units)| (from, units)).collect(),
+            reported: stock.reports().map(|(BucketId(from), units)| (from, units)).collect(),
             must_tell_orders,
+            pledged: stock.pledges().map(|(BucketId(to), units)| (to, units)).collect(),
+            shares_shelf,
         })
     }
 
@@ -88,7 +99,11 @@ impl Shelf {
         let tracked = TrackedShelf { allowance: self.allowance, lost: self.lost };
         bucket.shelf = if self.untracked { None } else { Some(tracked) };
         bucket.must_tell_orders = self.must_tell_orders;
+        bucket.shares_shelf = self.shares_shelf;
         bucket.stock.set_excess(self.excess);
+        for (to, units) in self.pledged {
+            bucket.stock.pledge(BucketId(to), units);
+        }
         for (from, units) in self.reported {
             bucket.stock.note_report(BucketId(from), units);
         }
@@ -103,6 +118,14 @@ pub struct ShelfFigures {
     pub allowance: i64,
     /// The units that are held or unshipped, beyond `on_hand`.
     pub short: u64,
+}
+
+impl ShelfFigures {
+    /// Returns the same real units, of which `shipped` have left and the others are on the shelf.
+    pub fn with_shipped(self, shipped: u64) -> ShelfFigures {
+        let real_units = self.on_hand.saturating_add_unsigned(self.shipped);
+        ShelfFigures { shipped, on_hand: real_units.saturating_sub_unsigned(shipped), ..self }
+    }
 }
 
 /// A checked change of an item's shelf.
@@ -128,6 +151,11 @@ impl Bucket {
     /// Returns whether the item has had a count or an allowance.
     pub(crate) fn is_tracked(&self) -> bool {
         self.shelf.is_some()
+    }
+
+    /// Returns whether a count would find this bucket's unshipped units.
+    pub(crate) fn is_on_tracked_shelf(&self) -> bool {
+        self.is_tracked() || self.shares_shelf
     }
 
     pub(crate) fn shelf_allowance(&self) -> i64 {
@@ -217,12 +245,17 @@ impl Ledger {
         self.buckets.get(&first_bucket(item)).filter(|bucket| bucket.is_tracked())
     }
 
-    /// Returns the figures of a tracked item.
+    /// Returns the figures of a tracked item. Its units on other shards count as shipped, until the
+    /// reader corrects that with [`ShelfFigures::with_shipped`].
     pub(crate) fn shelf_of(&self, item: ItemKey) -> Option<ShelfFigures> {
         let bucket = self.tracked(item)?;
         let mut figures = bucket.shelf_figures(bucket.live(self.context.now.0))?;
         figures.shipped = figures.shipped.saturating_add(bucket.stock.units_elsewhere());
-        Some(figures)
+        if !self.has_v10_rules() {
+            return Some(figures);
+        }
+        let unshipped = self.dormant_buckets_of(item).map(Bucket::units_not_shipped);
+        Some(figures.with_shipped(unshipped.fold(figures.shipped, u64::saturating_sub)))
     }
 
     /// Makes an item tracked, and brings its total as near to the wanted one as its holds allow.

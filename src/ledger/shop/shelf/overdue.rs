@@ -87,7 +87,7 @@ impl Ledger {
 
     /// Returns whether a bucket has units to ship, and does not keep their sales until they ship.
     fn may_forget_unshipped(&self, bucket: &Bucket) -> bool {
-        let keeps_sales = bucket.is_tracked() || bucket.hall.is_some();
+        let keeps_sales = bucket.is_on_tracked_shelf() || bucket.hall.is_some();
         if !bucket.has_stock() || keeps_sales {
             return false;
         }

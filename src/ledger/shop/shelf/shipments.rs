@@ -153,12 +153,13 @@ impl Bucket {
     }
 
     fn keeps_unshipped(&self) -> bool {
-        self.is_tracked() && !planted(Fault::PreOrderForgotten)
+        self.is_on_tracked_shelf() && !planted(Fault::PreOrderForgotten)
     }
 
     /// Returns whether a sale may have to be kept beyond its retention.
     pub(crate) fn has_kept_sales(&self) -> bool {
-        (self.is_tracked() && !self.holds.unshipped.is_empty()) || !self.holds.kept_until.is_empty()
+        (self.is_on_tracked_shelf() && !self.holds.unshipped.is_empty())
+            || !self.holds.kept_until.is_empty()
     }
 
     /// Returns whether the sales of an hour must be kept beyond their retention.

@@ -369,6 +369,7 @@ impl Shelf {
                     change: Change::Raise(1),
                     reason,
                     only_free: false,
+                    protect: None,
                 })
             }
             Step::Define

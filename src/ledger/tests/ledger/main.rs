@@ -14,6 +14,6 @@ mod replay;
 mod retention;
 #[path = "../../../../tests/kit/spread_shop.rs"]
 mod spread_shop;
+mod two_shards;
 mod version_4;
 mod version_6;
-mod version_9;

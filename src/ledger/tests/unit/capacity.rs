@@ -132,6 +132,7 @@ fn shorter_retention_keeps_the_unshipped_sales_of_a_tracked_item() {
         report,
         reason: String::new(),
         shipped_elsewhere: None,
+        promised_elsewhere: None,
     };
     let ship = Ship { hold: sales[0], tenant: "t".into(), ..Ship::default() };
     shard.apply(8 * HOUR_MS, vec![Command::Count(count), Command::Ship(ship)]);

@@ -37,6 +37,7 @@ fn adjust(key: &str, change: Change) -> Command {
         change,
         reason: String::new(),
         only_free: false,
+        protect: None,
     })
 }
 
@@ -49,6 +50,7 @@ fn allowance() -> Command {
         report,
         reason: String::new(),
         shipped_elsewhere: None,
+        promised_elsewhere: None,
     })
 }
 

@@ -58,7 +58,7 @@ fn steps_find_the_adjustments_of_a_rare_reason_and_each_passes_few() {
     let adjust = |n: u64| {
         let reason = if n.is_multiple_of(100) { "Theft" } else { "delivery" }.to_owned();
         let (name, key, change) = (name.clone(), n.to_string(), Change::Raise(1));
-        Command::Adjust(Adjust { name, key, change, reason, only_free: false })
+        Command::Adjust(Adjust { name, key, change, reason, only_free: false, protect: None })
     };
     shard.apply(1, (0..ADJUSTMENTS).map(adjust).collect());
     let (ledger, theft) = (&shard.ledger, (&name, Some("theft")));

@@ -28,11 +28,15 @@ mod long_lists;
 mod orders;
 pub(crate) mod read_counter;
 mod recoveries;
+mod regions;
 mod retention;
 mod roster;
 mod search;
 mod seats;
 mod shelf;
+#[cfg(test)]
+#[path = "../../../../tests/kit/spread_shop.rs"]
+mod spread_shop;
 mod stock;
 mod twins;
 mod version_6;
@@ -286,6 +290,7 @@ fn random_command(random: &mut Random, holds: &[HoldId]) -> Command {
             },
             reason: "count".into(),
             only_free: false,
+            protect: None,
         }),
         18 => Command::SetMode(SetMode {
             name: name(),

@@ -85,6 +85,7 @@ fn version_6_stores_neither_a_successor_nor_an_equal_count() {
                 report,
                 reason,
                 shipped_elsewhere: None,
+                promised_elsewhere: None,
             })) {
                 Answer::Item { item, .. } => item.revision,
                 other => panic!("{other:?}"),
@@ -131,7 +132,14 @@ fn each_new_field_raises_the_version_of_its_command() {
         take_back(hold, None, PARCEL),
         Command::Return(Return { is_orphan: true, ..Return::default() }),
         create(TICKET, 1, Definition { settings, ..definition() }),
-        Command::Adjust(Adjust { name: name(), key, change, reason, only_free: true }),
+        Command::Adjust(Adjust {
+            name: name(),
+            key,
+            change,
+            reason,
+            only_free: true,
+            protect: None,
+        }),
     ]);
     for command in commands {
         assert_eq!(command.since(), SchemaVersion::SEVENTH, "{command:?}");

@@ -47,6 +47,7 @@ pub(super) fn adjust(key: &str, change: Change) -> Command {
         change,
         reason: "count".into(),
         only_free: false,
+        protect: None,
     })
 }
 

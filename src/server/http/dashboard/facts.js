@@ -7,7 +7,8 @@ import { admittedShare, shortfall } from "./stock.js";
  * @typedef {{item: string, state: string, paused_reason?: string, created_at: string,
  *   limit_per_buyer?: number, hold: {ttl_ms: number, max_extends: number},
  *   sale?: {opens_at?: string, closes_at?: string}, metadata: Record<string, string>,
- *   regions: Record<string, {floor?: number}>, layout: {buckets: unknown[]}, collapsed?: boolean,
+ *   regions: Record<string, {quota: number, floor?: number}>, layout: {buckets: unknown[]},
+ *   collapsed?: boolean,
  *   waiting?: {max?: number, longest_ms?: number}, draw?: {source: string}, ships?: boolean,
  *   sold_retention_ms?: number, includes?: {item: string, quantity: number}[]}} Definition
  * @typedef {{source: string, commitment: string, value?: string, key?: string}} Draw
@@ -103,14 +104,18 @@ export function collapsedCard({ buckets, in_transit }) {
 export function spreadCard({ regions, buckets }, definition) {
   const rows = Object.entries(regions).flatMap(([name, units]) => {
     const own = buckets.filter(({ region }) => region === name);
-    const floor = optional(definition.regions[name]?.floor || undefined);
+    const { quota = 0, floor = 0 } = definition.regions[name] ?? {};
+    const unfilled = floor - units.sold - units.held - units.available;
+    const plan = [count(quota), optional(floor || undefined),
+      unfilled > 0 && el("b", count(unfilled))];
     const parts = own.map((bucket) => [false, `${bucket.id}, on shard ${bucket.shard}`,
       ...cells(bucket), optional(bucket.in_transit_out || undefined)]);
     const [, place, , , , leaving] = own.length === 1 ? parts[0] : [];
-    const total = [el("b", verbatim(name)), place ?? "all", ...cells(units), leaving, floor];
+    const total = [el("b", verbatim(name)), place ?? "all", ...cells(units), leaving, ...plan];
     return own.length === 1 ? [total] : [total, ...parts];
   });
-  const heads = ["Region", "Bucket", "#Sold", "#Held", "#Available", "#Leaving", "#Floor"];
+  const heads = ["Region", "Bucket", "#Sold", "#Held", "#Available", "#Leaving", "#Quota", "#Floor",
+    "#Floor unfilled"];
   return card("Regions and buckets", table(heads, /** @type {Cell[][]} */ (rows)));
 }
 

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use holdfast_client::api::{AdjustmentList, ItemAdjustment, ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
     Adjust, AdjustmentView, Answer, Change, Command, Count, CountedUnits, FinalAdjust, ItemName,
-    SchemaVersion, ShelfReport,
+    Protection, Refusal, SchemaVersion, ShelfReport,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -12,7 +12,7 @@ use utoipa::openapi::Required;
 
 use super::bodies::ItemBody;
 use super::conditions::{self, IfMatch};
-use super::{item_response, spread};
+use super::{item_response, spread, stock};
 use crate::http::openapi::parameter::{query, text};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::{HttpError, map_answer, not_found};
@@ -88,6 +88,7 @@ fn adjustment(view: AdjustmentView) -> ItemAdjustment {
 /// The longest reason of an adjustment, in bytes.
 pub(super) const REASON_BYTES_MAX: usize = 256;
 pub(super) const ONLY_FREE_RULE: &str = "must be left out without a negative `delta`";
+const PROTECT_RULE: &str = "must be left out without a positive `delta` and a `region`";
 
 /// Changes an item's stock (`POST /v1/items/{item}/adjustments`): by `delta` and `reason`, or, with
 /// `If-Match`, by `set_total`, or by `on_hand` and `shipped`, `allowance`, or both.
@@ -120,6 +121,10 @@ pub(crate) struct AdjustRequest {
     /// shelf. An item that is not tracked always does.
     #[schema(nullable = false)]
     only_free: Option<bool>,
+    /// With a positive `delta` and a `region`: raises that region's floor over the new units, so
+    /// that no other region can buy them. Needs schema version 10.
+    #[schema(nullable = false)]
+    protect: Option<bool>,
     /// Stores a refusal of the stock under the key, so that no attempt with that key acts later.
     #[serde(rename = "final")]
     #[schema(nullable = false)]
@@ -212,6 +217,7 @@ impl ParsedAdjustment {
                 report,
                 reason,
                 shipped_elsewhere: None,
+                promised_elsewhere: None,
             }));
         }
         // Each is absent or `null` here. An unread `null` would count as an unknown member.
@@ -237,6 +243,10 @@ impl ParsedAdjustment {
         if only_free && (!has_delta || delta > Some(0)) {
             fields.reject("only_free", ONLY_FREE_RULE);
         }
+        let protect = fields.flag("protect").then(Protection::default);
+        if protect.is_some() && (!has_delta || delta < Some(0) || region.is_none()) {
+            fields.reject("protect", PROTECT_RULE);
+        }
         fields.finish()?;
         let change = match (delta, set_total) {
             (Some(_), _) if revision.is_some() => {
@@ -249,7 +259,7 @@ impl ParsedAdjustment {
             }
             (None, None) => return Err(HttpError::unexpected(&"neither delta nor set_total")),
         };
-        let adjust = Adjust { name, key, change, reason, only_free };
+        let adjust = Adjust { name, key, change, reason, only_free, protect };
         Ok(ParsedAdjustment::Total { adjust, region, is_final })
     }
 
@@ -272,8 +282,11 @@ impl ParsedAdjustment {
                 return Ok(command);
             }
         };
+        if adjust.protect.is_some() {
+            state.require_schema("`protect`", SchemaVersion::TENTH, deadline).await?;
+        }
         if let Some(region) = region {
-            adjust.change = Box::pin(change_in(state, call, &adjust, &region)).await?;
+            adjust = Box::pin(in_region(state, call, adjust, &region)).await?;
         }
         if adjust.only_free {
             state.require_schema("`only_free`", SchemaVersion::SEVENTH, deadline).await?;
@@ -289,6 +302,21 @@ impl ParsedAdjustment {
 
 /// Takes the steps that follow the reply to an adjustment's command.
 pub(super) async fn complete(
+    state: &HttpState,
+    call: &HttpCall,
+    command: Command,
+    reply: Reply,
+) -> Result<Adjusted, HttpError> {
+    let (mut item, replayed, origin) = take_steps(state, call, command, reply).await?;
+    if let Some(shelf) = item.shelf.filter(|_| item.is_collapsed())
+        && let Some(local) = state.gateway.local_stock(item.name.borrowed())
+    {
+        item.shelf = Some(stock::whole_shelf(shelf, &local.parts));
+    }
+    Ok((item, replayed, origin))
+}
+
+async fn take_steps(
     state: &HttpState,
     call: &HttpCall,
     command: Command,
@@ -323,6 +351,9 @@ fn read_report(mut fields: Fields<'_>) -> Result<(ShelfReport, String), HttpErro
     if fields.flag("only_free") {
         fields.reject("only_free", ONLY_FREE_RULE);
     }
+    if fields.flag("protect") {
+        fields.reject("protect", PROTECT_RULE);
+    }
     let counted = fields.signed("on_hand").zip(fields.integer("shipped", 0, UNITS_MAX));
     let counted = counted.map(|(on_hand, shipped)| CountedUnits { on_hand, shipped });
     let report = ShelfReport { counted, allowance: fields.signed("allowance") };
@@ -330,21 +361,25 @@ fn read_report(mut fields: Fields<'_>) -> Result<(ShelfReport, String), HttpErro
     fields.finish().map(|()| (report, reason))
 }
 
-/// Returns the change of a `delta` by which a region's quota changes with the total.
-async fn change_in(
+/// Lets a region's quota change with a `delta`, and reads the facts that protect its units.
+async fn in_region(
     state: &HttpState,
     call: &HttpCall,
-    adjust: &Adjust,
+    mut adjust: Adjust,
     region: &str,
-) -> Result<Change, HttpError> {
+) -> Result<Adjust, HttpError> {
     let item = spread::read(state, call, &adjust.name).await?.ok_or_else(|| not_found("item"))?;
     let info = item.region_list.iter().find(|info| info.name == region);
-    let region = info.ok_or_else(|| not_found("region"))?.ordinal;
-    if let Change::Raise(units) = adjust.change {
-        Ok(Change::RaiseIn { units, region })
+    let region = info.ok_or(Refusal::RegionNotFound)?.ordinal;
+    adjust.change = if let Change::Raise(units) = adjust.change {
+        Change::RaiseIn { units, region }
     } else if let Change::Lower(units) = adjust.change {
-        Ok(Change::LowerIn { units, region })
+        Change::LowerIn { units, region }
     } else {
-        Err(HttpError::unexpected(&adjust.change))
+        return Err(HttpError::unexpected(&adjust.change));
+    };
+    if adjust.protect.is_some() && !item.is_collapsed() {
+        adjust.protect = Some(state.item_steps(call)?.protection_of(&item, region).await?);
     }
+    Ok(adjust)
 }

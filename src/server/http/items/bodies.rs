@@ -69,6 +69,10 @@ pub(crate) struct ItemRequest {
              lines are on no pick list, an order's shipment skips them, and its return always \
              restocks them. Without it the item keeps its value. Needs schema version 8."]
     ships: Option<bool>,
+    #[doc = "Keeps all regions on the item's home shard, also those that are added later. Each \
+             has one bucket. Their lines are then placed, edited and changed like those of any \
+             other item. Without it the item keeps its value. Needs schema version 10."]
+    local_regions: Option<bool>,
 }
 
 /// An item.
@@ -136,6 +140,10 @@ pub(crate) struct ItemBody {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     collapsed: bool,
+    /// True if all regions are kept on the item's home shard; otherwise absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    local_regions: Option<bool>,
     /// After a change of a tracked item: the units that have shipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -175,6 +183,8 @@ impl From<ItemView> for ItemBody {
             hold_for_payment_ms: _,
             ships,
             collapsed,
+            local_regions,
+            shares_shelf: _,
         } = definition.settings;
         let regions =
             view.regions.into_iter().map(|(name, RegionPlan { quota, floor, buckets })| {
@@ -206,6 +216,7 @@ impl From<ItemView> for ItemBody {
             sold_retention_ms,
             ships,
             collapsed,
+            local_regions,
             metadata: definition.metadata,
             layout: Layout { home_shard, buckets: buckets.collect() },
             created_at: time(view.created_at),

@@ -1,10 +1,11 @@
 //! `If-Match` as RFC 9110 §13.1.1 defines it: `*`, or a list of entity tags, compared strongly.
 //!
 //! A command carries one revision, which the ledger checks when it applies the command. Any other
-//! condition is reduced to one revision by reading the item first.
+//! condition is reduced to one revision by reading the item first. That reading alone decides for a
+//! command that has no place for a revision.
 
 use axum::http::header;
-use holdfast_ledger::Refusal;
+use holdfast_ledger::{AtRevision, Command, Refusal, SchemaVersion, StateChange};
 
 use super::spread;
 use crate::http::problem::HttpError;
@@ -86,6 +87,31 @@ pub(crate) async fn revision(state: &HttpState, call: &HttpCall) -> Result<Optio
         };
         problem.into()
     })
+}
+
+/// Refuses a call whose `If-Match` does not hold now. Returns the revision that it has matched.
+pub(crate) async fn check(state: &HttpState, call: &HttpCall) -> Result<Option<u64>, HttpError> {
+    let Some(wanted) = revision(state, call).await? else { return Ok(None) };
+    let current = spread::read(state, call, &call.item()?).await?.map_or(0, |item| item.revision);
+    if current != wanted {
+        return Err(Refusal::RevisionMismatch { revision: current }.into());
+    }
+    Ok(Some(current))
+}
+
+/// Checks a call's `If-Match`, and returns the command for its change. From schema version 10 on,
+/// the ledger checks the revision again in the change's own entry.
+pub(crate) async fn guard(
+    state: &HttpState,
+    call: &HttpCall,
+    change: StateChange,
+) -> Result<Command, HttpError> {
+    if let Some(revision) = check(state, call).await?
+        && state.has_schema(SchemaVersion::TENTH, call.deadline()?).await?
+    {
+        return Ok(Command::AtRevision(AtRevision { revision, change }));
+    }
+    Ok(change.into())
 }
 
 /// Returns whether a call with `If-Match: *` failed only because the item changed after it was

@@ -8,7 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
-use super::spread;
+use super::{conditions, spread};
 use crate::http::openapi::parameter::{consistency, query, unicode_name};
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::draws::ALREADY_DRAWN;
@@ -157,6 +157,7 @@ pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResu
     let (name, mut fields) = (call.item()?, call.fields()?);
     let value = fields.required().text("value", DRAW_TEXT_BYTES_MAX);
     let set = DrawValue { name: name.clone(), value: fields.finish_with(value)?.into_owned() };
+    conditions::check(state, call).await?;
     let (answer, origin) = state.change(call, Command::DrawValue(set)).await?;
     let Answer::Draw(reply) = answer else {
         return Err(HttpError::unexpected(&answer).with_origin(origin));
@@ -177,6 +178,7 @@ pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResu
 
 pub(crate) fn set_value_doc() -> RouteDoc {
     RouteDoc::change("draw", "Sets the public random value, once; nothing is sold without it")
+        .conditional()
         .body::<SetDrawValue>(Required::True)
         .returns::<Draw>(200, "The draw has this value. The call is safe to repeat.")
         .or(&[ALREADY_DRAWN])

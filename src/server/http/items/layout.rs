@@ -6,8 +6,8 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use holdfast_client::api::{self, ProblemKind};
 use holdfast_ledger::{
-    Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, Level, Levels, Query, Refusal,
-    RegionOrdinal, RegionPlan, SetLayout, ShardId,
+    Answer, BucketId, Command, Found, ItemName, ItemRef, ItemView, LOCAL_REGIONS_RULE, Level,
+    Levels, Query, Refusal, RegionOrdinal, RegionPlan, SetLayout, ShardId,
 };
 use utoipa::openapi::Required;
 
@@ -323,6 +323,9 @@ fn plan(
             let field = format!("regions.{name}.buckets");
             violations
                 .add(field, format!("must be at most {}, the number of shards", shards.len()));
+        }
+        if wanted > 1 && item.definition.settings.has_local_regions() {
+            violations.add("regions", BrokenRule::Predicate(LOCAL_REGIONS_RULE.to_owned()));
         }
         changes.push(format!("{name} is opened with {wanted} buckets"));
         let bucket = |shard: &ShardId| api::NewBucket { region: name.clone(), shard: shard.0 };

@@ -8,6 +8,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 use utoipa::openapi::Required;
 
+use super::conditions;
 use crate::http::openapi::parameter::consistency;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::catalog::ProblemType;
@@ -107,6 +108,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let sent = fields.integer("sent", 0, QUANTITY_MAX).map(LinkCounter::Sent);
     let accepted = fields.integer("accepted", 0, QUANTITY_MAX).map(LinkCounter::Accepted);
     let (stock_id, counter) = fields.finish_with(stock_id.zip(sent.or(accepted)))?;
+    conditions::check(state, call).await?;
     let set = SetLink { name, stock_id, peer, counter };
     let (answer, origin) = state.change(call, Command::SetLink(set)).await?;
     let Answer::Links(links) = answer else {
@@ -117,6 +119,7 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
 
 pub(crate) fn put_doc() -> RouteDoc {
     RouteDoc::change("items", "Sends units to another cluster or accepts its units; needs no key")
+        .conditional()
         .body::<LinkRequest>(Required::True)
         .returns::<LinksBody>(200, "The running total has at least this value.")
         .or(&[ProblemKind::StockCommitted, ProblemKind::ItemClosed])

@@ -24,8 +24,8 @@ use axum::http::{StatusCode, header};
 use axum::response::Response;
 use holdfast_client::api::{ProblemKind, UNITS_MAX};
 use holdfast_ledger::{
-    Answer, Collapse, Command, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName,
-    ItemView, Mode, Query, RegionPlan, SchemaVersion, SetMode,
+    Answer, Collapse, DEFAULT_REGION, Define, Definition, Found, HoldRules, ItemName, ItemView,
+    Mode, Query, RegionPlan, SchemaVersion, SetMode, StateChange,
 };
 use utoipa::openapi::Required;
 
@@ -95,6 +95,9 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
     if definition.settings.ships.is_some() {
         state.require_schema("`ships`", SchemaVersion::EIGHTH, call.deadline()?).await?;
+    }
+    if definition.settings.local_regions.is_some() {
+        state.require_schema("`local_regions`", SchemaVersion::TENTH, call.deadline()?).await?;
     }
     state.require_storable(&[&name.item], call.deadline()?).await?;
     if definition.settings.draw.is_some() {
@@ -266,11 +269,12 @@ pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> 
     call.query(&[])?;
     call.optional_fields()?.finish()?;
     let name = call.item()?;
+    let change = StateChange::SetMode(SetMode { name: name.clone(), mode });
+    let command = conditions::guard(state, call, change).await?;
     if mode == Mode::Open {
         let can_open = |known: Option<&ItemView>| known.is_some_and(|it| it.mode != Mode::Closed);
         Box::pin(reopening::resume_before(state, call, &name, can_open)).await?;
     }
-    let command = Command::SetMode(SetMode { name, mode });
     let (answer, origin) = state.change(call, command).await?;
     if mode == Mode::Paused && state.gateway.is_recovered() {
         Box::pin(state.gateway.pause_idle_book(call.tenant()?, &origin, call.deadline()?)).await?;
@@ -284,7 +288,8 @@ pub(crate) async fn set_mode(state: &HttpState, call: &HttpCall, mode: Mode) -> 
 pub(crate) async fn collapse(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     call.optional_fields()?.finish()?;
-    let command = Command::Collapse(Collapse { name: call.item()? });
+    let change = StateChange::Collapse(Collapse { name: call.item()? });
+    let command = conditions::guard(state, call, change).await?;
     let (answer, origin) = state.change(call, command).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
     let (item, status) = spread::await_propagation(state, call, item).await?;
@@ -293,6 +298,7 @@ pub(crate) async fn collapse(state: &HttpState, call: &HttpCall) -> HandlerResul
 
 pub(crate) fn collapse_doc() -> RouteDoc {
     RouteDoc::change("layout", "Collapses a spread item to one bucket, for good")
+        .conditional()
         .returns::<ItemBody>(200, "Collapsed, or the item has only one bucket.")
         .returns::<ItemBody>(202, PROPAGATING)
         .or(&[ProblemKind::ClusterRefused])
@@ -312,6 +318,7 @@ pub(crate) fn close_doc() -> RouteDoc {
 
 fn set_mode_doc(summary: &'static str) -> RouteDoc {
     RouteDoc::change("items", summary)
+        .conditional()
         .returns::<ItemBody>(200, "The updated item.")
         .returns::<ItemBody>(202, PROPAGATING)
         .or(&[ProblemKind::ItemClosed, ProblemKind::Validation])

@@ -17,6 +17,8 @@ pub(super) fn read(fields: &mut Fields<'_>) -> ItemSettings {
         hold_for_payment_ms: None,
         ships: fields.boolean("ships"),
         collapsed: false,
+        local_regions: fields.boolean("local_regions"),
+        shares_shelf: false,
     }
 }
 

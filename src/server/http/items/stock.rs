@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use holdfast_client::api::{self, ProblemKind, SaleState};
 use holdfast_ledger::{
-    Availability, Found, ItemName, ItemView, Mode, Query, SchemaVersion, ShardId, StockFacts,
+    Availability, Found, ItemName, ItemView, Mode, Query, SchemaVersion, ShardId, ShelfFigures,
+    StockFacts,
 };
 
 use super::bodies::StockBody;
@@ -158,10 +159,27 @@ pub(super) fn sum_stock(
         ..StockBody::default()
     };
     let Some(facts) = home.facts else { return body };
-    let shipped = read.iter().filter_map(|(_, stock)| Some(stock.facts?.shipped));
-    // A count is checked against the shelf's figure, which includes dormant buckets.
-    let shipped = facts.shelf.map_or_else(|| shipped.fold(0, u64::saturating_add), |it| it.shipped);
-    body.with_facts(StockFacts { shipped, ..facts })
+    let shelf = facts.shelf.map(|shelf| whole_shelf(shelf, read));
+    let shipped = shelf.map_or_else(|| shipped_on(read), |shelf| shelf.shipped);
+    body.with_facts(StockFacts { shipped, shelf, ..facts })
+}
+
+/// Puts the unshipped units of other shards on the shelf of a collapsed item.
+///
+/// A count oversells if it brings too high a `shipped`. A lagging replica overstates the sum of the
+/// shipments, and an absent one understates the unshipped units, so the lower result counts.
+pub(super) fn whole_shelf(shelf: ShelfFigures, read: &[(ShardId, Availability)]) -> ShelfFigures {
+    let copies = read.iter().filter(|(_, stock)| stock.total.is_none());
+    let not_shipped = copies.map(|(_, stock)| {
+        let units = stock.buckets.iter().flat_map(|it| [it.available, it.held, it.sold]);
+        let shipped = stock.facts.map_or(0, |facts| facts.shipped);
+        units.fold(0, u64::saturating_add).saturating_sub(shipped)
+    });
+    shelf.with_shipped(not_shipped.fold(shelf.shipped, u64::saturating_sub).min(shipped_on(read)))
+}
+
+fn shipped_on(read: &[(ShardId, Availability)]) -> u64 {
+    read.iter().filter_map(|(_, stock)| Some(stock.facts?.shipped)).fold(0, u64::saturating_add)
 }
 
 /// Returns an item's sale state. `within_reach` counts available units and units in transit.

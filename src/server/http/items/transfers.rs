@@ -7,6 +7,7 @@ use holdfast_ledger::{
 };
 use utoipa::openapi::Required;
 
+use super::conditions;
 use super::layout::ItemLevels;
 use crate::http::openapi::route_doc::RouteDoc;
 use crate::http::problem::HttpError;
@@ -52,6 +53,7 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
         fields.reject("to", "must be another bucket than `from`");
     }
     let quantity = fields.finish_with(quantity)?;
+    conditions::check(state, call).await?;
     let current = ItemLevels::read(state, call, &name, Consistency::Leader).await?;
     seats::require_counted(state, &current.item)?;
     let place = |bucket: BucketId, field: &str| {
@@ -77,7 +79,14 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     };
     let keyed = |change| {
         let (name, key) = (name.clone(), key.clone());
-        Command::Adjust(Adjust { name, key, change, reason: String::new(), only_free: false })
+        Command::Adjust(Adjust {
+            name,
+            key,
+            change,
+            reason: String::new(),
+            only_free: false,
+            protect: None,
+        })
     };
     if donor.shard != current.item.home_shard() {
         // Claiming the key on the home shard records the request and moves no stock.
@@ -129,6 +138,7 @@ fn with_limits(mut error: HttpError, send: &SendStock, floor: u64) -> HttpError 
 pub(crate) fn create_doc() -> RouteDoc {
     RouteDoc::change("layout", "Moves stock between two buckets, once per key")
         .keyed()
+        .conditional()
         .or(&[UNITS_ARE_NAMED])
         .body::<api::MoveStock>(Required::True)
         .returns::<api::MovedStock>(200, "Moved.")

@@ -14,6 +14,8 @@ use crate::http::{access, response};
 
 const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
 const INCLUDES_CHANGED: &str = "The item's `includes` changed during the call.";
+const NO_SUCH_REGION: &str = "The item has no such region. Send one of the item's `regions`, which \
+                              GET /v1/items/{item} lists, or leave `region` out if it has none.";
 
 impl From<Refusal> for HttpError {
     fn from(refused: Refusal) -> HttpError {
@@ -55,10 +57,8 @@ fn failure_of(refused: Refusal) -> HttpError {
             OTHER_STOCK,
             "`stock_id` is not this item's; it may have been created again. Read its links.",
         ),
-        Refusal::Unexpanded { .. } => {
-            let detail = format!("{INCLUDES_CHANGED} Nothing was taken: retry with the same key.");
-            ProblemBody { detail: detail.into(), ..paused("moving") }
-        }
+        Refusal::Unexpanded { .. } => moving(INCLUDES_CHANGED),
+        Refusal::StockMoving => moving("Stock is still moving between the item's buckets."),
         Refusal::SoldOut { may_return } => sold_out(may_return),
         Refusal::InsufficientStock { available } => insufficient_stock(available),
         Refusal::BuyerLimit { limit, held, sold } => buyer_limit(limit, held, sold),
@@ -96,7 +96,7 @@ fn failure_of(refused: Refusal) -> HttpError {
             return HttpError { obstacle: Some(Box::new(obstacle)), ..problem.into() };
         }
         Refusal::ItemNotFound => not_found("item"),
-        Refusal::RegionNotFound => not_found("region"),
+        Refusal::RegionNotFound => ProblemBody::new(K::NotFound, NO_SUCH_REGION),
         Refusal::HoldNotFound => not_found("hold"),
         Refusal::StockCommitted { needed, available, held, sold } => {
             stock_committed([needed, available, held, sold])
@@ -265,6 +265,11 @@ pub(super) fn why_paused(reason: &str) -> &'static str {
 pub(super) fn paused(reason: &str) -> ProblemBody {
     let detail = format!("{} Nothing was taken: retry with the same key.", why_paused(reason));
     ProblemBody { reason: Some(reason.to_owned()), ..ProblemBody::new(K::ItemPaused, detail) }
+}
+
+fn moving(cause: &str) -> ProblemBody {
+    let detail = format!("{cause} Nothing was taken: retry with the same key.");
+    ProblemBody { detail: detail.into(), ..paused("moving") }
 }
 
 fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> ProblemBody {

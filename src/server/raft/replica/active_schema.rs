@@ -40,8 +40,10 @@ impl ActiveSchema {
     /// Returns whether the next entry changes the ledger's rules. A refusal from memory would
     /// then follow outdated rules.
     pub(crate) fn is_ahead_of(&self, ledger: &Ledger) -> bool {
-        let switch = if ledger.has_v9_rules() {
+        let switch = if ledger.has_v10_rules() {
             return false;
+        } else if ledger.has_v9_rules() {
+            SchemaVersion::TENTH
         } else if ledger.has_v8_rules() {
             SchemaVersion::NINTH
         } else if ledger.has_v7_rules() {

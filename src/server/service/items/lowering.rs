@@ -28,7 +28,12 @@ impl ItemSteps<'_> {
                 let item = self.await_deletion(&item).await?;
                 Ok((item.ok_or(ItemError::NotFound(Origin::default()))?, replayed, origin))
             }
-            (Answer::Item { item, replayed, .. }, origin) => Ok((item, replayed, origin)),
+            (Answer::Item { item, replayed, .. }, origin) => {
+                if adjust.protect.is_some() {
+                    self.await_protection(&item).await?;
+                }
+                Ok((item, replayed, origin))
+            }
             (Answer::Refused(Refusal::LowerInSteps), _) => self.lower(adjust).await,
             other => Err(ItemError::of_answer(other)),
         }
@@ -65,7 +70,7 @@ impl ItemSteps<'_> {
 
     async fn lower(&self, adjust: Adjust) -> Result<Adjusted, ItemError> {
         let item = self.read_existing(&adjust.name).await?;
-        let Adjust { name, key, change, reason, only_free: _ } = adjust.clone();
+        let Adjust { name, key, change, reason, .. } = adjust.clone();
         let now = runtime::now();
         let left = if self.deadline > now { self.deadline - now } else { Duration::ZERO };
         // The home shard aborts the lowering when ledger time reaches this deadline.

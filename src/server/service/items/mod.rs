@@ -1,4 +1,5 @@
-//! Changes of an item that take several steps: defining it, lowering its total, and deleting it.
+//! Changes of an item that take several steps: defining it, lowering its total, protecting a
+//! delivery, and deleting it.
 //!
 //! The home shard drives these changes. This module starts them and waits for their results. Once a
 //! change has begun, a failed read never counts as its refusal.
@@ -6,6 +7,7 @@
 mod definition;
 mod deletion;
 pub(super) mod lowering;
+mod protection;
 mod shard_choice;
 
 use std::time::Duration;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::{DEFAULT_REGION, Define, DefineSpread, ItemView, RegionPlan, ShardId};
+use holdfast_ledger::{
+    DEFAULT_REGION, Define, DefineSpread, ItemSettings, ItemView, RegionPlan, ShardId,
+};
 
 use crate::service::gateway::Gateway;
 use crate::service::status::NodeStatus;
@@ -11,7 +13,8 @@ impl Gateway {
     /// Adds the shards of its buckets to an item's definition.
     pub(crate) fn spread_definition(&self, define: Define, home: ShardId) -> DefineSpread {
         let places = shard_locations(&self.node.status());
-        let shards = choose_shards(home, &places, &define.regions, &[], false);
+        let mut shards = choose_shards(home, &places, &define.regions, &[], false);
+        keep_at_home(&mut shards, &define.definition.settings, home);
         DefineSpread { define, shards }
     }
 
@@ -22,13 +25,21 @@ impl Gateway {
         regions: &BTreeMap<String, RegionPlan>,
     ) -> BTreeMap<String, Vec<ShardId>> {
         let used: Vec<ShardId> = item.buckets.iter().map(|place| place.shard).collect();
-        choose_shards(
-            item.home_shard(),
-            &shard_locations(&self.node.status()),
-            regions,
-            &used,
-            true,
-        )
+        let places = shard_locations(&self.node.status());
+        let mut shards = choose_shards(item.home_shard(), &places, regions, &used, true);
+        keep_at_home(&mut shards, &item.definition.settings, item.home_shard());
+        shards
+    }
+}
+
+/// Puts local regions on the home shard. The ledger refuses one that has several buckets.
+fn keep_at_home(
+    shards: &mut BTreeMap<String, Vec<ShardId>>,
+    settings: &ItemSettings,
+    home: ShardId,
+) {
+    if settings.has_local_regions() {
+        shards.values_mut().filter(|own| own.len() == 1).for_each(|own| own.fill(home));
     }
 }
 

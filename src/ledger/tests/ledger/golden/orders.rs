@@ -72,6 +72,7 @@ impl World {
             may_record: false,
             carried: None,
             referrals: Vec::new(),
+            exhausted: None,
         })
     }
 

@@ -473,6 +473,7 @@ impl World {
             change,
             reason: line.text("reason").unwrap_or_default(),
             only_free: false,
+            protect: None,
         })
     }
 }

@@ -53,6 +53,7 @@ impl World {
             report,
             reason,
             shipped_elsewhere: None,
+            promised_elsewhere: None,
         })
     }
 }

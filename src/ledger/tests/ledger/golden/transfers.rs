@@ -41,6 +41,7 @@ impl World {
                         change,
                         reason: String::new(),
                         only_free: false,
+                        protect: None,
                     })
                 };
                 match line.verb {

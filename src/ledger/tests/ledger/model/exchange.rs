@@ -268,8 +268,10 @@ impl Exchange {
         let change = if raise { Change::Raise(units) } else { Change::Lower(units) };
         let key = format!("a{}", self.keys);
         let (name, reason) = (self.name.clone(), String::new());
-        let answer =
-            self.ask(0, Command::Adjust(Adjust { name, key, change, reason, only_free: false }));
+        let answer = self.ask(
+            0,
+            Command::Adjust(Adjust { name, key, change, reason, only_free: false, protect: None }),
+        );
         let known =
             matches!(answer, Answer::Item { .. } | Answer::Refused(Refusal::StockCommitted { .. }));
         assert!(known, "{answer:?}");

@@ -194,7 +194,7 @@ fn command() -> BoxedStrategy<Command> {
         (units(), units()).prop_map(|(total, if_revision)| Change::Set { total, if_revision }),
     ];
     let adjust = (item_name(), text(), change, text()).prop_map(|(name, key, change, reason)| {
-        Command::Adjust(Adjust { name, key, change, reason, only_free: false })
+        Command::Adjust(Adjust { name, key, change, reason, only_free: false, protect: None })
     });
     let define = (item_name(), some(), plans(), definition(), prop::option::weighted(0.1, units()))
         .prop_map(|(name, total, regions, definition, if_revision)| {
@@ -380,6 +380,7 @@ pub(crate) fn break_a_law_and_resume() {
             change,
             reason: reason.clone(),
             only_free: false,
+            protect: None,
         }),
         Command::Place(Place {
             name: name.clone(),
@@ -408,8 +409,14 @@ pub(crate) fn break_a_law_and_resume() {
     entry(&mut ledger, vec![open()]);
     assert!(broken(&ledger), "nothing has mended the law");
     let (key, change) = ("b".to_string(), Change::Raise(3));
-    let raise =
-        Command::Adjust(Adjust { name: name.clone(), key, change, reason, only_free: false });
+    let raise = Command::Adjust(Adjust {
+        name: name.clone(),
+        key,
+        change,
+        reason,
+        only_free: false,
+        protect: None,
+    });
     entry(&mut ledger, vec![raise]);
     assert!(broken(&ledger), "only an operator resumes the item");
     entry(&mut ledger, vec![open()]);

@@ -106,7 +106,7 @@ fn of_totals() -> BoxedStrategy<Command> {
             if commit { Command::LowerCommit(end) } else { Command::LowerAbort(end) }
         });
     let adjust = (item_name(), text(), change, text()).prop_map(|(name, key, change, reason)| {
-        Command::Adjust(Adjust { name, key, change, reason, only_free: false })
+        Command::Adjust(Adjust { name, key, change, reason, only_free: false, protect: None })
     });
     prop_oneof![3 => begin, 3 => end, 2 => adjust].boxed()
 }

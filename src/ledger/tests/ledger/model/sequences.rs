@@ -173,6 +173,7 @@ impl World {
             change,
             reason: String::new(),
             only_free: false,
+            protect: None,
         }
     }
 

@@ -456,7 +456,14 @@ impl World {
                 let expected = self.now().raise(&key, change);
                 self.ask(
                     0,
-                    Command::Adjust(Adjust { name, key, change, reason, only_free: false }),
+                    Command::Adjust(Adjust {
+                        name,
+                        key,
+                        change,
+                        reason,
+                        only_free: false,
+                        protect: None,
+                    }),
                     &expected,
                 );
             }

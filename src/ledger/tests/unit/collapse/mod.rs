@@ -1,20 +1,21 @@
 //! Collapsed items: their keys and limits.
 //!
-//! `orders.rs` has carts and orders, `stock.rs` the stock and the settings, and `model.rs` every
-//! sequence of a few calls.
+//! `orders.rs` has carts and orders, `stock.rs` the stock and the settings, and `counts.rs` the
+//! shelf. `model.rs` tries every sequence of a few calls, and `shelf_model.rs` random counts.
 
+#[cfg(test)]
+mod counts;
 #[cfg(test)]
 mod model;
 #[cfg(test)]
 mod orders;
 #[cfg(test)]
-#[path = "../../../../../tests/kit/spread_shop.rs"]
-mod shop;
+mod shelf_model;
 #[cfg(test)]
 mod stock;
 
-use self::shop::*;
 use super::cart_shop::{PARCEL, RESTOCK, START, extend, ship};
+use super::spread_shop::*;
 use super::*;
 use crate::HoldState::{Expired, Held, Sold, Waiting};
 use crate::Refusal::{BuyerLimit, HoldConfirmed, InsufficientStock, KeyVoided, NotOwner, Referred};

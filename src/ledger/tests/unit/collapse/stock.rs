@@ -5,11 +5,6 @@ use crate::shop::cart::BundlePart;
 use crate::shop::draw::DrawRules;
 use crate::shop::seats::plan::{RowPlaces, RowPlan, SectionRecord};
 
-fn adjust(change: Change) -> Command {
-    let (name, key, reason) = (named("shoe"), format!("{change:?}"), "van".into());
-    Command::Adjust(Adjust { name, key, change, reason, only_free: false })
-}
-
 /// Returns the shoe's first definition with other settings.
 fn configured(shop: &SpreadShop, settings: ItemSettings) -> Command {
     shop.spread("shoe", Definition { settings, ..shop.item("shoe").definition })
@@ -74,31 +69,16 @@ fn total_is_adjusted_by_one_command_before_and_after_a_count() {
         if is_counted {
             shop.accept(shop.count(TOTAL - 1));
         }
-        shop.accept(adjust(Change::Set { total: 9, if_revision: shop.item("shoe").revision }));
-        shop.accept(adjust(Change::Lower(2)));
+        let if_revision = shop.item("shoe").revision;
+        for change in [Change::Set { total: 9, if_revision }, Change::Lower(2)] {
+            shop.accept(Command::Adjust(shop.adjust(change)));
+        }
         let changes = vec![ItemDelta { item: named("shoe").item, delta: -1, only_free: true }];
         let (tenant, key, reason) = ("t".into(), "note".into(), "van".into());
         shop.accept(Command::AdjustMany(AdjustMany { tenant, key, reason, changes }));
         let item = shop.item("shoe");
         assert_eq!((item.total, shop.sum("shoe", |it| it.free)), (6, 5));
         assert!(item.regions.values().map(|plan| plan.quota).sum::<u64>() <= 6);
-    }
-}
-
-#[test]
-fn count_waits_until_all_units_outside_bucket_0_have_shipped() {
-    for region in REGIONS {
-        let mut shop = limited(9);
-        let old = shop.hold(&shop.shoes::<1>(region)[0]);
-        shop.begin_collapse();
-        assert!(matches!(shop.refusal(shop.count(9)), Refusal::NotAnswered { .. }));
-        shop.settle();
-        for next in [pay(&old), ship(old.id, 1)] {
-            assert!(matches!(shop.refusal(shop.count(9)), Refusal::Invalid { .. }));
-            shop.accept(next);
-        }
-        shop.accept(shop.count(9));
-        assert_eq!((shop.item("shoe").total, shop.sum("shoe", |it| it.free)), (10, 9));
     }
 }
 
@@ -126,32 +106,6 @@ fn list_of_sold_out_items_reckons_with_the_holds_of_dormant_buckets() {
     let query = Query::SoldOut { tenant: "t".into(), after: None, limit: 9 };
     let Found::SoldOut(items) = shop.at(shop.home()).run_query(&query) else { panic!() };
     assert_eq!(Vec::from_iter(items.iter().map(|it| it.may_return)), [true]);
-}
-
-/// The count has read the unit as shipped, and then finds it on the shelf.
-#[test]
-fn parcel_on_its_way_from_a_dormant_bucket_is_not_counted_twice() {
-    for region in REGIONS {
-        let mut shop = limited(9);
-        let ([old], new) = (shop.shoes(region), shop.one("shoe", region, "bob", "k"));
-        let sale = shop.sell(&old);
-        shop.collapse();
-        let other = shop.sell(&new);
-        shop.accept(ship(sale.id, 1));
-        shop.settle();
-        let count = shop.count(TOTAL);
-        shop.accept(return_one(&sale, PARCEL));
-        shop.accept(ship(other.id, 1));
-        shop.refusal(count.clone());
-        assert!(matches!(shop.refusal(shop.count(TOTAL - 1)), Refusal::Invalid { .. }));
-        shop.do_duties(|duty| matches!(duty, Duty::Drain(_)));
-        shop.refusal(count.clone());
-        assert!(matches!(shop.refusal(shop.count(TOTAL - 1)), Refusal::Invalid { .. }));
-        shop.settle();
-        assert!(matches!(shop.refusal(count), Refusal::RevisionMismatch { .. }));
-        shop.accept(shop.count(TOTAL - 1));
-        assert_eq!((shop.item("shoe").total, shop.sum("shoe", |it| it.free)), (TOTAL, TOTAL - 1));
-    }
 }
 
 #[test]

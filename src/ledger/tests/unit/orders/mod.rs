@@ -363,6 +363,7 @@ fn joint_adjustment_changes_all_items_once_or_none() {
         report,
         reason,
         shipped_elsewhere: None,
+        promised_elsewhere: None,
     }));
     for second in [("a", -5), ("b", 1), ("hall", 1), ("typo", 1)] {
         assert_eq!(

@@ -16,7 +16,15 @@ pub(super) fn count(shop: &OrderShop, item: &str, on_hand: i64) -> Command {
     let if_revision = shop.ledger.named(name.borrowed()).expect("an item").1.record.revision;
     let report =
         ShelfReport { counted: Some(CountedUnits { on_hand, shipped: 0 }), allowance: None };
-    Command::Count(Count { name, key, if_revision, report, reason, shipped_elsewhere: None })
+    Command::Count(Count {
+        name,
+        key,
+        if_revision,
+        report,
+        reason,
+        shipped_elsewhere: None,
+        promised_elsewhere: None,
+    })
 }
 
 #[test]

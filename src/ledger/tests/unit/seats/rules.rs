@@ -171,6 +171,7 @@ fn adjust(change: Change) -> Command {
         change,
         reason: "r".into(),
         only_free: false,
+        protect: None,
     })
 }
 

@@ -156,7 +156,15 @@ impl Warehouse {
 
     fn count_of(&mut self, read: StockFacts, report: ShelfReport) -> Count {
         let (name, key, reason) = (name(), self.key(), String::new());
-        Count { name, key, if_revision: read.revision, report, reason, shipped_elsewhere: None }
+        Count {
+            name,
+            key,
+            if_revision: read.revision,
+            report,
+            reason,
+            shipped_elsewhere: None,
+            promised_elsewhere: None,
+        }
     }
 
     fn count_shelf(&mut self, read: StockFacts) -> Count {
@@ -375,7 +383,14 @@ impl Warehouse {
     fn adjust(&mut self, delta: i64, only_free: bool) -> bool {
         let change = if delta < 0 { Change::Lower } else { Change::Raise }(delta.unsigned_abs());
         let (name, key, reason) = (name(), self.key(), String::new());
-        let answer = self.one(Command::Adjust(Adjust { name, key, change, reason, only_free }));
+        let answer = self.one(Command::Adjust(Adjust {
+            name,
+            key,
+            change,
+            reason,
+            only_free,
+            protect: None,
+        }));
         let is_accepted = matches!(answer, Answer::Item { .. });
         if is_accepted {
             self.shelf += delta;

@@ -125,6 +125,7 @@ fn derived_of_bucket(bucket: &Bucket) -> impl PartialEq + std::fmt::Debug {
         place: _,
         shelf: _,
         must_tell_orders: _,
+        shares_shelf: _,
         // Derived. The slots' indexes of keys, buyers and deadlines are compared by their readers.
         stock,
         is_book,

@@ -410,7 +410,14 @@ impl Market {
             _ => {
                 let set = Change::Set { total: item.total + 1, if_revision: item.revision };
                 let change = self.pick(&[Change::Raise(2), lower, set]);
-                Command::Adjust(Adjust { name, key, change, reason, only_free: false })
+                Command::Adjust(Adjust {
+                    name,
+                    key,
+                    change,
+                    reason,
+                    only_free: false,
+                    protect: None,
+                })
             }
         };
         self.at_home(goods, command);

@@ -124,7 +124,14 @@ impl Market {
             Some(key) => {
                 let by_hand = |change| {
                     let (name, key, reason) = (item.name.clone(), key.clone(), String::new());
-                    Command::Adjust(Adjust { name, key, change, reason, only_free: false })
+                    Command::Adjust(Adjust {
+                        name,
+                        key,
+                        change,
+                        reason,
+                        only_free: false,
+                        protect: None,
+                    })
                 };
                 if donor.shard != item.home_shard() {
                     self.send(item.home_shard(), by_hand(Change::Claim(send)));

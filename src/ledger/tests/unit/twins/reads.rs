@@ -239,6 +239,8 @@ impl Twins {
         for place in &places {
             self.agree(name, |it| (it.referral_of(place.key_scope()), it.bucket_for(*place)));
         }
+        let dry = Refusal::InsufficientStock { available: 0 };
+        self.agree(name, |it| (it.has_v10_rules(), it.lack_of_placement(places[0], &dry)));
         let line = places[0].owned();
         self.agree(name, |it| (it.site_of(&line), format!("{:?}", it.attainable(places[0], None))));
     }
@@ -248,6 +250,7 @@ impl Twins {
         self.compare_query(Query::Levels(item));
         self.compare_query(Query::Copy { item, shard: ShardId((item.home.0 + 1) % SHARDS) });
         self.agree(item, |it| (it.item_by_number(item.home, item.item), it.copy_pause(item)));
+        self.agree(item, |it| it.distribution_of(item));
         self.agree(item, |it| (it.is_deleted(item), it.needs_held_units(item, 2)));
         self.agree(item, |it| (it.use_of(item), it.draw_of(item).map(facts_of_draw)));
         let stored = self.running.items.get(&(item.home, item.item)).expect("a listed item");
@@ -316,6 +319,9 @@ impl Twins {
         let old = self.past.iter().step_by(self.past.len() / RECENT + 1);
         for command in self.past.iter().rev().take(RECENT).chain(old) {
             self.agree(command, |it| it.precheck(command));
+            self.agree(command, |it| {
+                it.lack_of(command, &Refusal::InsufficientStock { available: 0 })
+            });
             if let Some(place) = command.placing() {
                 self.agree(command, |it| it.given_back(place));
                 self.agree(command, |it| {

@@ -57,6 +57,7 @@ impl Market {
             report,
             reason: String::new(),
             shipped_elsewhere: None,
+            promised_elsewhere: None,
         };
         self.at_home(goods, Command::Count(count));
     }

@@ -49,7 +49,12 @@ impl SalePlacer<'_> {
 fn needs_of(ledgers: &[Ledger], order: &CartOrder) -> Vec<Place> {
     let given = given_back(ledgers, &order.cart);
     let need = |line: &Place| {
-        let (given, mut need) = (given.iter().filter(|(it, _)| it.name == line.name), line.clone());
+        // Units that go back to another region's bucket do not serve the line.
+        let site = ledgers.iter().find_map(|ledger| ledger.site_of(line));
+        let serves = |hold: &HoldView| {
+            hold.name == line.name && site.is_none_or(|(it, _)| it.bucket.bucket == hold.id.bucket)
+        };
+        let (given, mut need) = (given.iter().filter(|(it, _)| serves(it)), line.clone());
         if let Some(ids) = line.options.named_seats() {
             let kept: BTreeSet<_> = given.flat_map(|(it, _)| seats_of(it)).collect_tree();
             let seats: Vec<_> =

@@ -25,8 +25,8 @@ use holdfast_ledger::shop::paid::{
 };
 pub use holdfast_ledger::shop::paid::{PaidSale, PredecessorName, SalePredecessor};
 use holdfast_ledger::{
-    Answer, Command, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place, RecordRefund,
-    Refusal, ShardId,
+    Answer, Command, Found, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place, Query,
+    RecordRefund, Refusal, ShardId,
 };
 
 pub(super) use self::history::fetch_filed;
@@ -34,7 +34,7 @@ use self::history::recall_for;
 use self::placing::SalePlacer;
 pub use self::report::{SalesReport, UnfitSale, WarnedRows};
 use self::spellings::ItemSpellings;
-use super::pause::{apply_command, open_book};
+use super::pause::{apply_command, home_of, open_book};
 use crate::http::describe_refusal;
 
 /// The longest chain of lost exchanges that each depend on a later row. The rest is listed.
@@ -203,8 +203,11 @@ impl SalesWork<'_> {
         self.found.repaired.extend(lost.replaces);
     }
 
-    fn warn(&mut self, ledgers: &[Ledger], sale: &PaidSale, warnings: &[RowWarning]) {
-        let (ledgers, warned) = (WithFiled(ledgers, self.filed), &mut self.report.warned);
+    fn warn(&mut self, shards: &[Ledger], sale: &PaidSale, warnings: &[RowWarning]) {
+        let (ledgers, warned) = (WithFiled(shards, self.filed), &mut self.report.warned);
+        if sale.lacks_region() && has_several_regions(shards, &sale.scope.name) {
+            warned.without_region.push(sale.row);
+        }
         for warning in warnings {
             match warning {
                 RowWarning::Undated => warned.undated.push(sale.row),
@@ -225,6 +228,12 @@ impl SalesWork<'_> {
 fn unshipped_of(sale: &PaidSale, holds: &[HoldId]) -> impl Iterator<Item = (HoldId, u64)> {
     let unshipped = sale.quantity.saturating_sub(sale.shipped);
     holds.iter().filter(|_| sale.shipped > 0).map(move |id| (*id, unshipped))
+}
+
+fn has_several_regions(ledgers: &[Ledger], name: &ItemName) -> bool {
+    let home = &ledgers[usize::from(home_of(ledgers, name).0)];
+    let found = home.run_query(&Query::Item(name.clone()));
+    matches!(found, Found::Item(item) if item.regions.len() > 1)
 }
 
 fn item_and_parts(ledgers: Shards<'_>, name: &ItemName) -> Vec<ItemName> {

@@ -103,6 +103,12 @@ impl<'a> SalePlacer<'a> {
 
     /// Explains a refusal. For a seat it names the other buyer, whom the operator has to call.
     fn explain(&self, refusal: Refusal, shard: ShardId, name: &ItemName) -> String {
+        let is_dry = matches!(refusal, Refusal::InsufficientStock { .. } | Refusal::SoldOut { .. });
+        if is_dry && self.has_floors(name) {
+            return "its region cannot get so many units. Other regions' floors may keep them: \
+                    lower those with `holdfast item regions`, and record the sale again"
+                .to_owned();
+        }
         let Refusal::UnitsTaken { units, .. } = &refusal else { return describe_refusal(refusal) };
         let ledger = &self.ledgers[usize::from(shard.0)];
         let holder = |seat: &String| match ledger.hold_of_unit(name.borrowed(), seat) {
@@ -113,6 +119,12 @@ impl<'a> SalePlacer<'a> {
             Ok(None) | Err(_) => format!("seat {seat} is blocked"),
         };
         units.iter().map(holder).collect::<Vec<_>>().join("; ")
+    }
+
+    fn has_floors(&self, name: &ItemName) -> bool {
+        let home = &self.ledgers[usize::from(Homes::among(self.ledgers).of(name.borrowed()).0)];
+        let Found::Item(view) = home.run_query(&Query::Item(name.clone())) else { return false };
+        view.regions.len() > 1 && view.regions.values().any(|plan| plan.floor > 0)
     }
 
     /// Finds the item and the bucket that owns a key.

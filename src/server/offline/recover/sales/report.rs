@@ -40,6 +40,8 @@ pub struct WarnedRows {
     pub misspelt: Vec<usize>,
     /// Their bundles were recorded with the present parts, because no row shows the real ones.
     pub assumed_parts: Vec<usize>,
+    /// They name no region, and were booked to the default one of an item that has several.
+    pub without_region: Vec<usize>,
 }
 
 fn without_empty_lists<S: serde::Serializer>(rows: &WarnedRows, out: S) -> Result<S::Ok, S::Error> {

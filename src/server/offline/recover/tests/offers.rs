@@ -53,8 +53,14 @@ fn queue(ledgers: &mut [Ledger], buyers: usize) {
 
 fn restock(ledgers: &mut [Ledger], units: u64) {
     let (key, reason) = ("more".to_owned(), "restock".to_owned());
-    let adjust =
-        Adjust { name: item_on(HOME), key, change: Change::Raise(units), reason, only_free: false };
+    let adjust = Adjust {
+        name: item_on(HOME),
+        key,
+        change: Change::Raise(units),
+        reason,
+        only_free: false,
+        protect: None,
+    };
     apply_command(ledgers, HOME, Command::Adjust(adjust));
 }
 

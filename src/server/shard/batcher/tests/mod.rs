@@ -190,5 +190,6 @@ fn lower(key: &str, units: u64) -> Command {
         change,
         reason: String::new(),
         only_free: false,
+        protect: None,
     })
 }

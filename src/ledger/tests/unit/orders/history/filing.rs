@@ -257,6 +257,7 @@ impl FilingShop {
             report,
             reason,
             shipped_elsewhere: None,
+            promised_elsewhere: None,
         })
     }
 

@@ -1,0 +1,85 @@
+//! Lets the change of a paid order borrow before it is refused, because a shop refunds on that.
+//!
+//! The ledger stores a final change's refusal for a dry bucket only if the change names the line as
+//! exhausted (`ledger/command/change_order.rs`). So the change waits like a placement, and is
+//! repeated with that finding. Under schema version 9 its first refusal lasts, and the stock is
+//! pulled before it is submitted.
+
+use std::sync::Arc;
+
+use holdfast_ledger::{
+    Answer, BucketId, ChangeOrder, Command, NameRef, Precheck, Refusal, ShardId,
+};
+
+use super::exchange::StockExchange;
+use super::waiters::WaiterNotice;
+use crate::raft::PackedCommand;
+use crate::runtime::{self, Instant};
+use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
+
+impl StockExchange {
+    /// Replaces the refusal of a change whose line could not borrow in time by a retryable one.
+    pub(super) fn unless_change(&self, addressed: &Addressed, refusal: Reply) -> Reply {
+        if change_in(&addressed.statement).is_none() || !self.has_v10_rules(addressed.shard) {
+            return refusal;
+        }
+        Reply { outcome: Outcome::Answered(Answer::Refused(Refusal::StockMoving)), ..refusal }
+    }
+
+    fn has_v10_rules(&self, shard: ShardId) -> bool {
+        self.router.shard(shard).is_some_and(|it| it.replica.read().ledger.has_v10_rules())
+    }
+
+    /// Pulls the stock of final changes before they are submitted, under schema version 9.
+    pub(crate) async fn supply_final_changes(
+        self: &Arc<Self>,
+        statements: &[Addressed],
+        deadline: Instant,
+    ) {
+        let mut arrived = None;
+        for Addressed { shard, statement, .. } in statements {
+            if let Some(change) = change_in(statement)
+                && change.is_final
+                && !self.router.directory.is_empty()
+                && self.router.leads(*shard)
+                && !self.has_v10_rules(*shard)
+            {
+                let arrived = *arrived.get_or_insert_with(runtime::now);
+                let most = self.waiters.limits.wait_max.min(time_between(arrived, deadline) / 2);
+                let supply = async { while self.supply(*shard, change).await == Some(true) {} };
+                runtime::timeout_at(arrived + most, Box::pin(supply)).await.ok();
+            }
+        }
+    }
+
+    /// Waits for the first line of a change whose bucket is dry. Returns whether units arrived.
+    async fn supply(self: &Arc<Self>, shard: ShardId, change: &ChangeOrder) -> Option<bool> {
+        let plain = ChangeOrder { is_final: false, ..change.clone() };
+        let plain = Command::ChangeOrder(Box::new(plain));
+        let precheck = self.router.shard(shard)?.replica.read().ledger.precheck(&plain);
+        let Precheck::Answer(Answer::Refused(why)) = precheck else { return None };
+        let (Refusal::InsufficientStock { .. }, Some(item)) = why.cause() else { return None };
+        let layout = self.router.directory.named(NameRef { tenant: &change.tenant, item })?;
+        let bucket = layout.bucket(BucketId(0));
+        let more = self.local_level(shard, bucket)?.free + 1;
+        let mut wait = self.waiters.wait(bucket, more, self.ledger_time(shard), runtime::now())?;
+        if wait.begins_pull {
+            runtime::spawn(Arc::clone(self).pull_for(shard, layout, bucket));
+        }
+        Some(wait.notice().await? == WaiterNotice::Retry)
+    }
+}
+
+/// Returns a final change with the finding that no bucket can help the line of its `refusal`.
+pub(super) fn as_exhausted(addressed: &Addressed, refusal: &Refusal) -> Option<Addressed> {
+    let change = change_in(&addressed.statement).filter(|change| change.is_final)?;
+    let exhausted = ChangeOrder { exhausted: Some(refusal.dry_line()?), ..change.clone() };
+    let statement = Command::ChangeOrder(Box::new(exhausted)).into();
+    Some(Addressed { statement, ..addressed.clone() })
+}
+
+fn change_in(statement: &Statement) -> Option<&ChangeOrder> {
+    let Statement::Command(PackedCommand::Other(command)) = statement else { return None };
+    let Command::ChangeOrder(change) = &**command else { return None };
+    Some(change)
+}
