@@ -11,7 +11,7 @@ use crate::with_ledger::{holdfast, json as run, shop};
 
 const CREATE: &str = "item create x --total 40 --region eu=20:5 --region us=20:7";
 
-fn with_node(test: impl FnOnce(&str)) {
+pub(crate) fn with_node(test: impl FnOnce(&str)) {
     let tmp = tempfile::tempdir().expect("a directory");
     let mut node = DevNode::start(dev(tmp.path()).arg("--shop"));
     test(&node.line());
@@ -26,7 +26,8 @@ fn collapse_shows_its_plan_brings_the_stock_home_and_can_be_repeated() {
         let place = "hold place x --buyer ann --region us --quantity 2 --key k";
         let hold = run(url, place, 0);
         let plan = stderr(url, "item collapse x --dry-run", 0);
-        for part in ["eu=5, us=7", "held units (2 now)", "confirmed late", "final"] {
+        let effects = ["held units (2 now)", "1 unpaid single hold (1 held", "early ticket"];
+        for part in effects.into_iter().chain(["eu=5, us=7", "confirmed late", "final"]) {
             assert!(plan.contains(part), "{part}: {plan}");
         }
         assert_eq!(run(url, "item get x", 0)["collapsed"], Value::Null);
@@ -39,7 +40,7 @@ fn collapse_shows_its_plan_brings_the_stock_home_and_can_be_repeated() {
         assert!(chart.contains("1 dormant") && !chart.contains("0 dormant"), "{chart}");
         assert_eq!(run(url, "item get x", 0)["layout"]["buckets"][1]["dormant"], true);
         assert_eq!(run(url, place, 0)["id"], hold["id"]);
-        assert!(stderr(url, CREATE, 0).contains("exists already"));
+        assert!(stderr(url, CREATE, 0).contains("is collapsed and has no floors"));
         assert_eq!(stderr(url, "item create set --total 1 --includes x", 0), "");
         for flags in ["eu=20:1", "eu=20:1 --dry-run", "eu=20 --set uk=0 --dry-run"] {
             let refusal = stderr(url, &format!("item regions x --set us=20 --set {flags}"), 1);
@@ -155,14 +156,15 @@ fn collapse_succeeds_only_once_all_shards_know_and_the_stock_is_home() {
         answer(200, &layout.to_string())
     };
     let collapse = |steps: Vec<Step>, flags: &str, code| {
-        let plan = [layout(0, 9), answer(200, &item)];
+        let no_holds = || answer(200, r#"{"holds": []}"#);
+        let plan = [layout(0, 9), answer(200, &item), no_holds(), no_holds()];
         let node = Scripted::start(plan.into_iter().chain(steps).collect());
         (stderr(&node.url(), &format!("item collapse x {flags}"), code), node.got().len())
     };
     let election = || problem(503, "not-serving");
     let mut steps = vec![Step::Break, answer(202, &item), election(), answer(200, &item)];
     steps.extend([layout(0, 9), election(), layout(9, 0), layout(0, 0)]);
-    assert_eq!(collapse(steps, "--yes", 0).1, 10);
+    assert_eq!(collapse(steps, "--yes", 0).1, 12);
     let lagging = (0..99).map(|_| answer(202, &item)).collect();
     assert!(collapse(lagging, "--timeout-ms 1500", 3).0.contains("has not reached all"));
     let stuck = [answer(200, &item)].into_iter().chain((0..99).map(|_| layout(4, 0))).collect();

@@ -6,6 +6,7 @@ mod count_sheet;
 mod deliveries;
 mod dev;
 mod endings;
+mod floors;
 mod hall;
 mod import;
 mod item_kinds;

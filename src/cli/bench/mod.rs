@@ -166,6 +166,9 @@ pub(super) struct Bench {
     /// assigned round-robin.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
     regions: u16,
+    /// Keep those regions on the item's home shard.
+    #[arg(long, requires = "regions", conflicts_with = "buckets")]
+    local_regions: bool,
     /// With several buckets or items, send placements to all nodes instead of to the leaders.
     #[arg(long)]
     any_node: bool,

@@ -167,7 +167,10 @@ pub(super) fn describe_run(bench: &Bench) -> String {
     if bench.is_spread() {
         text += &format!(
             ", {} of {}",
-            counted(bench.regions.into(), "region"),
+            counted(
+                bench.regions.into(),
+                if bench.local_regions { "local region" } else { "region" }
+            ),
             counted(bench.buckets.into(), "bucket")
         );
     }

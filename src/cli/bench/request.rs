@@ -97,8 +97,11 @@ impl RequestWriter {
         } else {
             Purchase::of(first, Selection::any(1), buyer)
         };
-        let has_region = self.regions > 1 && !self.goods.uses_orders();
-        purchase.region = has_region.then(|| format!("r{}", self.region_at(number)));
+        let region = (self.regions > 1).then(|| format!("r{}", self.region_at(number)));
+        match purchase.lines.first_mut() {
+            Some(line) => line.region = region,
+            None => purchase.region = region,
+        }
         purchase.ttl_ms = Some(TTL_MS);
         let lines = self.goods.lines(number, self.items).into_iter();
         lines.fold(purchase, |all, at| all.with_line(item_name(&self.item, at), Selection::any(1)))

@@ -39,6 +39,10 @@ pub(crate) struct AdjustArgs {
     /// regions.
     #[arg(long, value_name = "NAME", conflicts_with = "set_total")]
     region: Option<String>,
+    /// With a positive --delta and --region: raise the region's floor over the new units, so that
+    /// no other region can buy them.
+    #[arg(long, requires_all = ["delta", "region"], conflicts_with = "only_free")]
+    protect: bool,
     /// The new total. Requires --if-match.
     #[arg(long, value_name = "UNITS", value_parser = total_units, requires = "if_match",
             allow_negative_numbers = true)]
@@ -98,6 +102,7 @@ impl ShelfCountArgs {
             delta: None,
             only_free: false,
             region: None,
+            protect: false,
             set_total: None,
             on_hand: Some(on_hand),
             shipped,
@@ -115,16 +120,19 @@ impl AdjustArgs {
         if self.only_free && self.delta >= Some(0) {
             return Err(CliError::Usage("--only-free needs a negative --delta".to_owned()));
         }
+        if self.protect && self.delta <= Some(0) {
+            return Err(CliError::Usage("--protect needs a positive --delta".to_owned()));
+        }
         note_barcode("--delta", self.delta, console);
         note_barcode("--set-total", self.set_total.map(u64::cast_signed), console);
         note_barcode("--on-hand", self.on_hand, console);
         note_barcode("--allowance", self.allowance, console);
-        let AdjustArgs { on_hand, shipped, allowance, only_free, .. } = self;
+        let AdjustArgs { on_hand, shipped, allowance, only_free, protect, .. } = self;
         let AdjustArgs { item, delta, region, set_total, if_match, reason, key, .. } = self;
         let body = without_nulls(json!({
             "delta": delta, "region": region, "set_total": set_total, "reason": reason,
             "on_hand": on_hand, "shipped": shipped, "allowance": allowance,
-            "only_free": only_free.then_some(true),
+            "only_free": only_free.then_some(true), "protect": protect.then_some(true),
         }));
         let (key, path) = (key.or_fresh(client), item_path(&item, "/adjustments"));
         let deadline = client.deadline();
@@ -143,6 +151,12 @@ impl AdjustArgs {
                 let parts = decode_item(&body).map(parts_of).unwrap_or_default();
                 if let Some(note) = unchanged_parts(&item, &parts) {
                     print_note(&note, console);
+                }
+                if decode_item(&body).is_ok_and(|it| it.collapsed && it.short > Some(0)) {
+                    print_note(UNMARKED_SHORTAGE, console);
+                }
+                if let Some(units @ 1..) = delta.filter(|_| !protect) {
+                    note_open_delivery(&body, region.as_deref(), units, console);
                 }
                 return Ok(body);
             }
@@ -179,6 +193,28 @@ impl AdjustArgs {
         }
         Ok(())
     }
+}
+
+const UNMARKED_SHORTAGE: &str = "the item is short, and no missing unit sells again. Sales in its \
+    dormant buckets are never marked `short`, so the packing list can promise more than the shelf \
+    has";
+
+/// Says that a delivery has not raised its region's floor.
+fn note_open_delivery(item: &Value, region: Option<&str>, units: i64, console: Console) {
+    let Some(item) = decode_item(item).ok().filter(|it| it.regions.len() > 1 && !it.collapsed)
+    else {
+        return;
+    };
+    let Some((name, plan)) = region.and_then(|name| item.regions.get_key_value(name)) else {
+        return;
+    };
+    console.message(&format!(
+        "warning: the floor of {name:?} stays at {}, and does not cover the new units: other \
+         regions can buy all {units}. --protect raises the floor with a delivery, and `holdfast \
+         item regions {} --set …` raises it now",
+        plan.floor,
+        shell_quote(&item.item)
+    ));
 }
 
 /// Rewords the refusal of an outdated count, which the new revision alone must not repair.

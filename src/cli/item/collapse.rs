@@ -1,18 +1,25 @@
 //! `holdfast item collapse`: shows the plan, collapses a spread item, and follows its stock home.
 
+use std::fmt;
+
 use clap::Args;
-use holdfast_client::Client;
-use holdfast_client::api::ItemLayout;
+use holdfast_client::api::{ItemLayout, LIST_LIMIT_MAX};
+use holdfast_client::{Client, path_segment};
+use holdfast_ledger::{BucketId, HoldId};
 use holdfast_server::runtime::{now, sleep};
 use serde_json::Value;
 
 use super::layout::{self, LayoutChart};
 use super::mode;
 use crate::output::advice::shell_quote;
-use crate::output::{Console, escape_controls, progress, prompt, width};
-use crate::request::repeatable;
+use crate::output::format::counted;
+use crate::output::{Console, escape_controls, list_in, progress, prompt, width};
+use crate::request::{next_cursor, repeatable};
 use crate::response::decode;
 use crate::{CliError, with_wait_notice};
+
+/// The most pages of holds in one state that the plan reads: a few seconds.
+const PAGES_MAX: usize = 100;
 
 #[derive(Debug, Args)]
 pub(crate) struct CollapseArgs {
@@ -36,7 +43,9 @@ impl CollapseArgs {
         } else if before.is_collapsed {
             console.message(&format!("{item:?} is collapsed already"));
         } else {
-            console.message(&escape_controls(&plan(&before.layout)));
+            let unpaid =
+                with_wait_notice(console, Box::pin(UnpaidHolds::count(client, item))).await?;
+            console.message(&escape_controls(&plan(&before.layout, unpaid)));
         }
         if is_sole || self.dry_run {
             before.print(console);
@@ -56,16 +65,22 @@ impl CollapseArgs {
     }
 }
 
-pub(super) fn spread_note(item: &str) -> String {
+/// Names the limits of an item that has several buckets.
+pub(super) fn spread_note(item: &str, has_local_regions: bool) -> String {
+    let of_orders = if has_local_regions {
+        ""
+    } else {
+        " An order with it has at most 32 lines, and cannot be edited or confirmed late, and no \
+         change or exchange can add it, unless it is created with --local-regions."
+    };
     format!(
-        "a spread item cannot be counted or have a waiting list. An order with it has at most 32 \
-         lines, and cannot be edited or confirmed late, and no change or exchange can add it. \
-         After the sale, `holdfast item collapse {}` ends these limits",
+        "a spread item cannot be counted or have a waiting list.{of_orders} After the sale, \
+         `holdfast item collapse {}` ends these limits",
         shell_quote(item)
     )
 }
 
-fn plan(layout: &ItemLayout) -> String {
+fn plan(layout: &ItemLayout, unpaid: UnpaidHolds) -> String {
     let held: u64 = layout.buckets.iter().filter(|it| it.id != 0).map(|it| it.held).sum();
     let floors = layout.regions.iter().filter(|(_, region)| region.floor > 0);
     let floors = Vec::from_iter(floors.map(|(name, region)| format!("{name}={}", region.floor)));
@@ -78,11 +93,66 @@ fn plan(layout: &ItemLayout) -> String {
          - Bucket 0 takes all new holds. The others become dormant, and send it their free units \
          ({} now).\n\
          - Their held units ({held} now) can be paid in time, but not edited or confirmed late.\n\
-         - A count must wait until their sales have shipped. --delta always works.\n{floors}\
+         - That affects {unpaid}, whose late payment must be refunded.\n\
+         - Their sales cannot be exchanged by themselves, so an early ticket cannot be passed on \
+         to another buyer.\n{floors}\
          - This is final: the item cannot be spread again.",
         layout.item,
         units_away(layout)
     )
+}
+
+/// The single holds outside bucket 0 that a buyer could still pay.
+#[derive(Debug, Clone, Copy, Default)]
+struct UnpaidHolds {
+    held: usize,
+    expired: usize,
+    /// Whether the item has more holds than were read.
+    is_partial: bool,
+}
+
+impl UnpaidHolds {
+    async fn count(client: &Client, item: &str) -> Result<UnpaidHolds, CliError> {
+        let mut unpaid = UnpaidHolds::default();
+        unpaid.held = unpaid.count_state(client, item, "held").await?;
+        unpaid.expired = unpaid.count_state(client, item, "expired").await?;
+        Ok(unpaid)
+    }
+
+    async fn count_state(
+        &mut self,
+        client: &Client,
+        item: &str,
+        state: &str,
+    ) -> Result<usize, CliError> {
+        let (mut count, mut cursor) = (0, String::new());
+        for _ in 0..PAGES_MAX {
+            let query = format!("item={}&state={state}&limit={LIST_LIMIT_MAX}", path_segment(item));
+            let page = client.get(&format!("/v1/holds?{query}{cursor}")).await?.body;
+            count += list_in(&page).iter().filter(|hold| is_single_elsewhere(hold)).count();
+            let Some(next) = next_cursor(&page) else { return Ok(count) };
+            cursor = format!("&cursor={}", path_segment(&next));
+        }
+        self.is_partial = true;
+        Ok(count)
+    }
+}
+
+impl fmt::Display for UnpaidHolds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let UnpaidHolds { held, expired, is_partial } = *self;
+        let least = if is_partial { "at least " } else { "" };
+        let all = counted(held + expired, "unpaid single hold");
+        write!(f, "{least}{all} ({held} held, {expired} expired)")
+    }
+}
+
+/// Returns whether a listed hold is neither a cart nor a line, and is in another bucket than 0.
+fn is_single_elsewhere(hold: &Value) -> bool {
+    let id = hold["id"].as_str().and_then(|id| id.parse::<HoldId>().ok());
+    id.is_some_and(|id| id.bucket != BucketId(0))
+        && hold["cart"].is_null()
+        && hold["lines"].is_null()
 }
 
 /// Returns the free units that have not reached bucket 0.

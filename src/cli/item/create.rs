@@ -16,7 +16,7 @@ use super::collapse::spread_note;
 use super::includes::spelled;
 use super::outline::{ForcedPause, decode_item, is_spread};
 use super::rules::RuleArgs;
-use super::{find, layout, mode};
+use super::{find, floors, layout, mode};
 use crate::CliError;
 use crate::link::regions::links_of;
 use crate::output::advice::shell_quote;
@@ -107,7 +107,14 @@ async fn create(
             if let Some(message) = difference(item, &requested, &found, total, is_distinct)? {
                 return Err(CliError::Broken(message));
             }
-            console.message(&format!("{item} exists already, as asked: nothing was changed"));
+            if has_floors(&requested) && decode_item(&found)?.collapsed {
+                console.message(&format!(
+                    "warning: {item} exists already, but is collapsed and has no floors: nothing \
+                     was changed. For floors, create an item under a new name"
+                ));
+            } else {
+                console.message(&format!("{item} exists already, as asked: nothing was changed"));
+            }
             return Ok(found);
         }
         None => {}
@@ -122,10 +129,23 @@ async fn create(
             "note: another client created {item} at the same time; your rules now apply"
         ));
     }
-    if decode_item(&made.body).is_ok_and(|made| is_spread(&made)) {
-        console.message(&format!("note: {}", spread_note(item)));
+    if let Some(made) = decode_item(&made.body).ok().filter(is_spread) {
+        console.message(&format!("note: {}", spread_note(item, made.local_regions)));
     }
-    Box::pin(mode::on_every_shard(client, made, put)).await
+    let created = Box::pin(mode::on_every_shard(client, made, put)).await?;
+    // The item is stored, so a failure of this read must not fail the command.
+    if has_floors(&requested)
+        && let Ok(body) = layout::read(client, item).await
+    {
+        let filled = Box::pin(floors::await_filled(client, body)).await?;
+        floors::warn_of_unfilled(&decode(&filled)?, console);
+    }
+    Ok(created)
+}
+
+fn has_floors(requested: &Value) -> bool {
+    let regions = requested["regions"].as_object().into_iter().flatten();
+    regions.filter_map(|(_, region)| region["floor"].as_u64()).any(|floor| floor > 0)
 }
 
 async fn has_sections(client: &Client, item: &str) -> Result<bool, CallError> {
@@ -197,6 +217,10 @@ fn difference(
         let (flag, does) = if has.ships { ("--no-shipping", "") } else { ("--shipping", "never ") };
         all.lines.push(format!("{flag}: it {does}ships"));
         set.push_str(&format!(" {flag}"));
+    }
+    if let Some(wanted) = wanted.local_regions.filter(|wanted| *wanted != has.local_regions) {
+        all.add("--local-regions", &wanted.to_string(), Some(&json!(has.local_regions)));
+        set.push_str(&format!(" --local-regions={wanted}"));
     }
     set.extend(requested.get("includes").and_then(|_| compare_parts(&wanted, &has, &mut all)));
     set.extend(compare_retention(&wanted, &has, &mut all));

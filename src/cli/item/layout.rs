@@ -12,8 +12,8 @@ use http::Method;
 use serde_json::{Map, Value, json};
 
 use super::collapse::spread_note;
-use super::outline::is_collapsed;
-use super::{ItemArg, mode};
+use super::outline::{find_item, is_collapsed};
+use super::{ItemArg, floors, mode};
 use crate::CliError;
 use crate::output::advice::shell_quote;
 use crate::output::progress::spinner;
@@ -59,7 +59,8 @@ pub(crate) enum LayoutVerb {
     /// Show an item's regions, or change them.
     ///
     /// A quota is a region's initial stock, not a cap: a sold-out region takes stock that other
-    /// regions have above their floors. A floor is the stock that other regions cannot take.
+    /// regions have above their floors. A floor is the stock that other regions cannot take. It
+    /// counts the region's held and sold units, and is filled from the others' free ones.
     ///
     /// A change must list every region. An existing region keeps its buckets, and its floor unless
     /// one is given. Quota 0 closes a region, and a new name opens one.
@@ -148,10 +149,7 @@ impl LayoutVerb {
             }
             LayoutVerb::Regions { item, set, dry_run, if_match } => {
                 if set.is_empty() {
-                    let regions = read(client, &item).await?["regions"].clone();
-                    let stock = decode(&regions)?;
-                    console.data(&regions, || regions_table(stock));
-                    return Ok(());
+                    return print_regions(read(client, &item).await?, console);
                 }
                 let changing = change(client, console, &item, set, dry_run, if_match);
                 repeatable(Box::pin(changing)).await??;
@@ -215,8 +213,10 @@ async fn change(
     let tail = if dry_run { "/layout?dry_run=true" } else { "/layout" };
     let path = item_path(item, tail);
     let sent = client.put_if_match(&path, &body, revision, client.deadline()).await?;
-    if regions.keys().any(|name| !layout.regions.contains_key(name)) {
-        console.message(&format!("note: {}", spread_note(item)));
+    if regions.keys().any(|name| !layout.regions.contains_key(name))
+        && let Ok(Some(found)) = find_item(client, item).await
+    {
+        console.message(&format!("note: {}", spread_note(item, found.local_regions)));
     }
     for (name, was) in &layout.regions {
         let is_closing = !was.closed && regions.get(name).is_some_and(|it| it["quota"] == 0);
@@ -233,10 +233,25 @@ async fn change(
         }
     }
     let body = if sent.status == 202 { follow(client, item, &sent.body).await? } else { sent.body };
-    match dry_run {
-        true => console.object(&body),
-        false => LayoutChart { layout: decode(&body)?, body, is_collapsed }.print(console),
+    if dry_run {
+        console.object(&body);
+        return Ok(());
     }
+    let body = floors::await_filled(client, body).await?;
+    let layout = decode(&body)?;
+    floors::warn_of_unfilled(&layout, console);
+    LayoutChart { layout, body, is_collapsed }.print(console);
+    Ok(())
+}
+
+/// Prints the regions of a layout, each with the part of its floor that is not filled.
+fn print_regions(mut body: Value, console: Console) -> Result<(), CliError> {
+    let layout: ItemLayout = decode(&body)?;
+    for (name, region) in layout.regions.iter().filter(|(_, it)| floors::unfilled(it) > 0) {
+        body["regions"][name]["unfilled"] = floors::unfilled(region).into();
+    }
+    console.data(&body["regions"], || regions_table(&layout.regions));
+    floors::warn_of_unfilled(&layout, console);
     Ok(())
 }
 
@@ -302,15 +317,19 @@ fn buckets_table(buckets: &[BucketLevel], is_collapsed: bool) -> Table {
     table
 }
 
-fn regions_table(regions: BTreeMap<String, RegionStock>) -> Table {
-    let columns = ["region", "quota", "floor", "buckets", "closed", "sold", "held", "free"];
+fn regions_table(regions: &BTreeMap<String, RegionStock>) -> Table {
+    let has_unfilled = regions.values().any(|one| floors::unfilled(one) > 0);
+    let mut columns = vec!["region", "quota", "floor", "buckets", "closed", "sold", "held", "free"];
+    columns.extend(has_unfilled.then_some("floor unfilled"));
     let mut table = table(&columns);
     for (name, one) in regions {
         let closed = if one.closed { "yes" } else { "no" }.to_owned();
         let [quota, floor, buckets, sold, held, free] =
             [one.quota, one.floor, one.buckets.into(), one.sold, one.held, one.available]
                 .map(|it| it.to_string());
-        table.add_row([name, quota, floor, buckets, closed, sold, held, free]);
+        let unfilled = has_unfilled.then(|| floors::unfilled(one).to_string());
+        let cells = [name.clone(), quota, floor, buckets, closed, sold, held, free];
+        table.add_row(cells.into_iter().chain(unfilled));
     }
     table
 }

@@ -8,6 +8,7 @@ mod delivery;
 mod draw;
 mod ending;
 mod export;
+mod floors;
 mod import;
 pub(super) mod includes;
 mod layout;

@@ -63,6 +63,11 @@ pub(crate) struct RuleArgs {
     /// Undo --no-shipping.
     #[arg(long, conflicts_with = "no_shipping")]
     shipping: bool,
+    /// Keep all regions on the item's home shard, each in one bucket. Orders then place, edit and
+    /// change its lines like any other. Buckets never move, so give it before the regions exist.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
+        default_missing_value = "true")]
+    local_regions: Option<bool>,
     /// Attach your own metadata (repeatable).
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     metadata: Vec<(String, String)>,
@@ -132,6 +137,9 @@ impl RuleArgs {
         if self.shipping || self.no_shipping {
             definition.insert("ships".to_owned(), json!(self.shipping));
         }
+        if let Some(is_local) = self.local_regions {
+            definition.insert("local_regions".to_owned(), json!(is_local));
+        }
         if let Some(required) = self.buyer_required {
             definition.insert("buyer_required".to_owned(), json!(required));
         }
@@ -195,6 +203,7 @@ mod tests {
             sold_retention: None,
             no_shipping: false,
             shipping: false,
+            local_regions: None,
             metadata: vec![("a".into(), "b".into())],
         };
         let mut body = Map::new();

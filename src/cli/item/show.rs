@@ -41,7 +41,7 @@ pub(super) async fn list(client: &Client, console: Console) -> Result<(), CliErr
     console.data(&list, || {
         let mut columns = vec!["item", "state", "total", "limit_per_buyer", "revision"];
         columns.extend(present(&items, &["on_hand", "allowance", "short", "shipped", "includes"]));
-        columns.extend(present(&items, &["sold_retention", "ships", "collapsed"]));
+        columns.extend(present(&items, &["sold_retention", "ships", "collapsed", "local_regions"]));
         rows(&items, &columns)
     });
     if next_cursor(&list).is_some() {

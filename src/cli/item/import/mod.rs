@@ -135,7 +135,9 @@ impl ImportArgs {
         let mut notes = run.notes.take();
         notes.extend(sheet.rows.iter().find_map(lifetime_note));
         let first_spread = run.spread_rows.take().into_iter().min();
-        notes.extend(first_spread.map(|row| (row, format!("row {row}: {}", spread_note("ITEM")))));
+        notes.extend(
+            first_spread.map(|row| (row, format!("row {row}: {}", spread_note("ITEM", false)))),
+        );
         notes.sort_by_key(|(row, _)| *row);
         let print = |note: &String| print_note(note, console);
         report.notes.extend(notes.into_iter().map(|(_, note)| note).inspect(print));
