@@ -39,6 +39,7 @@ mod movements;
 mod on_request;
 mod orders;
 mod promises;
+mod regions;
 #[cfg(feature = "drills")]
 mod released;
 mod replacements;

@@ -3,8 +3,8 @@
 //! `tests/formats/backup-v5` has a base and a log file of a cluster with two shards and every kind
 //! of record. `backup-v5.json` has the answers of that cluster. [`make`] wrote both, with the first
 //! build that had backups. `backup-v6` adds the records of `shop.rs`, `backup-v7` those of
-//! `after_sale.rs` and `orders.rs`, and `backup-v8` those of `verdicts.rs`. Never regenerate them:
-//! users keep such files for years.
+//! `after_sale.rs` and `orders.rs`, `backup-v8` those of `verdicts.rs`, and `backup-v10` those of
+//! `regions.rs`. Never regenerate them: users keep such files for years.
 //! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once.
 
 use std::fs;
@@ -13,8 +13,8 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::{
-    add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, rights, sales,
-    shop, spread, start_sample, verdicts,
+    add_version_4_records, add_version_5_records, after_sale, ask, formats, orders, regions,
+    rights, sales, shop, spread, start_sample, verdicts,
 };
 use crate::access::{call, id_of};
 use crate::backup::{Job, checkpoint, exits, names_in, report_of, serve};
@@ -104,6 +104,7 @@ async fn make(name: &str) {
         Box::pin(after_sale::add_records(&fleet, round)).await;
         Box::pin(orders::add_records(&fleet, round)).await;
         Box::pin(verdicts::add_records(&fleet, round)).await;
+        Box::pin(regions::add_records(&fleet, round)).await;
         match round {
             0 => checkpoint(&fleet, SHARDS).await,
             1 => drop(exits(&fleet, "backup --to backup", 0)),
@@ -116,6 +117,7 @@ async fn make(name: &str) {
     let mut later = after_sale::note_reads(&fleet, ROUNDS, false).await;
     later.extend(orders::note_reads(&fleet, ROUNDS, false).await);
     later.extend(verdicts::note_reads(&fleet).await);
+    later.extend(regions::note_reads(&fleet, ROUNDS).await);
     reads.as_object_mut().expect("an object").extend(later);
     Job::follow(&fleet, "").await.stop().await;
     let mut restores = report_of(&fleet, "backup verify backup", 0)["restores"].take();
@@ -170,7 +172,7 @@ async fn backup_of_each_version_is_restored_to_its_known_contents() {
     std::os::unix::fs::symlink(formats().join(REOPENED), fleet.dir().join("backup"))
         .expect("a link");
     exits(&fleet, "backup verify backup", 0);
-    for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8", "backup-v9"] {
+    for name in ["backup-v5", "backup-v6", "backup-v7", "backup-v8", "backup-v9", "backup-v10"] {
         Box::pin(is_restored(name)).await;
     }
     Box::pin(spread::is_restored()).await;

@@ -13,6 +13,7 @@ mod changes;
 mod doors;
 mod history;
 pub(crate) mod orders;
+mod regions;
 pub(crate) mod regroup;
 pub(crate) mod sales;
 pub(crate) mod shop;
@@ -27,10 +28,10 @@ use crate::harness::{Fleet, Plan, SOON, holdfast, place_path, verb_path, wait_fo
 use serde_json::{Value, json};
 
 /// The newest schema version of this build.
-pub(crate) const NEWEST: u16 = 9;
+pub(crate) const NEWEST: u16 = 10;
 /// The data directories of one shard.
-pub(crate) const SAMPLES: [&str; 11] =
-    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9"];
+pub(crate) const SAMPLES: [&str; 12] =
+    ["v1", "v2", "v3", "v4", "v5", "v5-sales", "v6", "v6-growth", "v7", "v8", "v9", "v10"];
 /// The size of the zero blocks that packing omits, in bytes.
 const BLOCK: usize = 64;
 
@@ -233,6 +234,9 @@ pub(crate) async fn make(name: &str) {
         if version >= 9 {
             Box::pin(billing::add_records(&fleet, round)).await;
         }
+        if version >= 10 {
+            Box::pin(regions::add_records(&fleet, round)).await;
+        }
         if round == 0 {
             purge_log(&fleet).await;
         }
@@ -256,6 +260,9 @@ pub(crate) async fn make(name: &str) {
     }
     if version >= 9 {
         reads.extend(billing::note_reads(&fleet).await);
+    }
+    if version >= 10 {
+        reads.extend(regions::note_reads(&fleet, 2).await);
     }
     fleet.terminate(1);
     fleet.wait_exit(1, SOON).await;

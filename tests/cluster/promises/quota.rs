@@ -1,9 +1,18 @@
 //! A region's stock follows its quota, and no other region borrows the units of its floor.
+//! The cases of a shop are in `regions/`.
 
 use serde_json::{Value, json};
 
 use crate::harness::buckets::{buckets_of, layout, settled_audit, wait_spread};
 use crate::harness::{Fleet, Plan, SOON, wait_for};
+use crate::regions::{FLOOR_CASES, LOCAL_CASES};
+use crate::spread::{plan, run_cases};
+
+#[tokio::test]
+async fn floors_are_filled_and_local_regions_take_every_call_of_a_shop() {
+    let rounds = [(FLOOR_CASES, 2, false), (LOCAL_CASES, 2, false), (LOCAL_CASES, 1, true)];
+    run_cases(plan().shop().set("stock.transit_percent_max", 5), &rounds).await;
+}
 
 #[tokio::test]
 async fn regions_keep_their_floors_borrow_above_them_and_go_on_answering_when_closed() {

@@ -39,8 +39,11 @@ pub(crate) const CASES: &[(&str, OrderCase)] = cases![
     keys::each_region_keeps_its_limit_and_its_closing,
     keys::referred_attempt_counts_once,
     collapsed::last_unit_sells_and_is_waited_for,
-    collapsed::shelf_is_counted_once_the_old_sales_have_shipped,
-    collapsed::shelf_shows_dormant_tickets_as_shipped,
+    collapsed::shelf_is_counted_before_and_after_the_old_sales_ship,
+    collapsed::cancellations_cover_a_shortage_first,
+    collapsed::shelf_shows_dormant_tickets_as_promised,
+    collapsed::stale_condition_changes_nothing,
+    collapsed::late_confirm_borrows_until_the_collapse,
     collapsed::late_confirm_invites_a_retry_only_in_bucket_0,
 ];
 
@@ -103,12 +106,12 @@ impl Clerk<'_> {
     }
 
     /// Places a hold of one unit, unless `body` has a quantity.
-    async fn take(self, item: &str, key: &str, body: Value) -> Answer {
+    pub(crate) async fn take(self, item: &str, key: &str, body: Value) -> Answer {
         let body = with(json!({"quantity": 1}), body);
         self.submit(&place_line(item), key, body, json!({"op": "place", "item": item})).await
     }
 
-    async fn order(self, key: &str, body: Value) -> Answer {
+    pub(crate) async fn order(self, key: &str, body: Value) -> Answer {
         self.submit("POST /v1/orders", key, body, json!({"op": "order"})).await
     }
 
@@ -125,11 +128,16 @@ impl Clerk<'_> {
     }
 
     async fn report_shelf(self, item: &str, report: Value) -> Answer {
-        let figures = self.figures(item).await;
-        let (till, revision) = (Till::of(self.fleet, self.tenant), figures["revision"].to_string());
-        let count = till.call(&format!("POST /v1/items/{item}/adjustments"));
-        let count = count.key(&revision).header("If-Match", &revision).json(report);
-        Box::pin(count.to(self.fleet, self.node)).await
+        let till = Till::of(self.fleet, self.tenant);
+        // Stock that is still coming home defers the count, and its arrival outdates it.
+        Box::pin(wait_for("the count is judged", SOON, async || {
+            let revision = self.figures(item).await["revision"].to_string();
+            let count = till.call(&format!("POST /v1/items/{item}/adjustments"));
+            let count = count.key(&revision).header("If-Match", &revision).json(report.clone());
+            let answer = count.to(self.fleet, self.node).await;
+            if matches!(answer.status, 412 | 503) { Err(answer.text) } else { Ok(answer) }
+        }))
+        .await
     }
 }
 

@@ -1,0 +1,71 @@
+//! Items with several regions: their floors, and regions on the item's home shard.
+//!
+//! The cases share the cluster of `spread/`, and `promises/quota.rs` runs them.
+
+mod floor_model;
+mod floors;
+mod lasting;
+mod local;
+
+use serde_json::{Value, json};
+
+use crate::changes::clerk::{Clerk, says, units};
+use crate::changes::{OrderCase, cases};
+use crate::harness::Answer;
+use crate::homes::Till;
+use crate::orders::with;
+
+pub(crate) const FLOOR_CASES: &[(&str, OrderCase)] = cases![
+    floors::moved_quota_reaches_the_first_region,
+    floors::only_a_protected_delivery_stays_in_its_region,
+    floors::unknown_region_is_refused_with_advice,
+];
+
+/// These cases need `--shop`.
+pub(crate) const LOCAL_CASES: &[(&str, OrderCase)] = cases![
+    local::all_buckets_stay_at_home,
+    local::line_borrows_through_every_door,
+    local::final_change_is_refused_only_at_the_other_floor,
+    local::late_payment_borrows,
+    local::two_regions_of_one_order_share_the_last_units,
+    local::choice_borrows_before_it_passes_over_an_item,
+    local::limit_counts_in_each_region_and_a_part_across_all,
+    local::orders_stay_editable_through_a_collapse,
+];
+
+/// Turns `cam@us=2 cap` into a list of lines.
+pub(crate) fn lines_in(words: &str) -> Vec<Value> {
+    let with_region = |line: Value| match line["item"].as_str().and_then(|it| it.split_once('@')) {
+        Some((item, region)) => with(line.clone(), json!({"item": item, "region": region})),
+        None => line,
+    };
+    units(words).into_iter().map(with_region).collect()
+}
+
+/// Returns the regions `eu` and `us`, each from its quota and its floor.
+pub(crate) fn markets([eu, us]: [(u64, u64); 2]) -> Value {
+    let plan = |(quota, floor)| json!({"quota": quota, "floor": floor});
+    json!({"total": eu.0 + us.0, "regions": {"eu": plan(eu), "us": plan(us)}})
+}
+
+fn ann_orders(lines: &str) -> Value {
+    json!({"buyer": "ann", "lines": lines_in(lines)})
+}
+
+impl Clerk<'_> {
+    pub(crate) async fn define_local(self, item: &str, plans: [(u64, u64); 2], rules: Value) {
+        let local = with(markets(plans), json!({"local_regions": true}));
+        self.define(item, with(local, rules)).await;
+    }
+
+    pub(crate) async fn set_regions(self, item: &str, regions: Value) -> Answer {
+        let put = Till::of(self.fleet, self.tenant).call(&format!("PUT /v1/items/{item}/layout"));
+        let put = put.header("If-Match", "*").json(json!({"regions": regions}));
+        Box::pin(put.to(self.fleet, self.node)).await
+    }
+
+    pub(crate) async fn sell_in(self, key: &str, lines: &str) -> Value {
+        let order = says(self.order(key, ann_orders(lines)).await, "201");
+        self.does(&order, "confirm", json!({})).await
+    }
+}
