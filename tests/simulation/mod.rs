@@ -19,6 +19,7 @@ mod draw_number;
 pub(crate) mod draws;
 pub(crate) mod events;
 pub(crate) mod far_regions;
+mod floors;
 pub(crate) mod freshness;
 pub(crate) mod full_disk;
 pub(crate) mod history;
@@ -164,6 +165,7 @@ async fn play(
     phases::heal(world);
     phases::commit_everywhere(world).await?;
     phases::settle(world).await?;
+    floors::are_filled(world).await?;
     phases::sell_out(world, records).await?;
     let mut records = std::mem::take(&mut *records.lock());
     phases::read_back(world, &mut records).await
