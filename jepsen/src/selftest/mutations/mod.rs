@@ -58,6 +58,11 @@ const OVERSELL_MUTATIONS: &[Mutation] = &[
     ("more is held than there is, and released", oversold_for_a_moment),
 ];
 
+const OF_KEPT_FLOORS: [&[Mutation]; 3] =
+    [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS, floors::FLOOR_MUTATIONS];
+const OF_VERDICTS: [&[Mutation]; 3] =
+    [regions::VERDICT_MUTATIONS, collapse::VERDICT_MUTATIONS, floors::VERDICT_MUTATIONS];
+
 /// Returns the mutations that break a property.
 pub(super) fn about(property: Property) -> Vec<Mutation> {
     match property {
@@ -101,15 +106,10 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::HealthyMajoritySells => super::majority::SALE_MUTATIONS.to_vec(),
         Property::SlowVoterCatchesUp => super::majority::CATCH_UP_MUTATIONS.to_vec(),
-        Property::FloorIsKept => {
-            [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS, floors::FLOOR_MUTATIONS].concat()
-        }
+        Property::FloorIsKept => OF_KEPT_FLOORS.concat(),
         Property::ClosedRegionRefuses => regions::CLOSING_MUTATIONS.to_vec(),
         Property::TransitIsBounded => regions::TRANSIT_MUTATIONS.to_vec(),
-        Property::SoldOutIsTrue => {
-            [regions::VERDICT_MUTATIONS, collapse::VERDICT_MUTATIONS, floors::VERDICT_MUTATIONS]
-                .concat()
-        }
+        Property::SoldOutIsTrue => OF_VERDICTS.concat(),
         Property::FloorIsFilled => floors::FILL_MUTATIONS.to_vec(),
         Property::RestCanBeBought => [regions::REST_MUTATIONS, collapse::REST_MUTATIONS].concat(),
         Property::VoidIsFinal => vec![("a key with a hold is voided", voided)],
