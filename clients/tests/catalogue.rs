@@ -78,6 +78,7 @@ fn adjust_options(given: &Options) -> AdjustOptions {
     let options = given.reason.as_ref().map(AdjustOptions::because).unwrap_or_default();
     let options = given.region.iter().fold(options, AdjustOptions::in_region);
     let options = if given.only_free { options.only_free() } else { options };
+    let options = if given.protect { options.protect() } else { options };
     if given.again { options.again() } else { options }
 }
 

@@ -73,6 +73,7 @@ struct Options {
     restock: Option<bool>,
     after_shipment: bool,
     only_free: bool,
+    protect: bool,
     shipped: Option<u64>,
     allowance: Option<i64>,
     reason: Option<String>,

@@ -177,6 +177,17 @@ def test_each_change_of_a_batch_has_the_result_of_its_single_call(nodes, languag
 
 
 @each_implementation
+def test_delivery_to_a_local_region_is_protected(nodes, language):
+    shop = Shop(nodes, 5)
+    rules = {"total": 4, "regions": {"eu": {"quota": 2}, "us": {"quota": 2}}, "local_regions": True}
+    assert run(shop, language, call("put_item", "cam", rules))["local_regions"] is True
+    van = call("adjust", "cam", 3, key="van", reason="van", region="us", protect=True)
+    assert run(shop, language, van)["outcome"] == "adjusted"
+    item = shop.client.request("GET", "/v1/items/cam?consistency=leader")
+    assert item["regions"]["us"]["floor"] == 3
+
+
+@each_implementation
 def test_long_list_of_changes_is_split_and_keeps_its_order(nodes, language):
     shop = Shop(nodes, 0)
     changes = [delta("x" if n % 250 == 0 else "none", 1, f"k{n}") for n in range(501)]
