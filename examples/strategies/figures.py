@@ -138,6 +138,11 @@ def ratios(bench: Bench) -> Table:
         ("an order's refusal, against a single hold's", "sold-out --orders", "sold-out"),
         ("an order's placement, against a single hold's", "unary --orders", "unary"),
         (
+            "an order on local regions, against a plain one",
+            "unary --orders --regions 2 --local-regions",
+            "unary --orders",
+        ),
+        (
             "the client's batching, against none",
             "shop --client-batching",
             "shop --client-unbatched",
