@@ -131,7 +131,7 @@ impl UnpaidHolds {
             let page = client.get(&format!("/v1/holds?{query}{cursor}")).await?.body;
             count += list_in(&page).iter().filter(|hold| is_single_elsewhere(hold)).count();
             let Some(next) = next_cursor(&page) else { return Ok(count) };
-            cursor = format!("&cursor={}", path_segment(&next));
+            cursor = format!("&cursor={}", path_segment(next));
         }
         self.is_partial = true;
         Ok(count)
