@@ -25,8 +25,8 @@ use holdfast_ledger::shop::paid::{
 };
 pub use holdfast_ledger::shop::paid::{PaidSale, PredecessorName, SalePredecessor};
 use holdfast_ledger::{
-    Answer, Command, Found, Gathered, HoldId, HoldView, ItemName, KeyScope, Ledger, Place, Query,
-    RecordRefund, Refusal, ShardId,
+    Answer, Command, Found, Gathered, HoldId, HoldView, ItemName, ItemView, KeyScope, Ledger,
+    Place, Query, RecordRefund, Refusal, ShardId,
 };
 
 pub(super) use self::history::fetch_filed;
@@ -230,10 +230,15 @@ fn unshipped_of(sale: &PaidSale, holds: &[HoldId]) -> impl Iterator<Item = (Hold
     holds.iter().filter(|_| sale.shipped > 0).map(move |id| (*id, unshipped))
 }
 
-fn has_several_regions(ledgers: &[Ledger], name: &ItemName) -> bool {
+/// Reads an item from its home shard.
+fn find_item(ledgers: &[Ledger], name: &ItemName) -> Option<Box<ItemView>> {
     let home = &ledgers[usize::from(home_of(ledgers, name).0)];
-    let found = home.run_query(&Query::Item(name.clone()));
-    matches!(found, Found::Item(item) if item.regions.len() > 1)
+    let Found::Item(view) = home.run_query(&Query::Item(name.clone())) else { return None };
+    Some(view)
+}
+
+fn has_several_regions(ledgers: &[Ledger], name: &ItemName) -> bool {
+    find_item(ledgers, name).is_some_and(|item| item.regions.len() > 1)
 }
 
 fn item_and_parts(ledgers: Shards<'_>, name: &ItemName) -> Vec<ItemName> {

@@ -9,12 +9,12 @@ use holdfast_ledger::shop::history::FetchedRows;
 use holdfast_ledger::shop::paid::Shards::{self, Offline};
 use holdfast_ledger::shop::paid::{LostSale, UNKNOWN_ITEM, cart_id, hold_by_id, includes_of};
 use holdfast_ledger::{
-    Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, Homes, ItemName, ItemRef,
+    Answer, BucketPlacement, Command, Found, HoldId, HoldState, HoldView, ItemName, ItemRef,
     KeyScope, Ledger, PAID_NOTE, Place, Precheck, Query, Refusal, Release, ShardId,
 };
 
 use super::history::recall_for;
-use super::{decide, describe_refusal};
+use super::{decide, describe_refusal, find_item};
 use crate::offline::recover::pause::{apply_command, referred};
 use crate::offline::recover::transfers;
 
@@ -122,18 +122,13 @@ impl<'a> SalePlacer<'a> {
     }
 
     fn has_floors(&self, name: &ItemName) -> bool {
-        let home = &self.ledgers[usize::from(Homes::among(self.ledgers).of(name.borrowed()).0)];
-        let Found::Item(view) = home.run_query(&Query::Item(name.clone())) else { return false };
+        let Some(view) = find_item(self.ledgers, name) else { return false };
         view.regions.len() > 1 && view.regions.values().any(|plan| plan.floor > 0)
     }
 
     /// Finds the item and the bucket that owns a key.
     pub(super) fn owner(&self, scope: &KeyScope) -> Result<(ItemRef, BucketPlacement), String> {
-        let home =
-            &self.ledgers[usize::from(Homes::among(self.ledgers).of(scope.name.borrowed()).0)];
-        let Found::Item(view) = home.run_query(&Query::Item(scope.name.clone())) else {
-            return Err(UNKNOWN_ITEM.to_owned());
-        };
+        let view = find_item(self.ledgers, &scope.name).ok_or(UNKNOWN_ITEM)?;
         let bucket = view.owner(scope.region.as_deref(), scope.buyer.as_deref(), &scope.key);
         let region = scope.region.as_deref().unwrap_or_default();
         let bucket = bucket.ok_or_else(|| format!("the item has no region {region:?}"))?;
