@@ -491,6 +491,11 @@ fn far_region_without_quota_borrows_and_then_says_sold_out() {
     play_seeds("far-regions", 3);
 }
 
+#[test]
+fn moved_floor_is_filled_while_a_node_is_down() {
+    play_seeds("moved-floors", 16);
+}
+
 /// Tests the checks: corrupt stock is detected at the next entry, by the digest if one replica has
 /// it and by the sums if all do.
 #[test]

@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 48] = [
+pub(crate) const SCENES: [(&str, Scene); 49] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -53,6 +53,7 @@ pub(crate) const SCENES: [(&str, Scene); 48] = [
     ("missed-upgrade", super::recreation::missed_upgrade),
     ("late-vote", super::late_vote::scene),
     ("far-regions", super::far_regions::scene),
+    ("moved-floors", super::floors::scene),
     ("waiting", super::waiting::scene),
     ("waiting-outage", super::waiting::outage),
     ("draws", super::draws::scene),
