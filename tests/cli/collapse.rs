@@ -47,6 +47,24 @@ fn collapse_shows_its_plan_brings_the_stock_home_and_can_be_repeated() {
             assert!(refusal.contains("after a collapse"), "{refusal}");
         }
         assert_eq!(import(url, &["--update"], "item,total\nx,30", 0)["updated"], 1);
+        let refusal = stderr(url, CREATE, 1);
+        assert!(refusal.contains("is collapsed and has no floors"), "{refusal}");
+        let refusal = stderr(url, "item adjust x --delta 1 --region us --protect", 1);
+        assert!(refusal.contains("end with a collapse"), "{refusal}");
+    });
+}
+
+#[test]
+fn choice_of_an_item_with_several_buckets_says_how_to_order_it() {
+    with_node(|url| {
+        run(url, "item create x --total 10 --buckets 2", 0);
+        run(url, "item create y --total 10", 0);
+        let refusal = stderr(url, "order place --buyer ann --from x,y=1", 1);
+        assert!(
+            refusal.contains("cannot choose `x`") && refusal.contains("with `item`"),
+            "{refusal}"
+        );
+        run(url, "order place --buyer ann --line x=1", 0);
     });
 }
 

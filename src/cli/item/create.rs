@@ -104,15 +104,17 @@ async fn create(
                     links.total
                 ));
             }
-            if let Some(message) = difference(item, &requested, &found, total, is_distinct)? {
-                return Err(CliError::Broken(message));
-            }
-            if has_floors(&requested) && decode_item(&found)?.collapsed {
+            let lacks_floors = has_floors(&requested) && decode_item(&found)?.collapsed;
+            if lacks_floors {
                 console.message(&format!(
                     "warning: {item} exists already, but is collapsed and has no floors: nothing \
                      was changed. For floors, create an item under a new name"
                 ));
-            } else {
+            }
+            if let Some(message) = difference(item, &requested, &found, total, is_distinct)? {
+                return Err(CliError::Broken(message));
+            }
+            if !lacks_floors {
                 console.message(&format!("{item} exists already, as asked: nothing was changed"));
             }
             return Ok(found);
@@ -308,7 +310,7 @@ fn compare_buckets(item: &str, requested: &ItemDefinition, found: &ItemInfo, all
     wanted.values_mut().filter(|_| found.collapsed).for_each(|region| region.floor = 0);
     let (wanted, has) = (names(&wanted), names(regions));
     if !wanted.is_empty() && wanted != has {
-        all.add("--region", &wanted.join(" "), Some(&json!(has.join(" "))));
+        all.add("--region", &names(&requested.regions).join(" "), Some(&json!(has.join(" "))));
         all.remedies.push(format!("holdfast item regions {item} --set …"));
     }
 }

@@ -24,7 +24,7 @@ const ASSUMED_PARTS: &str = "the bundles of ROWS took the parts that they includ
     were sold with others, those would sell again. In that case, restore again with a row for each \
     part, marked in `line_included`";
 const WITHOUT_REGION: &str = "ROWS without a `region` took units of an item with several regions, \
-    and were booked to its default one. A sale of another region then counts against the wrong \
+    and went to its default one. A sale of another region then counts against the wrong \
     floor and limit, and its repeated callback can buy again. In that case, restore again with the \
     column `region`, or return those sales and record them with it";
 const REPEATED: &str = "the item of ROWS stands again in the same order, and each row counts as a \

@@ -40,8 +40,8 @@ impl Ledger {
             return invalid("protect", "needs a positive `delta` and a `region`");
         };
         let Some(item) = self.live_item(key) else { return refuse(Refusal::ItemNotFound) };
-        let rule = "needs an item with several regions that is not collapsed";
-        require(item.record.regions.len() > 1 && !item.is_collapsed(), "protect", rule)?;
+        require(item.record.regions.len() > 1, "protect", "needs an item with several regions")?;
+        require(!item.is_collapsed(), "protect", "needs floors, which end with a collapse")?;
         let Some(home) = &item.record.home else { return refuse(Refusal::NotOwner) };
         self.check_idle(home)?;
         let Some(mut region) = item.region_of(ordinal).map(RegionRecord::info) else {

@@ -30,7 +30,7 @@ enum Distance {
 
 impl Distance {
     /// Refuses a line of an order that cannot take the steps because of `ability`.
-    fn refusal(self, (field, item): (&str, &str), ability: &str) -> Refusal {
+    fn refusal(self, (field, item): (&str, &str), ability: &str, ledger: &Ledger) -> Refusal {
         let cause = match self {
             Distance::NotHere => return Refusal::ItemNotFound,
             Distance::Spread => "has several buckets or regions",
@@ -38,10 +38,17 @@ impl Distance {
             Distance::OpenWishes => "is in several lines, and not all name their `units`",
         };
         let or = if matches!(self, Distance::Spread) { ", or collapse the item" } else { "" };
-        let rule = format!(
-            "cannot be in an order with {ability}, because `{item}` {cause}. Put it into a new \
-             order of its own{or}"
-        );
+        let rule = if field == "from" && ledger.has_v10_rules() {
+            format!(
+                "cannot choose `{item}`, which {cause}. Name it with `item`, in a new order of its \
+                 own{or}"
+            )
+        } else {
+            format!(
+                "cannot be in an order with {ability}, because `{item}` {cause}. Put it into a new \
+                 order of its own{or}"
+            )
+        };
         Refusal::invalid(field, &rule)
     }
 }
@@ -124,7 +131,7 @@ impl LocalItems<'_> {
                     (Err(_), None) => return refuse(Refusal::NotLocal),
                     (Err(why), Some(ability)) => {
                         let field = if line.has_from() { "from" } else { "item" };
-                        let why = why.refusal((field, item), ability);
+                        let why = why.refusal((field, item), ability, self.ledger);
                         return Err(Answer::Refused(why).of_line(number, item));
                     }
                 }

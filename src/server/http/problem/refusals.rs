@@ -15,7 +15,8 @@ use crate::http::{access, response};
 const MAY_RETURN: &str = "Nothing is left now, but held units may come back.";
 const INCLUDES_CHANGED: &str = "The item's `includes` changed during the call.";
 const NO_SUCH_REGION: &str = "The item has no such region. Send one of the item's `regions`, which \
-                              GET /v1/items/{item} lists, or leave `region` out if it has none.";
+                              GET /v1/items/{item} lists, or leave `region` out if it has none. \
+                              All items of a `from` need the line's region.";
 
 impl From<Refusal> for HttpError {
     fn from(refused: Refusal) -> HttpError {
@@ -258,7 +259,10 @@ pub(super) fn why_paused(reason: &str) -> &'static str {
         "operator" => "An operator or a restore paused the item; sales continue after `resume`.",
         "invariant" => "An invariant is violated; the item is paused until an operator resumes it.",
         "quorum-lost" => "The shard has no fresh quorum; it resumes automatically once it has one.",
-        _ => "The shard is moving or restoring; it resumes automatically.",
+        "moving" => {
+            "A leader is changing, or the call waits for another bucket; that ends by itself."
+        }
+        _ => "The shard is restoring; it resumes automatically.",
     }
 }
 
