@@ -14,7 +14,7 @@ use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{Answer, Demand, HoldState, LeaderId, PREFETCH_MAX, PauseReason, UnixMs};
 use tokio::sync::mpsc;
 
-use self::linger::Linger;
+use self::linger::{ActiveWork, Linger};
 use self::load::SustainedLoad;
 use self::queue_age::QueueClock;
 use super::call::{CallBatch, GateLane, QueuedStatement};
@@ -77,6 +77,8 @@ const BATCHES_PER_LOOP: usize = 1024;
 const GATE_TURN_MAX: Duration = Duration::from_millis(20);
 /// The statements between two looks at that time, unless they are plain placements.
 const HEAVY_AT_ONCE: usize = 8;
+/// The most queued commands among which a commit counts the calls, so that a backlog costs no time.
+const COUNTED_MAX: usize = 2_000;
 /// The interval between fence checks while statements wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -307,9 +309,9 @@ impl Batcher {
         match result {
             Ok(applied) => {
                 let Some(entry) = self.proposed.remove(at) else { return };
-                let callers = entry.commands.len() + self.under_way().1 + self.queued();
-                self.linger.answered(callers, runtime::now());
-                self.load.answered(callers, runtime::now());
+                let active = self.active_with(&entry);
+                self.linger.answered(active, runtime::now());
+                self.load.answered(active.commands, runtime::now());
                 self.gate.meter.committed(runtime::now() - entry.proposed_at);
                 self.serve_all(entry, applied);
             }
@@ -327,6 +329,17 @@ impl Batcher {
                 crate::warn!(%shard, %why, "the outcome of an entry is unknown");
                 self.proposed[at].in_doubt = true;
             }
+        }
+    }
+
+    /// Counts the work of an entry that has just committed, and all that follows it.
+    fn active_with(&self, committed: &ProposedEntry) -> ActiveWork {
+        let in_flight = self.proposed.iter().flat_map(|entry| &entry.commands);
+        let queued = self.gate.finishes.iter().chain(&self.gate.places).take(COUNTED_MAX);
+        let all = committed.commands.iter().chain(in_flight).chain(queued);
+        ActiveWork {
+            commands: committed.commands.len() + self.under_way().1 + self.queued(),
+            calls: all.filter(|admitted| admitted.queued.position == 0).count(),
         }
     }
 
