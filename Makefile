@@ -81,7 +81,7 @@ docs: ## build the API documentation; warnings are errors
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --document-private-items
 
 ##@ Test the engine further
-.PHONY: test-all test-more test-long jepsen-selftest sim escrow jepsen-fast porcupine ladder fuzz fuzz-bytes
+.PHONY: test-all test-more test-long jepsen-selftest sim escrow jepsen-fast gaps porcupine ladder fuzz fuzz-bytes
 
 test-all: FULL = 1
 test-all: test test-more test-long jepsen-selftest sim escrow ## every test
@@ -105,6 +105,14 @@ escrow: ## the exhaustive model check of transfers, in the simulator's build; AR
 # Real processes, partitions, power cuts: see jepsen/README.md for the requirements.
 jepsen-fast: build ## inject faults into a cluster for four minutes and check its history; ARGS="…" is passed on
 	$(or $(CARGO_TARGET_DIR),target)/release/holdfast-jepsen run --profile fast $(ARGS)
+
+GAP_FAULTS = transfer drain kill-leader pause-leader part-follower part-leader bridge firewall \
+	large-packets round-trip-200 round-trip-600 standstill slow-disks disk-hung-long sync-error \
+	disk-full clock-jump-leader wipe new-address kill-all
+
+gaps: $(if $(BINARY),,build) ## measure the gaps in sales of docs/operating/failures.md, in seven minutes
+	"$(PACKED)-jepsen" run --profile thin --shop --seed 1 --seconds 360 --no-skips --no-overlap \
+		$(addprefix --faults=,$(GAP_FAULTS)) $(ARGS)
 
 porcupine: ## build the Porcupine model and try it on two histories; needs Go 1.22 and its module proxy
 	$(CARGO) build --package holdfast-jepsen

@@ -188,6 +188,7 @@ async fn start(run: Run) -> ExitCode {
         out,
         faults,
         no_faults,
+        no_overlap: run.no_overlap,
         quiet,
     };
     let ended = tokio::select! {

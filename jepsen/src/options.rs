@@ -96,6 +96,9 @@ pub(crate) struct Run {
     /// `none` for none
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) faults: Vec<String>,
+    /// Inject one fault at a time, so that each gap in sales has a single cause
+    #[arg(long)]
+    pub(crate) no_overlap: bool,
     /// Only these workloads, by name, separated by commas
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub(crate) workloads: Vec<String>,

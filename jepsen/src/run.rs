@@ -67,6 +67,8 @@ pub(crate) struct RunPlan {
     /// The faults named on the command line. Empty selects the default set.
     pub(crate) faults: Vec<Fault>,
     pub(crate) no_faults: bool,
+    /// Whether every round has a single fault.
+    pub(crate) no_overlap: bool,
     /// Whether a fault or workload that cannot run fails the run.
     pub(crate) no_skips: bool,
     pub(crate) quiet: bool,

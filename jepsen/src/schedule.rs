@@ -38,6 +38,7 @@ pub(crate) struct Schedule {
     /// The kinds that each pass contains, and the rest of the current pass.
     pool: Vec<Fault>,
     pass: Vec<Fault>,
+    may_overlap: bool,
     /// The long faults in their order, and how many kinds of them the run must prove.
     long: VecDeque<Fault>,
     long_wanted: u32,
@@ -85,6 +86,7 @@ impl Schedule {
             (run_plan.binaries.len() > 1 && !run_plan.no_faults).then_some(Fault::Upgrade);
         Schedule {
             rolling,
+            may_overlap: !run_plan.no_overlap,
             ..Schedule::new(run_plan.seed, pool, named, run_plan.profile.faults_for)
         }
     }
@@ -108,6 +110,7 @@ impl Schedule {
             rounds_owed: if named { pool.len() } else { 0 },
             pool,
             pass: Vec::new(),
+            may_overlap: true,
             long: long.into(),
             long_wanted,
             rolling: None,
@@ -220,7 +223,7 @@ impl Schedule {
         let first = self.pass.pop()?;
         self.rounds_owed = self.rounds_owed.saturating_sub(1);
         let mut round = vec![first];
-        if self.rng.percent(PAIRS_PERCENT) {
+        if self.may_overlap && self.rng.percent(PAIRS_PERCENT) {
             let partners: Vec<Fault> =
                 self.pool.iter().copied().filter(|other| first.goes_with(*other)).collect();
             round.extend(self.rng.pick(&partners));
@@ -324,6 +327,16 @@ mod tests {
                 seen.extend(schedule.gray);
             }
             assert_eq!(seen.len(), kinds, "{name}");
+        }
+    }
+
+    #[test]
+    fn rounds_have_two_faults_only_if_faults_may_overlap() {
+        for (may_overlap, most) in [(true, 2), (false, 1)] {
+            let usual = Schedule::new(7, Fault::ALL.to_vec(), false, ALL_LONG_FROM);
+            let mut schedule = Schedule { may_overlap, ..usual };
+            let rounds = std::iter::from_fn(|| schedule.draw()).take(100);
+            assert_eq!(rounds.map(|round| round.len()).max(), Some(most));
         }
     }
 
