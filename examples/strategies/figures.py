@@ -18,19 +18,32 @@ from subprocess import PIPE, Popen
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import chart
 import orders
 import servers
 from aged_node import LINES, SETTINGS, AgedNode
+from chart import Rates, rounded
 from compare import find_holdfast, up_to
 from filed_orders import MB, measure_start
 from servers import Failure
-from shops import STANDBYS, TUNING, HoldfastShop, PostgresShop, Shop, import_catalogue
+from shops import Load, import_catalogue
 
 # The JSON of each run of one command.
 Reports = list[dict[str, Any]]
+# The results of one system under one load.
+Turns = list[orders.Figures]
 # A header, and then the rows.
 Table = Iterator[list[str]]
 CLUSTER = "--shop --cluster 3"
+# The disks of the comparison, with the µs that each adds to a sync.
+DISKS = {"this disk": 0, "1 ms more for each sync (simulated)": 1000}
+LOADS = {
+    Load(1): "a shop, 1 connection",
+    Load(16): "a shop, 16 connections",
+    Load(64): "a shop, 64 connections",
+    Load(64, form="hot"): "one item, 64 connections",
+    Load(64, form="regions"): "one item in two regions, 64",
+}
 
 
 @dataclass
@@ -42,6 +55,7 @@ class Bench:
     turns: int
     seconds: int
     percent: int
+    chart: Path | None
     reports: Reports = field(default_factory=list)
 
     def size(self, full: int) -> int:
@@ -73,11 +87,6 @@ class Bench:
         return {flags: [turn[flags] for turn in turns] for flags in commands}
 
 
-def number(value: float) -> str:
-    """Rounds to three significant digits."""
-    return f"{float(f'{value:.3g}'):,.10g}"
-
-
 def middle(reports: Reports, path: str) -> float:
     """Returns the median over the runs, and over the nodes if each has a figure."""
     values: list[Any] = reports
@@ -89,7 +98,7 @@ def middle(reports: Reports, path: str) -> float:
 
 
 def cell(reports: Reports, path: str, unit: str = "", divisor: int = 1) -> str:
-    return number(middle(reports, path) / divisor) + unit
+    return rounded(middle(reports, path) / divisor) + unit
 
 
 def shop(bench: Bench) -> Table:
@@ -153,26 +162,35 @@ def ratios(bench: Bench) -> Table:
         yield [work, f"{run['ratio']:.2f} ± {run['plus_or_minus']:.2f}", f"`{flags}`"]
 
 
-def postgres(bench: Bench) -> Table:
-    """Against PostgreSQL"""
-    servers.find_postgres()
-    loads = orders.loads(f"1,16,64,64@{max(20, bench.size(300))}")
-    options = argparse.Namespace(loads=loads, turns=bench.turns, seconds=bench.seconds)
-    with (
-        servers.postgres(bench.folder, 64, STANDBYS, *TUNING) as env,
-        servers.cluster(bench.folder, bench.binary, orders.PATIENT_LOG) as cluster,
-    ):
-        shops: list[Shop] = [PostgresShop(env), HoldfastShop("Holdfast", cluster)]
+def compare(bench: Bench, loads: list[Load], delay_us: int) -> dict[Load, list[Turns]]:
+    """Returns each load's turns on PostgreSQL and on Holdfast."""
+    words = [bench.binary, f"--dir={bench.folder}", f"--loads={','.join(map(str, loads))}"]
+    words += [f"--turns={bench.turns}", f"--seconds={bench.seconds}"]
+    if delay_us:
+        words.append(f"--sync-delay-us={delay_us}")
+    options = orders.parse_options(words)
+    with orders.open_shops(options) as shops:
         turns = orders.measure(shops, options)
-    yield ["load", f"PostgreSQL {servers.run('postgres', '-V').split()[2]}", "Holdfast", "ratio"]
-    for load in loads:
-        both = [turns[load, each] for each in shops]
-        if load.rate:
-            ms = [" / ".join(number(orders.latency_ms(it, p)) for p in (50, 99)) for it in both]
-            yield [f"{load.rate} orders/s, p50 / p99 in ms", *ms, ""]
-        else:
-            base, own = (median(turn.rate for turn in each) for each in both)
-            yield [f"{load} at a time, orders/s", number(base), number(own), f"{own / base:.2f}"]
+    return {load: [turns[load, shop] for shop in shops] for load in loads}
+
+
+def postgres(bench: Bench) -> Table:
+    """Against PostgreSQL (paid orders per second)"""
+    servers.find_postgres()
+    names = f"PostgreSQL {servers.run('postgres', '-V').split()[2]}", "Holdfast"
+    paced = Load(64, max(20, bench.size(300)))
+    panels: dict[str, dict[str, Rates]] = {disk: {} for disk in DISKS}
+    yield ["disk", "load", *names, "ratio"]
+    for disk, delay_us in DISKS.items():
+        results = compare(bench, [*LOADS, paced], delay_us)
+        for load, label in LOADS.items():
+            base, own = (median(turn.rate for turn in turns) for turns in results[load])
+            panels[disk][label] = Rates(base, own)
+            yield [disk, label, rounded(base), rounded(own), f"{own / base:.2f}"]
+        ms = [[rounded(orders.latency_ms(it, p)) for p in (50, 99)] for it in results[paced]]
+        yield [disk, f"{paced.rate} orders/s, p50 / p99 in ms", *map(" / ".join, ms), ""]
+    if bench.chart:
+        bench.chart.write_text(chart.draw("Paid orders per second", names, panels), "utf-8")
 
 
 def buckets(bench: Bench) -> Table:
@@ -181,17 +199,21 @@ def buckets(bench: Bench) -> Table:
     parts = ["busiest_thread", "busiest_node", "all_nodes"]
     units = {f"cpu_us_a_unit_{part}": " µs" for part in parts} | {"entries_per_unit": ""}
     paid = bench.timed("rush --total 1000000000")
-    for work, load in [
-        ("single holds", bench.timed("unary")),
-        ("batches", bench.batches()),
-        ("paid orders", paid),
-        ("paid orders, one at a time", f"{paid} --connections 1"),
+    # So many connections take a while to open.
+    crowd = f"unary --connections {bench.size(1024)} --duration {2 * bench.seconds} --warm-up 1"
+    for work, load, count in [
+        ("single holds", bench.timed("unary"), 4),
+        ("single holds in a crowd", crowd, 4),
+        ("the same on three buckets", crowd, 3),
+        ("batches", bench.batches(), 4),
+        ("paid orders", paid, 4),
+        ("paid orders, one at a time", f"{paid} --connections 1", 4),
     ]:
         # Each bucket gets its own thread, also on fewer than four cores.
         flags = f"{load} --set node.shard_threads=4"
-        one, four = bench.in_turns(flags, f"{flags} --buckets 4").values()
-        pairs = [(middle(one, key), middle(four, key), unit) for key, unit in units.items()]
-        cells = [f"{number(a)} → {number(b)}{unit} ({b / a:.2f})" for a, b, unit in pairs]
+        one, spread = bench.in_turns(flags, f"{flags} --buckets {count}").values()
+        pairs = [(middle(one, key), middle(spread, key), unit) for key, unit in units.items()]
+        cells = [f"{rounded(a)} → {rounded(b)}{unit} ({b / a:.2f})" for a, b, unit in pairs]
         yield [work, *cells, f"`{flags}`"]
 
 
@@ -230,9 +252,9 @@ def memory(bench: Bench) -> Table:
             add()
             with redirect_stdout(sys.stderr):
                 start = measure_start(node, "memory")
-            each = f"{number((start['memory'] - before) * MB / count)} bytes" if count else ""
+            each = f"{rounded((start['memory'] - before) * MB / count)} bytes" if count else ""
             before = start["memory"]
-            yield [added, f"{before:.0f} MB", each, f"{number(start['start'])} s"]
+            yield [added, f"{before:.0f} MB", each, f"{rounded(start['start'])} s"]
 
 
 ALL = [shop, rush, rates, ratios, postgres, buckets, failover, restart, memory]
@@ -274,11 +296,15 @@ def main() -> None:
     add("--seconds", type=up_to(120), default=2, help="length of each timed turn (2)")
     add("--percent", type=up_to(100), default=100, help="scales all sizes and fixed rates (100)")
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
+    add("--chart", type=Path, metavar="FILE", help="also draw the group postgres, as SVG")
     options = parser.parse_intermixed_args()
     if unknown := [name for name in options.groups if name not in GROUPS]:
         parser.error(f"{unknown[0]} is no group: choose from {', '.join(GROUPS)}")
     binary, failed = find_holdfast(options.holdfast), []
-    bench = Bench(binary, options.dir.resolve(), options.turns, options.seconds, options.percent)
+    if options.chart and not options.chart.parent.is_dir():
+        parser.error(f"--chart: the folder {options.chart.parent} does not exist")
+    folder = options.dir.resolve()
+    bench = Bench(binary, folder, options.turns, options.seconds, options.percent, options.chart)
     for name in options.groups or GROUPS:
         try:
             print_group(name, bench)

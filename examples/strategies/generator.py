@@ -12,19 +12,23 @@ import struct
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterator, Sequence
-from itertools import cycle
+from itertools import cycle, repeat
 from time import monotonic
 from typing import Literal, NamedTuple
 
 from servers import Failure
 
 ITEMS = 1_000
+# The regions of one further item. Each has a number after those of the items, and a row in SQL.
+REGIONS = ["eu", "us"]
+REGIONAL_ITEM = "shared"
 RETRY_SECONDS = 0.01
 ORDER_SECONDS_MAX = 60
 
-# A shop's orders of one or three lines, or always three items: as carts, or as orders with a
-# reference.
-Form = Literal["mixed", "carts", "orders"]
+# mixed: a shop's orders of one or three lines.
+# hot, regions: one unit of the same item, which has no regions or sells in each by turns.
+# carts, orders: always three items, as a cart or as an order with a reference.
+Form = Literal["mixed", "hot", "regions", "carts", "orders"]
 Outcome = Literal["incomplete", "unavailable", "held", "sold"]
 
 
@@ -72,7 +76,10 @@ class HoldfastConnection(Connection):
     )
     LENGTH = re.compile(rb"content-length: (\d+)")
     ID = re.compile(rb'"id":"([^"]+)"')
-    LINES = [b'{"item":"i%d","quantity":1}' % item for item in range(ITEMS)]
+    LINES = [b'{"item":"i%d","quantity":1}' % item for item in range(ITEMS)] + [
+        b'{"item":"%b","region":"%b","quantity":1}' % (REGIONAL_ITEM.encode(), region.encode())
+        for region in REGIONS
+    ]
 
     def __init__(self, address: str, form: Form) -> None:
         super().__init__(*address.split(":"))
@@ -162,9 +169,18 @@ class PostgresConnection(Connection):
 
 
 def baskets(form: Form, seed: int) -> Iterator[list[int]]:
-    """Yields each order's different items. Item k sells about 1/k as often as the first."""
+    """Yields each order's different items."""
+    if form == "hot":
+        return repeat([0])
+    if form == "regions":
+        return cycle([ITEMS + region] for region in range(len(REGIONS)))
+    return skewed_baskets([3, 1, 1] if form == "mixed" else [3], seed)
+
+
+def skewed_baskets(sizes: list[int], seed: int) -> Iterator[list[int]]:
+    """Item k sells about 1/k as often as the first."""
     draw = random.Random(f"baskets {seed}").random
-    for size in cycle([3, 1, 1] if form == "mixed" else [3]):
+    for size in cycle(sizes):
         items: list[int] = []
         for _ in range(size):
             item = int((ITEMS + 1) ** draw()) - 1

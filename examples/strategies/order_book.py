@@ -29,7 +29,7 @@ def compare_rates(cluster: Cluster, turns: int, seconds: int) -> None:
     shop = HoldfastShop("", cluster)
 
     def rate(form: Form, turn: int) -> float:
-        return take_turn(shop, Load(CONNECTIONS), seconds, turn, form).rate
+        return take_turn(shop, Load(CONNECTIONS, form=form), seconds, turn).rate
 
     pairs = [(rate("carts", turn), rate("orders", turn)) for turn in range(turns)]
     ratios = sorted(orders / carts for carts, orders in pairs)

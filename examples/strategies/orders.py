@@ -5,7 +5,8 @@ import argparse
 import sys
 import time
 from collections import Counter, defaultdict
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from itertools import product, repeat
 from pathlib import Path
 from statistics import median
@@ -16,12 +17,15 @@ from compare import find_holdfast, up_to
 from generator import Form, arrivals, baskets, sell
 from servers import Failure
 from shops import STANDBYS, TUNING, HoldfastShop, Load, PostgresShop, Shop
+from slow_disk import delayed_syncs, require_delay
 
 WARM_UP_SECONDS = 1
 # For each new connection. PostgreSQL plans a statement anew for its first five calls.
 WARM_UP_ORDERS = 8
 # A node that is suspended during a sync would otherwise take its disk for dead, and stop.
 PATIENT_LOG = "log.dead_ms=3600000"
+# The endings of a load.
+FORMS: dict[str, Form] = {"": "mixed", "hot": "hot", "regions": "regions"}
 
 
 class Figures(NamedTuple):
@@ -39,10 +43,35 @@ class Figures(NamedTuple):
 Turns = dict[tuple[Load, Shop], list[Figures]]
 
 
-def take_turn(shop: Shop, load: Load, seconds: int, seed: int, form: Form = "mixed") -> Figures:
+@contextmanager
+def open_shops(options: argparse.Namespace) -> Iterator[list[Shop]]:
+    """Runs PostgreSQL, unless it is left out, and a cluster for each build."""
+    paths = {binary: find_holdfast(binary) for binary, _ in options.builds}
+    connections = max(load.connections for load in options.loads)
+    with ExitStack() as stack:
+        variables = stack.enter_context(delayed_syncs(options.dir, options.sync_delay_us))
+        shops: list[Shop] = []
+        if not options.no_postgres:
+            servers.find_postgres()
+            primary = servers.postgres(
+                options.dir, connections, STANDBYS, *TUNING, variables=variables
+            )
+            shops.append(PostgresShop(stack.enter_context(primary)))
+        for binary, shards in options.builds:
+            cluster = servers.cluster(
+                options.dir, paths[binary], PATIENT_LOG, shards=shards, variables=variables
+            )
+            nodes = stack.enter_context(cluster)
+            shops.append(HoldfastShop(f"{binary}:{shards}" if shards else binary, nodes))
+        if variables:
+            require_delay([pid for shop in shops for pid in shop.pids()])
+        yield shops
+
+
+def take_turn(shop: Shop, load: Load, seconds: int, seed: int) -> Figures:
     """Omits the warm-up. Orders that end after the time count for the latency, not for the rate."""
-    wanted = baskets(form, seed)
-    with shop.connect(load.connections, form) as connections:
+    wanted = baskets(load.form, seed)
+    with shop.connect(load.connections, load.form) as connections:
         at_once = repeat(time.monotonic(), WARM_UP_ORDERS * load.connections)
         first = sell(connections, at_once, wanted)
         start, cpu = time.monotonic() + WARM_UP_SECONDS, time.process_time()
@@ -91,7 +120,7 @@ def report(turns: Turns, first: Shop) -> None:
     width = max(len(shop.name) for _, shop in turns)
 
     def print_row(load: str, name: str, *cells: str) -> None:
-        print(f"{load:10}{name:{width}}" + "".join(f"{cell:>10}" for cell in cells))
+        print(f"{load:12}{name:{width}}" + "".join(f"{cell:>10}" for cell in cells))
 
     heads = ["orders/s", "ratio", "p50 ms", "p99 ms", "slowest", "fastest", "load us"]
     print_row("load", "system", *heads)
@@ -109,9 +138,16 @@ def report(turns: Turns, first: Shop) -> None:
     print("Each system has sold exactly the units that it acknowledged.")
 
 
+def parse_load(text: str) -> Load:
+    size, _, ending = text.partition(":")
+    count, at, rate = size.partition("@")
+    if ending not in FORMS:
+        raise argparse.ArgumentTypeError(f"{text}: only hot or regions can follow the colon")
+    return Load(up_to(500)(count), up_to(10**6)(rate) if at else 0, FORMS[ending])
+
+
 def loads(text: str) -> list[Load]:
-    parts = (load.partition("@") for load in text.split(","))
-    return [Load(up_to(500)(count), up_to(10**6)(rate) if at else 0) for count, at, rate in parts]
+    return [parse_load(load) for load in text.split(",")]
 
 
 def build(text: str) -> tuple[str, int | None]:
@@ -119,7 +155,7 @@ def build(text: str) -> tuple[str, int | None]:
     return (binary, up_to(64)(shards)) if colon else (text, None)
 
 
-def parse_options() -> argparse.Namespace:
+def parse_options(words: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
     add(
@@ -134,32 +170,30 @@ def parse_options() -> argparse.Namespace:
         "--loads",
         type=loads,
         default="1,16,64,64@300,6@10",
-        help="numbers of connections, with @RATE for paced orders per second (%(default)s)",
+        help="numbers of connections, with @RATE for paced orders per second, and with :hot or "
+        ":regions for orders of a single item (%(default)s)",
+    )
+    add(
+        "--sync-delay-us",
+        type=up_to(100_000),
+        default=0,
+        help="simulate a network disk: every sync of every server takes so many µs longer (none)",
     )
     add("--no-postgres", action="store_true", help="compare the binaries with the first of them")
     add("--turns", type=up_to(100), default=3, help="runs of each load on each system (3)")
     add("--seconds", type=up_to(120), default=5, help="length of each timed run (5)")
     add("--dir", type=Path, default="/var/tmp", help="a folder on the disk to test (/var/tmp)")
-    return parser.parse_args()
+    return parser.parse_args(words)
 
 
 def main() -> None:
-    options = parse_options()
-    paths = {binary: find_holdfast(binary) for binary, _ in options.builds}
-    connections = max(load.connections for load in options.loads)
+    options = parse_options(sys.argv[1:])
     print("Starting the servers.", file=sys.stderr)
-    with ExitStack() as stack:
-        shops: list[Shop] = []
-        if not options.no_postgres:
-            servers.find_postgres()
-            env = stack.enter_context(servers.postgres(options.dir, connections, STANDBYS, *TUNING))
-            shops.append(PostgresShop(env))
-        for binary, shards in options.builds:
-            cluster = servers.cluster(options.dir, paths[binary], PATIENT_LOG, shards=shards)
-            nodes = stack.enter_context(cluster)
-            shops.append(HoldfastShop(f"{binary}:{shards}" if shards else binary, nodes))
+    with open_shops(options) as shops:
         turns = measure(shops, options)
     report(turns, shops[0])
+    if options.sync_delay_us:
+        print(f"Every sync had a simulated delay of {options.sync_delay_us:,} µs.")
 
 
 if __name__ == "__main__":

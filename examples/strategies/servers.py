@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -98,9 +98,13 @@ def free_addresses(count: int) -> list[str]:
 
 @contextmanager
 def postgres(
-    parent: Path, connections: int, standbys: int, *tuning: str
+    parent: Path,
+    connections: int,
+    standbys: int,
+    *tuning: str,
+    variables: dict[str, str] | None = None,
 ) -> Iterator[dict[str, str]]:
-    """Runs a primary and its standbys with extra `key=value` settings.
+    """Runs a primary and its standbys with extra `key=value` settings and environment variables.
 
     Yields the environment for psql and pgbench.
     """
@@ -115,7 +119,7 @@ def postgres(
             "PGPASSWORD": password,
         }
         (folder / "password").write_text(password)
-        owner: dict[str, Any] = {"cwd": folder, "env": env}
+        owner: dict[str, Any] = {"cwd": folder, "env": env | (variables or {})}
         if os.geteuid() == 0:  # PostgreSQL refuses to run as root.
             owner |= {"user": "nobody", "group": pwd.getpwnam("nobody").pw_gid, "extra_groups": []}
             for path in (folder, folder / "password"):
@@ -254,6 +258,8 @@ class Cluster:
     kills: int = 0
     # The nodes' stderr, as for `subprocess`.
     log: Any = subprocess.DEVNULL
+    # The nodes' whole environment.
+    variables: dict[str, str] = field(default_factory=dict)
 
     def call(self, *verb: str) -> Any:
         """Runs a verb of the command line and returns its JSON."""
@@ -296,8 +302,8 @@ class Cluster:
         http, peer = free_addresses(2)
         data = next(f"n{n}" for n in count() if not Path(self.folder, f"n{n}").exists())
         keys = [f"node.data_dir={data}", *settings]
-        node = serve(self.binary, http, peer, *keys, cwd=self.folder, env={}, stderr=self.log)
-        with node:
+        options = {"cwd": self.folder, "env": self.variables, "stderr": self.log}
+        with serve(self.binary, http, peer, *keys, **options) as node:
             self.nodes.append(node)
             retry(lambda: DIRECT.open(f"http://{http}/livez").close())
             yield f"http://{http}"
@@ -312,6 +318,7 @@ def cluster(
     slots: int = 256,
     nodes: int = 3,
     log: Any = subprocess.DEVNULL,
+    variables: dict[str, str] | None = None,
 ) -> Iterator[Cluster]:
     """Runs nodes with extra `key=value` settings. A number of `shards` replaces `--shop`."""
     if not (found := shutil.which(binary)):
@@ -319,7 +326,7 @@ def cluster(
     binary = os.path.abspath(found)
     with ExitStack() as stack:
         folder = stack.enter_context(TemporaryDirectory(prefix="holdfast-", dir=parent))
-        running = Cluster(binary, folder, "", [], log=log)
+        running = Cluster(binary, folder, "", [], log=log, variables=variables or {})
         urls = ",".join(stack.enter_context(running.empty_node(*settings)) for _ in range(nodes))
         running.urls = urls
         Path(folder, "init.toml").write_text(f"[cluster]\nslots = {slots}\n")

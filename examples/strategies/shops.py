@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 from generator import (
     ITEMS,
+    REGIONAL_ITEM,
+    REGIONS,
     Connection,
     Form,
     HoldfastConnection,
@@ -40,9 +42,12 @@ class Load(NamedTuple):
 
     connections: int
     rate: int = 0
+    form: Form = "mixed"
 
     def __str__(self) -> str:
-        return f"{self.connections}@{self.rate}" if self.rate else str(self.connections)
+        rate = f"@{self.rate}" if self.rate else ""
+        form = "" if self.form == "mixed" else f":{self.form}"
+        return f"{self.connections}{rate}{form}"
 
 
 class Shop(ABC):
@@ -78,7 +83,8 @@ class PostgresShop(Shop):
 
     def __init__(self, env: dict[str, str]) -> None:
         self.name, self.env = "PostgreSQL", env
-        psql(env, f"-vitems={ITEMS}", f"-vstock={STOCK}", f"-f{HERE}/sql/shop-schema.sql")
+        rows = ITEMS + len(REGIONS)
+        psql(env, f"-vitems={rows}", f"-vstock={STOCK}", f"-f{HERE}/sql/shop-schema.sql")
 
     def new_connections(self, form: Form) -> Iterator[Connection]:
         while True:
@@ -109,8 +115,16 @@ class HoldfastShop(Shop):
         cluster.call("item", "import", stock.name)
 
     def new_connections(self, form: Form) -> Iterator[Connection]:
+        if form == "regions":
+            retry(self.create_regional_item)
         for node in cycle(self.cluster.members()):
             yield HoldfastConnection(node["http_addr"], form)
+
+    def create_regional_item(self) -> None:
+        """Each region has a tenth of its quota as its floor. A repeat changes nothing."""
+        regions = [f"--region={name}={STOCK}:{STOCK // 10}" for name in REGIONS]
+        total = f"--total={STOCK * len(REGIONS)}"
+        self.cluster.call("item", "create", REGIONAL_ITEM, total, *regions, "--local-regions")
 
     def pids(self) -> list[int]:
         return [node.pid for node in self.cluster.nodes]

@@ -11,8 +11,10 @@ import uuid
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
+from chart import Rates, draw
 from holdfast import Client
 
 EXAMPLES = Path(__file__).parent.parent.parent / "examples"
@@ -71,6 +73,25 @@ def test_both_shops_sell_the_orders_that_they_acknowledge(binary: Path) -> None:
     postgres, holdfast, *paced = (float(row[-7]) for row in rows)
     assert float(rows[1][-6]) == pytest.approx(holdfast / postgres, rel=0.05, abs=0.01)
     assert [0 < rate < 120 for rate in paced] == [True, True]
+
+
+@needs("psql")
+def test_slow_disk_delays_both_commits_of_every_order_in_both_shops(binary: Path) -> None:
+    flags = ["--turns=1", "--seconds=1", "--loads=1:hot,1:regions", "--sync-delay-us=20000"]
+    done = run([sys.executable, "strategies/orders.py", *flags, str(binary)])
+    assert done.returncode == 0, done.stdout
+    rows = [line.split() for line in done.stdout.splitlines()[1:5]]
+    assert [row[0] for row in rows] == ["1:hot", "1:hot", "1:regions", "1:regions"]
+    assert all(float(row[-5]) >= 40 for row in rows), done.stdout
+    assert "simulated delay" in done.stdout
+
+
+def test_chart_draws_all_bars_to_one_scale() -> None:
+    panels = {"fast": {"a < b": Rates(100, 400)}, "slow": {"a < b": Rates(50, 300)}}
+    svg = ElementTree.fromstring(draw("Rates", ("SQL", "Holdfast"), panels))
+    widths = [float(bar.attrib["width"]) for bar in svg.findall("{*}rect")[-4:]]
+    assert [width / widths[0] for width in widths] == pytest.approx([1, 4, 0.5, 3], rel=0.01)
+    assert {"a < b", "400 (4.0×)", "300 (6.0×)"} <= {text.text for text in svg.findall("{*}text")}
 
 
 def states_in(folder: Path) -> list[str]:
