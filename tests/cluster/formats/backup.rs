@@ -5,7 +5,8 @@
 //! build that had backups. `backup-v6` adds the records of `shop.rs`, `backup-v7` those of
 //! `after_sale.rs` and `orders.rs`, `backup-v8` those of `verdicts.rs`, and `backup-v10` those of
 //! `regions.rs`. Never regenerate them: users keep such files for years.
-//! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once.
+//! `HOLDFAST_MAKE_BACKUP=NAME` creates the sample of a new format or schema version, once. The name
+//! `backup-v8-reopened` creates that of a restored cluster.
 
 use std::fs;
 use std::path::PathBuf;
