@@ -61,11 +61,13 @@ fn count_without_the_promised_units_still_waits_for_the_shipments() {
     assert!(matches!(shop.refusal(old), Refusal::Invalid { .. }));
 }
 
-/// A forgotten sale counts as shipped, so the next count would put its unit on sale.
+/// A filed or forgotten sale counts as shipped, so the next count would put its unit on sale.
 #[test]
 fn dormant_bucket_keeps_its_unshipped_sale_once_the_item_is_counted() {
-    for region in REGIONS {
+    let histories = [0, 999 * kit::DAY_MS];
+    for (region, history_ms) in REGIONS.into_iter().flat_map(|it| histories.map(|ms| (it, ms))) {
         let mut shop = limited(9);
+        shop.set_history(history_ms);
         let sale = shop.sell(&shop.shoes::<1>(region)[0]);
         shop.collapse();
         for days in [100, 100, 1] {
@@ -75,6 +77,11 @@ fn dormant_bucket_keeps_its_unshipped_sale_once_the_item_is_counted() {
             assert_eq!(free_and_short(&shop), (TOTAL - 1, 0), "{region}");
             shop.wait(days * kit::DAY_MS);
             shop.wait(1);
+            for shard in [shop.home(), shop.other()] {
+                if let (Some(archive), _) = shop.at(shard).due_sales(Default::default()) {
+                    shop.enter(shard, Command::Archive(archive));
+                }
+            }
         }
         shop.accept(ship(sale.id, 1));
     }

@@ -64,11 +64,15 @@ impl SpreadShop {
         Command::SetLayout(SetLayout { name, item, if_revision: revision, regions, shards })
     }
 
-    fn file_all_sales(&mut self) {
+    fn set_history(&mut self, history_ms: u64) {
         for shard in [self.home(), self.other()] {
-            let change = LimitChange { history_ms: Some(999 * kit::DAY_MS), ..Default::default() };
+            let change = LimitChange { history_ms: Some(history_ms), ..Default::default() };
             self.accept(Command::SetLimits(SetLimits { shard, change }));
         }
+    }
+
+    fn file_all_sales(&mut self) {
+        self.set_history(999 * kit::DAY_MS);
         [92 * kit::DAY_MS, 1].into_iter().for_each(|ms| self.wait(ms));
         for shard in [self.home(), self.other()] {
             let (archive, _) = self.at(shard).due_sales(Default::default());
