@@ -74,7 +74,8 @@ Without --machine, on the new, empty machine:
   holdfast node remove 4")]
     Remove(ShrinkArgs),
     /// Add a new node, then remove the lost node that it replaces.
-    #[command(after_help = "Example:
+    #[command(after_help = "Examples:
+  holdfast node replace 3 --machine https://n3.example.com:7101   # an empty node runs there
   holdfast node replace 3           # prints the command to run on the new machine, then waits")]
     Replace {
         /// The id of the node to replace.

@@ -167,7 +167,7 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
         let failure = failure.unwrap_or_default();
         let why = format!("every shard has one replica fewer while the node is down{failure}");
         let otherwise = if has_moved_node {
-            "If the node has moved, take the step above".to_owned()
+            "If the step above names this node, take it".to_owned()
         } else {
             format!("If the machine is lost: holdfast node replace {id}{recovery}")
         };
@@ -407,6 +407,20 @@ mod tests {
         let expected = "clock.offset_ms_max is 9 on node 1 and 8 on node 3; \
                         raft.heartbeat_ms is 50 on node 1 and 60 on node 3";
         assert_eq!(found.expect("a trouble").what, expected);
+    }
+
+    #[test]
+    fn wrong_clock_is_shown_on_its_own_node() {
+        let view = parsed(json!({"cluster_id": "c", "node": 1,
+            "clock": {"wild": true, "offset_ms_max": 2_000},
+            "nodes": [{"id": 1, "http_addr": "h:1"},
+                {"id": 2, "http_addr": "h:2", "clock_offset_ms": -95_004},
+                {"id": 3, "http_addr": "h:3", "clock_offset_ms": -95_000}]}));
+        let text = nodes(&view, std::slice::from_ref(&view)).to_string();
+        for (address, offset) in [("h:1", " +95000 ms"), ("h:2", " -4 ms"), ("h:3", " +0 ms")] {
+            let row = text.lines().find(|row| row.contains(address)).expect("a row");
+            assert!(row.contains(offset), "{text}");
+        }
     }
 
     #[test]

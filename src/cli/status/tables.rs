@@ -63,10 +63,19 @@ pub(super) fn nodes(cluster: &NodeView, views: &[NodeView]) -> Table {
     rows
 }
 
-/// Formats a node's clock offset from the node whose view is shown.
+/// Formats a node's clock offset from the node whose view is shown. If that node's own clock is
+/// wrong, the offsets are from the median clock, so that they do not blame the healthy nodes.
 fn clock(cluster: &NodeView, node: &Node) -> String {
     let bound = cluster.clock.as_ref().map_or(2_000, |clock| clock.offset_ms_max);
-    let Some(ms) = node.clock_offset_ms else { return String::new() };
+    let mut offset = node.clock_offset_ms;
+    if cluster.clock.as_ref().is_some_and(|clock| clock.wild) {
+        let mut others = Vec::from_iter(cluster.nodes.iter().filter_map(|it| it.clock_offset_ms));
+        others.sort_unstable();
+        let median = others.get(others.len() / 2).copied().unwrap_or(0);
+        let from_own = if node.id == cluster.node { Some(0) } else { offset };
+        offset = from_own.map(|ms| ms.saturating_sub(median));
+    }
+    let Some(ms) = offset else { return String::new() };
     format!("{} {ms:+} ms", bar(ms.unsigned_abs(), bound, BAR_WIDTH / 2))
 }
 

@@ -139,6 +139,16 @@ pub(super) fn partition(
     (ours.collect(), unknown)
 }
 
+/// Returns the command that makes the empty node at `at` the successor of a member.
+fn replacement_advice(cluster: &NodeView, node: u64, at: &str) -> String {
+    let own = &cluster.http_addr;
+    let command = format!("holdfast node replace {node} --machine http://{at} --url http://{own}");
+    if cluster.unavailable_shards().is_empty() {
+        return command;
+    }
+    format!("first bring back the other nodes, because this needs a majority: {command}")
+}
+
 /// Returns the alerts about the unknown nodes that a poll has found.
 pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
     let (own, id) = (cluster.http_addr.as_str(), cluster.cluster_id.as_deref().unwrap_or_default());
@@ -160,7 +170,7 @@ pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
                     let why = "the cluster runs without this node (check that the directory is \
                                right). A second cluster created there would answer this one's \
                                buyers with `not-found`";
-                    (why, replace(node))
+                    (why, replacement_advice(cluster, node, at))
                 } else {
                     let why = "the majority is lost: nothing can be sold, and no `holdfast node` \
                                command can help";
@@ -244,9 +254,11 @@ mod tests {
         seen.unknown_nodes = unknown;
         let found = alerts(&seen);
         assert_eq!(found.len(), 1, "{found:?}");
-        assert_eq!(found[0].act, "holdfast node replace 2 --url http://h:1");
+        assert_eq!(found[0].act, "holdfast node replace 2 --machine http://h:2 --url http://h:1");
         assert!(!json!(found[0]).to_string().contains("cluster init"), "{found:?}");
         assert!(!are_two_clusters(&seen));
+        seen.shards = parsed(json!({"shards": [{"shard": 0, "leader": null}]})).shards;
+        assert!(alerts(&seen)[0].act.starts_with("first bring back the other nodes"));
     }
 
     /// A cluster without a majority cannot run `node replace`.

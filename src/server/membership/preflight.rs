@@ -280,7 +280,9 @@ fn replace(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Rule
     require_voter(node, view)?;
     let other = |one: &NodeOperation| one.replaces == Some(node) && !one.state.has_ended();
     if let Some((id, _)) = view.roster.operations.iter().find(|(_, one)| other(one)) {
-        let message = format!("operation {id} already replaces node {node}: cancel it first");
+        let message = format!(
+            "operation {id} already replaces node {node}. To end it: holdfast node cancel {id}"
+        );
         return violation("one-replacement", message);
     }
     let left = view.voters_without(node);

@@ -53,7 +53,7 @@ async fn node_with_a_wrong_clock_does_not_lead_and_reports_it() {
     })
     .await;
     println!("{}", answer.text);
-    assert!(answer.text.contains("more than 1500 ms") && answer.text.contains("chronyc tracking"));
+    assert!(answer.text.contains("more than 1500 ms") && answer.text.contains("chronyc makestep"));
     wait_for("it leads nothing", SOON, async || {
         if leads_anything(&fleet, leader).await { Err("it leads".to_owned()) } else { Ok(()) }
     })

@@ -18,6 +18,7 @@ use crate::webhook::WebhookState;
 
 /// The command that shows a node's recent log output.
 const SHOW_LOG: &str = "journalctl -u holdfast -n 50";
+const SET_CLOCK: &str = "on that machine: chronyc makestep; the node can then lead again";
 
 /// A fault report.
 #[derive(Debug, Serialize, ToSchema)]
@@ -94,8 +95,8 @@ pub(crate) fn alerts(
         found.push(broken(
             format!("{} belongs to no cluster yet", health::node_label(status)),
             format!("the node has no data and cannot serve requests: {} is empty", status.data_dir),
-            "holdfast cluster init --shop --nodes URL,URL,URL; or, if the node is a wiped member: \
-             holdfast node replace ID, on another node",
+            "if the node is a wiped member: holdfast node replace ID, on another node. Only for a \
+             new cluster: holdfast cluster init --shop --nodes URL,URL,URL",
         ));
     }
     found.extend(disk_alerts(status));
@@ -120,8 +121,9 @@ pub(crate) fn moved_nodes(moves: &[UnrecordedMove]) -> Option<NodeAlert> {
     let arguments = Vec::from_iter(moves.iter().map(argument)).join(" ");
     let why = "no majority can record the address, and a copy of the node might still run there";
     let act = format!(
-        "stop the old process for good, and start the other nodes. Name every node that has moved \
-         in one command: holdfast node moved {arguments} --old-process-is-gone"
+        "make sure that no process can run at the old address, and that a majority runs. Name \
+         every node that has moved in one command: holdfast node moved {arguments} \
+         --old-process-is-gone"
     );
     let what = Vec::from_iter(moves.iter().map(symptom)).join("; ");
     (!moves.is_empty()).then(|| NodeAlert { kind: AlertKind::Moved, ..broken(what, why, act) })
@@ -140,6 +142,11 @@ fn disk_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let (log, own) = (&status.log, status.node);
     let mib = |bytes: u64| bytes >> 20;
     let (free, free_min) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
+    let make_room = format!(
+        "enlarge the disk, or delete files outside {}, until more than {free_min} MiB are free; \
+         no restart is needed",
+        status.data_dir
+    );
     let mut found = Vec::new();
     if let Some(why) = &log.failed {
         found.push(broken(
@@ -151,21 +158,20 @@ fn disk_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
         found.push(broken(
             format!("node {own}: the disk is full: the log waits for room ({free} MiB free)"),
             "the node neither leads nor replicates; acknowledged writes are safe",
-            format!("free {free_min} MiB on the data disk; the node resumes without a restart"),
+            make_room,
         ));
     } else if log.disk_full {
         found.push(broken(
-            format!("node {own}: the disk is nearly full ({free} MiB free): new holds are shed"),
-            "confirm, release and extend still work; leadership moves to nodes with free space",
-            format!("free space until more than {free_min} MiB are free; the node then resumes"),
+            format!("node {own}: the disk has too little space ({free} MiB free)"),
+            "nodes with free space take over its shards and sell. Without such nodes new holds \
+             are shed, but confirm, release and extend still work",
+            make_room,
         ));
     } else if log.ballast_released {
         found.push(warning(
             format!("node {own}: the ballast file is missing"),
             "a full disk would have no room for a checkpoint",
-            format!(
-                "free space until more than {free_min} MiB are free; the file is then recreated"
-            ),
+            make_room,
         ));
     }
     if log.failed.is_none()
@@ -187,8 +193,8 @@ fn clock_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     if clocks.wild {
         return vec![broken(
             format!("node {own}: its clock is more than {bound} ms from a majority's"),
-            "the node does not lead, because a wrong clock could expire holds early or never",
-            "on that machine: chronyc tracking; set the clock right, and the node can lead again",
+            "the node does not lead, so that holds still end on time; the other nodes sell",
+            SET_CLOCK,
         )];
     }
     let far = clocks.offset_ms.iter().filter(|(_, ms)| ms.unsigned_abs() > bound);
@@ -196,7 +202,7 @@ fn clock_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
         warning(
             format!("node {node}: its clock is {ms} ms from node {own}'s"),
             format!("a node that is more than {bound} ms from a majority does not lead"),
-            "on that machine: chronyc tracking; set the clock right, and the node can lead again",
+            SET_CLOCK,
         )
     });
     far.collect()
@@ -287,7 +293,8 @@ fn replica_alerts(status: &NodeStatus, shard: &ShardStatus) -> Vec<NodeAlert> {
             "keep all data directories, and run for each tenant: holdfast audit",
         ));
     }
-    if let Some(why) = &shard.checkpoint_trouble {
+    // A full disk has its own alert, and fails the checkpoints of every shard.
+    if let Some(why) = shard.checkpoint_trouble.as_ref().filter(|_| !status.log.disk_full) {
         found.push(warning(
             format!("{name}: node {own} cannot make a checkpoint: {why}"),
             "the log grows until a checkpoint succeeds",
@@ -336,7 +343,7 @@ fn pause_alert(status: &NodeStatus, kind: Option<PauseReason>, name: &str) -> No
     let restore_quorum = if away.is_empty() {
         "wait a second and check again; then check the network between the nodes".to_owned()
     } else {
-        format!("start the nodes that do not answer ({}), or fix the network", away.join(", "))
+        format!("bring back the nodes that do not answer ({}), or fix the network", away.join(", "))
     };
     let Some(reason) = kind else {
         return broken(

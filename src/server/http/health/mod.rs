@@ -34,9 +34,9 @@ pub(crate) fn not_serving_detail(status: &NodeStatus) -> String {
         Some(why) => format!("This node takes no part: {why}. Ask another node of its cluster."),
         None => format!(
             "{} belongs to no cluster yet: {} is empty. If its data is elsewhere, restart it with \
-             that directory. To create a cluster, run `holdfast cluster init --shop`. If the node \
-             was a member and its directory was wiped, it needs a new id: run `holdfast node \
-             replace ID` on another node, and start this one with the token.",
+             that directory. If it was a member and has lost its data, run `holdfast status` with \
+             the other nodes' URLs, which prints the `holdfast node replace` to run. Only for a \
+             new cluster, run `holdfast cluster init --shop`.",
             node_label(status),
             status.data_dir
         ),

@@ -89,8 +89,9 @@ impl LinkFault {
         match self {
             LinkFault::LosesCalls => warning(
                 format!("node {own}: calls between it and {peers} fail"),
-                "small messages pass, but large ones or those of one direction do not",
-                "check the MTU, a firewall on the peer port, and round trips above 400 ms",
+                "one direction is blocked, or large messages are lost while small ones pass",
+                "on both machines, check a firewall on the peer port (nft list ruleset), the MTU \
+                 (ping -M do -s 1472 PEER), and round trips above 400 ms",
             ),
             LinkFault::Slow(time) => warning(
                 format!("node {own}: its network to {peers} is slow"),

@@ -258,7 +258,9 @@ pub(super) fn why_paused(reason: &str) -> &'static str {
     match reason {
         "operator" => "An operator or a restore paused the item; sales continue after `resume`.",
         "invariant" => "An invariant is violated; the item is paused until an operator resumes it.",
-        "quorum-lost" => "The shard has no fresh quorum; it resumes automatically once it has one.",
+        "quorum-lost" => {
+            "The shard has no fresh quorum, or this node is cut off; sales resume by themselves."
+        }
         "moving" => {
             "A leader is changing, or the call waits for another bucket; that ends by itself."
         }

@@ -20,8 +20,9 @@ pub(crate) async fn log_startup(controller: Weak<NodeController>) {
         let line = match (&status.cluster_id, &status.stopped) {
             (Some(cluster), None) => Some(format!("node {} of cluster {cluster}", status.node)),
             (None, None) => {
-                let message = "empty: waiting for `--join`, or for `holdfast cluster init --shop \
-                               --nodes URL,URL,URL`";
+                let message = "empty: waiting for `holdfast node add` or `holdfast node replace`, \
+                               or in a new cluster for `holdfast cluster init --shop --nodes \
+                               URL,URL,URL`";
                 Some(message.to_owned())
             }
             // The node is starting, or the reason it stopped has already been logged.

@@ -83,7 +83,7 @@ const OF_MEMBERS: [Row; 2] = [
         Fault::NeededFollowerHasMoved,
         Some([503, 503]),
         NOT_SERVING,
-        &["holdfast node moved #=", "If the node has moved, take the step above"],
+        &["holdfast node moved #=", "If the step above names this node, take it"],
     ),
     row(
         Fault::FollowerSleptThroughAReplacement,
