@@ -179,33 +179,36 @@ pub(super) fn stock() -> Vec<Guard> {
 }
 
 pub(super) fn regions() -> Vec<Guard> {
+    let spread = ["unknown region", "closed region", "other region's floor"];
+    let local = ["unknown local region", "closed local region", "other local region's floor"];
+    let no_late_confirm = "order-rules.md: a late confirm needs items of one bucket";
+    let spread = region_rows(spread, false).map(|row| {
+        row.except(CHANGES, Absent, NOT_LOCAL).except(&[Way::LateOrder], Absent, no_late_confirm)
+    });
+    spread.into_iter().chain(region_rows(local, true)).collect()
+}
+
+fn region_rows([unknown, closed, floor]: [&'static str; 3], is_local: bool) -> [Guard; 3] {
     let regions = json!({"eu": {"quota": 195, "floor": 195}, "us": {"quota": 5}});
+    let item = json!({"regions": regions, "local_regions": is_local, "waiting": null});
     let row = |name, refusal| {
         Guard::new(name, refusal)
-            .setup(vec![Define(json!({"regions": regions, "waiting": null})), Take(json!({}))])
+            .setup(vec![Define(item.clone()), Take(json!({}))])
             .allows(json!({"region": "eu"}))
             .forbids(json!({"region": "us"}))
-            .except(CHANGES, Absent, NOT_LOCAL)
             .except(WAITS, Absent, NO_LIST)
-            .except(
-                &[Way::LateOrder],
-                Absent,
-                "order-rules.md: a late confirm needs items of one bucket",
-            )
     };
     let without_us = json!({"regions": {"eu": {"quota": 200}, "us": {"quota": 0}}});
-    let never_pulls = "spread.md: only a placement waits at a dry bucket";
-    vec![
-        row("unknown region", problem(404, "not-found")).forbids(json!({"region": "asia"})).except(
+    [
+        row(unknown, problem(404, "not-found")).forbids(json!({"region": "asia"})).except(
             REACQUIRES,
             Absent,
             NO_SUCH_FIELD,
         ),
-        row("closed region", problem(409, "region-closed")).then(Replace("/layout", without_us)),
-        row("other region's floor", problem(409, "sold-out"))
+        row(closed, problem(409, "region-closed")).then(Replace("/layout", without_us)),
+        row(floor, problem(409, "sold-out"))
             .spread()
-            .then(Take(json!({"region": "us", "quantity": 5})))
-            .except(REACQUIRES, Forbidden(problem(409, "insufficient-stock")), never_pulls),
+            .then(Take(json!({"region": "us", "quantity": 5}))),
     ]
 }
 

@@ -14,10 +14,14 @@ use crate::orders::moving;
 async fn expect(shop: &mut Shop, changes: Value, expected: &Value) {
     let ways = [ORDERS, if changes["hold"].is_null() { &[] } else { CHANGES }].concat();
     for door in Door::all().filter(|door| ways.contains(&door.way)) {
-        let wish = merged(shop.wish(SPARE, &changes), &json!({"buyer": "eve"}));
-        let verdict = shop.pass(door, &[wish]).await.remove(0);
-        shop.require(agrees(&verdict, expected), || format!("{door:?} {changes}: {verdict}"));
+        expect_at(shop, door, &changes, expected).await;
     }
+}
+
+async fn expect_at(shop: &mut Shop, door: Door, changes: &Value, expected: &Value) {
+    let wish = merged(shop.wish(SPARE, changes), &json!({"buyer": "eve"}));
+    let verdict = shop.pass(door, &[wish]).await.remove(0);
+    shop.require(agrees(&verdict, expected), || format!("{door:?} {changes}: {verdict}"));
 }
 
 /// Each item stands between an empty one and one that would serve.
@@ -58,14 +62,24 @@ async fn choices(shop: &mut Shop) {
     shop.limit(json!({})).await;
 }
 
-/// An edit is one command, in which no draw could be checked and no other bucket reached.
-async fn edits_that_are_not_local(shop: &mut Shop) {
+/// An edit is one command, in which no draw could be checked and no other shard reached.
+async fn edits(shop: &mut Shop) {
+    let refusal = merged(problem(422, "validation"), &json!({"line": 0}));
+    // The default region has a bucket on each shard, so the next bucket is on the order's shard.
+    let in_default = if shop.shards() == 1 { granted() } else { refusal.clone() };
     let body = json!({"buyer": "eve", "lines": [{"item": SPARE, "quantity": 1}]});
-    let old = shop.send(false, &shop.call("POST /v1/orders").key("old").json(body)).await;
-    for (item, region) in [("drawn", "default"), (SPREAD_SPARE, "far")] {
-        let refusal = merged(problem(422, "validation"), &json!({"line": 0}));
-        let wish = json!({"item": item, "region": region, "replaces": old.text_of("id")});
-        expect(shop, wish, &refusal).await;
+    for (item, region, expected) in [
+        ("drawn", "default", refusal),
+        (SPREAD_SPARE, "default", in_default),
+        (SPREAD_SPARE, "far", granted()),
+    ] {
+        for door in Door::all().filter(|door| ORDERS.contains(&door.way)) {
+            let key = format!("old-{}", shop.next_serial());
+            let placement = shop.call("POST /v1/orders").key(&key).json(body.clone());
+            let old = shop.send(false, &placement).await;
+            let wish = json!({"item": item, "region": region, "replaces": old.text_of("id")});
+            expect_at(shop, door, &wish, &expected).await;
+        }
     }
 }
 
@@ -105,7 +119,7 @@ async fn rules_treat_a_choice_and_a_joint_adjustment_alike_at_every_door() {
     for plan in Shop::plans() {
         let mut shop = secured_shop(plan).await;
         choices(&mut shop).await;
-        edits_that_are_not_local(&mut shop).await;
+        edits(&mut shop).await;
         joint_adjustments(&mut shop).await;
         shop.report().await;
     }
