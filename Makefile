@@ -7,7 +7,7 @@ CARGO ?= cargo
 .NOTPARALLEL:
 
 # The last released commit. Its API, data and clients must keep working.
-RELEASED = 81781017
+RELEASED = 65bf42d8
 
 # Ends and names a test that hangs.
 LIMITED_TEST = $(CARGO) test --config tests/watchdog.toml
@@ -302,14 +302,13 @@ released-nodes: released-build
 	BINARY="$(abspath target/released/holdfast)" $(PYTHON_BIN)/pytest --quiet clients/tests/released_node.py
 
 # With CI=true the released cases fail a skip. Those of installation need a git repository, and test
-# the release's packages instead of today's nodes. The release's pytest.ini has no time limits.
+# the release's packages instead of today's nodes.
 released-clients: released-build
 	ln -sfn "$(CURDIR)/.ci/node_modules" target/released/source/.ci/node_modules
 	$(MAKE) --directory target/released/source --assume-old=$(NODE_TOOLS) typescript
 	CI=true BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
-		PYTHONPATH="$(CURDIR)/.ci" $(PYTHON_BIN)/pytest --quiet -p released_retry \
-		-o timeout=1800 -o faulthandler_timeout=1900 -o faulthandler_exit_on_timeout=true \
-		--ignore-glob='*/test_install_*' target/released/source/clients/tests
+		$(PYTHON_BIN)/pytest --quiet --ignore-glob='*/test_install_*' \
+		target/released/source/clients/tests
 	BINARY="$(abspath $(DEBUG_BINARY))" CARGO_TARGET_DIR="$(abspath target/released)" \
 		CLIENTS_SOURCE="$(abspath target/released/source)" \
 		$(PYTHON_BIN)/pytest --quiet clients/tests/released_clients.py

@@ -43,3 +43,4 @@ include!("pins/437d39d.pin");
 include!("pins/d02c0df.pin");
 include!("pins/36325cb8.pin");
 include!("pins/81781017.pin");
+include!("pins/65bf42d8.pin");
