@@ -48,6 +48,16 @@ pub(super) struct LoadTls {
     pub(super) hosts: Vec<(SocketAddr, String)>,
 }
 
+impl LoadTls {
+    /// Returns settings whose handshake differs from the load's, as another program's would.
+    pub(super) fn of_another_program(self, name: &str) -> LoadTls {
+        let mut config = rustls::ClientConfig::clone(&self.config);
+        config.alpn_protocols = vec![name.into(), b"http/1.1".into()];
+        config.resumption = rustls::client::Resumption::disabled();
+        LoadTls { config: Arc::new(config), ..self }
+    }
+}
+
 pub(super) struct HttpConnection {
     pub(super) address: SocketAddr,
     /// Whether the last response announced that the server closes the connection.
@@ -74,6 +84,12 @@ impl HttpConnection {
         };
         let buffer = vec![0; 8 << 10];
         Ok(HttpConnection { address, is_closed: false, stream, buffer, filled: 0 })
+    }
+
+    /// Returns false if the server has closed this idle connection.
+    pub(super) fn is_open(&self) -> bool {
+        let peeked = socket2::SockRef::from(self.stream.tcp()).peek(&mut [MaybeUninit::uninit()]);
+        peeked.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     }
 
     /// Sends a complete request and reads its response.

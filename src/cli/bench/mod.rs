@@ -1,4 +1,4 @@
-//! `holdfast bench`: measures a cluster with a closed-loop load, then audits it.
+//! `holdfast bench`: measures a cluster with a load, then audits it.
 //!
 //! Figures are reported only if every law holds and every acknowledged hold is found. A run is
 //! marked as disturbed if other processes used more than a tenth of a core.
@@ -11,6 +11,7 @@ mod load;
 mod machine;
 mod memory;
 mod metrics;
+mod overload;
 mod readout;
 mod report;
 mod request;
@@ -82,6 +83,9 @@ pub(super) enum Workload {
     /// implies --shop). If it sells out, reports when, and waits up to a minute to measure the
     /// memory that is left behind.
     Rush,
+    /// Find the capacity, then let buyers arrive at multiples of it (`--loads`). They order, pay,
+    /// confirm, and retry like older clients. Reports the sales of each phase (implies --shop).
+    Overload,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -90,6 +94,8 @@ pub(super) enum Workload {
   holdfast bench shop --shop --cluster 3 --client-batching --duration 3 \\
       --against 'shop --shop --cluster 3 --client-unbatched'
   holdfast bench rush --cluster 3
+  holdfast bench overload --cluster 3 --starve 8
+  holdfast bench overload --cluster 3 --starve 8 --loads 2,0.5 --tls --kill-leader
   holdfast bench --cluster 3 --connections 64
   holdfast bench batch --batch 1000 --connections 8 --cluster 3 --data /mnt/disk/bench
   holdfast bench --items 100 --cluster 3 --against unary
@@ -121,12 +127,15 @@ pub(super) struct Bench {
     /// The workload to run.
     #[arg(value_enum, default_value_t = Workload::Unary)]
     mode: Workload,
-    /// Number of connections, each with one request in flight. Default for `shop`: 256.
+    /// Number of connections, each with one request in flight. Default for `shop`: 256. In
+    /// `overload`, the most callers; default: 12,000.
     #[arg(long, default_value_t = 64, default_value_if("mode", "shop", "256"),
+        default_value_if("mode", "overload", "12000"),
         value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
     /// Length of the measurement. Default for `shop`: 35, which includes timed checkpoints.
-    /// `rush` ends with its last buyer, by default within 600.
+    /// `rush` ends with its last buyer, by default within 600. In `overload`, the length of a phase;
+    /// the last lasts twice as long.
     #[arg(long, default_value = "10", default_value_if("mode", "shop", "35"),
         default_value_if("mode", "rush", "600"), value_name = "SECONDS", value_parser = seconds)]
     duration: Duration,
@@ -195,6 +204,18 @@ pub(super) struct Bench {
     /// Number of holds that `preload`, `resize`, `restart` and `waiting` place.
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     holds: u64,
+    /// The rates of the phases of `overload`, as multiples of the capacity.
+    #[arg(long, default_value = "0.5,1,2,4,0.5", value_name = "TIMES", value_delimiter = ',',
+        value_parser = multiple)]
+    loads: Vec<f64>,
+    /// In `overload`, put the local cluster on one core beside this many busy loops, and the load
+    /// on the others. A machine cannot overload nodes that run at its full speed.
+    #[arg(long, value_name = "LOOPS", requires = "cluster",
+        value_parser = clap::value_parser!(u16).range(..=256))]
+    starve: Option<u16>,
+    /// Run the local cluster's nodes with this `holdfast` binary, such as another release's.
+    #[arg(long, value_name = "FILE", requires = "cluster")]
+    node_binary: Option<PathBuf>,
     /// Start a local cluster with this many nodes, and stop it afterwards.
     #[arg(long, value_name = "NODES", value_parser = clap::value_parser!(u16).range(1..=7))]
     cluster: Option<u16>,
@@ -225,7 +246,8 @@ pub(super) struct Bench {
         value_parser = clap::value_parser!(u16).range(..=10_000))]
     dashboards: u16,
     /// Kill the leader (kill -9) half-way. Report the time to the next grant and the share of
-    /// throughput kept in the following second (needs --cluster).
+    /// throughput kept in the following second (needs --cluster). `overload` kills it half-way
+    /// through the phase before the last.
     #[arg(long, requires = "cluster")]
     kill_leader: bool,
     /// Use TLS on both ports of the local cluster. For a remote one, use an https --url and --ca.
@@ -254,6 +276,12 @@ fn seconds(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses a multiple of the capacity.
+fn multiple(text: &str) -> Result<f64, String> {
+    let times = text.trim().parse::<f64>().ok().filter(|times| (0.01..=100.0).contains(times));
+    times.ok_or_else(|| "must be numbers from 0.01 to 100, like 2,0.5".to_owned())
+}
+
 impl Bench {
     /// Returns whether the item has several buckets.
     pub(super) fn is_spread(&self) -> bool {
@@ -280,17 +308,21 @@ impl Bench {
     /// Refuses flags that the workload cannot honour.
     fn check_flags(&self) -> Result<(), CliError> {
         use Workload::{
-            Carts, Empty, Preload, Resize, Restart, Rolling, Rush, Seats, SoldOut, Tail,
+            Carts, Empty, Overload, Preload, Resize, Restart, Rolling, Rush, Seats, SoldOut, Tail,
         };
         let (mode, is_remote) = (self.mode, self.cluster.is_none());
         let takes_client =
             matches!(mode, Workload::Unary | SoldOut | Tail | Carts | Workload::Shop);
-        let rule = if self.items > 1 && matches!(mode, Tail | Empty | Rolling | Resize | Rush) {
+        let rule = if self.items > 1
+            && matches!(mode, Tail | Empty | Rolling | Resize | Rush | Overload)
+        {
             "this measurement uses one item: omit --items"
         } else if self.uses_client() && !takes_client {
             "--client-batching works with `unary`, `sold-out`, `tail`, `carts` and `shop`, as does \
              --client-unbatched"
-        } else if self.dashboards > 0 && matches!(mode, Empty | Rolling | Workload::Waiting) {
+        } else if self.dashboards > 0
+            && matches!(mode, Empty | Rolling | Overload | Workload::Waiting)
+        {
             "this measurement takes no --dashboards"
         } else if !self.only.is_empty() && !matches!(mode, Seats | Carts) {
             "--only works with `seats` and `carts`"
@@ -300,6 +332,12 @@ impl Bench {
             "--orders works with `unary` and `sold-out`"
         } else if mode == Rush && (self.kill_leader || self.compare_empty) {
             "`rush` takes neither --kill-leader nor --compare-empty"
+        } else if mode == Overload && (self.against.is_some() || self.compare_empty) {
+            "`overload` takes neither --against nor --compare-empty"
+        } else if mode == Overload && self.kill_leader && self.cluster < Some(3) {
+            "--kill-leader needs at least --cluster 3"
+        } else if mode != Overload && self.starve.is_some() {
+            "--starve works with `overload`"
         } else if mode == Tail && self.total > TAIL_UNITS_MAX {
             &format!("`tail` sells every unit: set --total to at most {TAIL_UNITS_MAX}")
         } else {
@@ -333,6 +371,7 @@ impl Bench {
             Workload::Resize => resize::run(self, global).await,
             Workload::Seats | Workload::Carts => Box::pin(seats::run(self, global)).await,
             Workload::Shop => Box::pin(shop::run(self, global)).await,
+            Workload::Overload => Box::pin(overload::run(self, global)).await,
             Workload::Empty => Ok(run::empty_report(self).await?.figures()),
             Workload::Unary
             | Workload::Batch

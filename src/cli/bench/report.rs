@@ -154,6 +154,7 @@ pub(super) fn describe_run(bench: &Bench) -> String {
         Workload::Tail => format!("{} units sold out, one a request", bench.total),
         Workload::Shop => "orders placed and confirmed".to_owned(),
         Workload::Rush => format!("a rush of {} buyers for {} units", bench.buyers, bench.total),
+        Workload::Overload => "buyers who arrive by the clock, pay and retry".to_owned(),
         Workload::Preload => format!("{} holds placed", bench.holds),
         Workload::Restart => format!("a restart with {} holds", bench.holds),
         Workload::Resize => format!("{} holds, a machine joins, the leader goes", bench.holds),

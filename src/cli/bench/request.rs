@@ -2,6 +2,8 @@
 //!
 //! The writers avoid `format!`, because the load competes with local nodes for the CPU.
 
+use std::time::Duration;
+
 use holdfast_client::{Credentials, Purchase, Selection, path_segment};
 use itoa::Buffer as Digits;
 
@@ -11,6 +13,8 @@ use super::tally::LoadTally;
 
 /// Lifetime of the bench's holds, in ms: none may expire before the audit.
 pub(super) const TTL_MS: u64 = 3_600_000;
+
+const DEADLINE_HEADER: &str = "holdfast-deadline-ms: ";
 
 /// The parts that all requests of a run share. They may contain a token, so there is no `Debug`.
 #[derive(Clone, Default)]
@@ -42,7 +46,7 @@ impl RequestWriter {
         let tenant = tenant.map(|name| format!("holdfast-tenant: {name}\r\n")).unwrap_or_default();
         let head = format!(
             " HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
-             prefer: redirect\r\nholdfast-deadline-ms: 4000\r\n{tenant}"
+             prefer: redirect\r\n{DEADLINE_HEADER}4000\r\n{tenant}"
         );
         let mut item_json = serde_json::Value::from(item).to_string();
         item_json.pop();
@@ -163,6 +167,22 @@ impl RequestWriter {
         out.clear();
         put(out, ["POST /v1/holds/", id, "/", verb]);
         self.write_rest(Some(number), out, |_| ());
+    }
+
+    /// Writes the void of order `number`.
+    pub(super) fn void(&self, number: u64, out: &mut Vec<u8>) {
+        out.clear();
+        put(out, ["POST /v1/receipts/", &self.key(number), "/void"]);
+        let members = [r#""order":true,"buyer":""#, &self.buyer(number), "\""];
+        self.write_rest(None, out, |out| put(out, members));
+    }
+
+    /// Replaces the deadline of a written request. It has four digits, so `time` is cut at 9,999 ms.
+    pub(super) fn set_deadline(request: &mut [u8], time: Duration) {
+        let at = memchr::memmem::find(request, DEADLINE_HEADER.as_bytes());
+        let at = at.expect("every request has the header") + DEADLINE_HEADER.len();
+        let digits = format!("{:04}", time.as_millis().clamp(1, 9_999));
+        request[at..at + digits.len()].copy_from_slice(digits.as_bytes());
     }
 
     /// Completes a request whose method and path are in `out`. `members` fills its body's braces.

@@ -73,7 +73,7 @@ impl RateSearch<'_> {
 
 /// Chooses the goods and nodes of the workloads with orders, and checks the flags of `shop`.
 pub(super) fn prepare(bench: &mut Bench) -> Result<(), CliError> {
-    if bench.orders || bench.mode == Workload::Rush {
+    if bench.orders || matches!(bench.mode, Workload::Rush | Workload::Overload) {
         (bench.goods, bench.shop) = (Goods::OneLine, true);
     }
     if bench.mode != Workload::Shop {

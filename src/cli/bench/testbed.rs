@@ -55,7 +55,15 @@ impl<'a> Testbed<'a> {
         if let Some(nodes) = bench.cluster {
             let (data, set) = (bench.data.clone(), bench.set.clone());
             let shards = bench.shards.max(bench.buckets);
-            let spec = LocalSpec { nodes, shards, is_shop: bench.shop, data, http_port: None, set };
+            let spec = LocalSpec {
+                nodes,
+                shards,
+                is_shop: bench.shop,
+                data,
+                http_port: None,
+                set,
+                binary: bench.node_binary.clone(),
+            };
             local = Some(LocalCluster::start(spec, HTTP_PORT_FIRST, global).await?);
         }
         let urls = local.as_ref().map_or_else(|| global.url.clone(), LocalCluster::urls);

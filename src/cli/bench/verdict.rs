@@ -82,8 +82,9 @@ impl BenchVerdict {
         let stride = tally.ids.len().div_ceil(LOOKUPS_MAX).max(1);
         let sample: Vec<_> = tally.ids.iter().step_by(stride).collect();
         let indicator = bar(sample.len() as u64, "looking up acknowledged holds");
-        // `shop` and `rush` keep only the ids of confirmed orders.
-        let may_be_held = !matches!(testbed.bench.mode, Workload::Shop | Workload::Rush);
+        // These workloads keep only the ids of confirmed orders.
+        let may_be_held =
+            !matches!(testbed.bench.mode, Workload::Shop | Workload::Rush | Workload::Overload);
         for id in sample {
             self.looked_up += 1;
             indicator.inc(1);
@@ -161,7 +162,7 @@ impl BenchVerdict {
 }
 
 /// Returns whether a key created a hold. Waits while the key is in flight.
-async fn made_a_hold(
+pub(super) async fn made_a_hold(
     client: &Client,
     requests: &RequestWriter,
     number: u64,

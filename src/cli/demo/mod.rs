@@ -133,6 +133,7 @@ impl Demo {
             data: self.data,
             http_port: self.http_port,
             set: if self.crowd { crowd::node_settings() } else { Vec::new() },
+            binary: None,
         };
         let mut cluster = LocalCluster::start(wanted, HTTP_PORT_FIRST, global).await?;
         console.message(&format!(

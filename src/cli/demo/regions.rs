@@ -52,6 +52,7 @@ pub(super) async fn run(demo: Demo, global: &GlobalArgs) -> Result<(), CliError>
             data: demo.data.as_ref().map(|data| data.join(name)),
             http_port: demo.http_port.map(|port| port + offset),
             set: Vec::new(),
+            binary: None,
         };
         let cluster = LocalCluster::start(wanted, HTTP_PORT_FIRST + offset, global).await?;
         console.message(&format!("cluster {name} at {}", cluster.urls().join("  ")));

@@ -56,6 +56,8 @@ pub(super) struct LocalSpec {
     pub(super) http_port: Option<u16>,
     /// Configuration overrides for every node: `section.key` and value.
     pub(super) set: Vec<(String, String)>,
+    /// The nodes' binary. `None` uses this one.
+    pub(super) binary: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +97,7 @@ pub(super) struct LocalCluster {
     data: PathBuf,
     credentials: CredentialArgs,
     set: Vec<(String, String)>,
+    binary: PathBuf,
     children: Vec<Option<NodeProcess>>,
     /// Dropped last, because the nodes must be gone before their directories are.
     _temporary: Option<TempDir>,
@@ -134,8 +137,9 @@ impl LocalCluster {
         };
         let children = layout.nodes.iter().map(|_| None).collect();
         let (credentials, set) = (global.credentials.clone(), wanted.set);
+        let binary = wanted.binary.map_or_else(std::env::current_exe, Ok)?;
         let mut cluster =
-            LocalCluster { layout, ports, data, credentials, set, children, _temporary };
+            LocalCluster { layout, ports, data, credentials, set, binary, children, _temporary };
         let bar = spinner("starting the nodes");
         for id in cluster.ids() {
             cluster.start_node(id)?;
@@ -207,7 +211,7 @@ impl LocalCluster {
         let config = dir.join("node.toml");
         let ports = &self.layout.nodes[id - 1];
         fs::write(&config, node_config(ports, &dir, self.layout.shards)).map_err(cannot)?;
-        let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
+        let mut command = Command::new(&self.binary);
         command.arg("serve").arg("--config").arg(&config).args(more).env_remove("HOLDFAST_CA");
         // The nodes share this machine's cores.
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -356,6 +360,7 @@ mod tests {
             data: None,
             http_port: None,
             set: Vec::new(),
+            binary: None,
         };
         LocalLayout::choose(&wanted, first, ports, Console::new(true)).expect("free ports")
     }
