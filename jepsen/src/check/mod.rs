@@ -21,6 +21,7 @@ mod replay;
 mod replicas;
 pub(crate) mod search;
 mod seats;
+mod shedding;
 mod shelf;
 mod shipments;
 mod spread;
@@ -138,6 +139,7 @@ pub(crate) fn judge(history: &History) -> Report {
     let times = LedgerTimes::of(&indexed);
     times.check(&mut report);
     keys::check(&indexed, &mut report);
+    shedding::check(&indexed, &mut report);
     holds::check(&indexed, &times, &mut report);
     stock::check(&indexed, &mut report);
     units::check(&indexed, &times, &mut report);

@@ -472,6 +472,11 @@ impl<'a> Op<'a> {
         self.done.filter(|done| done.kind == Kind::Fail).and_then(|done| done.error.as_deref())
     }
 
+    /// Returns whether the answer was `503 overloaded`.
+    pub(crate) fn is_shed(&self) -> bool {
+        self.refusal() == Some("overloaded")
+    }
+
     pub(crate) fn commit(&self) -> Option<Commit> {
         self.done.filter(|done| done.kind != Kind::Info).and_then(|done| done.commit)
     }
