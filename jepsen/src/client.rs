@@ -1,5 +1,5 @@
 //! The suite's HTTP/1.1 client: one persistent connection per node and a deadline on every call.
-//! Every request of the suite goes through [`HttpClient::send`].
+//! Every request of the suite goes through [`HttpClient::send_composed`].
 //!
 //! The client never retries. An error states whether the request may have reached the node.
 
@@ -129,9 +129,38 @@ impl HttpClient {
         request: &Request,
         timeouts: Timeouts,
     ) -> Result<Response, SendError> {
-        let Some(address) = self.roster.address(node) else {
-            return Err(SendError::NotSent(format!("node {node} has no address")));
-        };
+        let bytes = self.compose(node, request, timeouts)?;
+        let mut response = self.send_composed(node, &bytes, timeouts).await?;
+        response.body = serde_json::from_str(&response.text).unwrap_or(Value::Null);
+        Ok(response)
+    }
+
+    /// Returns the bytes of a request, which can be sent many times.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node is unknown.
+    pub(crate) fn compose(
+        &self,
+        node: u64,
+        request: &Request,
+        timeouts: Timeouts,
+    ) -> Result<Vec<u8>, SendError> {
+        Ok(compose(request, self.address(node)?, &self.roster, timeouts))
+    }
+
+    /// Sends the bytes of a request, and leaves the body of the response unparsed.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`HttpClient::send`].
+    pub(crate) async fn send_composed(
+        &mut self,
+        node: u64,
+        request: &[u8],
+        timeouts: Timeouts,
+    ) -> Result<Response, SendError> {
+        let address = self.address(node)?;
         let kept = self.kept.remove(&node).and_then(|mut one| is_open(&mut one).then_some(one));
         let security = self.roster.security.as_deref();
         let deadline = tokio::time::Instant::now() + timeouts.client;
@@ -139,8 +168,7 @@ impl HttpClient {
             Some(stream) => stream,
             None => connect(address, security, deadline).await?,
         };
-        let text = compose(request, address, &self.roster, timeouts);
-        let answered = tokio::time::timeout_at(deadline, exchange(&mut stream, &text)).await;
+        let answered = tokio::time::timeout_at(deadline, exchange(&mut stream, request)).await;
         match answered {
             Ok(Ok((response, keep))) => {
                 if keep {
@@ -151,6 +179,11 @@ impl HttpClient {
             Ok(Err(why)) => Err(SendError::Unknown(why)),
             Err(_) => Err(SendError::Unknown("no answer in time".to_owned())),
         }
+    }
+
+    fn address(&self, node: u64) -> Result<SocketAddr, SendError> {
+        let address = self.roster.address(node);
+        address.ok_or_else(|| SendError::NotSent(format!("node {node} has no address")))
     }
 }
 
@@ -249,7 +282,6 @@ async fn exchange(stream: &mut Connection, request: &[u8]) -> Result<(Response, 
         more(stream, &mut read).await?;
     }
     let body = &read[head_end..head_end + length];
-    response.body = serde_json::from_slice(body).unwrap_or(Value::Null);
     response.text = String::from_utf8_lossy(body).into_owned();
     Ok((response, keep))
 }

@@ -10,7 +10,7 @@
 //! observer, prober, sales, starvation   measurements
 //! recorder, history, export             the history
 //! check/, model                         the checkers
-//! verdict, coverage, timeline/          the reports
+//! verdict, coverage, crowds, timeline/  the reports
 //! ```
 
 mod check;
@@ -18,6 +18,7 @@ mod client;
 mod cluster;
 mod consumer;
 mod coverage;
+mod crowds;
 mod delay;
 mod disk;
 mod export;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::Cluster;
 use crate::history::millis;
-use crate::nemesis::{Family, Fault, Nemesis};
+use crate::nemesis::{Family, Fault, FaultTally, Nemesis};
 use crate::prober::Prober;
 use crate::profile::Profile;
 use crate::rng::Rng;
@@ -67,10 +67,11 @@ impl Schedule {
             let wanted = if named {
                 run_plan.faults.contains(&fault)
             } else {
-                // An older build may not know how to sell through a gray fault.
+                // An older build may not know how to sell through a gray fault or a crowd.
+                let needs_new_build = fault.is_gray() || fault == Fault::Crowd;
                 fits(fault, run_plan.profile.faults_for)
                     && fault.misfit(&cluster.plan).is_none()
-                    && !(fault.is_gray() && run_plan.binaries.len() > 1)
+                    && !(needs_new_build && run_plan.binaries.len() > 1)
             };
             if !wanted || run_plan.no_faults {
                 continue;
@@ -164,6 +165,9 @@ impl Schedule {
                 let lasts = span(&mut long_rng, profile.long_fault_lasts);
                 nemesis.round(cluster, prober, &[fault], lasts).await;
             }
+            if began.elapsed() > profile.faults_for / 2 {
+                self.favour_crowd(nemesis.tally(Fault::Crowd));
+            }
             if began.elapsed() > profile.faults_for * 3 / 4 {
                 self.favour_member_change(profile, |it| effective(nemesis, *it));
             }
@@ -204,6 +208,14 @@ impl Schedule {
         }
     }
 
+    /// Moves the crowd to the front of the pass, if none was tried yet. A pass may not finish.
+    fn favour_crowd(&mut self, tally: FaultTally) {
+        let at = self.pass.iter().position(|fault| *fault == Fault::Crowd);
+        if let Some(at) = at.filter(|_| tally.effective + tally.skipped == 0) {
+            self.pass[at..].rotate_left(1);
+        }
+    }
+
     /// Returns the next gray fault. Only a long run repeats them.
     fn next_gray(&mut self, length: Duration) -> Option<Fault> {
         let fault = self.gray.pop_front()?;
@@ -229,11 +241,12 @@ impl Schedule {
             round.extend(self.rng.pick(&partners));
         }
         // A membership operation needs an intact network, and the proof of a network fault needs
-        // running nodes.
+        // running nodes. A crowd would delay the proof of any other fault.
         round.sort_by_key(|fault| match fault.family() {
             Family::Members => 0,
             Family::Network => 1,
             Family::Process | Family::Clock | Family::Disk | Family::Corruption => 2,
+            Family::Load => 3,
         });
         Some(round)
     }
@@ -273,7 +286,8 @@ fn fits(fault: Fault, length: Duration) -> bool {
     // Keeping the disks full, or feeding a slow voter, would crowd out the short faults.
     let is_slowest = matches!(fault, Fault::DiskFullLong | Fault::SlowCatchUp);
     let from = if is_slowest { ALL_LONG_FROM } else { ONE_LONG_FROM };
-    !fault.changes_build() && (!(fault.is_long() || fault.is_gray()) || length >= from)
+    let is_short = !(fault.is_long() || fault.is_gray() || fault == Fault::Crowd);
+    !fault.changes_build() && (is_short || length >= from)
 }
 
 /// Draws the gray faults of a run. It begins with one in a quiet shop: `slow-catch-up` if it may.
@@ -337,6 +351,30 @@ mod tests {
             let mut schedule = Schedule { may_overlap, ..usual };
             let rounds = std::iter::from_fn(|| schedule.draw()).take(100);
             assert_eq!(rounds.map(|round| round.len()).max(), Some(most));
+        }
+    }
+
+    #[test]
+    fn crowd_begins_after_its_partner_and_never_beside_a_change_of_members() {
+        let mut schedule = Schedule::new(7, Fault::ALL.to_vec(), false, ALL_LONG_FROM);
+        let mut pairs = Vec::from_iter(std::iter::from_fn(|| schedule.draw()).take(2_000));
+        pairs.retain(|round| round.len() == 2 && round.contains(&Fault::Crowd));
+        assert!(!pairs.is_empty());
+        for pair in pairs {
+            assert_eq!(pair[1], Fault::Crowd);
+            assert_ne!(pair[0].family(), Family::Members);
+        }
+    }
+
+    #[test]
+    fn run_without_a_crowd_so_far_draws_it_next() {
+        for (effective, skipped, next) in
+            [(0, 0, Fault::Crowd), (1, 0, Fault::Pause), (0, 1, Fault::Pause)]
+        {
+            let mut schedule = Schedule::new(7, Fault::ALL.to_vec(), false, ONE_LONG_FROM);
+            schedule.pass = vec![Fault::Split, Fault::Crowd, Fault::Pause];
+            schedule.favour_crowd(FaultTally { effective, skipped });
+            assert_eq!((schedule.pass.len(), schedule.pass.pop()), (3, Some(next)));
         }
     }
 

@@ -7,6 +7,7 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use crate::check::{Property, Report};
+use crate::crowds::CrowdFigures;
 use crate::history::{Action, History, Kind};
 use crate::nemesis::{Family, Fault};
 use crate::profile::Minimums;
@@ -98,6 +99,7 @@ pub(crate) struct Figures {
     pub(crate) by_act: BTreeMap<String, [u64; 3]>,
     /// Refusals by slug.
     pub(crate) refusals: BTreeMap<String, u64>,
+    pub(crate) crowds: CrowdFigures,
     pub(crate) faults: u64,
     pub(crate) fault_kinds: u64,
     pub(crate) leader_changes: u64,
@@ -192,6 +194,7 @@ pub(crate) fn count(history: &History, report: &Report) -> Figures {
     }
     let shards: BTreeSet<u64> = leaderships.iter().map(|(shard, _, _)| *shard).collect();
     figures.leader_changes = leaderships.len() as u64 - shards.len() as u64;
+    figures.crowds = CrowdFigures::of(history);
     figures.fault_kinds = kinds.len() as u64;
     figures.seconds = history.events.last().map_or(0, |event| event.time / 1_000_000_000);
     figures.starved_seconds = Starvation::of(history).total_ms() / 1_000;
@@ -322,6 +325,9 @@ impl RunReport {
             f.recovery_max_ms
         );
         let _ = writeln!(out, "starved of processor or disk for {} s", f.starved_seconds);
+        if f.crowds.count > 0 {
+            let _ = writeln!(out, "crowds: {}", f.crowds);
+        }
         let report = &self.report;
         let _ = writeln!(
             out,

@@ -46,6 +46,8 @@ pub(crate) enum Family {
     Corruption,
     /// Cluster membership.
     Members,
+    /// The nodes' capacity for calls.
+    Load,
 }
 
 faults! {
@@ -108,6 +110,7 @@ faults! {
     SlowSuccessor "slow-successor" Disk "a follower syncs in 300 ms, and the leader is killed";
     SlowDisks "slow-disks" Disk "every node syncs in 250 ms";
     Sleeper "sleeper" Members "a voter sleeps through a replacement, then needs the new node";
+    Crowd "crowd" Load "one or all nodes get more placements than they can serve";
     Upgrade "upgrade" Process "one node restarts with the next --binary";
     Downgrade "downgrade" Process "one node restarts with the previous --binary";
 }
@@ -263,11 +266,16 @@ impl Fault {
         // A tracer and a signal on one process would wait for each other.
         let entangled =
             |a: Fault, b: Fault| a.family() == Family::Disk && b.family() == Family::Process;
+        // The healing of a membership fault has time limits, which a crowd's backlog could break.
+        let competes =
+            |a: Fault, b: Fault| a.family() == Family::Load && b.family() == Family::Members;
         self.family() != other.family()
             && !alone(self)
             && !alone(other)
             && !entangled(self, other)
             && !entangled(other, self)
+            && !competes(self, other)
+            && !competes(other, self)
     }
 
     /// Finds a kind.

@@ -12,7 +12,7 @@ use crate::net::Link;
 #[derive(Debug, Default)]
 pub(super) struct Health {
     pub(super) voters: Vec<u64>,
-    /// The nodes that are down, slow, drained or damaged, or whose clock is wrong.
+    /// The nodes that are down, slow, crowded, drained or damaged, or whose clock is wrong.
     pub(super) unwell: BTreeSet<u64>,
     /// The links that drop or delay packets.
     pub(super) broken: BTreeSet<Link>,
@@ -36,6 +36,8 @@ impl Health {
             Undo::Trace(..) if fault.is_gray() => {}
             Undo::Nothing if fault == Fault::HandOver => {}
             Undo::Filter | Undo::Hang(_) | Undo::Nothing => self.unwell.extend(hit),
+            // A crowded node may shed every probe. It must still lead for the others.
+            Undo::Crowd(_) => self.unwell.extend(hit),
             Undo::Slow(links) => self.broken.extend(links.iter().map(|link| link.pair)),
             Undo::Start(nodes) | Undo::Continue(nodes) | Undo::Free(nodes) => {
                 self.unwell.extend(nodes);
@@ -85,6 +87,8 @@ mod tests {
 
     use super::*;
     use crate::nemesis::Injection;
+    use crate::nemesis::crowd::Crowd;
+    use crate::roster::Roster;
 
     fn majority(voters: u64, unwell: &[u64], broken: &[Link]) -> Vec<u64> {
         let (unwell, broken) = (unwell.iter().copied().collect(), broken.iter().copied().collect());
@@ -105,6 +109,24 @@ mod tests {
         assert_eq!(majority(3, &[], &[(1, 3)]), [1, 2, 3]);
         assert_eq!(majority(5, &[], &[(1, 4), (1, 5), (2, 4), (2, 5)]), [1, 2, 3, 4, 5]);
         assert!(majority(5, &[], &[(1, 3), (1, 4), (2, 4), (2, 5), (3, 5)]).is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_the_nodes_without_a_crowd_must_sell() {
+        for (crowded, expected) in [(vec![1], &[2, 3][..]), (vec![1, 2, 3], &[])] {
+            let crowd = Crowd::start(&Roster::default(), &crowded, 1, true).expect("it starts");
+            let injection = Injection::proven(crowded, String::new(), Undo::Crowd(crowd));
+            let since = Instant::now();
+            let mut health = Health { voters: vec![1, 2, 3], ..Health::default() };
+            health.add(&ActiveFault {
+                id: 1,
+                fault: Fault::Crowd,
+                since,
+                injection,
+                meanwhile: None,
+            });
+            assert_eq!(health.majority(), expected);
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@
 
 mod clock;
 mod corruption;
+mod crowd;
 mod disk;
 mod full_disk;
 mod gray;
@@ -83,6 +84,8 @@ pub(crate) enum Undo {
     Throttle(u64),
     /// Restart these nodes in turn, which run well but with other settings.
     Restart(Vec<u64>),
+    /// Stop these callers.
+    Crowd(crowd::Crowd),
     /// Undo the steps of one fault.
     Several(Vec<Undo>),
     /// The fault has already ended.
@@ -216,6 +219,13 @@ impl Nemesis {
         if faults.contains(&Fault::PartShard) {
             Box::pin(prober.find_buckets()).await;
         }
+        if faults.contains(&Fault::Crowd)
+            && let Err(why) = crowd::create_item(cluster).await
+        {
+            return self.skip(Fault::Crowd, &why);
+        }
+        let lasts =
+            if faults.contains(&Fault::Crowd) { lasts.max(crowd::LASTS_MIN) } else { lasts };
         let mut quiet = None;
         if let Some(fault) = faults.iter().find(|fault| fault.is_quiet()) {
             let pause = Arc::clone(&self.turns).write_owned();
@@ -394,6 +404,7 @@ impl Nemesis {
             Family::Disk => self.disk(cluster, fault).await,
             Family::Corruption => self.damage(cluster, fault).await,
             Family::Members => self.members(cluster, fault).await,
+            Family::Load => self.crowd(cluster, id).await,
         }
     }
 
@@ -468,6 +479,7 @@ impl Nemesis {
             Undo::Restart(nodes) => {
                 process::rolling_restart(cluster, nodes).await.map(|_| String::new())
             }
+            Undo::Crowd(crowd) => Ok(crowd.stop().await),
             Undo::Several(steps) => {
                 let mut reports = Vec::new();
                 for step in steps {

@@ -14,6 +14,7 @@ mod output;
 mod pauses;
 mod regions;
 mod seats;
+mod shedding;
 mod spread;
 mod starved;
 mod stock_keeping;
@@ -55,6 +56,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             floors::history(),
             collapse::history(),
             old_orders::history(),
+            shedding::history(),
         ]
         .map(|history| (seed, history))
     });

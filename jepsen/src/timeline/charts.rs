@@ -7,13 +7,14 @@ use super::series::{Interval, Series, Served};
 use crate::nemesis::{Family, Fault};
 
 /// The label and colour of each family of faults.
-pub(super) const FAMILIES: [(Family, &str, &str); 6] = [
+pub(super) const FAMILIES: [(Family, &str, &str); 7] = [
     (Family::Network, "Network", "#d9695f"),
     (Family::Process, "Processes", "#8f6bc9"),
     (Family::Clock, "Clocks", "#3ba6a6"),
     (Family::Disk, "Disks", "#d08a2e"),
     (Family::Corruption, "Stored data", "#a0527a"),
     (Family::Members, "Membership", "#4f7d3a"),
+    (Family::Load, "Load", "#3d6fb4"),
 ];
 
 /// The width of the drawing and of its left margin.

@@ -122,7 +122,12 @@ fn outcome(figures: &Figures, report: &Report) -> Vec<(String, String)> {
         let (length, faults) = (seconds(gap.gap_ms * MS), gap.fault_names());
         ("Healthy majority", format!("longest gap in sales: {length}, {faults}"))
     });
-    rows.into_iter().chain(gap).map(|(label, text)| (label.to_owned(), text)).collect()
+    let crowds = (figures.crowds.count > 0).then(|| ("Crowds", figures.crowds.to_string()));
+    rows.into_iter()
+        .chain(gap)
+        .chain(crowds)
+        .map(|(label, text)| (label.to_owned(), text))
+        .collect()
 }
 
 /// Formats a count with thousands separators.

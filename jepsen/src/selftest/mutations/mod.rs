@@ -67,7 +67,9 @@ const OF_VERDICTS: [&[Mutation]; 3] =
 pub(super) fn about(property: Property) -> Vec<Mutation> {
     match property {
         Property::OneKeyOneHold => [KEY_MUTATIONS, collapse::KEY_MUTATIONS].concat(),
-        Property::RefusedLeftNothing => REFUSAL_MUTATIONS.to_vec(),
+        Property::RefusedLeftNothing => {
+            [REFUSAL_MUTATIONS, super::shedding::SHED_MUTATIONS].concat()
+        }
         Property::OneHolderPerSeat => super::seats::HOLDER_MUTATIONS.to_vec(),
         Property::SeatsAsAsked => super::seats::CHOICE_MUTATIONS.to_vec(),
         Property::MapMatchesHolds => super::seats::MAP_MUTATIONS.to_vec(),
