@@ -131,6 +131,31 @@ _LOGGED_SALES_MAX = 5
 _QUERY_BYTES_MAX = 7_000
 _IDLE_SECONDS = 30.0
 _CONNECT_SECONDS_MAX = 1.0
+# The most connections that are being opened to one node. A TLS handshake costs a node as much as
+# eight requests, and a slow node finds every connection busy.
+_DIALS_MAX = 4
+# The longest wait for a turn to dial. It leaves a default attempt the time for the dial itself.
+_DIAL_WAIT_SECONDS_MAX = 0.8
+_CROWDED = "earlier connections to this node are still being opened"
+# The tokens of a full retry budget: four calls can retry at full pace through a whole timeout.
+_TOKENS_MAX = 100.0
+_TOKENS_PER_SECOND = 10.0
+# As in gRPC, a busy client may repeat a tenth of its calls.
+_TOKENS_PER_VERDICT = 0.1
+# The least pause of a retry without a token. It is the `Retry-After` of an overloaded node.
+_SLOWED_PAUSE_SECONDS = 1.0
+# That pause shrinks to this as the call's end nears. It is the mean pause of a long outage.
+_LAST_PAUSE_SECONDS = 0.25
+# The least pause after a reset, a timeout or a failed dial.
+_SILENT_PAUSE_SECONDS = 0.05
+# An attempt waits this share of its time before a probe, and the probe as long for its answer.
+_PATIENCE_SHARE = 0.3
+# A waiting attempt checks this often whether its node has vanished.
+_WATCH_SECONDS = 0.1
+# A silent failure after this time counts as a timeout. A quicker one is cheap to meet again.
+_TIMEOUT_SECONDS_MIN = 0.5
+# The rotation skips a node for this long after a timeout. It exceeds a default attempt.
+_SUSPECT_SECONDS = 3.0
 # The longest that a wait delays a signal handler: see `_slices`.
 _SLICE_SECONDS = 0.1
 # Many proxies end a request after 30 seconds of silence.
@@ -167,6 +192,8 @@ _LINE_MEMBER = re.compile(
 _HOLDS_BATCH = "/v1/holds:batch"
 _STOCK_BATCH = "/v1/adjustments:batch"
 _SUBJECT_IN_PATH = re.compile("/v1/(?:items|holds)/([^/?]+)")
+# The calls under these paths concern a hold, an order or a key that exists already.
+_SETTLING_PATHS = ("/v1/holds/", "/v1/orders/", "/v1/receipts/")
 # Each name is a member that a node has in every success of these routes under /v1/.
 _MARKS = {
     "extends_left": re.compile("POST (orders|sales|items/[^/]+/(holds|sales))|(GET|POST) holds/.+"),
@@ -771,6 +798,8 @@ class _Attempt:
     is_foreign: bool = False
     # The time between the request and its answer.
     seconds: float = 0.0
+    # No answer came: the dial failed, the connection broke, or the time ran out.
+    is_silent: bool = False
 
     def refusal(self) -> Refused:
         return Refused(self.slug or "unavailable", self.detail, self.body, self.retry_after_s)
@@ -825,6 +854,12 @@ class _Call:
     names: _Subject = frozenset()
     # The deadline for the node in seconds, if it is less than the attempt's time.
     answer_within: float = math.inf
+    # The call places a purchase whose buyer has paid.
+    is_paid: bool = False
+
+    def is_settling(self) -> bool:
+        """Returns whether the call finishes earlier work, and so needs no token for a retry."""
+        return self.is_paid or self.path.startswith(_SETTLING_PATHS)
 
     def subject(self) -> _Subject:
         """Returns the items or the hold that the call concerns. Empty if that is not known."""
@@ -848,6 +883,7 @@ class _Placement:
     key: str
     scope: Json
     terms: Json
+    is_paid: bool = False
 
     def items(self) -> _Subject:
         """Returns every item from which the placement may take units."""
@@ -901,11 +937,71 @@ class _Turn:
     is_urgent: bool
     # The nodes that cannot serve the call.
     avoid: frozenset[int] = frozenset()
+    # The call may be sent again after an unanswered attempt.
+    is_repeatable: bool = True
 
 
 # Makes one attempt.
 _Sender = Callable[[_Turn], Awaitable[_Attempt]]
 _UNSENT = _Attempt("retry", "not sent: earlier requests of this client are still unanswered")
+_PROBE = _Call("GET", "/livez")
+_VANISHED = "the node does not answer a probe"
+
+
+class _RetryBudget:
+    """The tokens for retries, which bound the load that a client adds to a failing cluster.
+
+    A retry without a token is slowed down, where gRPC would give up. The client cannot tell an
+    overload from a failover, and a call that gave up early would lose a sale that a later attempt
+    makes. For the same reason time refills the budget too: a quiet shop earns few tokens.
+    Threads share the budget without a lock: a lost update only changes the length of a pause.
+    """
+
+    def __init__(self) -> None:
+        self._tokens = _TOKENS_MAX
+        self._refilled_at = time.monotonic()
+
+    def earn(self) -> None:
+        self._tokens = min(self._tokens + _TOKENS_PER_VERDICT, _TOKENS_MAX)
+
+    def take(self, reserve: float = 0) -> bool:
+        """Takes a token, unless fewer than `reserve` would be left."""
+        now = time.monotonic()
+        refill = max(now - self._refilled_at, 0) * _TOKENS_PER_SECOND
+        self._refilled_at = now
+        tokens = min(self._tokens + refill, _TOKENS_MAX)
+        has_token = tokens - 1 >= reserve
+        self._tokens = tokens - 1 if has_token else tokens
+        return has_token
+
+    def take_spare(self) -> bool:
+        """Takes a token for work that only saves time. Half of the budget is kept for retries."""
+        return self.take(_TOKENS_MAX / 2)
+
+
+@dataclass
+class _Liveness:
+    """The times of a node's last signs of life and of death. Threads share them without a lock."""
+
+    answered_at: float = -math.inf
+    timed_out_at: float = -math.inf
+    probed_at: float = -math.inf
+    # The node left a probe unanswered, and another node answered one.
+    vanished_at: float = -math.inf
+
+    def is_suspect(self) -> bool:
+        return self.timed_out_at > max(self.answered_at, time.monotonic() - _SUSPECT_SECONDS)
+
+
+@dataclass(frozen=True)
+class _Watch:
+    """An attempt that may leave its node early: see `_BaseClient._has_vanished`."""
+
+    node: int
+    sent_at: float
+    # The time of the first probe, and the end of the attempt.
+    probe_at: float
+    until: float
 
 
 @dataclass(eq=False)
@@ -1483,6 +1579,9 @@ class _BaseClient(ABC):
         self._attempt_timeout = min(attempt_timeout, _ATTEMPT_SECONDS_MAX)
         self._current = 0
         self._stalls = _Stalls()
+        self._budget = _RetryBudget()
+        self._liveness = [_Liveness() for _ in self._nodes]
+        self._patience = self._attempt_timeout * _PATIENCE_SHARE
         # The seconds that the latest decided changes of items and holds have taken.
         self._latencies: tuple[float, ...] = ()
         self._reset()
@@ -1493,9 +1592,16 @@ class _BaseClient(ABC):
 
     @abstractmethod
     async def _transmit(
-        self, node: int, call: _Call, headers: Mapping[str, str], until: float
+        self, node: int, call: _Call, headers: Mapping[str, str], until: float, watch: _Watch | None
     ) -> _Attempt:
-        """Sends a request at most once. A failure is `retry` only if nothing was sent."""
+        """Sends a request at most once. A failure is `retry` only if nothing was sent.
+
+        With a `watch`, the wait for the answer ends once `_has_vanished` says so.
+        """
+
+    @abstractmethod
+    def _close_idle(self, node: int) -> None:
+        """Closes the unused connections to a node."""
 
     @abstractmethod
     async def _join_batch(self, own: _Queued) -> bool:
@@ -1633,11 +1739,13 @@ class _BaseClient(ABC):
             # An older node refuses a cart in a batch.
             operation = None if is_cart else {"op": "place", "key": key} | scope | body
         call = _Call("POST", path, body, _check_header("key", key), names=placement.items())
+        if placement.is_paid or "confirm" in terms:
+            call = replace(call, is_paid=True)
         attempt = self._sender(call, operation)
         time_to_void = min(self._timeout / 4, 1.0)
         early = _early_refusal(body)
         last, doubt = (
-            (early, False) if early else await self._retry(attempt, deadline - time_to_void)
+            (early, False) if early else await self._retry(call, attempt, deadline - time_to_void)
         )
         if is_cart:
             last = await self._review_returned(last, deadline, has_lines=True)
@@ -1871,7 +1979,7 @@ class _BaseClient(ABC):
             hold_id = hold_id.id
         call = _Call("POST", f"/v1/holds/{_segment('hold_id', hold_id)}/ship", body)
         attempt = self._sender(call, {"op": "ship", "hold": hold_id} | body)
-        last, doubt = await self._retry(attempt, deadline)
+        last, doubt = await self._retry(call, attempt, deadline)
         if "unit_count" in body:
             return _verdict(last, "")
         return await self._changed(call, last, doubt, deadline)
@@ -2033,8 +2141,9 @@ class _BaseClient(ABC):
     ) -> list[tuple[_Attempt, bool]]:
         """Sends one batch, and repeats alone each change that the batch has left undecided."""
         body = {"adjustments": [call.in_batch() for call in group]}
-        sender = self._sender(_Call("POST", _STOCK_BATCH, body), None)
-        whole, doubt = await self._retry(sender, time.monotonic() + self._timeout)
+        batch = _Call("POST", _STOCK_BATCH, body)
+        sender = self._sender(batch, None)
+        whole, doubt = await self._retry(batch, sender, time.monotonic() + self._timeout)
         doubt = doubt or again
         if whole.kind in ("retry", "unanswered"):
             return [(whole, doubt)] * len(group)
@@ -2336,10 +2445,10 @@ class _BaseClient(ABC):
             call = replace(call, wait_ends=time.monotonic() + wait)
         idempotent = call.method == "GET" or call.key is not None
         sender = self._sender(call, None)
-        return await self._retry(sender, deadline + wait, idempotent, call.is_urgent)
+        return await self._retry(call, sender, deadline + wait, idempotent)
 
     async def _retry(
-        self, attempt: _Sender, deadline: float, idempotent: bool = True, is_urgent: bool = False
+        self, call: _Call, attempt: _Sender, deadline: float, idempotent: bool = True
     ) -> tuple[_Attempt, bool]:
         """Returns the last attempt, and whether any attempt went unanswered."""
         last, doubt, pause = _Attempt("retry", "no time was left for an attempt"), False, 0.01
@@ -2353,8 +2462,9 @@ class _BaseClient(ABC):
         time_to_answer = min((deadline - time.monotonic()) / 4, self._attempt_timeout)
         while time.monotonic() + 0.002 < deadline:
             # A call that is in doubt loses nothing by a late attempt.
-            send_by = deadline if doubt or is_urgent else deadline - time_to_answer
-            last = await attempt(_Turn(deadline, send_by, doubt or is_urgent, frozenset(avoid)))
+            is_urgent = doubt or call.is_urgent
+            send_by = deadline if is_urgent else deadline - time_to_answer
+            last = await attempt(_Turn(deadline, send_by, is_urgent, frozenset(avoid), idempotent))
             doubt = doubt or last.kind == "unanswered" or last.is_foreign
             is_temporary = last.kind in ("retry", "unanswered")
             if is_temporary and "type" in last.body:
@@ -2370,6 +2480,7 @@ class _BaseClient(ABC):
                 token_refusal = last
                 avoid.add(last.node)
             elif last.kind in ("ok", "refused"):
+                self._budget.earn()
                 break
             elif "type" in last.body and last.body.get("reason") != "access-stale":
                 silent.discard(last.node)
@@ -2386,9 +2497,23 @@ class _BaseClient(ABC):
                 wait = last.retry_after_s
             # The shared generator may have the same seed in every worker.
             wait += random.SystemRandom().uniform(0, pause)
-            await self._sleep(max(0, min(wait, deadline - time.monotonic())))
+            left = deadline - time.monotonic()
+            wait = max(wait, self._relief(call, last, left))
+            await self._sleep(max(0, min(wait, left)))
             pause = min(pause * 2, 0.5)
         return last, doubt
+
+    def _relief(self, call: _Call, last: _Attempt, left: float) -> float:
+        """Charges a retry to the budget. Returns the least pause that the cluster gets before it.
+
+        The pause leaves half of the time that is `left`, so that a slowed call still tries shortly
+        before its end. A paused item is no overload, and must not use up the tokens of others.
+        """
+        is_free = call.is_settling() or last.body.get("type") == "/problems/item-paused"
+        jitter = random.SystemRandom().uniform(1, 2)
+        if not is_free and not self._budget.take():
+            return min(_SLOWED_PAUSE_SECONDS * jitter, max(left / 2, _LAST_PAUSE_SECONDS))
+        return min(_SILENT_PAUSE_SECONDS * jitter, left / 2) if last.is_silent else 0
 
     def _sender(self, call: _Call, operation: Json | None) -> _Sender:
         """Returns a function that makes one attempt. In a batch, the call is `operation`."""
@@ -2459,7 +2584,11 @@ class _BaseClient(ABC):
                 node = self._current = (node + 1) % len(self._nodes)
                 if stall:
                     stall.node = node
-            last = await self._transmit(node, call, headers, until)
+            watch = None
+            if turn.is_repeatable and call.wait_ends is None and len(self._nodes) > 1:
+                # A stall often means that a node has vanished, and this may be the one.
+                watch = _Watch(node, now, now if stall else now + self._patience, until)
+            last = await self._ask(node, call, headers, until, watch)
             seconds = time.monotonic() - now
             if call.path == _HOLDS_BATCH and last.kind == "ok":
                 # Only the operations' own results say how the node has served them.
@@ -2467,6 +2596,57 @@ class _BaseClient(ABC):
             if subject and call.method == "POST" and last.is_decided():
                 self._record_latency(seconds)
             return self._steer(subject, node, last)
+
+    async def _ask(
+        self, node: int, call: _Call, headers: Mapping[str, str], until: float, watch: _Watch | None
+    ) -> _Attempt:
+        """Transmits a request, and notes whether the node has answered."""
+        liveness = self._liveness[node]
+        sent_at = time.monotonic()
+        last = await self._transmit(node, call, headers, until, watch)
+        now = time.monotonic()
+        if not last.is_silent:
+            liveness.answered_at = now
+        elif liveness.answered_at < sent_at and now >= min(sent_at + _TIMEOUT_SECONDS_MIN, until):
+            liveness.timed_out_at = now
+            # Each of them could cost another timeout.
+            self._close_idle(node)
+        return last
+
+    async def _has_vanished(self, watch: _Watch) -> bool:
+        """Returns whether a waiting attempt should leave its node. It may first send two probes.
+
+        A machine that vanishes sends no reset. A shorter timeout would also repeat the calls of a
+        node that is only slow. So an attempt leaves only if its node has answered nothing since it
+        was sent, not even a probe, while the next node answers one. An overloaded node can look
+        the same, so probing and leaving each need a spare token.
+        """
+        own = self._liveness[watch.node]
+        if own.answered_at > watch.sent_at:
+            return False
+        now = time.monotonic()
+        is_known = own.vanished_at > watch.sent_at
+        is_due = watch.probe_at <= now <= watch.until - self._patience
+        is_probed = own.probed_at > min(watch.sent_at, now - self._patience)
+        if is_due and not is_known and not is_probed and self._budget.take_spare():
+            own.probed_at = now
+            if await self._answers_probe(watch.node, now + self._patience):
+                return False
+            until = min(time.monotonic() + self._patience, watch.until)
+            if await self._answers_probe(self._following(watch.node), until):
+                own.vanished_at = time.monotonic()
+        return own.vanished_at > watch.sent_at > own.answered_at and self._budget.take_spare()
+
+    async def _answers_probe(self, node: int, until: float) -> bool:
+        return not (await self._ask(node, _PROBE, {}, until, None)).is_silent
+
+    def _following(self, node: int) -> int:
+        """Returns the next node of the rotation, and skips those that have just timed out."""
+        count = len(self._nodes)
+        for step in range(1, count):
+            if not self._liveness[(node + step) % count].is_suspect():
+                return (node + step) % count
+        return (node + 1) % count
 
     def _record_latency(self, seconds: float) -> None:
         self._latencies = (*self._latencies, seconds)[-_LATENCIES_KEPT:]
@@ -2477,17 +2657,16 @@ class _BaseClient(ABC):
         A stall moves only its own subject, because the node may serve all others and the next one
         may be dead. The others follow once another node decides that subject.
         """
-        following = (node + 1) % len(self._nodes)
         is_failing = attempt.kind in ("retry", "unanswered") or attempt.lacks_token()
         stall = self._stalls.find(subject)
         if subject and attempt.is_stalled():
             stall = self._stalls.add(subject, stall.node if stall else node)
         elif is_failing and self._current == node:
-            self._current = following
+            self._current = self._following(node)
         elif stall and attempt.is_decided():
             self._current = node
         if is_failing and stall and stall.node == node:
-            stall.node = following
+            stall.node = self._following(node)
         return replace(attempt, node=node)
 
 
@@ -2578,12 +2757,13 @@ class _Checkout:
         return Pending("outcome-unknown", last.detail) if is_unknown else _pending(refused)
 
     async def _place(self) -> tuple[_Attempt, bool]:
+        placement = replace(self.placement, is_paid=self.is_paid)
         if self.is_paid and self._is_order:
-            late = replace(self.placement, terms=self.placement.terms | {"reacquire": True})
+            late = replace(placement, terms=placement.terms | {"reacquire": True})
             last, doubt = await self.client._send_placement(late, self._deadline())
             if not last.lacks("reacquire"):
                 return last, doubt
-        return await self.client._send_placement(self.placement, self._deadline())
+        return await self.client._send_placement(placement, self._deadline())
 
     async def _end_key(self, call: _Call) -> tuple[_Attempt, bool]:
         """Sends a void or a release that is remembered like a sale, as an order's always is."""
@@ -2749,9 +2929,13 @@ class _ProcessState:
 
     def __init__(self, node_count: int, stalls: _Stalls) -> None:
         self.pid: int | None = os.getpid()
-        self.lock = threading.Condition()
+        mutex = threading.RLock()
+        self.lock = threading.Condition(mutex)
         self.idle: list[list[tuple[float, _Connection]]]
         self.idle = [[] for _ in range(node_count)]
+        self.dials = [0] * node_count
+        # Signals that a connection to the node has become idle, or that a dial has ended.
+        self.vacancies = [threading.Condition(mutex) for _ in range(node_count)]
         self.queue = _BatchQueue(stalls)
         _STATES.add(self)
 
@@ -2763,6 +2947,31 @@ class _ProcessState:
                     return connection
                 connection.close()
         return None
+
+    def reuse_or_dial(
+        self, node: int, dial: Callable[[], _Connection], until: float
+    ) -> _Connection:
+        """Waits for an idle connection or for a turn to dial, whichever comes first."""
+        ends = min(until, time.monotonic() + _DIAL_WAIT_SECONDS_MAX)
+        with self.lock:
+            while not (connection := self.reuse(node)) and self.dials[node] >= _DIALS_MAX:
+                if (left := ends - time.monotonic()) <= 0:
+                    raise TimeoutError(_CROWDED)
+                self.vacancies[node].wait(next(_slices(left)))
+            if connection:
+                return connection
+            self.dials[node] += 1
+        try:
+            return dial()
+        finally:
+            with self.lock:
+                self.dials[node] -= 1
+                self.vacancies[node].notify()
+
+    def keep(self, node: int, connection: _Connection) -> None:
+        with self.lock:
+            self.idle[node].append((time.monotonic(), connection))
+            self.vacancies[node].notify()
 
     def wait_for(self, is_ready: Callable[[], bool], seconds: float) -> bool:
         """Returns false after `seconds`. The caller holds the lock."""
@@ -2847,15 +3056,39 @@ def _transfer(sock: socket.socket, move: Callable[[Any], int], data: Any, second
 class _Reader(io.RawIOBase):
     """Reads a socket in slices. The socket's own file refuses every read after a timeout."""
 
-    def __init__(self, sock: socket.socket, file: io.IOBase, seconds: float) -> None:
+    def __init__(
+        self,
+        sock: socket.socket,
+        file: io.IOBase,
+        seconds: float,
+        has_vanished: Callable[[], bool] | None,
+    ) -> None:
         # `file` keeps the socket open after `http.client` has closed the connection.
         self._sock, self._file, self._seconds = sock, file, seconds
+        self._has_vanished = has_vanished
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
-        return _transfer(self._sock, self._sock.recv_into, buffer, self._seconds)
+        end = time.monotonic() + self._seconds
+        while self._has_vanished and end - time.monotonic() > _WATCH_SECONDS:
+            if (count := self._read_within(buffer, _WATCH_SECONDS)) is not None:
+                return count
+            if self._has_vanished():
+                # The answer may have arrived during the probes.
+                if (count := self._read_within(buffer, 0)) is not None:
+                    return count
+                raise TimeoutError(_VANISHED)
+        return _transfer(self._sock, self._sock.recv_into, buffer, end - time.monotonic())
+
+    def _read_within(self, buffer: Any, seconds: float) -> int | None:
+        try:
+            return _transfer(self._sock, self._sock.recv_into, buffer, seconds)
+        except TimeoutError as error:
+            if error.errno:
+                raise
+        return None
 
     def close(self) -> None:
         self._file.close()
@@ -2866,6 +3099,8 @@ class _Connection(http.client.HTTPConnection):
     """A connection that waits in `_slices`. Sending, and each read, may take `wait_seconds`."""
 
     wait_seconds = 0.0
+    # Ends the wait for an answer early.
+    has_vanished: Callable[[], bool] | None = None
 
     def send(self, data: Any) -> None:
         rest, end = memoryview(data), time.monotonic() + self.wait_seconds
@@ -2876,7 +3111,8 @@ class _Connection(http.client.HTTPConnection):
         self, sock: socket.socket, *arguments: Any, **options: Any
     ) -> http.client.HTTPResponse:
         response = http.client.HTTPResponse(sock, *arguments, **options)
-        response.fp = io.BufferedReader(_Reader(sock, response.fp, self.wait_seconds))
+        reader = _Reader(sock, response.fp, self.wait_seconds, self.has_vanished)
+        response.fp = io.BufferedReader(reader)
         return response
 
 
@@ -2959,13 +3195,18 @@ class _SocketClient(_BaseClient):
         return True
 
     async def _transmit(
-        self, node: int, call: _Call, headers: Mapping[str, str], until: float
+        self, node: int, call: _Call, headers: Mapping[str, str], until: float, watch: _Watch | None
     ) -> _Attempt:
         url, state = self._nodes[node], self._own_state()
+        # A blocking dial cannot be watched, so a probe that is due goes first.
+        if watch and not state.idle[node] and await self._has_vanished(watch):
+            return _Attempt("retry", f"{url.netloc}: {_VANISHED}", is_silent=True)
         try:
-            connection = state.reuse(node) or self._connect(url, until)
+            connection = state.reuse_or_dial(node, lambda: self._connect(url, until), until)
         except OSError as error:
-            return _Attempt("retry", f"{url.netloc}: {error}")
+            return _Attempt("retry", f"{url.netloc}: {error}", is_silent=True)
+        if watch:
+            connection.has_vanished = lambda: self._should_leave(watch, connection)
         self._last_socket = connection.sock
         if self._interrupted:
             connection.close()
@@ -2977,13 +3218,30 @@ class _SocketClient(_BaseClient):
             text = response.read(_ANSWER_BYTES_MAX)
         except (OSError, http.client.HTTPException) as error:
             connection.close()
-            return _Attempt("unanswered", f"{url.netloc}: {error}")
+            return _Attempt("unanswered", f"{url.netloc}: {error}", is_silent=True)
+        except _Interrupted:
+            connection.close()
+            raise
+        finally:
+            connection.has_vanished = None
         if response.will_close or not response.isclosed():
             connection.close()
         else:
-            with state.lock:
-                state.idle[node].append((time.monotonic(), connection))
+            state.keep(node, connection)
         return _answer(call, response.status, text, response.getheader)
+
+    def _should_leave(self, watch: _Watch, connection: _Connection) -> bool:
+        has_vanished = _finish(self._has_vanished(watch))
+        # A probe has used another socket.
+        self._last_socket = connection.sock
+        return has_vanished or self._interrupted
+
+    def _close_idle(self, node: int) -> None:
+        state = self._own_state()
+        with state.lock:
+            while state.idle[node]:
+                _, connection = state.idle[node].pop()
+                connection.close()
 
     def _connect(self, url: SplitResult, until: float) -> _Connection:
         timeout = min(max(until - time.monotonic(), 0.001), _CONNECT_SECONDS_MAX)

@@ -9,17 +9,23 @@ import asyncio
 import functools
 import math
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from ssl import SSLContext
 from typing import Any
 from weakref import WeakValueDictionary
 
 from . import (
     _ANSWER_BYTES_MAX,
     _CONNECT_SECONDS_MAX,
+    _CROWDED,
+    _DIAL_WAIT_SECONDS_MAX,
+    _DIALS_MAX,
     _GRACE_SECONDS,
     _IDLE_SECONDS,
+    _VANISHED,
+    _WATCH_SECONDS,
     Event,
     EventPage,
     Json,
@@ -33,11 +39,14 @@ from . import (
     _Queued,
     _Subject,
     _Turn,
+    _Watch,
 )
 
 try:
     import aiohttp
     import yarl
+    from aiohttp.client_proto import ResponseHandler
+    from aiohttp.connector import Connection
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(
         "holdfast.aio needs aiohttp: install holdfast-client with its extra, as "
@@ -93,6 +102,95 @@ class _Slots:
         self._free += 1
 
 
+class _NodePool:
+    """The idle connections to one node, its dials, and the requests that wait for either."""
+
+    def __init__(self) -> None:
+        # Each connection, with the time since which it is idle. The oldest comes first.
+        self.idle: dict[ResponseHandler, float] = {}
+        self.dials = 0
+        self._waiting: deque[asyncio.Future[None]] = deque()
+
+    def has_idle(self) -> bool:
+        while self.idle:
+            oldest, since = next(iter(self.idle.items()))
+            if oldest.is_connected() and time.monotonic() - since < _IDLE_SECONDS:
+                return True
+            del self.idle[oldest]
+        return False
+
+    async def wait_for_room(self, until: float) -> None:
+        """Waits for an idle connection or for a turn to dial, whichever comes first."""
+        while not self.has_idle() and self.dials >= _DIALS_MAX:
+            if time.monotonic() >= until:
+                raise asyncio.TimeoutError(_CROWDED)
+            vacancy = asyncio.get_running_loop().create_future()
+            self._waiting.append(vacancy)
+            try:
+                await asyncio.wait([vacancy], timeout=until - time.monotonic())
+            except asyncio.CancelledError:
+                self.wake_next()
+                raise
+            finally:
+                vacancy.cancel()
+
+    def keep(self, protocol: ResponseHandler) -> None:
+        self.idle[protocol] = time.monotonic()
+        self.wake_next()
+
+    def wake_next(self) -> None:
+        while self._waiting:
+            if not (vacancy := self._waiting.popleft()).cancelled():
+                vacancy.set_result(None)
+                return
+
+
+class _Connector(aiohttp.TCPConnector):
+    """Opens few connections to a node at one time. aiohttp can only limit the open ones."""
+
+    def __init__(self, tls: SSLContext | None) -> None:
+        super().__init__(ssl=tls or True, limit=0, keepalive_timeout=_IDLE_SECONDS)
+        self._node_pools: defaultdict[tuple[str | None, int | None], _NodePool]
+        self._node_pools = defaultdict(_NodePool)
+        self._dial_seconds = _CONNECT_SECONDS_MAX
+
+    async def connect(
+        self, req: aiohttp.ClientRequest, traces: list[Any], timeout: aiohttp.ClientTimeout
+    ) -> Connection:
+        pool = self._node_pools[req.url.host, req.url.port]
+        until = time.monotonic() + (timeout.connect or math.inf)
+        await pool.wait_for_room(min(until, time.monotonic() + _DIAL_WAIT_SECONDS_MAX))
+        began = time.monotonic()
+        dial_seconds = self._dial_seconds
+        rest = aiohttp.ClientTimeout(
+            connect=max(until - began, 0.001), sock_connect=dial_seconds, ceil_threshold=math.inf
+        )
+        # aiohttp hands out an idle connection without suspending, so only a dial stays counted.
+        pool.dials += 1
+        try:
+            connection = await super().connect(req, traces, rest)
+        except (aiohttp.ClientConnectorError, asyncio.TimeoutError):
+            delay = max(time.monotonic() - began - dial_seconds, 0)
+            self._dial_seconds = _CONNECT_SECONDS_MAX + _DIAL_TURNS * delay
+            raise
+        finally:
+            pool.dials -= 1
+            if pool.dials < _DIALS_MAX:
+                pool.wake_next()
+        if (protocol := connection.protocol) is not None:
+            pool.idle.pop(protocol, None)
+            connection.add_callback(functools.partial(pool.keep, protocol))
+        return connection
+
+    def close_idle(self, url: yarl.URL) -> None:
+        idle = self._node_pools[url.host, url.port].idle
+        for protocol in idle:
+            if protocol.transport:
+                # An orderly end of TLS would wait for the node.
+                protocol.transport.abort()
+        idle.clear()
+
+
 class _Broken(Exception):
     """A connection failed after a request may have left."""
 
@@ -130,7 +228,6 @@ class AsyncClient(_BaseClient):
         self._requests, self._long_polls = _Slots(_IN_FLIGHT_MAX), _Slots(_IN_FLIGHT_MAX)
         self._stalled_share = _Slots(_ALL_STALLED_MAX)
         self._shares: WeakValueDictionary[_Subject, _Slots] = WeakValueDictionary()
-        self._dial_seconds = _CONNECT_SECONDS_MAX
 
     def events(
         self,
@@ -165,13 +262,8 @@ class AsyncClient(_BaseClient):
     def _own_session(self) -> aiohttp.ClientSession:
         if self._session is None:
             self._loop = asyncio.get_running_loop()
-            connector = aiohttp.TCPConnector(
-                ssl=self._tls or True,
-                limit=0,
-                keepalive_timeout=_IDLE_SECONDS,
-            )
             self._session = aiohttp.ClientSession(
-                connector=connector,
+                connector=_Connector(self._tls),
                 middlewares=[_send_once],
                 cookie_jar=aiohttp.DummyCookieJar(),
                 skip_auto_headers=["accept-encoding"],
@@ -260,16 +352,40 @@ class AsyncClient(_BaseClient):
             self._callers.pop(queued).set_result(None)
         self._dispatch()
 
+    def _close_idle(self, node: int) -> None:
+        if self._session and isinstance(self._session.connector, _Connector):
+            self._session.connector.close_idle(yarl.URL(self._nodes[node].geturl()))
+
     async def _transmit(
+        self, node: int, call: _Call, headers: Mapping[str, str], until: float, watch: _Watch | None
+    ) -> _Attempt:
+        if watch is None:
+            return await self._exchange(node, call, headers, until)
+        exchange = asyncio.create_task(self._exchange(node, call, headers, until))
+        tasks = [exchange]
+        try:
+            await asyncio.wait(tasks, timeout=_WATCH_SECONDS)
+            if not exchange.done():
+                tasks.append(asyncio.create_task(self._until_vanished(watch)))
+                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            return (exchange if exchange.done() else tasks[-1]).result()
+        finally:
+            if unfinished := [task for task in tasks if task.cancel()]:
+                await asyncio.wait(unfinished)
+
+    async def _until_vanished(self, watch: _Watch) -> _Attempt:
+        while not await self._has_vanished(watch):
+            await asyncio.sleep(_WATCH_SECONDS)
+        detail = f"{self._nodes[watch.node].netloc}: {_VANISHED}"
+        return _Attempt("unanswered", detail, is_silent=True)
+
+    async def _exchange(
         self, node: int, call: _Call, headers: Mapping[str, str], until: float
     ) -> _Attempt:
-        began, dial_seconds = time.monotonic(), self._dial_seconds
-        url, left = self._nodes[node], max(until - began, 0.001)
+        url = self._nodes[node]
+        left = max(until - time.monotonic(), 0.001)
         timeout = aiohttp.ClientTimeout(
-            total=left + _GRACE_SECONDS,
-            connect=left,
-            sock_connect=dial_seconds,
-            ceil_threshold=math.inf,
+            total=left + _GRACE_SECONDS, connect=left, ceil_threshold=math.inf
         )
         # Without `encoded`, yarl would resolve the name `%2E%2E` like a directory.
         target = yarl.URL(f"{yarl.URL(url.geturl())}{call.path}", encoded=True)
@@ -286,11 +402,10 @@ class AsyncClient(_BaseClient):
                 while chunk := await response.content.read(_ANSWER_BYTES_MAX - len(text)):
                     text += chunk
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:
-            delay = max(time.monotonic() - began - dial_seconds, 0)
-            self._dial_seconds = _CONNECT_SECONDS_MAX + _DIAL_TURNS * delay
-            return _Attempt("retry", f"{url.netloc}: {error}")
+            return _Attempt("retry", f"{url.netloc}: {error}", is_silent=True)
         except (_Broken, aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
-            return _Attempt("unanswered", f"{url.netloc}: {str(error) or 'timed out'}")
+            detail = f"{url.netloc}: {str(error) or 'timed out'}"
+            return _Attempt("unanswered", detail, is_silent=True)
         return _answer(call, response.status, bytes(text), response.headers.get)
 
 
