@@ -682,6 +682,34 @@ const QUERY_CHARS_MAX = 7_000;
 const DEADLINE_MS_MAX = 30_000;
 /** The node answers by the deadline; the answer then needs time to arrive. */
 const GRACE_MS = 50;
+/**
+ * The most connections that are being opened to one node. A TLS handshake costs a node as much as
+ * eight requests, and a slow node finds every connection busy.
+ */
+const DIALS_MAX = 4;
+/** `fetch` does not report a connection, so a dial counts until its answer, or for this long. */
+const DIAL_MS = 20;
+/** Node.js closes a connection that has been idle for this long. */
+const IDLE_MS = 4_000;
+/** The tokens of a full retry budget: four calls can retry at full pace through a whole timeout. */
+const TOKENS_MAX = 100;
+const TOKENS_PER_SECOND = 10;
+/** As in gRPC, a busy client may repeat a tenth of its calls. */
+const TOKENS_PER_VERDICT = 0.1;
+/** The least pause of a retry without a token. It is the `Retry-After` of an overloaded node. */
+const SLOWED_PAUSE_MS = 1_000;
+/** That pause shrinks to this as the call's end nears. It is the mean pause of a long outage. */
+const LAST_PAUSE_MS = 250;
+/** The least pause after a reset, a timeout or a failed dial. */
+const SILENT_PAUSE_MS = 50;
+/** An attempt waits this share of its time before a probe, and the probe as long for its answer. */
+const PATIENCE_SHARE = 0.3;
+/** A waiting attempt checks this often whether its node has vanished. */
+const WATCH_MS = 100;
+/** A silent failure after this time counts as a timeout. A quicker one is cheap to meet again. */
+const TIMEOUT_MS_MIN = 500;
+/** The rotation skips a node for this long after a timeout. It exceeds a default attempt. */
+const SUSPECT_MS = 3_000;
 /** A follower of events leaves a node that stays silent for longer than this and an attempt. */
 const EVENT_WAIT_MS = 10_000;
 /** In the order of their codes in a seat map. */
@@ -710,6 +738,10 @@ const NO_DESCRIPTOR = ["EMFILE", "ENFILE"];
 const TLS_REFUSED = /CERT|^UNABLE_TO_VERIFY_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
 const FOREIGN = "the answer is not from Holdfast's API; check the URL and any gateway";
 const UNSENT = "not sent: earlier requests of this client are still unanswered";
+const CROWDED = "earlier connections to this node are still being opened";
+const VANISHED = "the node does not answer a probe";
+/** The calls under these paths concern a hold, an order or a key that exists already. */
+const SETTLING_PATH = /^\/v1\/(?:holds|orders|receipts)\//;
 const HOLDS_BATCH = "/v1/holds:batch";
 const SUBJECT_IN_PATH = /^\/v1\/(?:items|holds)\/([^/?]+)/;
 const STOCK_BATCH = "/v1/adjustments:batch";
@@ -767,6 +799,8 @@ interface Attempt {
   isForeign?: boolean;
   /** The time between a batch and its answer. */
   elapsedMs?: number;
+  /** No answer came: the dial failed, the connection broke, or the time ran out. */
+  isSilent?: boolean;
 }
 
 /**
@@ -785,6 +819,18 @@ interface Turn {
   isUrgent: boolean;
   /** The nodes that cannot serve the call. */
   avoid: ReadonlySet<number>;
+  /** The call may be sent again after an unanswered attempt. */
+  isRepeatable: boolean;
+}
+
+/** An attempt that may leave its node early: see `Client.#hasVanished`. */
+interface Watch {
+  node: number;
+  sentAt: number;
+  /** The time of the first probe. */
+  probeAt: number;
+  /** The end of the attempt. */
+  until: number;
 }
 
 /** The last attempt of a call, and whether any attempt went unanswered. */
@@ -810,6 +856,8 @@ interface Call {
   subject?: Subject;
   /** The deadline for the node, if it is less than the attempt's time. */
   answerWithinMs?: number;
+  /** The call places a purchase whose buyer has paid. */
+  isPaid?: boolean;
 }
 
 /** One checked placement. */
@@ -921,6 +969,11 @@ function isStalled({ kind, body }: Attempt): boolean {
 /** Returns whether the answer shows that the node has reached the call's shards. */
 function isDecided({ kind, body }: Attempt): boolean {
   return kind === "ok" || body.status === 409;
+}
+
+/** Returns whether a call finishes earlier work, and so needs no token for a retry. */
+function isSettling({ isPaid, path }: Call): boolean {
+  return isPaid === true || SETTLING_PATH.test(path);
 }
 
 function subjectOf({ subject, path }: Call): Subject {
@@ -1451,6 +1504,9 @@ class WaitingLine<T> {
   }
 }
 
+/** The part of a turn that decides its place in a line. */
+type Rank = Pick<Turn, "sendBy" | "isUrgent">;
+
 /** A bound on the requests in flight. Further ones wait in order, the urgent ones first. */
 class Slots {
   readonly count: number;
@@ -1468,7 +1524,7 @@ class Slots {
   }
 
   /** Resolves to whether a slot was taken before `sendBy`, and before `signal` aborted. */
-  take({ sendBy, isUrgent }: Turn, signal?: AbortSignal): boolean | Promise<boolean> {
+  take({ sendBy, isUrgent }: Rank, signal?: AbortSignal): boolean | Promise<boolean> {
     if (this.#free > 0) {
       this.#free--;
       return true;
@@ -1531,15 +1587,136 @@ class Stalls {
   }
 }
 
+/**
+ * The tokens for retries, which bound the load that a client adds to a failing cluster.
+ *
+ * A retry without a token is slowed down, where gRPC would give up. The client cannot tell an
+ * overload from a failover, and a call that gave up early would lose a sale that a later attempt
+ * makes. For the same reason time refills the budget too: a quiet shop earns few tokens.
+ */
+class RetryBudget {
+  #tokens = TOKENS_MAX;
+  #refilledAt = performance.now();
+
+  earn(): void {
+    this.#tokens = Math.min(this.#tokens + TOKENS_PER_VERDICT, TOKENS_MAX);
+  }
+
+  /** Takes a token, unless fewer than `reserve` would be left. */
+  take(reserve = 0): boolean {
+    const now = performance.now();
+    const refill = ((now - this.#refilledAt) / 1_000) * TOKENS_PER_SECOND;
+    this.#refilledAt = now;
+    this.#tokens = Math.min(this.#tokens + refill, TOKENS_MAX);
+    if (this.#tokens - 1 < reserve) return false;
+    this.#tokens--;
+    return true;
+  }
+
+  /** Takes a token for work that only saves time. Half of the budget is kept for retries. */
+  takeSpare(): boolean {
+    return this.take(TOKENS_MAX / 2);
+  }
+}
+
+/**
+ * One node: its last signs of life and of death, and an estimate of the connections to it.
+ * `fetch` hides its pool, so each answer counts as a connection that is now idle.
+ */
+class NodeLink {
+  readonly url: string;
+  answeredAt = -Infinity;
+  timedOutAt = -Infinity;
+  probedAt = -Infinity;
+  /** The node left a probe unanswered, and another node answered one. */
+  vanishedAt = -Infinity;
+  /** The time since which each connection is idle. The oldest comes first. */
+  #idleSince: number[] = [];
+  readonly #dials = new Slots(DIALS_MAX);
+
+  constructor(url: string) {
+    this.url = url;
+  }
+
+  get isSuspect(): boolean {
+    return this.timedOutAt > Math.max(this.answeredAt, performance.now() - SUSPECT_MS);
+  }
+
+  /** Takes an idle connection, if there is one. */
+  reuse(): boolean {
+    const since = this.#idleSince.pop() ?? -Infinity;
+    if (performance.now() - since < IDLE_MS) return true;
+    this.#idleSince = [];
+    return false;
+  }
+
+  /** Waits for a turn to dial. Resolves to a function that ends the turn, if there is one. */
+  async dial(rank: Rank, signal: AbortSignal): Promise<(() => void) | undefined> {
+    if (!(await this.#dials.take(rank, signal))) return undefined;
+    let hasEnded = false;
+    const end = (): void => {
+      if (!hasEnded) this.#dials.release();
+      hasEnded = true;
+      clearTimeout(timer);
+    };
+    const timer = setTimeout(end, DIAL_MS);
+    // A connection may have become idle meanwhile.
+    if (this.reuse()) end();
+    return end;
+  }
+
+  noteAnswer(): void {
+    this.answeredAt = performance.now();
+    this.#idleSince.push(this.answeredAt);
+  }
+
+  /**
+   * Notes that a request got no answer. After a timeout, each idle connection could cost another
+   * one. `fetch` cannot close them, so each gets a probe, whose abort closes it.
+   */
+  noteSilence(sentAt: number, until: number): void {
+    const now = performance.now();
+    if (this.answeredAt > sentAt || now < Math.min(sentAt + TIMEOUT_MS_MIN, until)) return;
+    this.timedOutAt = now;
+    while (this.reuse()) void this.#answersProbe(now + TIMEOUT_MS_MIN);
+  }
+
+  /** Resolves to whether the node answers a probe by `until`. */
+  async probe(until: number, signal: AbortSignal): Promise<boolean> {
+    const sentAt = performance.now();
+    this.reuse();
+    if (await this.#answersProbe(until, signal)) return true;
+    if (!signal.aborted) this.noteSilence(sentAt, until);
+    return false;
+  }
+
+  async #answersProbe(until: number, signal?: AbortSignal): Promise<boolean> {
+    const controller = new AbortController();
+    const cancel = schedule(() => controller.abort(), until - performance.now(), signal);
+    try {
+      const request = { signal: controller.signal, redirect: "manual" } as const;
+      const response = await fetch(`${this.url}/livez`, request);
+      await response.arrayBuffer();
+      this.noteAnswer();
+      return true;
+    } catch {
+      return false;
+    } finally {
+      cancel();
+    }
+  }
+}
+
 /** A connection to one cluster. Use one for the whole process. */
 export class Client {
-  readonly #nodes: string[];
+  readonly #nodes: NodeLink[];
   readonly #headers: Record<string, string> = { "content-type": "application/json" };
   readonly #timeoutMs: number;
   readonly #attemptTimeoutMs: number;
   readonly #requests: Slots;
   readonly #longPolls = new Slots(LONG_POLLS_MAX);
   readonly #stalls = new Stalls();
+  readonly #budget = new RetryBudget();
   readonly #stalledShare: Slots;
   /** The slots of each subject that has a request in flight. */
   readonly #shares = new Map<Subject, Slots>();
@@ -1553,9 +1730,9 @@ export class Client {
   constructor(nodes: string | readonly string[], options: ClientOptions = {}) {
     rejectMisspelt(options, ["token", "tenant", "timeoutMs", "attemptTimeoutMs", "inFlightMax"]);
     const urls = typeof nodes === "string" ? nodes.split(",") : nodes;
-    this.#nodes = urls.map((url) => url.trim().replace(/\/$/, ""));
+    this.#nodes = urls.map((url) => new NodeLink(url.trim().replace(/\/$/, "")));
     const all = (scheme: RegExp): boolean =>
-      this.#nodes.every((url) => scheme.test(url) && URL.canParse(url) && !/[?#@]/.test(url));
+      this.#nodes.every(({ url }) => scheme.test(url) && URL.canParse(url) && !/[?#@]/.test(url));
     if (urls.length === 0 || !(all(/^http:\/\/./i) || all(/^https:\/\/./i))) {
       throw new RangeError("nodes must all be http://host:port or all be https://host:port");
     }
@@ -1628,11 +1805,12 @@ export class Client {
     const { key, body, operation } = placement;
     const early = earlyRefusal(body);
     if (early) return { last: early, doubt: false };
-    const call = { ...placement, subject: itemsOf(placement) };
+    const isPaid = placement.isPaid === true || body.confirm === true;
+    const call = { ...placement, subject: itemsOf(placement), isPaid };
     const send = (turn: Turn): Promise<Attempt> =>
       operation ? this.#submit({ ...operation, key, ...body }, call, turn) : this.#send(call, turn);
     const timeToVoid = Math.min(this.#timeoutMs / 4, 1_000);
-    const { last, doubt } = await this.#retry(send, deadline - timeToVoid);
+    const { last, doubt } = await this.#retry(call, send, deadline - timeToVoid);
     if (!("lines" in body)) return { last, doubt };
     return { last: await this.#reviewReturned(last, "place", deadline), doubt };
   }
@@ -1770,7 +1948,8 @@ export class Client {
     }
     const operation = { op: "ship", hold: holdId, ...body };
     const deadline = this.#deadline();
-    const attempts = await this.#retry((turn) => this.#submit(operation, call, turn), deadline);
+    const send = (turn: Turn): Promise<Attempt> => this.#submit(operation, call, turn);
+    const attempts = await this.#retry(call, send, deadline);
     if (order) return verdict(attempts.last, "");
     return this.#changed(call, "ship", attempts, deadline);
   }
@@ -2291,14 +2470,15 @@ export class Client {
     const sent = waitMs > 0 ? { ...call, waitEnds: performance.now() + waitMs } : call;
     const repeatable = call.repeatable ?? (call.method === "GET" || call.key !== undefined);
     const send = (turn: Turn): Promise<Attempt> => this.#send(sent, turn);
-    return this.#retry(send, deadline + waitMs, { ...call, repeatable });
+    return this.#retry({ ...call, repeatable }, send, deadline + waitMs);
   }
 
   async #retry(
+    call: Call,
     send: (turn: Turn) => Promise<Attempt>,
     deadline: number,
-    { repeatable = true, isUrgent = false, signal }: Partial<Call> = {},
   ): Promise<Attempts> {
+    const { repeatable: isRepeatable = true, isUrgent = false, signal } = call;
     let last = attempt("retry", "no time was left for an attempt");
     let doubt = false;
     let nodesLeft = this.#nodes.length;
@@ -2313,19 +2493,20 @@ export class Client {
     for (let pause = 10; performance.now() + 2 < deadline; pause = Math.min(pause * 2, 500)) {
       // A call that is in doubt loses nothing by a late attempt.
       const sendBy = doubt || isUrgent ? deadline : deadline - timeToAnswer;
-      last = await send({ deadline, sendBy, isUrgent: doubt || isUrgent, avoid });
+      last = await send({ deadline, sendBy, isUrgent: doubt || isUrgent, avoid, isRepeatable });
       doubt ||= last.kind === "unanswered" || last.isForeign === true;
       if (last.kind === "retry" || last.kind === "unanswered") {
         if ("type" in last.body) answer = last.detail;
         else if (answer) last = { ...last, detail: `${answer} (then ${last.detail})` };
       }
-      if (last.kind === "unanswered" && !repeatable) break;
+      if (last.kind === "unanswered" && !isRepeatable) break;
       if (last.node === undefined) {
         if (performance.now() + 2 >= sendBy) break;
       } else if (lacksToken(last)) {
         tokenRefusal = last;
         avoid.add(last.node);
       } else if (last.kind === "ok" || last.kind === "refused") {
+        this.#budget.earn();
         break;
       } else if ("type" in last.body && last.body.reason !== "access-stale") {
         silent.delete(last.node);
@@ -2344,10 +2525,26 @@ export class Client {
         wait = limitMs;
       }
       wait += Math.random() * pause;
+      wait = Math.max(wait, this.#reliefMs(call, last, left));
       await sleep(Math.min(wait, left), signal);
       if (signal?.aborted) break;
     }
     return { last, doubt };
+  }
+
+  /**
+   * Charges a retry to the budget. Returns the least pause that the cluster gets before it.
+   *
+   * The pause leaves half of the time that is left, so that a slowed call still tries shortly
+   * before its end. A paused item is no overload, and must not use up the tokens of others.
+   */
+  #reliefMs(call: Call, last: Attempt, leftMs: number): number {
+    const isFree = isSettling(call) || last.body.type === "/problems/item-paused";
+    const jitter = 1 + Math.random();
+    if (!isFree && !this.#budget.take()) {
+      return Math.min(SLOWED_PAUSE_MS * jitter, Math.max(leftMs / 2, LAST_PAUSE_MS));
+    }
+    return last.isSilent ? Math.min(SILENT_PAUSE_MS * jitter, leftMs / 2) : 0;
   }
 
   #submit(operation: Json, call: Call, turn: Turn): Promise<Attempt> {
@@ -2393,6 +2590,7 @@ export class Client {
       sendBy: Math.min(...batch.map(({ turn }) => turn.sendBy)),
       isUrgent: batch.some(({ turn }) => turn.isUrgent),
       avoid: new Set<number>(),
+      isRepeatable: true,
     };
     const whole = batch.length > 1 ? await this.#send(this.#batchCall(batch), turn) : undefined;
     let hasStall = false;
@@ -2453,48 +2651,137 @@ export class Client {
       let node = stall?.node ?? this.#current;
       while (turn.avoid.has(node)) node = this.#current = (node + 1) % this.#nodes.length;
       if (stall) stall.node = node;
-      return await this.#transmit(node, call, turn.deadline);
+      return await this.#transmit(node, call, turn);
     } finally {
       slots.release();
     }
   }
 
-  async #transmit(node: number, call: Call, deadline: number): Promise<Attempt> {
-    const { method, body, key, ifMatch, waitEnds } = call;
-    const [url = "", now] = [this.#nodes[node], performance.now()];
-    // A retry waits only for the rest of the time.
-    const waitMs = Math.max(Math.round((waitEnds ?? now) - now), 0);
-    const path = call.path.replace(LONG_POLL, (_, head, __, tail) => `${head}${waitMs}${tail}`);
-    const time = Math.min(deadline - now, this.#attemptTimeoutMs, DEADLINE_MS_MAX);
-    const left = Math.max(Math.floor(time), 1);
-    const nodeMs = Math.min(left, Math.floor(call.answerWithinMs ?? left));
-    const headers = new Headers({ ...this.#headers, "holdfast-deadline-ms": String(nodeMs) });
+  /** Sends a request once it has a connection or a turn to dial. Both count towards its time. */
+  async #transmit(node: number, call: Call, turn: Turn): Promise<Attempt> {
+    const link = this.#link(node);
+    const sentAt = performance.now();
+    const time = Math.min(turn.deadline - sentAt, this.#attemptTimeoutMs, DEADLINE_MS_MAX);
+    const until = sentAt + time;
     const subject = subjectOf(call);
-    if (key !== undefined) headers.set("idempotency-key", key);
-    if (ifMatch !== undefined) headers.set("if-match", ifMatch);
-    const request = { method, headers, body: body ? JSON.stringify(body) : null };
     const controller = new AbortController();
+    const { signal } = controller;
     const giveUp = (): void => controller.abort(new Error("no answer in time"));
-    const cancel = schedule(giveUp, left + waitMs + GRACE_MS, call.signal);
+    const waitMs = Math.max((call.waitEnds ?? sentAt) - sentAt, 0);
+    const cancel = schedule(giveUp, Math.max(time, 1) + waitMs + GRACE_MS, call.signal);
+    const mayLeave = turn.isRepeatable && call.waitEnds === undefined && this.#nodes.length > 1;
+    // A stall often means that a node has vanished, and this may be the one.
+    const probeAt = this.#stalls.find(subject) ? sentAt : sentAt + this.#patienceMs;
+    const leave = (): void => controller.abort(new Error(VANISHED));
+    const endWatch = mayLeave ? this.#watch({ node, sentAt, probeAt, until }, leave) : undefined;
+    let endDial: (() => void) | undefined;
     try {
-      const { signal } = controller;
-      const response = await fetch(url + path, { ...request, signal, redirect: "manual" });
+      if (!link.reuse()) {
+        const isUrgent = turn.isUrgent || isSettling(call);
+        endDial = await link.dial({ sendBy: until + waitMs, isUrgent }, signal);
+        if (!endDial) {
+          const crowded = attempt("retry", `${link.url}: ${CROWDED}`, { isSilent: true });
+          return this.#steer(subject, node, crowded);
+        }
+      }
+      const response = await this.#fetch(link.url, call, until, signal);
       const json: unknown = await response.json().catch(() => undefined);
-      const [last, elapsedMs] = [answered(call, response, json), performance.now() - now];
+      if (!signal.aborted) link.noteAnswer();
+      const last = answered(call, response, json);
+      const elapsedMs = performance.now() - sentAt;
       // Only the operations' own results say how the node has served a batch.
-      if (path === HOLDS_BATCH && last.kind === "ok") return { ...last, node, elapsedMs };
-      if (subject && method === "POST" && isDecided(last)) this.#recordLatency(elapsedMs);
+      if (call.path === HOLDS_BATCH && last.kind === "ok") return { ...last, node, elapsedMs };
+      if (subject && call.method === "POST" && isDecided(last)) this.#recordLatency(elapsedMs);
       return this.#steer(subject, node, last);
     } catch (error) {
       const cause = asObject(asObject(error)?.cause ?? error) ?? {};
-      const detail = `${url}: ${asText(cause.message) || asText(cause.code)}`;
+      const detail = `${link.url}: ${asText(cause.message) || asText(cause.code)}`;
       const kind = provesUnsent(cause) ? "retry" : "unanswered";
       // Another node would need a new connection too, while this one's may soon be free.
       if (NO_DESCRIPTOR.includes(asText(cause.code))) return attempt(kind, detail, { node });
-      return this.#steer(subject, node, attempt(kind, detail));
+      if (!call.signal?.aborted) link.noteSilence(sentAt, until);
+      return this.#steer(subject, node, attempt(kind, detail, { isSilent: true }));
     } finally {
       cancel();
+      endWatch?.();
+      endDial?.();
     }
+  }
+
+  #fetch(url: string, call: Call, until: number, signal: AbortSignal): Promise<Response> {
+    const { method, body, key, ifMatch, waitEnds } = call;
+    const now = performance.now();
+    // A retry waits only for the rest of the time.
+    const waitMs = Math.max(Math.round((waitEnds ?? now) - now), 0);
+    const path = call.path.replace(LONG_POLL, (_, head, __, tail) => `${head}${waitMs}${tail}`);
+    const nodeMs = Math.max(Math.floor(Math.min(until - now, call.answerWithinMs ?? Infinity)), 1);
+    const headers = new Headers({ ...this.#headers, "holdfast-deadline-ms": String(nodeMs) });
+    if (key !== undefined) headers.set("idempotency-key", key);
+    if (ifMatch !== undefined) headers.set("if-match", ifMatch);
+    const request = { method, headers, body: body ? JSON.stringify(body) : null };
+    return fetch(url + path, { ...request, signal, redirect: "manual" });
+  }
+
+  get #patienceMs(): number {
+    return Math.min(this.#attemptTimeoutMs, DEADLINE_MS_MAX) * PATIENCE_SHARE;
+  }
+
+  /** Calls `leave` if the attempt's node vanishes. Returns a function that ends the watch. */
+  #watch(watch: Watch, leave: () => void): () => void {
+    // Most attempts end before the first check, and need no controller.
+    let ended: AbortController | undefined;
+    const check = async (): Promise<void> => {
+      ended = new AbortController();
+      const { signal } = ended;
+      while (!signal.aborted) {
+        if (await this.#hasVanished(watch, signal)) return leave();
+        await sleep(WATCH_MS, signal);
+      }
+    };
+    const timer = setTimeout(() => void check(), WATCH_MS);
+    return () => {
+      clearTimeout(timer);
+      ended?.abort();
+    };
+  }
+
+  /**
+   * Resolves to whether a waiting attempt should leave its node. It may first send two probes.
+   *
+   * A machine that vanishes sends no reset. A shorter timeout would also repeat the calls of a
+   * node that is only slow. So an attempt leaves only if its node has answered nothing since it
+   * was sent, not even a probe, while the next node answers one. An overloaded node can look the
+   * same, so probing and leaving each need a spare token.
+   */
+  async #hasVanished(watch: Watch, signal: AbortSignal): Promise<boolean> {
+    const { node, sentAt, probeAt, until } = watch;
+    const own = this.#link(node);
+    if (own.answeredAt > sentAt) return false;
+    const now = performance.now();
+    const isKnown = own.vanishedAt > sentAt;
+    const isDue = probeAt <= now && now <= until - this.#patienceMs;
+    const isProbed = own.probedAt > Math.min(sentAt, now - this.#patienceMs);
+    if (isDue && !isKnown && !isProbed && this.#budget.takeSpare()) {
+      own.probedAt = now;
+      if ((await own.probe(now + this.#patienceMs, signal)) || signal.aborted) return false;
+      const witness = this.#link(this.#following(node));
+      const ends = Math.min(performance.now() + this.#patienceMs, until);
+      if (await witness.probe(ends, signal)) own.vanishedAt = performance.now();
+    }
+    return own.vanishedAt > sentAt && sentAt > own.answeredAt && this.#budget.takeSpare();
+  }
+
+  #link(node: number): NodeLink {
+    return this.#nodes[node] as NodeLink;
+  }
+
+  /** Returns the next node of the rotation, and skips those that have just timed out. */
+  #following(node: number): number {
+    const count = this.#nodes.length;
+    for (let step = 1; step < count; step++) {
+      if (!this.#link((node + step) % count).isSuspect) return (node + step) % count;
+    }
+    return (node + 1) % count;
   }
 
   /**
@@ -2504,17 +2791,16 @@ export class Client {
    * be dead. The others follow once another node decides that subject.
    */
   #steer(subject: Subject, node: number, result: Attempt): Attempt {
-    const following = (node + 1) % this.#nodes.length;
     const isFailing = result.kind === "retry" || result.kind === "unanswered" || lacksToken(result);
     let stall = this.#stalls.find(subject);
     if (subject && isStalled(result)) {
       stall = this.#stalls.add(subject, stall?.node ?? node);
     } else if (isFailing && this.#current === node) {
-      this.#current = following;
+      this.#current = this.#following(node);
     } else if (stall && isDecided(result)) {
       this.#current = node;
     }
-    if (isFailing && stall?.node === node) stall.node = following;
+    if (isFailing && stall?.node === node) stall.node = this.#following(node);
     return { ...result, node };
   }
 }
@@ -2618,7 +2904,7 @@ class Checkout {
   }
 
   async #place(): Promise<Attempts> {
-    const call = this.#placement;
+    const call = { ...this.#placement, isPaid: this.#isPaid };
     if (this.#isPaid && this.#isOrder) {
       const late = await this.#steps.place({ ...call, body: { ...call.body, reacquire: true } });
       if (!lacks(late.last, "reacquire")) return late;
