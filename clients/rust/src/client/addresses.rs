@@ -2,7 +2,7 @@
 //!
 //! A hint only selects the first node to try. When a node fails, the client drops its hints and
 //! tries the next node. A stall moves only its own call, because the node may serve all other items
-//! and the next one may be dead.
+//! and the next one may be dead. The rotation skips the nodes that have just timed out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 use super::CallError;
+use super::liveness::Liveness;
 use crate::collect::CollectTree;
 
 /// The most routes (items) with a hint. One more clears the cache.
@@ -25,6 +26,7 @@ pub(super) struct NodeAddresses {
     plain: Mutex<BTreeSet<String>>,
     hints: Mutex<BTreeMap<String, String>>,
     by_id: Mutex<BTreeMap<u64, String>>,
+    pub(super) liveness: Liveness,
 }
 
 impl NodeAddresses {
@@ -56,9 +58,24 @@ impl NodeAddresses {
         if current != node {
             return current;
         }
-        let next = (turn + 1) % (self.nodes.len() + self.spares.lock().len());
+        let next = self.turn_after(turn);
         self.turn.store(next, Ordering::Relaxed);
         self.at_turn(next)
+    }
+
+    /// Returns the node that [`NodeAddresses::after_failure_of`] would, and changes nothing.
+    pub(super) fn instead_of(&self, node: &str) -> String {
+        let turn = self.turn.load(Ordering::Relaxed);
+        let current = self.at_turn(turn);
+        if current == node { self.at_turn(self.turn_after(turn)) } else { current }
+    }
+
+    /// Returns the next turn of another node that is not suspect, or else simply the next.
+    fn turn_after(&self, turn: usize) -> usize {
+        let count = self.nodes.len() + self.spares.lock().len();
+        let mut later = (1..count).map(|step| turn + step);
+        let healthy = later.find(|later| !self.liveness.is_suspect(&self.at_turn(*later)));
+        healthy.unwrap_or(turn + 1) % count
     }
 
     /// Drops a route's hint, and returns the next node for a call that has stalled.
@@ -67,7 +84,7 @@ impl NodeAddresses {
             self.hints.lock().remove(route);
         }
         let current = self.turn.load(Ordering::Relaxed);
-        self.at_turn(self.turn_of(node).map_or(current, |turn| turn + 1))
+        self.at_turn(self.turn_of(node).map_or(current, |turn| self.turn_after(turn)))
     }
 
     /// Moves the rotation from a node at which a call has stalled to the one that decided it.

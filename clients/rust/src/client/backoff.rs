@@ -28,6 +28,15 @@ impl ClientRng {
     /// Returns the pause before retry `n`, counted from 0.
     pub(super) fn pause(&self, n: u32, first: Duration, max: Duration) -> Duration {
         let ceiling = first.saturating_mul(1 << n.min(16)).min(max);
+        self.up_to(ceiling)
+    }
+
+    /// Returns a pause between `least` and twice that.
+    pub(super) fn at_least(&self, least: Duration) -> Duration {
+        least.saturating_add(self.up_to(least))
+    }
+
+    fn up_to(&self, ceiling: Duration) -> Duration {
         let ceiling_us = u64::try_from(ceiling.as_micros()).unwrap_or(u64::MAX - 1);
         Duration::from_micros(self.next_u64() % (ceiling_us + 1))
     }

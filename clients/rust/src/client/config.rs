@@ -16,9 +16,11 @@ pub struct ClientConfig {
     /// How long to keep trying while no node has accepted a connection. The operation's deadline
     /// still applies.
     pub unreachable_within: Duration,
-    /// The upper bound of the first pause between attempts. It doubles with each attempt.
+    /// The upper bound of the first pause between attempts. It doubles with each attempt. After
+    /// an attempt without any answer, the pause is at least five to ten times as long.
     pub backoff_first: Duration,
-    /// The upper bound of every pause between attempts.
+    /// The upper bound of a pause between attempts. While the client's budget for retries is
+    /// empty, a pause is two to four times as long.
     pub backoff_max: Duration,
     /// Makes keys and pauses repeatable (simulator, tests); random when absent.
     pub seed: Option<u64>,

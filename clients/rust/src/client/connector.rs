@@ -24,9 +24,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_000);
 /// The same including the TLS handshake. It is below an attempt's default time, so that a timeout
 /// counts as not sent.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_millis(1_800);
-/// The most concurrent handshakes with one node. The pool dials for every request that finds no
-/// idle connection. Without a limit, a short stall starts more handshakes than can finish in time.
-const HANDSHAKES_MAX: usize = 4;
+/// The most connections that are being opened to one node. The pool dials for every request that
+/// finds no idle connection. Without a limit, a short stall starts more dials than can finish.
+const DIALS_MAX: usize = 4;
 /// Marks a [`TlsRejection`] in the text of a [`Failure`](super::Failure), which cannot grow.
 pub(super) const TLS_REJECTED: &str = "TLS failed: ";
 
@@ -46,8 +46,8 @@ pub struct Connector {
     credentials: Credentials,
     connect_timeout: Duration,
     handshake_timeout: Duration,
-    /// The permits for handshakes, by node.
-    handshakes: Arc<Mutex<BTreeMap<String, Arc<Semaphore>>>>,
+    /// The permits for dials, by node.
+    dials: Arc<Mutex<BTreeMap<String, Arc<Semaphore>>>>,
 }
 
 impl Connector {
@@ -65,8 +65,8 @@ impl Connector {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(connect_timeout));
-        let handshakes = Arc::default();
-        Connector { tcp, credentials, connect_timeout, handshake_timeout, handshakes }
+        let dials = Arc::default();
+        Connector { tcp, credentials, connect_timeout, handshake_timeout, dials }
     }
 
     /// Creates an empty pool that keeps an unused connection for `idle_timeout`.
@@ -76,17 +76,17 @@ impl Connector {
     }
 
     async fn connect(mut self, uri: Uri) -> Result<TokioIo<MaybeTls>, BoxError> {
-        if uri.scheme_str() == Some("http") {
-            return Ok(TokioIo::new(MaybeTls::Plain(self.tcp.call(uri).await?.into_inner())));
-        }
         let deadline = now() + self.handshake_timeout;
-        let new = || Arc::new(Semaphore::new(HANDSHAKES_MAX));
-        let permits = Arc::clone(self.handshakes.lock().entry(uri.to_string()).or_insert_with(new));
+        let new = || Arc::new(Semaphore::new(DIALS_MAX));
+        let permits = Arc::clone(self.dials.lock().entry(uri.to_string()).or_insert_with(new));
         // Meanwhile the pool gives the request any connection that becomes idle.
         let _permit = timeout_at(deadline - self.connect_timeout, permits.acquire())
             .await
-            .map_err(|_| "earlier TLS handshakes with this node have not finished")??;
+            .map_err(|_| "earlier connections to this node are still being opened")??;
         let stream = self.tcp.call(uri.clone()).await?.into_inner();
+        if uri.scheme_str() == Some("http") {
+            return Ok(TokioIo::new(MaybeTls::Plain(stream)));
+        }
         let host = uri.host().unwrap_or_default();
         let handshake = MaybeTls::connect(stream, self.credentials.tls(), host);
         timeout_at(deadline, handshake).await?.map(TokioIo::new).map_err(|error| {
@@ -133,6 +133,6 @@ mod tests {
         let (first, ..) = select_all((0..50).map(|_| connector.call(uri.clone()))).await;
         assert!(first.is_err());
         silent.set_nonblocking(true).unwrap();
-        assert_eq!(silent.incoming().take_while(Result::is_ok).count(), HANDSHAKES_MAX);
+        assert_eq!(silent.incoming().take_while(Result::is_ok).count(), DIALS_MAX);
     }
 }

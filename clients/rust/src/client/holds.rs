@@ -145,6 +145,8 @@ pub struct PlaceCall<'a> {
     pub is_cart: bool,
     /// Whether the placement also sells its hold, so that `hold-confirmed` is its replay.
     pub confirms: bool,
+    /// Whether the buyer has paid, so that the budget for retries does not apply.
+    pub is_paid: bool,
 }
 
 impl<'a> PlaceCall<'a> {
@@ -320,7 +322,7 @@ impl Client {
         let until = started + (left - (left / 4).min(VOID_RESERVE_MAX));
         let request = ClientRequest::new(Method::POST, &path, Some(call.key), body);
         let names = call.is_cart.then(|| subject_of_placement(call.item, &request.body));
-        let request = ClientRequest { names, ..request };
+        let request = ClientRequest { names, is_paid: call.is_paid || call.confirms, ..request };
         let operation = Some(BatchOperation::place(call, &request.body));
         let RetryOutcome { result, unanswered, problem } =
             self.retry_batched(&request, operation, until).await;

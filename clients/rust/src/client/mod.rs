@@ -18,6 +18,7 @@ mod addresses;
 mod adjustments;
 mod backoff;
 mod batcher;
+mod budget;
 mod changes;
 mod checkout;
 mod config;
@@ -33,12 +34,15 @@ mod items;
 mod joint_adjustment;
 mod lifecycle;
 mod listing;
+mod liveness;
 mod lookup;
 mod movements;
 mod order_book;
 mod order_change;
 mod orders;
+mod pacing;
 mod paid;
+mod pools;
 mod problem;
 mod provenance;
 mod purchase;
@@ -54,6 +58,7 @@ mod stock;
 mod stock_batch;
 mod transport;
 mod waiting;
+mod watch;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,6 +113,7 @@ use crate::runtime::{Instant, now};
 use addresses::NodeAddresses;
 use backoff::ClientRng;
 use batcher::CallBatcher;
+use budget::RetryBudget;
 use encoding::to_json;
 use request::ClientRequest;
 use retry::RetryOutcome;
@@ -165,6 +171,7 @@ struct ClientShared {
     transport: Arc<dyn Transport>,
     addresses: NodeAddresses,
     batcher: CallBatcher,
+    budget: RetryBudget,
     slots: RequestSlots,
     stalls: Stalls,
     config: ClientConfig,
@@ -234,8 +241,18 @@ impl Client {
         let rng = ClientRng::new(config.seed);
         let (batcher, slots) = (CallBatcher::new(), RequestSlots::new());
         let stalls = Stalls::default();
-        let shared =
-            ClientShared { transport, addresses, batcher, slots, stalls, config, credentials, rng };
+        let budget = RetryBudget::default();
+        let shared = ClientShared {
+            transport,
+            addresses,
+            batcher,
+            budget,
+            slots,
+            stalls,
+            config,
+            credentials,
+            rng,
+        };
         Ok(Client { shared: Arc::new(shared), is_batching: true })
     }
 

@@ -142,6 +142,7 @@ impl Purchase {
             shows_ended_hold: true,
             is_cart: !self.lines.is_empty(),
             confirms: self.confirm,
+            is_paid: false,
         }
     }
 }

@@ -10,6 +10,9 @@ use http::uri::PathAndQuery;
 
 use super::CallError;
 
+/// The requests under these paths concern a hold, an order or a key that exists already.
+const SETTLING_PATHS: [&str; 3] = ["/v1/holds/", "/v1/orders/", "/v1/receipts/"];
+
 /// One request. Every attempt has the same body and key.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ClientRequest {
@@ -25,6 +28,8 @@ pub(super) struct ClientRequest {
     pub(super) at_most_once: bool,
     /// Set for the void of a key, which never waits behind new calls.
     pub(super) is_void: bool,
+    /// Set for the placement of a purchase whose buyer has paid.
+    pub(super) is_paid: bool,
     /// The subject, if the path does not name all of it.
     pub(super) names: Option<String>,
     /// The deadline for the node, if it is less than the attempt's time.
@@ -59,6 +64,11 @@ impl ClientRequest {
             )),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Returns whether the request finishes earlier work, and so needs no token for a retry.
+    pub(super) fn is_settling(&self) -> bool {
+        self.is_paid || SETTLING_PATHS.iter().any(|prefix| self.path.starts_with(prefix))
     }
 
     /// Returns the items or the hold that the request concerns, as `stalls.rs` defines them.

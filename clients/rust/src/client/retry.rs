@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, IF_MATCH, LOCATION};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 
 use super::batcher::{BatchOperation, Batched};
 use super::connector::TLS_REJECTED;
+use super::pacing::Setback;
 use super::provenance::is_own_success;
 use super::request::ClientRequest;
 use super::slots::{Lane, Slot};
@@ -144,6 +144,23 @@ enum AttemptFailure {
     UnknownToken(UnknownToken),
 }
 
+impl AttemptFailure {
+    fn setback(&self) -> Setback {
+        match self {
+            AttemptFailure::Unreachable(_) | AttemptFailure::Retry { unanswered: true, .. } => {
+                Setback::Silence
+            }
+            AttemptFailure::Temporary(why) if why.slug == "item-paused" => Setback::PausedItem,
+            AttemptFailure::Retry { .. }
+            | AttemptFailure::Temporary(_)
+            | AttemptFailure::Limited(_)
+            | AttemptFailure::Foreign(_)
+            | AttemptFailure::WrongEndpoint(_)
+            | AttemptFailure::UnknownToken(_) => Setback::Answer,
+        }
+    }
+}
+
 impl Client {
     /// Repeats `request` until it succeeds, is refused or `until` passes.
     pub(super) async fn retry(&self, request: &ClientRequest, until: Instant) -> RetryOutcome {
@@ -189,6 +206,7 @@ impl Client {
             let failure = match Box::pin(self.attempt(&request, passage, &node, deadline)).await {
                 Attempt::Crowded => continue,
                 Attempt::Done(result) => {
+                    self.shared.budget.earn();
                     if let Some(stalled) = &state.stalled_at {
                         self.shared.addresses.replace(stalled, &node);
                     }
@@ -213,6 +231,7 @@ impl Client {
                 self.shared.stalls.add(request.subject());
                 state.stalled_at.get_or_insert_with(|| node.clone());
             }
+            let setback = failure.setback();
             let pause = self.record(&mut state, failure, &node, until);
             if let Some(refusal) = self.refusal_of_token(&mut state, &node) {
                 let result = Err(CallError::Refused(refusal));
@@ -225,14 +244,21 @@ impl Client {
             }
             node = self.next_node(&request, &state, &node, is_stall);
             redirects = 0;
-            if !pause.is_zero() {
-                self.wait(pause, until).await;
-            }
+            let left = self.time_left(&state, until);
+            let relief = self.relief(&request, setback, left);
             let jitter = self.shared.rng.pause(failures, config.backoff_first, config.backoff_max);
-            self.wait(jitter, until).await;
+            self.wait(pause.saturating_add(jitter).max(relief), until).await;
             failures += 1;
         }
         state.into_outcome(request)
+    }
+
+    /// Returns the time that a call can spread its retries over. Before it has reached a node, that
+    /// is short enough to try five of them within `unreachable_within`.
+    fn time_left(&self, state: &RetryState, until: Instant) -> Duration {
+        let at = now();
+        let left = if at < until { until - at } else { Duration::ZERO };
+        if state.reached { left } else { left.min(self.shared.config.unreachable_within / 4) }
     }
 
     /// Returns the node to try after a failure at `node`. A call that has stalled leaves the shared
@@ -300,8 +326,10 @@ impl Client {
             }
             AttemptFailure::Temporary(problem) => {
                 // An election usually takes less than the one-second minimum of `Retry-After`, so a
-                // paused item uses the backoff instead.
-                let wait_s = problem.retry_after_s.filter(|_| problem.slug != "item-paused");
+                // paused item uses the backoff instead. So does any stall, for a spare token.
+                let skips_wait = problem.slug == "item-paused"
+                    || (problem.is_stall() && self.shared.budget.take_spare());
+                let wait_s = problem.retry_after_s.filter(|_| !skips_wait);
                 state.last = format!("{node}: {}", problem.reason());
                 state.answer = Some(state.last.clone());
                 state.unanswered |= problem.outcome_unknown();
@@ -432,13 +460,13 @@ impl Client {
         })
     }
 
-    /// Hands a request to the transport. Fails if a header cannot be encoded.
+    /// Prepares the sending of a request. Fails if a header cannot be encoded.
     pub(super) fn transmit(
         &self,
         request: &ClientRequest,
         node: &str,
         deadline: AttemptDeadline,
-    ) -> Result<BoxFuture<'static, Result<Incoming, Failure>>, CallError> {
+    ) -> Result<impl Future<Output = Result<Incoming, Failure>>, CallError> {
         let outgoing = Outgoing {
             method: request.method.clone(),
             node: node.to_owned(),
@@ -447,7 +475,7 @@ impl Client {
             body: request.body.clone(),
         };
         // The server may respond right at the deadline, so allow time for transit.
-        Ok(self.shared.transport.send(outgoing, deadline.attempt + GRACE))
+        Ok(self.send_watched(request, node, outgoing, deadline.attempt + GRACE))
     }
 
     /// Asks without the token whether a node accepts plain HTTP, so that a wrong scheme does not

@@ -3,7 +3,7 @@
 //! A [`Failure`] is `NotSent` only if no byte of the request can have reached the node. The
 //! transport never repeats a request that may have been sent.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -11,14 +11,14 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::client::legacy::connect::capture_connection;
 
-use super::connector::{Connector, Pool};
+use super::connector::Connector;
+use super::liveness::is_timeout;
+use super::pools::{NodePool, NodePools};
 use super::{CallError, Credentials};
-use crate::runtime::{Instant, timeout_at};
+use crate::runtime::{Instant, now, timeout_at};
 
 /// The largest response body, in bytes.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// How long an unused connection is kept.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A request for one node.
 #[derive(Debug, Clone)]
@@ -86,7 +86,7 @@ pub trait Transport: Send + Sync + 'static {
 /// HTTP/1.1 over TCP, with a connection pool.
 #[derive(Debug, Clone)]
 pub struct Tcp {
-    pool: Pool,
+    pools: Arc<NodePools>,
 }
 
 impl Default for Tcp {
@@ -104,22 +104,13 @@ impl Tcp {
     /// Creates a transport whose `https` trusts the authorities of `credentials`.
     #[doc(hidden)]
     pub fn trusting(credentials: Credentials) -> Tcp {
-        Tcp { pool: Connector::new(credentials).into_pool(IDLE_TIMEOUT) }
+        Tcp { pools: Arc::new(NodePools::new(Connector::new(credentials))) }
     }
 
     /// Sends a request, and waits for the head of its response.
     pub(super) async fn start(&self, request: Outgoing) -> Result<UnreadResponse, Failure> {
-        self.request(build(request)?).await
-    }
-
-    async fn request(&self, request: BuiltRequest) -> Result<UnreadResponse, Failure> {
-        self.pool.request(request).await.map_err(|e| {
-            if e.is_connect() {
-                Failure::NotSent(chain(&e))
-            } else {
-                Failure::Unanswered(chain(&e))
-            }
-        })
+        let pool = self.pools.of(&request.node);
+        send_on(&pool, build(request)?).await
     }
 }
 
@@ -129,21 +120,43 @@ impl Transport for Tcp {
         request: Outgoing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Incoming, Failure>> {
-        let tcp = self.clone();
+        let pools = Arc::clone(&self.pools);
         Box::pin(async move {
-            let mut request = build(request)?;
-            let connection = capture_connection(&mut request);
-            let exchange = async { collect(tcp.request(request).await?).await };
-            timeout_at(deadline, exchange).await.map_err(|elapsed| {
-                // The pool notes the connection before it writes to it.
-                if connection.connection_metadata().is_some() {
-                    Failure::Unanswered(elapsed.to_string())
-                } else {
-                    Failure::NotSent(format!("no connection: {elapsed}"))
-                }
-            })?
+            let pool = pools.of(&request.node);
+            let answers_before = pool.answer_count();
+            let sent_at = now();
+            let result = exchange(&pool, build(request)?, deadline).await;
+            if result.is_ok() {
+                pool.note_answer();
+            } else if is_timeout(sent_at, deadline) && pool.answer_count() == answers_before {
+                pools.discard(&pool);
+            }
+            result
         })
     }
+}
+
+async fn exchange(
+    pool: &NodePool,
+    mut request: BuiltRequest,
+    deadline: Instant,
+) -> Result<Incoming, Failure> {
+    let connection = capture_connection(&mut request);
+    let answering = async { collect(send_on(pool, request).await?).await };
+    timeout_at(deadline, answering).await.map_err(|elapsed| {
+        // The pool notes the connection before it writes to it.
+        if connection.connection_metadata().is_some() {
+            Failure::Unanswered(elapsed.to_string())
+        } else {
+            Failure::NotSent(format!("no connection: {elapsed}"))
+        }
+    })?
+}
+
+async fn send_on(pool: &NodePool, request: BuiltRequest) -> Result<UnreadResponse, Failure> {
+    pool.connections.request(request).await.map_err(|e| {
+        if e.is_connect() { Failure::NotSent(chain(&e)) } else { Failure::Unanswered(chain(&e)) }
+    })
 }
 
 fn build(request: Outgoing) -> Result<BuiltRequest, Failure> {

@@ -11,7 +11,7 @@ use super::{
     slug, sold,
 };
 use crate::client::encoding::is_default;
-use crate::client::holds::{PlacementAnswer, ended};
+use crate::client::holds::{PlaceCall, PlacementAnswer, ended};
 use crate::client::{CallError, Client, Problem, Purchase, Reservation, ReservationState};
 
 /// A purchase with the two members that steer an order's renewal. No retry compares them.
@@ -125,7 +125,8 @@ impl Client {
         let pay_within_ms = pay_within.map(|time| time.as_millis());
         let reacquire = *is_paid && checkout.is_order();
         let body = CheckoutBody { purchase, pay_within_ms, reacquire };
-        let (call, deadline) = (purchase.call(key), self.deadline());
+        let call = PlaceCall { is_paid: *is_paid, ..purchase.call(key) };
+        let deadline = self.deadline();
         let first = Box::pin(self.send_placement(call, &body, deadline)).await;
         if !(reacquire && first.result.as_ref().is_err_and(|error| lacks(error, "reacquire"))) {
             return first;
