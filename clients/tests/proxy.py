@@ -19,6 +19,7 @@ The last step repeats. Reads have their own `read_script`, and pass by default. 
 import http.client
 import json
 import threading
+import time
 from collections import namedtuple
 from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -49,6 +50,8 @@ class Proxy(ThreadingHTTPServer):
         self.requests, self.reads, self.late, self.lock = [], [], [], threading.Lock()
         self.stalled, self.resume = threading.Semaphore(0), threading.Event()
         self.read_script, self.connections = read_script, 0
+        # The times at which the requests and the reads have arrived.
+        self.request_times, self.read_times = [], []
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
 
     def verify_request(self, *_):
@@ -99,14 +102,14 @@ class Handler(BaseHTTPRequestHandler):
             super().handle()
 
     def do_GET(self):
-        self.play(self.server.read_script, self.server.reads)
+        self.play(self.server.read_script, self.server.reads, self.server.read_times)
 
     def do_POST(self):
-        self.play(self.server.script, self.server.requests)
+        self.play(self.server.script, self.server.requests, self.server.request_times)
 
     do_PUT = do_DELETE = do_POST
 
-    def play(self, script, seen):
+    def play(self, script, seen, times):
         proxy = self.server
         headers = {name.lower(): value for name, value in self.headers.items()}
         length = int(headers.get("content-length", 0))
@@ -117,6 +120,7 @@ class Handler(BaseHTTPRequestHandler):
         with proxy.lock:
             step = script[min(len(seen), len(script) - 1)]
             seen.append(self.path if self.command == "GET" else request)
+            times.append(time.monotonic())
         if step == "pass" or (proxy.voids_pass and self.path.endswith("/void")):
             self.answer(*proxy.forward(request))
         elif step == "stall":
