@@ -40,7 +40,7 @@ use crate::workload::orders::group_of;
 use crate::workload::{Workload, fit_buckets};
 
 /// The deadline of a client's request.
-const DEADLINE_MS: u64 = 900;
+pub(crate) const DEADLINE_MS: u64 = 900;
 /// The mean pause of the freshness workload's clients during handovers.
 const HANDOVER_IDLE: Duration = Duration::from_millis(1);
 /// How long buyers race before the leader is killed, and how long it is dead.

@@ -15,17 +15,16 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::requests;
 use crate::client::{HttpClient, Timeouts};
 use crate::roster::Roster;
+use crate::run::DEADLINE_MS;
 
-/// The intended wait of a call: long enough for a node to shed, and well within the deadline of the
-/// recorded clients, who would otherwise get no answers to check.
-const WAIT: Duration = Duration::from_millis(300);
+/// The intended wait of a call. A node sheds after half of a call's deadline, and beyond the whole
+/// deadline the recorded clients would get no answers to check.
+const WAIT: Duration = Duration::from_millis(DEADLINE_MS * 3 / 5);
 /// The first callers of each node, and the most of a whole crowd.
 pub(super) const CALLERS_MIN: u64 = 32;
 pub(super) const CALLERS_MAX: u64 = 2_000;
 /// A crowd leaves by itself after this time, which no round of faults reaches.
 const LASTS_MAX: Duration = Duration::from_secs(60);
-/// The deadline of a call.
-const DEADLINE_MS: u64 = 2_000;
 /// How often a caller sends one request before it takes a new key.
 const TRIES: u32 = 8;
 
