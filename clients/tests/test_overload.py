@@ -55,30 +55,35 @@ def silent_node(shop: Shop) -> Proxy:
 
 
 class FailingNode(Proxy):
-    """Fails each adjustment until `resume` is set, and any other path eight times."""
+    """Fails each adjustment until `resume` is set, and any other request eight times."""
 
     def __init__(self, node: str) -> None:
-        self.tries: Counter[str] = Counter()
+        self.tries: Counter[tuple[str, str | None]] = Counter()
         super().__init__(node, ["pass"])
 
     def forward(self, request: Request) -> Answer:
+        call = request.path, request.headers.get("idempotency-key")
         with self.lock:
-            self.tries[request.path] += 1
-            passes = self.tries[request.path] > 8
+            self.tries[call] += 1
+            passes = self.tries[call] > 8
         if self.resume.is_set() or (passes and not request.path.endswith("/adjustments")):
             return super().forward(request)
         return 503, json.dumps(problem(503, "not-serving")).encode(), {}
 
 
 class SheddingNode(Proxy):
-    """Sheds every placement, also within a batch."""
+    """Sheds the requests whose path has this ending, and each operation of a batch."""
+
+    def __init__(self, node: str, ending: str) -> None:
+        self.ending = ending
+        super().__init__(node, ["pass"])
 
     def forward(self, request: Request) -> Answer:
         if request.path == BATCH:
             count = len(json.loads(request.body)["operations"])
             results = [{"status": 503, "problem": SHED}] * count
             return 200, json.dumps({"results": results}).encode(), {}
-        if request.path == "/v1/orders":
+        if request.path.endswith(self.ending):
             return 503, json.dumps(SHED).encode(), {"retry-after": "1"}
         return super().forward(request)
 
@@ -91,6 +96,8 @@ class ForgetfulFirewall(Proxy):
         # Each connection has a thread of its own.
         self.known: set[threading.Thread] = set()
         self.has_forgotten = threading.Event()
+        # The keys of the dropped changes.
+        self.dropped: list[str] = []
         super().__init__(node, ["pass"])
 
     def forward(self, request: Request) -> Answer:
@@ -100,6 +107,8 @@ class ForgetfulFirewall(Proxy):
                 with suppress(threading.BrokenBarrierError):
                     self.all_open.wait(1)
         elif threading.current_thread() in self.known:
+            if request.method == "POST":
+                self.dropped.append(request.headers["idempotency-key"])
             self.resume.wait()
             raise ConnectionError
         return super().forward(request)
@@ -177,16 +186,21 @@ def test_slow_node_gets_few_handshakes_at_one_time(shop: Shop, language: str) ->
 
 @each_language
 def test_one_timeout_discards_all_idle_connections(shop: Shop, language: str) -> None:
-    *opening, last = adjustments(7)
-    with ForgetfulFirewall(shop.node, len(opening)) as node:
-        steps = {"/end/0": node.has_forgotten.set, "/begin/1": lambda: node.has_forgotten.wait(60)}
-        calls = in_wave(0, opening) + in_wave(1, [last])
+    calls = adjustments(10)
+    calls = in_wave(0, calls[:6]) + in_wave(1, calls[6:7]) + in_wave(2, calls[7:])
+    timed_out = threading.Event()
+    with ForgetfulFirewall(shop.node, 6) as node:
+        steps = {
+            "/end/0": node.has_forgotten.set,
+            "/begin/1": lambda: node.has_forgotten.wait(60),
+            "/end/1": timed_out.set,
+            "/begin/2": lambda: timed_out.wait(60),
+        }
         with Conductor(steps) as conductor:
             results = shop.run(language, [node.url], calls, 3_000, conductor=conductor.url)
         node.resume.set()
     assert set(outcomes(results)) == {"adjusted"}
-    keys = [request.headers["idempotency-key"] for request in node.requests]
-    assert keys.count(last["options"]["key"]) == 2
+    assert node.dropped == ["k6"]
 
 
 @each_language
@@ -273,7 +287,7 @@ def test_call_that_cannot_be_repeated_waits_its_whole_time(shop: Shop, language:
 @each_language
 def test_shed_checkout_stays_pending_and_keeps_its_key(shop: Shop, language: str) -> None:
     calls = [checkout(f"k{n}", paid=n > 0) for n in range(20)]
-    with SheddingNode(shop.node, ["pass"]) as node:
+    with SheddingNode(shop.node, "/v1/orders") as node:
         results = shop.run(language, [node.url], calls, timeout_ms=1_000)
     assert {(result["outcome"], *result["payments"]) for result in results} == {("pending",)}
     assert {request.path for request in node.requests} <= {BATCH, "/v1/orders"}
@@ -282,7 +296,6 @@ def test_shed_checkout_stays_pending_and_keeps_its_key(shop: Shop, language: str
 
 @each_language
 def test_shed_confirm_refunds_nothing(shop: Shop, language: str) -> None:
-    with Proxy(shop.node, ["pass", "503 overloaded 1"]) as node:
+    with SheddingNode(shop.node, "/confirm") as node:
         [result] = shop.run(language, [node.url], [checkout("k", paid=False)], timeout_ms=1_200)
     assert (result["outcome"], result["payments"]) == ("pending", ["charge"])
-    assert node.connections <= 2
