@@ -73,6 +73,12 @@ impl<'a> PlaceRef<'a> {
         Scope::Placing(self.key_scope())
     }
 
+    /// Returns whether the buyer has held units before: this is a late payment, a paid sale, an
+    /// edit or an exchange.
+    pub fn continues_purchase(&self) -> bool {
+        self.options.reacquire || self.options.paid || self.options.predecessor().is_some()
+    }
+
     pub fn owned(&self) -> Place {
         let KeyScope { name, region, buyer, key } = self.key_scope().owned();
         let PlaceRef { quantity, ttl_ms, .. } = *self;

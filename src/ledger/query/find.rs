@@ -83,6 +83,13 @@ impl Ledger {
         item.region(None).map(|region| &*region.name)
     }
 
+    /// Returns whether a placing key has a record here. Filed keys have none.
+    #[doc(hidden)]
+    pub fn knows_key(&self, scope: ScopeRef<'_>) -> bool {
+        let found = self.locate(self.hashes(scope.buyer, scope.key), scope);
+        found.is_ok_and(|(location, ..)| location.sequence.is_some())
+    }
+
     fn find_receipt(&self, scope: ScopeRef<'_>) -> Option<Found> {
         let found = self.locate(self.hashes(scope.buyer, scope.key), scope).ok()?;
         let Ok((location, ..)) = self.admit_key(found, scope, &[]) else {

@@ -147,11 +147,27 @@ impl Router {
         handle.meter.forwarded(count);
         let statements: Vec<_> =
             statements.into_iter().map(|one| (one.statement, one.consistency)).collect();
+        let _place = match self.enter_window(leader.node, shard, &statements, deadline).await {
+            Ok(place) => place,
+            Err(outcome) => return self.fail_all(shard, outcome, count),
+        };
         let schema = handle.replica.schema.version();
         let (mut replies, mut frame_count) = (Vec::new(), count);
         while replies.len() < count {
             let next = &statements[replies.len()..count.min(replies.len() + frame_count)];
-            match forward(&link, shard, next, deadline, schema).await {
+            let answered = tokio::select! {
+                biased;
+                answered = forward(&link, shard, next, deadline, schema) => answered,
+                () = self.leader_replaced(shard, leader.node) => {
+                    // The statements after these were not sent, and the former leader is gone.
+                    replies.extend(self.repeat_at_new_leader(shard, next, deadline).await);
+                    let unsent = count - replies.len();
+                    let moving = Outcome::Paused(PauseReason::Moving);
+                    replies.extend(self.fail_all(shard, moving, unsent).replies);
+                    break;
+                }
+            };
+            match answered {
                 Ok(first) if replies.is_empty() => replies = first,
                 Ok(further) => replies.extend(further),
                 // The statements exceed a frame, and were not sent.
@@ -167,7 +183,7 @@ impl Router {
     }
 
     /// Fails statements that no gate has answered, and counts them as a gate would.
-    fn fail_all(&self, shard: ShardId, outcome: Outcome, count: usize) -> Routed {
+    pub(super) fn fail_all(&self, shard: ShardId, outcome: Outcome, count: usize) -> Routed {
         let meter = &self.shards()[usize::from(shard.0)].meter;
         (0..count).for_each(|_| meter.count_failure(&outcome));
         Routed::all(outcome, count)

@@ -4,6 +4,7 @@ mod bucket_rpc;
 mod compact;
 mod directory;
 mod dispatch;
+mod failover;
 mod forward;
 mod history;
 mod leader_preference;
@@ -12,6 +13,7 @@ mod member;
 mod replies;
 mod router;
 mod target;
+mod window;
 
 pub(crate) use bucket_rpc::{
     BUCKET_RPC_FRAME, BucketRequest, BucketResponse, Pull, StockFinding, WaitingUnits,

@@ -63,7 +63,9 @@ const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_millis(900);
 const GRACE: Duration = Duration::from_millis(200);
 
 fn event_loop() -> std::io::Result<Runtime> {
-    Builder::new_current_thread().enable_all().build()
+    // By default, a busy thread runs only one task in 31 that another thread has woken. The calls
+    // that wait for a replica or a new leader would starve behind a crowd.
+    Builder::new_current_thread().global_queue_interval(2).enable_all().build()
 }
 
 /// Starts a thread with a runtime of its own, which lives as long as the process.

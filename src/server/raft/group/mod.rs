@@ -215,6 +215,16 @@ impl Group {
         self.raft.server_metrics().borrow_watched().current_leader.map(NodeId)
     }
 
+    /// Waits until another leader than `former` is known. Never ends once the group has stopped.
+    pub(crate) async fn wait_for_other_leader(&self, former: NodeId) {
+        let mut metrics = self.raft.server_metrics();
+        while metrics.borrow_watched().current_leader.is_none_or(|leader| leader == former.0) {
+            if metrics.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
     /// Returns the last index in the log.
     pub(crate) fn last_log(&self) -> LogIndex {
         LogIndex(self.raft.metrics().borrow_watched().last_log_index.unwrap_or_default())
