@@ -1,5 +1,6 @@
 //! Buyers who arrive by the clock, whatever the nodes do.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ pub(super) const PAYMENT_TIME: Duration = Duration::from_millis(500);
 /// The interval at which due buyers start, and at which the end of the last one is awaited.
 const TICK: Duration = Duration::from_millis(2);
 
-/// A shop's callers and their checkouts. A buyer takes the caller that was busy last, or a new one.
+/// A shop's callers and their checkouts. As a pool prefers an open connection, a buyer takes the
+/// caller that was served last, then one that has failed, and then a new one.
 #[derive(Clone)]
 pub(super) struct Crowd {
     shop: Arc<Shop>,
@@ -24,7 +26,7 @@ pub(super) struct Crowd {
 
 #[derive(Default)]
 struct CrowdState {
-    free: Vec<Caller>,
+    free: VecDeque<Caller>,
     callers: usize,
     next_number: u64,
     checkouts: Vec<Checkout>,
@@ -53,7 +55,7 @@ impl Crowd {
                 while now() < end {
                     crowd.serve(&mut caller, Duration::ZERO).await;
                 }
-                crowd.state.lock().free.push(caller);
+                crowd.state.lock().free.push_back(caller);
             });
         }
     }
@@ -63,7 +65,8 @@ impl Crowd {
         let mut arrivals = Arrivals::default();
         while now() < end {
             let asleep = now();
-            sleep(TICK).await;
+            // Unlike the main future, a task waits behind the callers, and so shows their delay.
+            spawn(sleep(TICK)).await.ok();
             let late = (now() - asleep).saturating_sub(TICK);
             arrivals.lateness_max = arrivals.lateness_max.max(late);
             let due = ((now().min(end) - begin).as_secs_f64() * rate) as u64;
@@ -75,8 +78,11 @@ impl Crowd {
                 arrivals.started += 1;
                 let crowd = self.clone();
                 spawn(async move {
-                    crowd.serve(&mut caller, PAYMENT_TIME).await;
-                    crowd.state.lock().free.push(caller);
+                    if crowd.serve(&mut caller, PAYMENT_TIME).await {
+                        crowd.state.lock().free.push_back(caller);
+                    } else {
+                        crowd.state.lock().free.push_front(caller);
+                    }
                 });
             }
         }
@@ -89,17 +95,20 @@ impl Crowd {
             state.callers += 1;
             return Some(Caller::new(&self.shop, state.callers));
         }
-        state.free.pop()
+        state.free.pop_back()
     }
 
-    async fn serve(&self, caller: &mut Caller, payment: Duration) {
+    /// Runs the next checkout. Returns whether its buyer was served.
+    async fn serve(&self, caller: &mut Caller, payment: Duration) -> bool {
         let number = {
             let mut state = self.state.lock();
             state.next_number += 1;
             state.next_number
         };
         let checkout = check_out(caller, number, payment).await;
+        let is_served = checkout.is_served();
         self.state.lock().checkouts.push(checkout);
+        is_served
     }
 
     /// Returns the most callers that were busy at one time.
