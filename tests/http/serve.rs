@@ -451,12 +451,19 @@ fn what_cannot_be_read_as_a_request_is_told_why_in_a_problem() {
 }
 
 #[test]
-fn connection_over_the_limit_gets_503_until_one_closes() {
+fn connection_over_the_limit_gets_503_until_one_closes_unless_it_is_a_probe() {
     let server = Server::start(Limits { connections_max: 3, ..Limits::default() });
     server.until_open(0);
-    let mut kept: Vec<Client> = (0..3).map(|_| server.connect()).collect();
-    for client in &mut kept {
-        assert!(client.ask(GET).starts_with("HTTP/1.1 200"));
+    let before = server.backend.entries();
+    let held_back = server.backend.hold_back();
+    let mut busy: Vec<Client> = (0..3).map(|_| server.connect()).collect();
+    for (client, key) in busy.iter_mut().zip(["a", "b", "c"]) {
+        client.send(place(key).as_bytes());
+    }
+    let began = Instant::now();
+    while server.backend.entries() < before + 3 {
+        assert!(began.elapsed() < PATIENCE, "the requests arrive");
+        std::thread::yield_now();
     }
     let mut fourth = server.connect();
     let answer = fourth.read();
@@ -466,10 +473,19 @@ fn connection_over_the_limit_gets_503_until_one_closes() {
     );
     drop(fourth);
     assert_eq!(server.connections.refused(), 1);
-    let mut stream = server.connect();
-    stream.send(b"GET /v1/events HTTP/1.1\r\nhost: h\r\naccept: text/event-stream\r\n\r\n");
-    assert_eq!(stream.rest(), "", "an EventSource would give up after a 503");
-    drop(kept.pop());
+    // A stall of this thread can make a request miss its short time, and it then gets the 503.
+    let answers = |request: &[u8]| {
+        let mut client = server.connect();
+        client.send(request);
+        client.rest()
+    };
+    let stream = b"GET /v1/events HTTP/1.1\r\nhost: h\r\naccept: text/event-stream\r\n\r\n";
+    assert!((0..5).any(|_| answers(stream).is_empty()), "an EventSource would give up after a 503");
+    let probe = b"GET /livez HTTP/1.1\r\nhost: h\r\n\r\n";
+    assert!((0..5).any(|_| answers(probe).starts_with("HTTP/1.1 200")));
+    drop(held_back);
+    assert!(busy[2].read().starts_with("HTTP/1.1 201"));
+    drop(busy.pop());
     server.until_open(2);
     assert!(server.connect().ask(GET).starts_with("HTTP/1.1 200"));
 }

@@ -154,8 +154,9 @@ keys! {
         /// How long a connection may be idle between requests. Keep it above the idle timeout of
         /// load balancers and client pools, which is commonly 60 s.
         idle_timeout_ms: u64 = 75_000, integer(100, 60 * MINUTE_MS);
-        /// The most open connections. Further ones get 503 and are closed. If the open-file limit
-        /// is too low, the node accepts fewer and warns at startup.
+        /// The most open connections. A further one closes the longest idle one. If none is idle,
+        /// it gets 503, unless it is a probe or ends a checkout. If the open-file limit is too low,
+        /// the node accepts fewer and warns at startup.
         connections_max: usize = 10_000, integer(1, 1_000_000);
         /// How long a stopping node waits for requests in progress.
         drain_ms: u64 = 5_000, integer(0, 10 * MINUTE_MS);

@@ -3,9 +3,10 @@
 //! Handlers validate all input, pass it to the node, and turn the replies into responses. They make
 //! no decisions about stock, and read no replica: they ask `service::Gateway`.
 //!
-//! A request passes through `server` (sockets), `state` (common steps), `route` (the table of
-//! routes), a handler in `holds`, `batch`, `items` or `admin`, and `backend` (calls to the node).
-//! `access` admits callers; `request` parses input; `response` and `problem` write output.
+//! A request passes through `server` (sockets), `state` (common steps), `door` (a wait while the
+//! thread is behind), `route` (the table of routes), a handler in `holds`, `batch`, `items` or
+//! `admin`, and `backend` (calls to the node). `access` admits callers; `request` parses input;
+//! `response` and `problem` write output.
 //!
 //! Only `server` uses tokio's sockets. Everything else uses [`crate::runtime`], so the
 //! [`router`] also runs in the simulator.
@@ -18,6 +19,7 @@ mod batch;
 mod carts;
 mod catalog;
 mod dashboard;
+mod door;
 mod events;
 mod health;
 mod holds;
@@ -60,10 +62,11 @@ pub use response::without_nulls;
 pub use route::{OrderPath, Route};
 pub use seats::draft::HallDraft;
 pub use server::connections::Connections;
+pub(crate) use server::connections::SURPLUS_MAX;
 pub(crate) use server::dispatch::Dispatcher;
 pub use server::listen::{bind, listen};
 pub use server::serve;
-pub(crate) use server::{TURNED_AWAY_MAX, serve_with};
+pub(crate) use server::serve_with;
 pub use state::{HttpState, empty_handler_router, router};
 
 use std::time::Duration;
@@ -83,7 +86,8 @@ pub struct Limits {
     pub idle_timeout: Duration,
     /// How long a response may wait for a client that does not read it.
     pub write_timeout: Duration,
-    /// The most open connections across all threads. Further ones get a 503 and are closed.
+    /// The most open connections across all threads. A further one closes the longest idle one. If
+    /// none is idle, it gets a 503, unless it is a probe or ends a checkout.
     pub connections_max: usize,
     /// The largest request head in bytes, at least 8,192. A larger head gets a 431, as does one
     /// with more than 100 header lines (hyper's limit).

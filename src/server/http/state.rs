@@ -227,19 +227,27 @@ impl HttpState {
                 return failure.into_response(&call.parts.uri);
             }
         };
-        // A slow body must not outlast its sender's rights.
+        let pass = match self.pass_door(route, call).await {
+            Ok(pass) => pass,
+            Err(failure) => return failure.into_response(&call.parts.uri),
+        };
+        // A slow body or a wait must not outlast its sender's rights.
         if self.must_authorize_again(call)
             && let Err(failure) = self.authorize(route, call)
         {
             return refuse(route, call, failure);
         }
-        loop {
+        let response = loop {
             match self.dispatch(route, call).await {
-                Ok(response) => return response,
+                Ok(response) => break response,
                 Err(failure) if conditions::should_retry(call, &failure) => {}
-                Err(failure) => return refuse(route, call, failure),
+                Err(failure) => break refuse(route, call, failure),
             }
+        };
+        if let Some(pass) = pass {
+            pass.end(response.status());
         }
+        response
     }
 
     async fn dispatch(&self, route: Route, call: &HttpCall) -> HandlerResult {

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use serde_json::json;
 use tokio::net::TcpStream;
 
@@ -47,8 +49,12 @@ async fn silent_clients_cannot_take_the_descriptors_of_the_log() {
     for _ in 0..420 {
         silent.push(TcpStream::connect(fleet.http(1)).await.expect("the backlog has room"));
     }
-    let last = silent.last().expect("a connection").readable();
-    tokio::time::timeout(SOON, last).await.expect("it is turned away").expect("a socket");
+    // Each is turned away, or closed to make room for a later one.
+    let ends = silent.iter().map(|stream| stream.readable());
+    let mut ends = FuturesUnordered::from_iter(ends).skip(200);
+    let ended = tokio::time::timeout(SOON, ends.next()).await.expect("the node keeps too many");
+    ended.expect("there are more").expect("a socket");
+    drop(ends);
     lengthen_log(&mut caller).await;
     drop(silent);
     fleet.wait_ready().await;

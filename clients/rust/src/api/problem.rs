@@ -288,8 +288,8 @@ kinds! {
          `resume`), moving (leadership is being transferred), invariant (a consistency check \
          failed; until an operator resumes the item) or restoring (state is being rebuilt).";
     Overloaded "overloaded" 503 "The node is overloaded; nothing was taken." true true
-        "The shard's queue is full, or too many connections are open. Nothing was taken: retry \
-         with the same key after `Retry-After`.";
+        "The node has more calls than it can serve, the shard's queue is full, or too many \
+         connections are open. Nothing was taken: retry with the same key after `Retry-After`.";
     DeadlinePassed "deadline-passed" 503 "The deadline passed; nothing was taken." true true
         "The caller's deadline (`Holdfast-Deadline-Ms`, default 2,000) passed before anything was \
          proposed. Nothing was taken: retry with the same key.";

@@ -51,6 +51,7 @@ pub(crate) fn views_doc() -> RouteDoc {
 pub(super) fn own_view(state: &HttpState) -> ClusterBody {
     let status = state.node.status();
     let mut cluster = view(state, &status);
+    cluster.troubles.extend(health::overload::alert(state, status.node));
     cluster.troubles.extend(health::certificates::alerts(state, &status));
     // A removed node's copy of these records is out of date.
     if status.stopped.is_none() {

@@ -5,6 +5,7 @@
 
 pub(super) mod bodies;
 mod carts;
+mod door;
 mod grant_writer;
 mod plain_parser;
 mod rounds;
@@ -59,9 +60,12 @@ const PIECE_BYTES: usize = 1 << 20;
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parsed = parse(state, call);
     let _in_flight = charge(state, call, parsed.as_ref().ok())?;
-    let batch = parsed?;
+    let (batch, pass) = door::pass(state, call, parsed?).await?;
     let has_sale = !batch.is_plain && batch.parsed.iter().any(is_sale);
     let mut response = execute(state, call, batch).await?;
+    if let Some(pass) = pass {
+        pass.end(response.status());
+    }
     if has_sale {
         response.extensions_mut().insert(AuditDetail("paid sales".to_owned()));
     }
@@ -107,7 +111,7 @@ pub(super) fn charge(
 /// A request that is a list of operations.
 pub(super) struct ParsedBatch {
     parsed: Vec<ParsedOperation>,
-    packer: Packer,
+    places: PackedPlaces,
     /// Whether [`plain_parser`] read it. It then has only plain names and no quoted keys.
     is_plain: bool,
     deadline: Instant,
@@ -121,7 +125,7 @@ fn parse(state: &HttpState, call: &HttpCall) -> Result<ParsedBatch, HttpError> {
         && let Some(packer) = plain_parser::read(&call.body, tenant)
     {
         let parsed = std::iter::repeat_with(|| ParsedOperation::Place).take(packer.len()).collect();
-        return Ok(ParsedBatch { parsed, packer, is_plain: true, deadline });
+        return Ok(ParsedBatch { parsed, places: packer.finish(), is_plain: true, deadline });
     }
     if call.body.trim_ascii_start().first() == Some(&b'[') {
         return Err(HttpError::invalid("body", "must be an object, as in {\"operations\": [...]}"));
@@ -147,7 +151,7 @@ fn parse(state: &HttpState, call: &HttpCall) -> Result<ParsedBatch, HttpError> {
             *operation = ParsedOperation::Invalid(Box::new(failure));
         }
     }
-    Ok(ParsedBatch { parsed, packer, is_plain: false, deadline })
+    Ok(ParsedBatch { parsed, places: packer.finish(), is_plain: false, deadline })
 }
 
 /// Parses every operation and packs the placements.
@@ -162,9 +166,8 @@ pub(super) fn read_all(operations: Vec<Json<'_>>, tenant: &str) -> (Vec<ParsedOp
 
 /// Submits the operations and writes the results.
 async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> HandlerResult {
-    let ParsedBatch { parsed, packer, is_plain, deadline } = batch;
+    let ParsedBatch { parsed, places, is_plain, deadline } = batch;
     state.counts.batch(is_plain);
-    let places = packer.finish();
     let mut next = places.iter();
     let (mut requests, mut pending) =
         (Vec::with_capacity(parsed.len()), Vec::with_capacity(parsed.len()));

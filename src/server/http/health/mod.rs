@@ -8,6 +8,7 @@ pub(super) mod certificates;
 pub(super) mod history;
 pub(super) mod lifecycle;
 pub(super) mod memory;
+pub(super) mod overload;
 mod progress;
 pub(super) mod restore;
 pub(super) mod tenants;
@@ -112,6 +113,7 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
         let mut found = alerts::alerts(&status, &progress, state.node.abstention().as_ref());
         found.splice(0..0, alerts::moved_nodes(&state.node.unrecorded_moves()));
         found.extend(history::alerts(status.node, &history::survey(state, &state.node.shards())));
+        found.extend(overload::alert(state, status.node));
         for one in found {
             let mark = match one.severity {
                 Severity::Broken => "x",

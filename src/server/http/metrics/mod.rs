@@ -130,6 +130,14 @@ fn http_metrics(m: &mut Scrape, http: &HttpCounters) {
     m.gauge("http_connections", "Open connections", http.connections.open() as u64);
     let refused = http.connections.refused();
     m.counter("http_connections_refused", "Connections rejected at the connection limit", refused);
+    let help = "Idle connections that were closed to make room at the connection limit";
+    m.counter("http_connections_evicted", help, http.connections.evicted());
+    let doors = http.connections.doors().report();
+    let help = "The longest time for which a request has been waiting for an HTTP thread";
+    m.float("http_door_delay_seconds", help, doors.delay.as_secs_f64());
+    m.flag("http_overloaded", "Whether an HTTP thread is overloaded", doors.overload.is_some());
+    m.counter("http_overloads", "Overloads that have begun", doors.overloads);
+    m.counter("http_shed", "Requests and operations that an overloaded thread shed", doors.shed);
 }
 
 fn access_metrics(m: &mut Scrape, access: &AccessControl) {

@@ -96,6 +96,15 @@ impl HttpError {
         HttpError::new(ProblemKind::OutcomeUnknown, advice::REPEAT)
     }
 
+    /// The failure for a change that did not start before the deadline.
+    pub(crate) fn late() -> HttpError {
+        HttpError::new(
+            ProblemKind::DeadlinePassed,
+            "The deadline passed before anything was proposed; nothing was taken. Retry with the \
+             same key, with a longer Holdfast-Deadline-Ms if this happens often.",
+        )
+    }
+
     /// The failure for a read that did not complete before the deadline.
     pub(crate) fn late_read() -> HttpError {
         HttpError::new(ProblemKind::DeadlinePassed, "").for_read()
@@ -323,11 +332,7 @@ pub(crate) fn map_reply(reply: Reply) -> Result<(Success, Origin), HttpError> {
             ProblemKind::Overloaded,
             "The node is overloaded; nothing was taken. Retry with the same key after a pause.",
         ),
-        Outcome::Late => ProblemBody::new(
-            ProblemKind::DeadlinePassed,
-            "The deadline passed before anything was proposed; nothing was taken. Retry with the \
-             same key, with a longer Holdfast-Deadline-Ms if this happens often.",
-        ),
+        Outcome::Late => return Err(HttpError::late().with_origin(origin)),
         Outcome::Unknown => ProblemBody::new(ProblemKind::OutcomeUnknown, advice::REPEAT),
         Outcome::NotServing(why) => ProblemBody::new(ProblemKind::NotServing, why),
         Outcome::Unsupported => ProblemBody::new(

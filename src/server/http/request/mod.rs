@@ -323,7 +323,7 @@ fn integer(name: &str, text: &[u8], min: u64, max: u64) -> Result<u64, HttpError
     value.ok_or_else(|| explain::wrong(name, &format!("an integer from {min} to {max}"), text))
 }
 
-pub(super) fn digits(text: &[u8]) -> Option<u64> {
+pub(crate) fn digits(text: &[u8]) -> Option<u64> {
     if text.is_empty() || !text.iter().all(u8::is_ascii_digit) {
         return None;
     }

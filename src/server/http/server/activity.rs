@@ -4,6 +4,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 use super::framing::Framing;
 use crate::http::Limits;
 use crate::runtime::{self, Instant};
@@ -14,6 +16,7 @@ use crate::runtime::{self, Instant};
 pub(crate) struct WriteTimeout(pub(crate) Duration);
 
 /// The recent activity of a connection.
+#[derive(Debug)]
 pub(super) struct Activity {
     opened_at: Instant,
     in_flight: AtomicU32,
@@ -25,6 +28,8 @@ pub(super) struct Activity {
     /// Set by a stream, which is the last response of its connection.
     write_timeout: OnceLock<Duration>,
     framing: parking_lot::Mutex<Framing>,
+    /// Tells the connection to close, so that a new one has room.
+    pub(super) eviction: Notify,
 }
 
 impl Activity {
@@ -38,6 +43,7 @@ impl Activity {
             write_blocked_since: AtomicU64::new(0),
             write_timeout: OnceLock::new(),
             framing: parking_lot::Mutex::default(),
+            eviction: Notify::new(),
         }
     }
 
@@ -84,6 +90,22 @@ impl Activity {
     pub(super) fn is_quiet(&self) -> bool {
         self.in_flight.load(Ordering::Relaxed) == 0
             && self.write_blocked_since.load(Ordering::Relaxed) == 0
+    }
+
+    /// Records whether the first request waits at the door, before it has begun.
+    pub(super) fn set_waiting(&self, is_waiting: bool) {
+        self.in_flight.store(is_waiting.into(), Ordering::Relaxed);
+        self.idle_since.store(self.now(), Ordering::Relaxed);
+    }
+
+    pub(super) fn opened_at(&self) -> Instant {
+        self.opened_at
+    }
+
+    /// Returns the end of the last request, or the opening. `None` unless the connection is quiet.
+    pub(super) fn idle_since(&self) -> Option<Instant> {
+        let since = Duration::from_millis(self.idle_since.load(Ordering::Relaxed));
+        self.is_quiet().then(|| self.opened_at + since)
     }
 
     /// Returns the time until the next check, or the reason to close the connection.

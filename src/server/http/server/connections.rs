@@ -4,8 +4,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use super::activity::Activity;
+use super::idle::IdleOrder;
 use super::visitor::{Visitor, Visitors};
 use crate::access::AccessControl;
+use crate::http::door::figures::DoorFigures;
+
+/// The most connections beyond the limit. Further ones wait in the kernel's backlog.
+pub(crate) const SURPLUS_MAX: usize = 64;
 
 /// The connections that are open, over all HTTP threads of a node. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -20,8 +26,11 @@ struct ConnectionCounts {
     refused: AtomicU64,
     /// The most connections that the file descriptors allow; 0 when they set no bound.
     ceiling: AtomicUsize,
-    /// Connections that are being answered 503.
-    rejecting: Arc<AtomicUsize>,
+    /// The connections without a place: those above the limit, and evicted ones that are closing.
+    surplus: AtomicUsize,
+    evicted: AtomicU64,
+    idle: IdleOrder,
+    doors: Arc<DoorFigures>,
     visitors: Arc<Visitors>,
 }
 
@@ -41,39 +50,86 @@ impl Connections {
         self.inner.ceiling.store(ceiling, Ordering::Relaxed);
     }
 
-    /// Returns the count of connections that are being answered 503.
-    pub(crate) fn rejecting(&self) -> Arc<AtomicUsize> {
-        Arc::clone(&self.inner.rejecting)
-    }
-
     pub(crate) fn attach_access(&self, access: &Arc<AccessControl>) {
         self.inner.visitors.access.get_or_init(|| Arc::clone(access));
     }
 
-    /// Admits a connection, unless `max` or the ceiling is reached.
-    pub(crate) fn try_acquire(&self, max: usize, from: IpAddr) -> Option<ConnectionPermit> {
+    /// Returns the figures of the threads' doors.
+    pub(crate) fn doors(&self) -> &Arc<DoorFigures> {
+        &self.inner.doors
+    }
+
+    /// Returns `max`, or the ceiling if that is lower.
+    fn limit(&self, max: usize) -> usize {
         let ceiling = self.inner.ceiling.load(Ordering::Relaxed);
-        let max = if ceiling > 0 { max.min(ceiling) } else { max };
-        let visitor = self.inner.visitors.enter(from, max / 2);
-        let taken = self.inner.now.fetch_add(1, Ordering::Relaxed);
-        let permit = ConnectionPermit { connections: self.clone(), visitor };
-        if taken >= max {
-            self.inner.refused.fetch_add(1, Ordering::Relaxed);
-            return None;
+        if ceiling > 0 { max.min(ceiling) } else { max }
+    }
+
+    /// Returns whether seven eighths of the places are taken.
+    pub(crate) fn is_nearly_full(&self, max: usize) -> bool {
+        let limit = self.limit(max);
+        self.open() > limit - limit / 8
+    }
+
+    /// Returns whether one more connection may be accepted, even if it is above the limit.
+    pub(super) fn has_spare_descriptor(&self) -> bool {
+        self.inner.surplus.load(Ordering::Relaxed) < SURPLUS_MAX
+    }
+
+    /// Admits a connection. At `max` or the ceiling, the longest idle one makes room for it.
+    pub(super) fn admit(&self, max: usize, from: IpAddr) -> ConnectionPermit {
+        let counts = &*self.inner;
+        let limit = self.limit(max);
+        let visitor = counts.visitors.enter(from, limit / 2);
+        let activity = Arc::new(Activity::new());
+        let is_full = counts.now.fetch_add(1, Ordering::Relaxed) >= limit;
+        if is_full {
+            counts.surplus.fetch_add(1, Ordering::Relaxed);
         }
-        Some(permit)
+        let is_over_limit = is_full && !self.evict_longest_idle();
+        if is_over_limit {
+            counts.now.fetch_sub(1, Ordering::Relaxed);
+        } else {
+            counts.idle.add(visitor.number(), &activity);
+        }
+        ConnectionPermit { connections: self.clone(), visitor, activity, is_over_limit }
+    }
+
+    /// Tells the longest idle connection to close. It counts as surplus until it has.
+    fn evict_longest_idle(&self) -> bool {
+        let Some(idle) = self.inner.idle.take_longest_idle() else { return false };
+        self.inner.now.fetch_sub(1, Ordering::Relaxed);
+        self.inner.evicted.fetch_add(1, Ordering::Relaxed);
+        idle.eviction.notify_one();
+        true
+    }
+
+    pub(super) fn count_refusal(&self) {
+        self.inner.refused.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the number of idle connections that have made room since startup.
+    pub(crate) fn evicted(&self) -> u64 {
+        self.inner.evicted.load(Ordering::Relaxed)
     }
 }
 
-/// Counts as one open connection until it is dropped.
+/// Counts as one connection until it is dropped.
 #[derive(Debug)]
-pub(crate) struct ConnectionPermit {
-    connections: Connections,
+pub(super) struct ConnectionPermit {
+    pub(super) connections: Connections,
     pub(super) visitor: Arc<Visitor>,
+    pub(super) activity: Arc<Activity>,
+    /// Whether the connection has no place, and gets only one answer.
+    pub(super) is_over_limit: bool,
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.connections.inner.now.fetch_sub(1, Ordering::Relaxed);
+        let counts = &*self.connections.inner;
+        // Only a connection with a place is listed.
+        let has_place = counts.idle.remove(self.visitor.number());
+        let count = if has_place { &counts.now } else { &counts.surplus };
+        count.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -36,6 +36,10 @@ impl Dispatcher {
         Dispatcher { router: router(state), state: Some(Arc::clone(state)) }
     }
 
+    pub(super) fn state(&self) -> Option<&HttpState> {
+        self.state.as_deref()
+    }
+
     pub(super) fn start(
         &self,
         request: hyper::Request<Incoming>,

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// The length of the kernel's accept queue.
-const BACKLOG: i32 = 4_096;
+pub(super) const BACKLOG: u32 = 4_096;
 
 /// Binds an address without listening yet. SO_REUSEADDR lets a restarted node bind at once.
 ///
@@ -27,6 +27,6 @@ pub fn bind(address: SocketAddr) -> io::Result<Socket> {
 ///
 /// Fails if another process has started to listen on the address.
 pub fn listen(socket: Socket) -> io::Result<TcpListener> {
-    socket.listen(BACKLOG)?;
+    socket.listen(BACKLOG.cast_signed())?;
     Ok(socket.into())
 }

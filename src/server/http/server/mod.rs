@@ -1,5 +1,7 @@
 //! The server loop of one HTTP thread: accepts, limits and times out connections.
 //!
+//! `accept.rs` paces new connections, and the thread's [`Door`] its handshakes and placements.
+//!
 //! A client that is silent, sends its head slowly or does not read its response is disconnected
 //! within twice the relevant timeout, and an idle one within the idle timeout. Body timeouts are in
 //! `request/body.rs`. hyper's header timeout is not used: it re-arms a timer for every request and
@@ -12,12 +14,16 @@
 //! connection still gets its response. Shutdown waits for requests in progress for at most
 //! [`Limits::drain_max`].
 
+mod accept;
 mod activity;
 pub(super) mod connections;
 pub(super) mod dispatch;
 mod encryption;
 mod framing;
+mod idle;
 pub(super) mod listen;
+mod opening;
+mod over_limit;
 mod socket;
 pub(super) mod visitor;
 
@@ -26,42 +32,31 @@ use std::io;
 use std::net::TcpListener;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use axum::Router;
 use axum::http::{Version, header};
 use axum::response::Response;
-use holdfast_client::api::ProblemKind;
+use futures_util::FutureExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
+use self::accept::{Accepted, Acceptor};
 pub(super) use self::activity::WriteTimeout;
 use self::activity::{Activity, check_interval};
 use self::connections::{ConnectionPermit, Connections};
 use self::dispatch::Dispatcher;
-use self::encryption::{TlsPolicy, negotiate};
+use self::encryption::TlsPolicy;
+use self::opening::{OpenedConnection, open};
 use self::socket::MonitoredSocket;
 use super::Limits;
-use super::events::stream::is_stream_request;
+use super::door::Door;
 use super::problem::HttpError;
 use super::problem::body::ProblemBody;
 use crate::runtime;
 use crate::tls::port::PortTls;
-
-/// The most connections that are sent a 503 at once. Further ones are closed silently.
-pub(crate) const TURNED_AWAY_MAX: usize = 64;
-/// How long a rejected client has to read its 503.
-const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a rejection waits for the request, which decides its form.
-const REJECT_HEAD_WAIT: Duration = Duration::from_millis(50);
-/// The pause after a system-wide `accept` error, such as running out of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The shutdown phase, broadcast to all connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,87 +93,47 @@ pub(crate) async fn serve_with(
     tls: Option<Arc<PortTls>>,
     shutdown: impl Future<Output = ()> + Send,
 ) -> io::Result<()> {
-    listener.set_nonblocking(true)?;
-    let listener = tokio::net::TcpListener::from_std(listener)?;
-    let limits = Arc::new(limits);
-    let rejecting = connections.rejecting();
     let (phase, _) = watch::channel(ServerPhase::Serving);
+    let door = Arc::new(Door::new(connections.doors()));
+    let thread = Arc::new(ServerThread { dispatcher, limits, tls, door: Arc::clone(&door) });
+    // The door needs a task of its own: the runtime polls the caller's future out of turn.
+    let (keeps_door, door_is_kept) = oneshot::channel::<()>();
+    drop(runtime::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = door_is_kept => {}
+            () = door.run() => {}
+        }
+    }));
+    let mut acceptor = Acceptor::new(listener, &thread.door, &connections)?;
     let mut shutdown = pin!(shutdown);
     loop {
         let accepted = tokio::select! {
             biased;
             () = &mut shutdown => break,
-            accepted = listener.accept() => accepted,
+            accepted = acceptor.accept() => accepted,
         };
-        let (stream, from) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) if is_connection_error(&error) => continue,
-            Err(error) => {
-                crate::warn!(%error, "cannot accept connections");
-                runtime::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        let tls = tls.clone();
-        match connections.try_acquire(limits.connections_max, from.ip()) {
-            Some(permit) => {
-                let (dispatcher, limits) = (dispatcher.clone(), limits.clone());
-                let phase_rx = phase.subscribe();
-                let visitor = Arc::clone(&permit.visitor);
-                let serving = serve_connection(stream, tls, dispatcher, limits, permit, phase_rx);
-                drop(runtime::spawn(visitor.host(Box::pin(serving))));
-            }
-            None if rejecting.fetch_add(1, Ordering::Relaxed) < TURNED_AWAY_MAX => {
-                let rejecting = rejecting.clone();
-                drop(runtime::spawn(async move {
-                    let _ = runtime::timeout(REJECT_TIMEOUT, reject(stream, tls)).await;
-                    rejecting.fetch_sub(1, Ordering::Relaxed);
-                }));
-            }
-            None => {
-                rejecting.fetch_sub(1, Ordering::Relaxed);
-            }
-        }
+        let permit = connections.admit(thread.limits.connections_max, accepted.from.ip());
+        let visitor = Arc::clone(&permit.visitor);
+        let serving = serve_connection(Arc::clone(&thread), accepted, permit, phase.subscribe());
+        drop(runtime::spawn(visitor.host(Box::pin(serving))));
     }
-    drop(listener);
+    drop(acceptor);
     phase.send_replace(ServerPhase::Draining);
-    if runtime::timeout(limits.drain_max, phase.closed()).await.is_err() {
+    if runtime::timeout(thread.limits.drain_max, phase.closed()).await.is_err() {
         crate::warn!("closing connections whose requests did not end in time");
         phase.send_replace(ServerPhase::Closing);
         phase.closed().await;
     }
+    drop(keeps_door);
     Ok(())
 }
 
-/// Returns whether an `accept` error affects only one connection.
-fn is_connection_error(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::ConnectionRefused
-            | io::ErrorKind::ConnectionAborted
-            | io::ErrorKind::ConnectionReset
-            | io::ErrorKind::Interrupted
-    )
-}
-
-/// Sends a 503 to a connection above the limit, and closes it. A request for server-sent events is
-/// only closed: an `EventSource` tries again after that, but never after a 503.
-async fn reject(stream: TcpStream, tls: Option<Arc<PortTls>>) {
-    let Ok((mut stream, _)) = negotiate(stream, tls.as_deref()).await else { return };
-    let problem = ProblemBody::new(
-        ProblemKind::Overloaded,
-        "This node is at its connection limit; nothing was taken. Use fewer connections, or \
-         another node, and retry with the same key.",
-    );
-    let mut rest = [0u8; 4_096];
-    let read = runtime::timeout(REJECT_HEAD_WAIT, stream.read(&mut rest)).await;
-    if !matches!(read, Ok(Ok(length)) if is_stream_request(&rest[..length])) {
-        let response = raw_response(&problem, "Service Unavailable", "retry-after: 1\r\n");
-        let _ = stream.write_all(&response).await;
-    }
-    let _ = stream.shutdown().await;
-    // Closing with unread bytes would reset the connection and lose the answer.
-    while matches!(stream.read(&mut rest).await, Ok(n) if n > 0) {}
+/// Waits until the runtime has polled its sockets, and has run the tasks that were ready before.
+/// [`runtime::yield_now`] polls no socket.
+#[expect(clippy::disallowed_methods, reason = "only a real server has a door")]
+pub(super) async fn poll_sockets() {
+    tokio::task::yield_now().await;
 }
 
 /// Serialises a complete problem response with `Connection: close`.
@@ -190,63 +145,90 @@ pub(super) fn raw_response(problem: &ProblemBody, reason: &str, more: &str) -> V
     format!("{head}content-length: {length}\r\n\r\n{body}").into_bytes()
 }
 
-async fn serve_connection(
-    stream: TcpStream,
-    tls: Option<Arc<PortTls>>,
+/// The parts that the connections of one thread share.
+struct ServerThread {
     dispatcher: Dispatcher,
-    limits: Arc<Limits>,
+    limits: Limits,
+    tls: Option<Arc<PortTls>>,
+    door: Arc<Door>,
+}
+
+async fn serve_connection(
+    thread: Arc<ServerThread>,
+    accepted: Accepted,
     permit: ConnectionPermit,
     mut phase_rx: watch::Receiver<ServerPhase>,
 ) {
-    let _ = stream.set_nodelay(true);
-    let activity = Arc::new(Activity::new());
-    let mut check = runtime::now() + check_interval(&limits);
-    let negotiated = tokio::select! {
+    let ServerThread { dispatcher, limits, .. } = &*thread;
+    let activity = Arc::clone(&permit.activity);
+    let mut evicted = pin!(activity.eviction.notified());
+    let mut check = runtime::now() + check_interval(limits);
+    let is_unwanted = |phase: &ServerPhase| match phase {
+        ServerPhase::Serving => false,
+        // A request that waits at the door still gets its answer.
+        ServerPhase::Draining => activity.is_quiet(),
+        ServerPhase::Closing => true,
+    };
+    let opened = tokio::select! {
         biased;
-        done = runtime::timeout(limits.header_timeout, negotiate(stream, tls.as_deref())) => done,
-        _ = phase_rx.changed() => return,
+        opened = open(&thread, accepted, &permit) => opened,
+        () = evicted.as_mut() => return,
+        () = phase_rx.wait_for(is_unwanted).map(drop) => return,
     };
-    let (stream, policy) = match negotiated {
-        Ok(Ok(negotiated)) => negotiated,
-        Ok(Err(error)) => return crate::debug!(%error, "a TLS handshake failed"),
-        Err(_) => return crate::debug!("a TLS handshake timed out"),
+    let OpenedConnection { stream, policy, unread, entrance } = match opened {
+        Ok(Some(opened)) => opened,
+        Ok(None) => return,
+        Err(error) => return crate::debug!(%error, "a connection ended before its first request"),
     };
-    let io = TokioIo::new(MonitoredSocket::new(stream, activity.clone(), limits.head_bytes_max));
-    let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
-    let service =
-        service_fn(|request| handle_request(&dispatcher, &activity, &guard, policy, request));
+    let socket = MonitoredSocket::new(stream, unread, activity.clone(), limits.head_bytes_max);
     let mut builder = http1::Builder::new();
     // A client may shut down its sending side and still read the response.
     builder.half_close(true);
+    builder.keep_alive(!permit.is_over_limit && *phase_rx.borrow() == ServerPhase::Serving);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
-    let mut serving = pin!(builder.serve_connection(io, service));
-    loop {
-        tokio::select! {
-            ended = serving.as_mut() => {
-                if let Err(error) = ended {
-                    crate::debug!(%error, "a connection ended early");
+    let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
+    let service =
+        service_fn(|request| handle_request(dispatcher, &activity, &guard, policy, request));
+    let mut serving = pin!(builder.serve_connection(TokioIo::new(socket), service));
+    let watching = async {
+        loop {
+            tokio::select! {
+                biased;
+                ended = serving.as_mut() => {
+                    if let Err(error) = ended {
+                        crate::debug!(%error, "a connection ended early");
+                    }
+                    return;
                 }
-                return;
+                () = evicted.as_mut() => {
+                    // A request that has just arrived still gets its answer.
+                    serving.as_mut().graceful_shutdown();
+                    if !activity.is_quiet() {
+                        runtime::timeout(limits.drain_max, serving.as_mut()).await.ok();
+                    }
+                    return;
+                }
+                changed = phase_rx.changed() => {
+                    let phase = *phase_rx.borrow_and_update();
+                    if changed.is_err() || phase == ServerPhase::Closing {
+                        return;
+                    }
+                    serving.as_mut().graceful_shutdown();
+                    if activity.is_quiet() {
+                        return;
+                    }
+                }
+                () = runtime::sleep_until(check) => match activity.check_timeouts(limits) {
+                    Ok(wait) => check = runtime::now() + wait,
+                    Err(why) => {
+                        crate::debug!(why, "closing a connection");
+                        return;
+                    }
+                },
             }
-            changed = phase_rx.changed() => {
-                let phase = *phase_rx.borrow_and_update();
-                if changed.is_err() || phase == ServerPhase::Closing {
-                    return;
-                }
-                serving.as_mut().graceful_shutdown();
-                if activity.is_quiet() {
-                    return;
-                }
-            }
-            () = runtime::sleep_until(check) => match activity.check_timeouts(&limits) {
-                Ok(wait) => check = runtime::now() + wait,
-                Err(why) => {
-                    crate::debug!(why, "closing a connection");
-                    return;
-                }
-            },
         }
-    }
+    };
+    entrance.serve(watching).await;
 }
 
 /// Keeps a permit until the connection and its requests have ended. A client therefore cannot

@@ -24,6 +24,8 @@ const DRAIN_MAX: usize = 1 << 20;
 /// A socket that records its reads and writes in an [`Activity`].
 pub(crate) struct MonitoredSocket {
     stream: MaybeTls,
+    /// Bytes that were taken from the stream before this wrapper had it.
+    unread: Vec<u8>,
     activity: Arc<Activity>,
     head_bytes_max: usize,
     /// The replacement for a bare response, and the number of its bytes already sent.
@@ -36,11 +38,13 @@ pub(crate) struct MonitoredSocket {
 impl MonitoredSocket {
     pub(crate) fn new(
         stream: MaybeTls,
+        unread: Vec<u8>,
         activity: Arc<Activity>,
         head_bytes_max: usize,
     ) -> MonitoredSocket {
         MonitoredSocket {
             stream,
+            unread,
             activity,
             head_bytes_max,
             replacement: None,
@@ -99,7 +103,13 @@ impl AsyncRead for MonitoredSocket {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        let polled = if self.unread.is_empty() {
+            Pin::new(&mut self.stream).poll_read(cx, buffer)
+        } else {
+            let length = self.unread.len().min(buffer.remaining());
+            buffer.put_slice(self.unread.drain(..length).as_slice());
+            Poll::Ready(Ok(()))
+        };
         let fresh = &buffer.filled()[before..];
         if !fresh.is_empty() {
             self.activity.read(fresh);

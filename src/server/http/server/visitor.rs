@@ -71,6 +71,11 @@ impl Visitor {
         request.extensions.get::<Arc<Visitor>>().map(Arc::as_ref)
     }
 
+    /// Returns the number of the connection, which no other of this node has.
+    pub(super) fn number(&self) -> u64 {
+        self.number
+    }
+
     pub(crate) fn address(&self) -> IpAddr {
         self.address
     }

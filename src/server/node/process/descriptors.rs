@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::NodeConfig;
-use crate::http::{Connections, TURNED_AWAY_MAX};
+use crate::http::{Connections, SURPLUS_MAX};
 use crate::node::NodeError;
 use crate::node::controller::NodeController;
 use crate::peer::PeerLimits;
@@ -108,7 +108,7 @@ impl DescriptorBudget {
         let files = FIXED + self.threads * PER_THREAD + self.shards * PER_SHARD + self.segments;
         // Each thread and both polls have a forwarding connection, in both directions.
         let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 2);
-        let unadmitted = PeerLimits::default().handshakes_max + TURNED_AWAY_MAX;
+        let unadmitted = PeerLimits::default().handshakes_max + SURPLUS_MAX;
         files + (self.peers + JOINING_PEERS) * per_peer + unadmitted + self.webhooks * PER_WEBHOOK
     }
 

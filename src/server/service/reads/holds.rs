@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{
     BucketId, CountMismatch, Extend, HoldListing, HoldView, ItemNumber, KeyScope, KeyUse, Ledger,
-    NameRef, Recount, ShardId,
+    NameRef, Recount, ScopeRef, ShardId,
 };
 
 use super::pace::ReadPace;
@@ -54,6 +54,16 @@ impl Gateway {
     /// Returns whether an item's ledger takes `"k"` and `k` for one key.
     pub(crate) fn matches_both_spellings(&self, name: NameRef<'_>) -> bool {
         self.read_local(self.home_of(name), Ledger::has_v4_rules) == Some(true)
+    }
+
+    /// Returns whether this node's replicas have a record of a placing key.
+    pub(crate) fn knows_key(&self, scope: ScopeRef<'_>) -> bool {
+        let is_on = |shard| self.read_local(shard, |it| it.knows_key(scope)) == Some(true);
+        if scope.name.stock_item().is_none() {
+            return is_on(self.home_of(scope.name));
+        }
+        // The key of a spread item is in the bucket of its buyer.
+        self.node.shards().into_iter().any(is_on)
     }
 
     /// Returns the operation, other than a placement, that has used a key on any shard.

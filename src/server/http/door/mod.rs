@@ -1,0 +1,381 @@
+//! The door of one HTTP thread: decides which new work starts while the thread is behind.
+//!
+//! A thread runs its tasks in the order in which they become ready, so a confirm would wait behind
+//! every placement of a crowd. The door keeps that queue short. A *turn* is one poll of the
+//! sockets, with all tasks that were ready then. While turns are short, everything passes. Once a
+//! turn is long, new placements, costly reads and TLS handshakes wait in the door's own lines, and
+//! each turn starts only a few of them. All other calls skip the door, and so go first. New work
+//! also waits while the leader is too slow for the placements in progress (`window.rs`). Otherwise
+//! the thread never idles while a line has waiters, so waiting lowers no rate.
+//!
+//! A thread is *overloaded* if its delay stays above a target (`overload.rs`). Only then is a
+//! request shed, and only if it has waited for half of its deadline: a later grant could reach a
+//! caller who has left. The 503 leaves at three quarters of the deadline. A waiting request costs
+//! no processor time, whereas a released client repeats a 503 after half a second.
+//!
+//! Shedding is safe, because a request passes the door before its handler sends anything to a
+//! shard. The 503 says that this try took nothing, and it is no refusal of the key.
+
+mod bare;
+mod entrance;
+pub(super) mod figures;
+mod line;
+mod overload;
+#[cfg(test)]
+mod tests;
+pub(super) mod triage;
+mod window;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+
+pub(super) use self::entrance::Entrance;
+use self::figures::{DoorFigures, ThreadFigures};
+pub(super) use self::line::Class;
+use self::line::FairLine;
+use self::overload::OverloadState;
+use self::triage::WorkKind;
+use self::window::{Started, Window};
+use super::server::poll_sockets;
+use crate::runtime::{self, Instant};
+use crate::shard::time_between;
+
+/// The age of a turn from which new work waits in line. It exceeds the turns of a thousand busy
+/// connections, which therefore pay nothing for the door.
+const TURN_MAX: Duration = Duration::from_millis(25);
+/// The cost of a single request. Each turn starts eight: more would delay the confirms.
+const REQUEST_COST: u32 = 4;
+const COST_PER_TURN: i64 = 8 * REQUEST_COST as i64;
+/// The cost of a placement that is refused. It needs no log entry and no confirm, and its true
+/// answer ends its retries. So a turn starts four times as many of a sold-out item.
+const REFUSAL_COST: u32 = 1;
+/// While requests are left in line, only one turn in this many starts a handshake. It costs about
+/// as much as six sales, so handshakes then get a fifth of the thread.
+const TURNS_PER_HANDSHAKE: u32 = 3;
+/// The requests in a turn that are shed and keep their connection. The others lose it, so that
+/// their retries come through the backlog, whose pace the thread sets.
+const KEPT_PER_TURN: u32 = 16;
+/// The longest wait after which an overloaded thread starts a request, whatever its deadline.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// The interval at which an idle thread measures its waiters, or checks that an overload has ended.
+const IDLE_CHECK: Duration = Duration::from_millis(50);
+
+/// A request that wants to start.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Ticket {
+    class: Class,
+    kind: WorkKind,
+    cost: u32,
+    arrived: Instant,
+    deadline: Instant,
+}
+
+impl Ticket {
+    fn single(kind: WorkKind, tenant: &str, arrived: Instant, deadline: Instant) -> Ticket {
+        Ticket { class: Class::of((tenant, kind)), kind, cost: REQUEST_COST, arrived, deadline }
+    }
+
+    /// Returns the longest wait after which an overloaded thread starts the request.
+    fn patience(&self) -> Duration {
+        WAIT_MAX.min(time_between(self.arrived, self.deadline) / 2)
+    }
+}
+
+/// The right of a request to run. A placement counts in the window until its pass is dropped.
+pub(crate) struct Pass {
+    door: Arc<Door>,
+    started: Option<Started>,
+    /// The estimated arrival, if the request has waited.
+    waited_since: Option<Instant>,
+    status: Option<StatusCode>,
+}
+
+impl Pass {
+    /// Ends the request with the status of its response.
+    pub(crate) fn end(mut self, status: StatusCode) {
+        self.status = Some(status);
+    }
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        let Some(started) = self.started else { return };
+        let mut state = self.door.state.lock();
+        state.window.end(started, self.status, runtime::now());
+        if self.waited_since.is_some() && self.status == Some(StatusCode::CONFLICT) {
+            state.refund += i64::from(REQUEST_COST - REFUSAL_COST);
+        }
+        if !state.requests.is_empty() {
+            self.door.used.notify_one();
+        }
+    }
+}
+
+struct WaitingRequest {
+    ticket: Ticket,
+    start: oneshot::Sender<Pass>,
+}
+
+struct WaitingHandshake {
+    since: Instant,
+    start: oneshot::Sender<()>,
+}
+
+/// One thread's door. [`Door::run`] must run on that thread.
+pub(super) struct Door {
+    state: Mutex<DoorState>,
+    /// Wakes [`Door::run`] at the first use in a turn.
+    used: Notify,
+    turn_ended: Notify,
+    figures: ThreadFigures,
+}
+
+#[derive(Default)]
+struct DoorState {
+    /// `None` while the door is not in use.
+    turn_began: Option<Instant>,
+    last_turn: Duration,
+    /// A moving average of the turns.
+    usual_turn: Duration,
+    requests: FairLine<WaitingRequest>,
+    handshakes: FairLine<WaitingHandshake>,
+    /// The cost that may still start. A large batch makes it negative for some turns.
+    allowance: i64,
+    /// The cost that refusals have given back in this turn.
+    refund: i64,
+    /// The shed requests of this turn that have kept their connection.
+    kept: u32,
+    turns_without_handshake: u32,
+    overload: OverloadState,
+    window: Window,
+}
+
+/// The state of the door as one request finds it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Approach {
+    /// Whether the request may start without a wait.
+    pub(super) is_clear: bool,
+    /// The time for which the request may have lain unread in its socket.
+    pub(super) lag: Duration,
+}
+
+impl Door {
+    pub(super) fn new(node: &Arc<DoorFigures>) -> Door {
+        Door {
+            state: Mutex::default(),
+            used: Notify::new(),
+            turn_ended: Notify::new(),
+            figures: node.add_thread(),
+        }
+    }
+
+    /// Notes new work in this turn, and returns whether it must wait.
+    pub(super) fn approach(&self, now: Instant) -> Approach {
+        let mut state = self.state.lock();
+        if state.turn_began.is_none() {
+            self.used.notify_one();
+        }
+        let turn = time_between(*state.turn_began.get_or_insert(now), now);
+        let lag = turn.max(state.last_turn);
+        let is_clear = lag < TURN_MAX && !state.has_waiters() && state.window.has_room();
+        Approach { is_clear, lag }
+    }
+
+    /// Returns how long the oldest request of a class has waited.
+    pub(super) fn wait_of(&self, class: Class, now: Instant) -> Duration {
+        let state = self.state.lock();
+        let oldest = state.requests.oldest_of(class);
+        oldest.map_or(Duration::ZERO, |oldest| time_between(oldest.ticket.arrived, now))
+    }
+
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.state.lock().overload.is_overloaded()
+    }
+
+    /// Returns the usual length of a turn, if the thread is overloaded.
+    pub(super) fn turn_in_overload(&self) -> Option<Duration> {
+        let state = self.state.lock();
+        state.overload.is_overloaded().then_some(state.usual_turn)
+    }
+
+    /// Lets a request start without a wait.
+    fn pass(self: &Arc<Self>, kind: WorkKind, now: Instant) -> Pass {
+        self.state.lock().pass(self, kind, None, now)
+    }
+
+    /// Waits in line. Returns `None` if the request is shed. [`Door::approach`] must come first.
+    pub(super) async fn wait(self: &Arc<Self>, ticket: Ticket) -> Option<Pass> {
+        let started = self.join_line(ticket);
+        let answer_at = ticket.arrived + ticket.patience() * 3 / 2;
+        match runtime::timeout_at(answer_at, started).await {
+            Ok(Ok(pass)) => Some(pass),
+            // The door has passed the request over.
+            Ok(Err(_)) => {
+                runtime::sleep_until(answer_at).await;
+                None
+            }
+            Err(_) if self.is_overloaded() => None,
+            // A stall of the machine or a short burst is no overload.
+            Err(_) => {
+                let waited_since = Some(ticket.arrived);
+                Some(self.state.lock().pass(self, ticket.kind, waited_since, runtime::now()))
+            }
+        }
+    }
+
+    /// Returns the channel for the request's pass. It closes if the request is passed over.
+    fn join_line(&self, ticket: Ticket) -> oneshot::Receiver<Pass> {
+        let (start, started) = oneshot::channel();
+        self.state.lock().requests.push(ticket.class, WaitingRequest { ticket, start });
+        started
+    }
+
+    /// Waits until a handshake may begin. The newest of a class goes first: its client is the
+    /// least likely to give up before the end.
+    pub(super) async fn wait_for_handshake(&self, class: Class) {
+        let since = runtime::now();
+        if self.approach(since).is_clear {
+            return;
+        }
+        let (start, started) = oneshot::channel();
+        self.state.lock().handshakes.push(class, WaitingHandshake { since, start });
+        started.await.ok();
+    }
+
+    /// Waits until all tasks that are ready now have run.
+    pub(super) async fn next_turn(&self) {
+        let ended = self.turn_ended.notified();
+        self.approach(runtime::now());
+        ended.await;
+    }
+
+    pub(super) fn count_shed(&self, requests: u64) {
+        self.figures.count_shed(requests);
+    }
+
+    /// Returns whether a request that is shed may keep its connection.
+    fn keeps_connection(&self) -> bool {
+        let mut state = self.state.lock();
+        state.kept = state.kept.saturating_add(1);
+        state.kept <= KEPT_PER_TURN
+    }
+
+    /// Ends one turn after another. It sleeps while it has nothing to start or to measure.
+    pub(super) async fn run(self: &Arc<Self>) {
+        loop {
+            poll_sockets().await;
+            let next = self.end_turn(runtime::now());
+            self.turn_ended.notify_waiters();
+            match next {
+                NextTurn::AtOnce => {}
+                NextTurn::Soon => drop(runtime::timeout(IDLE_CHECK, self.used.notified()).await),
+                NextTurn::AtNextUse => self.used.notified().await,
+            }
+        }
+    }
+
+    /// Measures the turn, and starts the next waiters.
+    fn end_turn(self: &Arc<Self>, now: Instant) -> NextTurn {
+        let mut state = self.state.lock();
+        let turn = state.turn_began.map_or(Duration::ZERO, |began| time_between(began, now));
+        let requests = state.requests.oldest().map(|waiting| waiting.ticket.arrived);
+        let oldest = requests.chain(state.handshakes.oldest().map(|waiting| waiting.since)).min();
+        let delay = oldest.map_or(Duration::ZERO, |at| time_between(at, now)).max(turn);
+        state.usual_turn = (state.usual_turn * 3 + turn) / 4;
+        state.overload = state.overload.after(delay, now);
+        self.figures.note_turn(delay, state.overload.is_overloaded());
+
+        let starts = state.take_starts(self, now);
+        state.start_handshake();
+        let can_start_more = state.window.has_room() && !state.requests.is_empty();
+        // The next requests may have waited during a long turn.
+        let next = if can_start_more || !state.handshakes.is_empty() || turn >= TURN_MAX {
+            NextTurn::AtOnce
+        } else if state.overload == OverloadState::Calm && !state.has_waiters() {
+            NextTurn::AtNextUse
+        } else {
+            NextTurn::Soon
+        };
+        state.turn_began = (next == NextTurn::AtOnce).then_some(now);
+        state.last_turn = if next == NextTurn::AtOnce { turn } else { Duration::ZERO };
+        // A pass that nobody takes locks the state again.
+        drop(state);
+        for (start, pass) in starts {
+            start.send(pass).ok();
+        }
+        next
+    }
+}
+
+/// When the door's task must run again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NextTurn {
+    AtOnce,
+    /// At the next use, or after [`IDLE_CHECK`].
+    Soon,
+    AtNextUse,
+}
+
+impl DoorState {
+    fn has_waiters(&self) -> bool {
+        !self.requests.is_empty() || !self.handshakes.is_empty()
+    }
+
+    fn pass(
+        &mut self,
+        door: &Arc<Door>,
+        kind: WorkKind,
+        waited_since: Option<Instant>,
+        now: Instant,
+    ) -> Pass {
+        // A read may take long without any queue.
+        let started = (kind == WorkKind::Placement).then(|| self.window.start(now));
+        Pass { door: Arc::clone(door), started, waited_since, status: None }
+    }
+
+    /// Takes the requests that start in the next turn from the line.
+    fn take_starts(
+        &mut self,
+        door: &Arc<Door>,
+        now: Instant,
+    ) -> Vec<(oneshot::Sender<Pass>, Pass)> {
+        self.allowance = self.allowance.min(0) + COST_PER_TURN + std::mem::take(&mut self.refund);
+        self.kept = 0;
+        let is_overloaded = self.overload.is_overloaded();
+        let is_passed_over = |WaitingRequest { ticket, start }: &WaitingRequest| {
+            let has_waited_too_long = time_between(ticket.arrived, now) > ticket.patience();
+            start.is_closed() || (is_overloaded && has_waited_too_long)
+        };
+        self.requests.drop_oldest_while(is_passed_over);
+        let mut starts = Vec::new();
+        while self.allowance > 0
+            && self.window.has_room()
+            && let Some(waiting) = self.requests.pop_oldest()
+        {
+            if !is_passed_over(&waiting) {
+                let Ticket { kind, cost, arrived, .. } = waiting.ticket;
+                self.allowance -= i64::from(cost);
+                starts.push((waiting.start, self.pass(door, kind, Some(arrived), now)));
+            }
+        }
+        starts
+    }
+
+    fn start_handshake(&mut self) {
+        self.turns_without_handshake = self.turns_without_handshake.saturating_add(1);
+        if self.requests.is_empty() || self.turns_without_handshake >= TURNS_PER_HANDSHAKE {
+            while let Some(WaitingHandshake { start, .. }) = self.handshakes.pop_newest() {
+                if start.send(()).is_ok() {
+                    self.turns_without_handshake = 0;
+                    break;
+                }
+            }
+        }
+        // The oldest never get their turn, and their clients leave.
+        self.handshakes.drop_oldest_while(|waiting| waiting.start.is_closed());
+    }
+}

@@ -1,0 +1,177 @@
+//! Tests the door's decisions, with turns that end at given moments.
+
+use futures_util::FutureExt;
+use tokio::sync::oneshot::error::TryRecvError;
+
+use super::*;
+use crate::raft::fixtures::run;
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The requests that one turn starts.
+const PER_TURN: usize = (COST_PER_TURN / REQUEST_COST as i64) as usize;
+
+fn door() -> Arc<Door> {
+    Arc::new(Door::new(&Arc::default()))
+}
+
+fn overload(door: &Door, now: Instant) {
+    door.state.lock().overload = OverloadState::Overloaded { last_above: now };
+}
+
+/// Returns the ticket of a placement with the default deadline.
+fn ticket(tenant: &str, arrived: Instant) -> Ticket {
+    Ticket::single(WorkKind::Placement, tenant, arrived, arrived + 2 * SECOND)
+}
+
+fn queue(door: &Door, ticket: Ticket, count: usize) -> Vec<oneshot::Receiver<Pass>> {
+    (0..count).map(|_| door.join_line(ticket)).collect()
+}
+
+fn passes(waiters: &mut [oneshot::Receiver<Pass>]) -> Vec<Pass> {
+    waiters.iter_mut().filter_map(|waiter| waiter.try_recv().ok()).collect()
+}
+
+#[test]
+fn new_work_waits_once_a_turn_is_long_and_knows_its_lag() {
+    run(async {
+        let door = door();
+        let began = runtime::now();
+        assert!(door.approach(began).is_clear);
+        assert!(door.approach(began + TURN_MAX / 2).is_clear);
+        assert!(!door.approach(began + TURN_MAX).is_clear);
+        assert_eq!(door.end_turn(began + SECOND), NextTurn::AtOnce);
+        let next = door.approach(began + SECOND);
+        assert_eq!((next.is_clear, next.lag), (false, SECOND));
+        assert_eq!(door.end_turn(began + SECOND), NextTurn::AtNextUse);
+        assert!(door.approach(began + 9 * SECOND).is_clear);
+    });
+}
+
+#[test]
+fn turn_starts_few_requests_and_a_quiet_tenant_is_among_them() {
+    run(async {
+        let door = door();
+        let now = runtime::now();
+        let mut crowd = queue(&door, ticket("crowd", now), 100);
+        let mut quiet = queue(&door, ticket("quiet", now), 1);
+        assert!(!door.approach(now).is_clear, "nobody overtakes the line");
+        door.end_turn(now);
+        assert_eq!(passes(&mut quiet).len(), 1);
+        assert_eq!(passes(&mut crowd[..PER_TURN - 1]).len(), PER_TURN - 1);
+        assert_eq!(passes(&mut crowd).len(), 0);
+    });
+}
+
+#[test]
+fn request_that_has_used_half_of_its_time_is_passed_over_only_in_an_overload() {
+    run(async {
+        for is_overloaded in [false, true] {
+            let door = door();
+            let began = runtime::now();
+            let now = began + SECOND + Duration::from_millis(1);
+            let mut old = door.join_line(ticket("shop", began));
+            let mut fresh = door.join_line(ticket("shop", began + SECOND / 2));
+            if is_overloaded {
+                overload(&door, now);
+            }
+            door.end_turn(now);
+            assert_eq!(old.try_recv().err(), is_overloaded.then_some(TryRecvError::Closed));
+            assert!(fresh.try_recv().is_ok());
+        }
+    });
+}
+
+#[test]
+fn wait_that_runs_out_is_shed_only_in_an_overload() {
+    run(async {
+        let door = door();
+        let now = runtime::now();
+        let late = Ticket::single(WorkKind::Placement, "shop", now, now);
+        assert!(door.wait(late).await.is_some());
+        overload(&door, now);
+        assert!(door.wait(late).await.is_none());
+    });
+}
+
+#[test]
+fn refusals_let_the_next_turn_start_more_and_a_batch_fewer() {
+    run(async {
+        let door = door();
+        let now = runtime::now();
+        let mut crowd = queue(&door, ticket("shop", now), 1_000);
+        let mut started = 0;
+        for _ in 0..20 {
+            door.end_turn(now);
+            let all = passes(&mut crowd);
+            started = all.len();
+            all.into_iter().for_each(|pass| pass.end(StatusCode::CONFLICT));
+        }
+        assert!((PER_TURN * 4 - 1..=PER_TURN * 4).contains(&started), "{started}");
+
+        let door = self::door();
+        let batch = Ticket { cost: 3 * COST_PER_TURN as u32, ..ticket("shop", now) };
+        let mut batches = queue(&door, batch, 9);
+        let by_turn = [(); 4].map(|()| {
+            door.end_turn(now);
+            passes(&mut batches).len()
+        });
+        assert_eq!(by_turn, [1, 0, 0, 1]);
+    });
+}
+
+#[test]
+fn newest_handshake_of_each_class_goes_first_and_one_at_a_time() {
+    run(async {
+        let door = door();
+        let now = runtime::now();
+        let _in_line = door.join_line(ticket("shop", now));
+        let mut waiting = ["crowd", "probe", "crowd", "crowd"]
+            .map(|program| Box::pin(door.wait_for_handshake(Class::of(program)).fuse()));
+        let mut started = || {
+            let ends = waiting.iter_mut().map(|one| one.now_or_never().is_some());
+            Vec::from_iter((0..).zip(ends).filter_map(|(at, has_ended)| has_ended.then_some(at)))
+        };
+        assert_eq!(started(), [0; 0]);
+        door.end_turn(now);
+        let mut first_two = started();
+        assert_eq!(first_two.len(), 1);
+        door.end_turn(now);
+        first_two.extend(started());
+        first_two.sort_unstable();
+        assert_eq!(first_two, [1, 3]);
+    });
+}
+
+#[test]
+fn handshakes_get_one_turn_in_three_while_requests_wait() {
+    run(async {
+        let door = door();
+        let now = runtime::now();
+        let mut crowd = queue(&door, ticket("shop", now), 1_000);
+        let mut waiting = [(); 9].map(|()| Box::pin(door.wait_for_handshake(Class::of(0)).fuse()));
+        let mut started = || waiting.iter_mut().filter_map(|one| one.now_or_never()).count();
+        assert_eq!(started(), 0);
+        for _ in 0..9 {
+            door.end_turn(now);
+            passes(&mut crowd);
+        }
+        assert_eq!(started(), 3);
+    });
+}
+
+#[test]
+fn overload_is_reported_from_its_first_thread_to_its_last() {
+    run(async {
+        let node = Arc::new(DoorFigures::default());
+        let threads = [node.add_thread(), node.add_thread()];
+        threads[0].note_turn(SECOND, true);
+        threads[1].note_turn(2 * SECOND, true);
+        threads[1].count_shed(7);
+        threads[0].note_turn(Duration::ZERO, false);
+        let report = node.report();
+        assert_eq!((report.delay, report.overloads), (2 * SECOND, 1));
+        assert_eq!(report.overload.map(|it| it.shed), Some(7));
+        threads[1].note_turn(Duration::ZERO, false);
+        assert_eq!((node.report().overload, node.report().shed), (None, 7));
+    });
+}
