@@ -17,6 +17,7 @@ mod catalog;
 mod changes;
 #[path = "../kit/dice.rs"]
 mod dice;
+mod door;
 mod draw;
 #[path = "../kit/draw_number.rs"]
 mod draw_number;

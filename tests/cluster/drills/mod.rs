@@ -32,6 +32,7 @@ mod long_lists;
 mod majority;
 mod membership;
 mod orders;
+mod overload;
 mod payments;
 mod power_cuts;
 mod quorum;

@@ -53,8 +53,19 @@ pub(crate) fn holdfast(arguments: &[&str]) -> Finished {
 
 /// Runs a verb that starts its own cluster. Such verbs prefer the same ports, so they take turns.
 pub(crate) fn holdfast_with_cluster(arguments: &[&str]) -> Finished {
+    in_turn(arguments, false)
+}
+
+/// As [`holdfast_with_cluster`], for a verb that would starve the clusters of other tests.
+#[cfg(feature = "drills")]
+pub(crate) fn holdfast_with_machine(arguments: &[&str]) -> Finished {
+    in_turn(arguments, true)
+}
+
+fn in_turn(arguments: &[&str], undisturbed: bool) -> Finished {
     static PORTS: Mutex<()> = Mutex::new(());
-    let (_ports, _turn) = (PORTS.lock(), Turn::wait(false));
+    let _ports = PORTS.lock();
+    let _turn = Turn::wait(undisturbed);
     holdfast(arguments)
 }
 

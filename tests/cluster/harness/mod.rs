@@ -29,6 +29,8 @@ mod witness;
 pub(crate) use crate::dice::Dice;
 pub(crate) use browser::Browser;
 pub(crate) use clock::Clock;
+#[cfg(feature = "drills")]
+pub(crate) use command::holdfast_with_machine;
 pub(crate) use command::{
     Finished, binary, command, command_of, finish, holdfast, holdfast_with_cluster,
 };

@@ -13,3 +13,4 @@ mod quota;
 pub(crate) mod race;
 mod resize;
 mod retry;
+mod rush;

@@ -1,0 +1,128 @@
+//! The ways into a node that is not overloaded: its limit of connections, handshakes of clients
+//! that have left, a stalled machine, and a forwarded call whose leader has vanished.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast::client::Credentials;
+use serde_json::json;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use crate::harness::{Caller, Fleet, Plan, SOON, holdfast, pass, place_path, verb_path, wait_for};
+
+#[tokio::test]
+async fn idle_connections_keep_out_neither_a_confirm_nor_a_probe_nor_a_new_order() {
+    let fleet = Fleet::start(Plan::new(1, 1).calm().set("http.connections_max", 32)).await;
+    fleet.put_units("ticket", 9).await;
+    let hold = fleet.place(1, "ticket", "first", &json!({"quantity": 1})).await;
+    let mut idle = Vec::new();
+    for _ in 0..32 {
+        let mut caller = fleet.caller(1);
+        assert_eq!(caller.get("/livez").await.expect("an answer").status, 200);
+        idle.push(caller);
+    }
+    // The connections must have been idle for a moment.
+    pass(Duration::from_millis(300)).await;
+
+    let mut confirming = fleet.caller(1);
+    let path = verb_path(hold.text_of("id"), "confirm");
+    assert_eq!(confirming.post(&path, "paid", &json!({})).await.expect("an answer").status, 200);
+    let mut placing = fleet.caller(1);
+    let placed = placing.place("ticket", "second", &json!({"quantity": 1})).await;
+    assert_eq!(placed.expect("an answer").status, 201);
+    assert!(fleet.metrics(1).await.sum("holdfast_http_connections_evicted_total", &[]) >= 2.0);
+    assert_eq!(holdfast(&["status", "--url", &fleet.url(1)]).code, Some(0));
+
+    let oldest = idle[0].connected().await.expect("a stream");
+    assert!(timeout(SOON, oldest.read_u8()).await.expect("it is closed").is_err());
+    assert_eq!(idle[31].get("/livez").await.expect("the newest stays").status, 200);
+}
+
+#[tokio::test]
+async fn client_that_has_closed_gets_no_handshake_but_a_plain_one_gets_its_answer() {
+    let mut fleet = Fleet::prepare(Plan::new(1, 1).calm());
+    fleet.enable_tls().await;
+    fleet.found_by("https", 1).await;
+    let config = Credentials::default().tls();
+    let name = "localhost".try_into().expect("a name");
+    let mut client = rustls::ClientConnection::new(Arc::clone(&config), name).expect("a client");
+    let mut hello = Vec::new();
+    client.write_tls(&mut hello).expect("a hello");
+
+    fleet.freeze(1);
+    let send = async |bytes: &[u8], closes: bool| {
+        let mut stream = TcpStream::connect(fleet.http(1)).await.expect("the backlog has room");
+        stream.write_all(bytes).await.expect("the buffer has room");
+        if closes {
+            stream.shutdown().await.expect("it is connected");
+        }
+        stream
+    };
+    let mut left = send(&hello, true).await;
+    let mut waiting = send(&hello, false).await;
+    let mut plain = send(b"GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n", true).await;
+    fleet.thaw(1);
+
+    assert!(left.read_u8().await.is_err(), "the node has answered the hello");
+    assert_eq!(waiting.read_u8().await.expect("the node's hello"), hello[0]);
+    let mut answer = String::new();
+    plain.read_to_string(&mut answer).await.expect("an answer");
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+}
+
+#[tokio::test]
+async fn callers_who_gather_during_a_stall_are_all_served() {
+    let fleet = Fleet::start(Plan::new(1, 1).calm().set("http.threads", 1)).await;
+    fleet.put_units("ticket", 1_000).await;
+    fleet.freeze(1);
+    let mut callers = JoinSet::new();
+    for number in 0..200 {
+        let mut caller = Caller::new(fleet.http(1));
+        callers.spawn(async move {
+            let body = json!({"quantity": 1});
+            caller.post_within(&place_path("ticket"), &format!("k{number}"), &body, SOON).await
+        });
+    }
+    pass(Duration::from_millis(2_500)).await;
+    fleet.thaw(1);
+    for answer in callers.join_all().await {
+        assert_eq!(answer.expect("an answer").status, 201);
+    }
+    assert_eq!(fleet.metrics(1).await.sum("holdfast_http_shed_total", &[]), 0.0);
+}
+
+/// A frozen leader keeps its connections open, like a machine that has vanished.
+#[tokio::test]
+async fn forwarded_call_ends_when_its_leader_is_replaced_and_takes_effect_once() {
+    let fleet = Fleet::start(Plan::new(3, 1)).await;
+    fleet.put_units("ticket", 9).await;
+    let body = json!({"quantity": 1, "buyer": "ann"});
+    let leader = fleet.leader_of("ticket").await;
+    let follower = fleet.others(leader)[0];
+    fleet.place(follower, "ticket", "opens-the-link", &body).await;
+
+    fleet.freeze(leader);
+    let began = Instant::now();
+    let answer = fleet.caller(follower).post_within(&place_path("ticket"), "k", &body, SOON).await;
+    let answer = answer.expect("an answer");
+    assert!(began.elapsed() < SOON * 2 / 3, "the call has waited for its deadline: {answer:?}");
+    assert!(answer.status == 201 || answer.status >= 503, "{answer:?}");
+    fleet.place(follower, "ticket", "k", &body).await;
+
+    // The former leader now reads the first copy.
+    fleet.thaw(leader);
+    wait_for("the former leader follows", SOON, async || {
+        let ready = fleet.caller(leader).get("/readyz").await;
+        if ready.as_ref().is_ok_and(|it| it.status == 200) {
+            Ok(())
+        } else {
+            Err(format!("{ready:?}"))
+        }
+    })
+    .await;
+    fleet.settle().await;
+    assert_eq!(fleet.audit("ticket").await.number_of("held"), 2);
+}
