@@ -140,9 +140,8 @@ pub(super) struct Bench {
         default_value_if("mode", "rush", "600"), value_name = "SECONDS", value_parser = seconds)]
     duration: Duration,
     /// Length of the warm-up before the measurement. `rush` waits instead, by default for 15, so
-    /// that new nodes have released their unused memory. Default for `overload`: 4.
+    /// that new nodes have released their unused memory.
     #[arg(long, default_value = "2", default_value_if("mode", "rush", "15"),
-        default_value_if("mode", "overload", "4"),
         value_name = "SECONDS", value_parser = seconds)]
     warm_up: Duration,
     /// The item to sell. Default: a new item.

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use holdfast_server::runtime::{Instant, now, sleep_until};
+use holdfast_server::runtime::{Instant, now, sleep_until, timeout_at};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
@@ -38,8 +38,12 @@ use crate::{CliError, GlobalArgs};
 
 /// The callers of the closed loop that finds the capacity, as in `bench shop`.
 const CAPACITY_CALLERS: usize = 256;
+/// The time for which that loop first runs unmeasured, to open its connections.
+const OPENING_TIME: Duration = Duration::from_millis(200);
 /// The longest time for which that loop is measured.
 const CAPACITY_TIME: Duration = Duration::from_secs(4);
+/// How long before its kill the leader is looked up.
+const LEADER_LOOKUP_TIME: Duration = Duration::from_secs(2);
 /// The descriptors that the crowd leaves to this process's other work.
 const DESCRIPTORS_SPARED: usize = 400;
 /// The second tenant, its buyers in a second, and its callers.
@@ -56,9 +60,13 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let crowd = Crowd::new(shop(&testbed, &requests, descriptors - callers_max)?, callers_max);
     let quiet = quiet_crowd(&testbed).await?;
 
+    // A starved node of an older release does not survive even these handshakes.
+    crowd.start_closed_loop(CAPACITY_CALLERS, now() + OPENING_TIME);
+    let mut first_checkouts = crowd.finish().await;
     let starve = |loops| Starvation::begin(&testbed.pids(), loops);
     let starvation = bench.starve.map(starve).transpose()?;
-    let (capacity, first_checkouts) = find_capacity(bench, &crowd).await?;
+    let (capacity, checkouts) = find_capacity(bench, &crowd).await?;
+    first_checkouts.extend(checkouts);
     global.console().message(&format!("the capacity is {} buyers a second", grouped(capacity)));
     let mut record = rush(&mut testbed, &crowd, quiet.as_ref(), capacity).await?;
     let callers = crowd.callers();
@@ -76,7 +84,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     }
     let recovery = record.recovery();
     let recovery_text = recovery.map_or("NOT within the last phase".to_owned(), duration);
-    let advice = "could not offer every rate: lower the capacity with --starve";
+    let advice = "was late or lacked callers, and offered less: lower the capacity with --starve";
     Ok(Readout::of(&super::report::describe_run(bench))
         .with("capacity_per_s", "capacity", capacity.round(), " buyers/s")
         .field("phases", record.phases_json())
@@ -183,10 +191,14 @@ async fn rush(
     Ok(RushRecord { capacity, phases, checkouts, abandoned: BTreeSet::new(), quiet, probes })
 }
 
-/// Kills the node that led the shop before the rush, and returns its id.
+/// Kills the node that leads the shop, and returns its id.
 async fn kill_leader(testbed: &mut Testbed<'_>, at: Instant) -> Result<usize, CliError> {
+    sleep_until(at - LEADER_LOOKUP_TIME).await;
+    let view = timeout_at(at, testbed.client.get("/admin/v1/cluster")).await;
+    let view = view.ok().and_then(Result::ok).map(|answer| answer.body).unwrap_or_default();
+    let present = view["shards"][testbed.homes[0]]["leader"].as_u64().map(|id| id as usize);
+    let leader = present.or(testbed.leader).unwrap_or(1);
     sleep_until(at).await;
-    let leader = testbed.leader.unwrap_or(1);
     testbed.cluster()?.kill(leader)?;
     Ok(leader)
 }

@@ -141,6 +141,7 @@ struct DoorState {
     last_turn: Duration,
     /// A moving average of the turns.
     usual_turn: Duration,
+    turns: u64,
     requests: FairLine<WaitingRequest>,
     handshakes: FairLine<WaitingHandshake>,
     /// The cost that may still start. A large batch makes it negative for some turns.
@@ -161,6 +162,14 @@ pub(super) struct Approach {
     pub(super) is_clear: bool,
     /// The time for which the request may have lain unread in its socket.
     pub(super) lag: Duration,
+}
+
+/// The turns of a thread so far.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Turns {
+    pub(super) count: u64,
+    pub(super) usual_length: Duration,
+    pub(super) is_overloaded: bool,
 }
 
 impl Door {
@@ -196,10 +205,10 @@ impl Door {
         self.state.lock().overload.is_overloaded()
     }
 
-    /// Returns the usual length of a turn, if the thread is overloaded.
-    pub(super) fn turn_in_overload(&self) -> Option<Duration> {
+    pub(super) fn turns(&self) -> Turns {
         let state = self.state.lock();
-        state.overload.is_overloaded().then_some(state.usual_turn)
+        let is_overloaded = state.overload.is_overloaded();
+        Turns { count: state.turns, usual_length: state.usual_turn, is_overloaded }
     }
 
     /// Lets a request start without a wait.
@@ -285,6 +294,7 @@ impl Door {
         let requests = state.requests.oldest().map(|waiting| waiting.ticket.arrived);
         let oldest = requests.chain(state.handshakes.oldest().map(|waiting| waiting.since)).min();
         let delay = oldest.map_or(Duration::ZERO, |at| time_between(at, now)).max(turn);
+        state.turns += 1;
         state.usual_turn = (state.usual_turn * 3 + turn) / 4;
         state.overload = state.overload.after(delay, now);
         self.figures.note_turn(delay, state.overload.is_overloaded());

@@ -2,10 +2,6 @@
 //!
 //! A slow answer makes callers open more connections. A thread that accepted them all first would
 //! answer later still, and would end up working only for callers who have left.
-//!
-//! The thread empties the backlog if it can, because a probe waits there too. An overloaded thread
-//! also keeps it short. The kernel then ignores the further callers at no cost, and they know that
-//! they have sent nothing. In a long backlog they would time out without an answer.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -17,18 +13,11 @@ use tokio::net::TcpListener;
 
 use super::connections::Connections;
 use super::listen::BACKLOG;
+use super::pace::{AcceptPace, BACKLOG_WAIT};
 use crate::http::door::Door;
 use crate::runtime::{self, Instant};
 use crate::shard::time_between;
 
-/// The connections that one turn of the thread accepts. An idle thread has very short turns. In an
-/// overload, five attempts for each placement that starts take about half of the thread.
-const ACCEPTS_PER_TURN: u32 = 40;
-/// The longest wait in the backlog of an overloaded thread. A backlog is long if it has not been
-/// empty for this time.
-pub(super) const BACKLOG_WAIT: Duration = Duration::from_millis(300);
-/// The least length of the backlog.
-const BACKLOG_MIN: u32 = 64;
 /// The pause after a system-wide `accept` error, such as running out of file descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// The pause while connections above the limit hold all spare descriptors.
@@ -41,6 +30,7 @@ pub(super) struct Acceptor<'a> {
     connections: &'a Connections,
     /// The connections since this acceptor last waited for the end of a turn.
     accepted: u32,
+    pace: AcceptPace,
     /// The time since which the backlog has never been empty.
     backlog_since: Option<Instant>,
     backlog_length: u32,
@@ -51,7 +41,7 @@ pub(super) struct Accepted {
     pub(super) socket: TcpStream,
     pub(super) from: SocketAddr,
     pub(super) at: Instant,
-    /// The earliest time at which it can have been made, if the backlog has been long.
+    /// The earliest time at which it can have been made, if the backlog has been in use for long.
     pub(super) long_backlog_since: Option<Instant>,
 }
 
@@ -67,13 +57,14 @@ impl<'a> Acceptor<'a> {
             door,
             connections,
             accepted: 0,
+            pace: AcceptPace::default(),
             backlog_since: None,
             backlog_length: BACKLOG,
         })
     }
 
     pub(super) async fn accept(&mut self) -> Accepted {
-        if self.accepted == ACCEPTS_PER_TURN {
+        if self.accepted >= self.pace.accepts_per_turn() {
             self.door.next_turn().await;
             self.accepted = 0;
         }
@@ -95,7 +86,8 @@ impl<'a> Acceptor<'a> {
         let at = runtime::now();
         let since = *self.backlog_since.get_or_insert(at);
         let is_long = time_between(since, at) >= BACKLOG_WAIT;
-        self.fit_backlog();
+        self.pace.note_accept(self.door.turns());
+        self.set_backlog(self.pace.backlog());
         Accepted { socket, from, at, long_backlog_since: is_long.then_some(since) }
     }
 
@@ -109,8 +101,7 @@ impl<'a> Acceptor<'a> {
         Ok((stream.into_std()?, from))
     }
 
-    fn fit_backlog(&mut self) {
-        let length = self.door.turn_in_overload().map_or(BACKLOG, backlog_for);
+    fn set_backlog(&mut self, length: u32) {
         if length == self.backlog_length {
             return;
         }
@@ -119,14 +110,6 @@ impl<'a> Acceptor<'a> {
             crate::debug!(%error, "cannot change the length of the backlog");
         }
     }
-}
-
-/// Returns about as many connections as turns of this length accept within [`BACKLOG_WAIT`].
-fn backlog_for(turn: Duration) -> u32 {
-    let turns = BACKLOG_WAIT.as_micros() / turn.as_micros().max(1);
-    let accepts = u32::try_from(turns).unwrap_or(u32::MAX).saturating_mul(ACCEPTS_PER_TURN);
-    // Few lengths, so that the length seldom changes.
-    1 << accepts.clamp(BACKLOG_MIN, BACKLOG).ilog2()
 }
 
 /// Accepts with one system call, and leaves the socket unknown to the runtime.
@@ -145,15 +128,4 @@ fn is_connection_error(error: &io::Error) -> bool {
             | io::ErrorKind::ConnectionReset
             | io::ErrorKind::Interrupted
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slower_turns_get_a_shorter_backlog() {
-        let lengths = [0, 2, 10, 50, 5_000].map(|ms| backlog_for(Duration::from_millis(ms)));
-        assert_eq!(lengths, [BACKLOG, BACKLOG, 1_024, 128, BACKLOG_MIN]);
-    }
 }

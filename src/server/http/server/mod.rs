@@ -24,6 +24,7 @@ mod idle;
 pub(super) mod listen;
 mod opening;
 mod over_limit;
+mod pace;
 mod socket;
 pub(super) mod visitor;
 

@@ -13,10 +13,11 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{SendFlags, send};
 use tokio::net::TcpStream;
 
-use super::accept::{Accepted, BACKLOG_WAIT};
+use super::accept::Accepted;
 use super::connections::ConnectionPermit;
 use super::encryption::{TlsPolicy, negotiate};
 use super::over_limit::{self, REJECT_TIMEOUT};
+use super::pace::BACKLOG_WAIT;
 use super::{ServerThread, raw_response};
 use crate::http::door::triage::shed_problem;
 use crate::http::door::{Class, Door, Entrance, Ticket};
