@@ -134,8 +134,8 @@ pub(super) struct Bench {
         value_parser = clap::value_parser!(u32).range(1..=100_000))]
     connections: u32,
     /// Length of the measurement. Default for `shop`: 35, which includes timed checkpoints.
-    /// `rush` ends with its last buyer, by default within 600. In `overload`, the length of a phase;
-    /// the last lasts twice as long.
+    /// `rush` ends with its last buyer, by default within 600. In `overload`, the length of a
+    /// phase; the last lasts twice as long.
     #[arg(long, default_value = "10", default_value_if("mode", "shop", "35"),
         default_value_if("mode", "rush", "600"), value_name = "SECONDS", value_parser = seconds)]
     duration: Duration,

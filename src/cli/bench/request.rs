@@ -177,7 +177,7 @@ impl RequestWriter {
         self.write_rest(None, out, |out| put(out, members));
     }
 
-    /// Replaces the deadline of a written request. It has four digits, so `time` is cut at 9,999 ms.
+    /// Replaces the deadline of a written request. Its four digits hold at most 9,999 ms.
     pub(super) fn set_deadline(request: &mut [u8], time: Duration) {
         let at = memchr::memmem::find(request, DEADLINE_HEADER.as_bytes());
         let at = at.expect("every request has the header") + DEADLINE_HEADER.len();

@@ -55,7 +55,8 @@ fn is_repeatable(statement: &Statement) -> bool {
 /// Returns the reply to a statement, given the reply to its repeat.
 fn after_repeat(statement: &Statement, reply: Reply) -> Reply {
     let is_query = matches!(statement, Statement::Query { .. });
-    let has_receipt = matches!(&reply.outcome, Outcome::Answered(answer) if !matches!(answer, Answer::Refused(_)));
+    let is_refusal = matches!(reply.outcome, Outcome::Answered(Answer::Refused(_)));
+    let has_receipt = matches!(reply.outcome, Outcome::Answered(_)) && !is_refusal;
     if is_query || has_receipt { reply } else { Reply::unknown() }
 }
 

@@ -27,8 +27,8 @@ const OVERLOADED_PAUSE: Duration = Duration::from_millis(500);
 const JITTER_FIRST: Duration = Duration::from_millis(10);
 const JITTER_MAX: Duration = Duration::from_millis(500);
 
-/// The nodes and the requests that all callers of a tenant share.
-pub(super) struct Shop {
+/// The nodes and the requests that all callers of a shop share.
+pub(super) struct CallerSetup {
     pub(super) nodes: Vec<SocketAddr>,
     pub(super) tls: Option<LoadTls>,
     pub(super) requests: RequestWriter,
@@ -39,7 +39,7 @@ pub(super) struct Shop {
 
 /// A node's final answer to a call.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct FinalAnswer {
     pub(super) status: u16,
     /// The id of the order in the body, if it has one.
     pub(super) order: Option<String>,
@@ -47,9 +47,9 @@ pub(super) struct Answer {
 
 /// The end of a call.
 #[derive(Debug, Default)]
-pub(super) struct CallResult {
+pub(super) struct CallEnd {
     /// `None` if the time ran out.
-    pub(super) answer: Option<Answer>,
+    pub(super) answer: Option<FinalAnswer>,
     /// Whether an attempt may have taken effect without an answer.
     pub(super) is_in_doubt: bool,
     /// The attempts that got `503 overloaded`.
@@ -57,17 +57,17 @@ pub(super) struct CallResult {
 }
 
 enum Attempt {
-    Answered(Answer),
+    Answered(FinalAnswer),
     Overloaded,
     /// No connection was made, or a 503 says that nothing was taken.
     NotTaken,
     Unanswered,
 }
 
-/// A connection that counts in [`Shop::connections`].
+/// A connection that counts in [`CallerSetup::connections`].
 struct CountedConnection {
     http: HttpConnection,
-    shop: Arc<Shop>,
+    shop: Arc<CallerSetup>,
 }
 
 impl Drop for CountedConnection {
@@ -78,7 +78,7 @@ impl Drop for CountedConnection {
 
 /// A client with one call at a time.
 pub(super) struct Caller {
-    pub(super) shop: Arc<Shop>,
+    pub(super) shop: Arc<CallerSetup>,
     /// The node of the next attempt. Each failure moves it on.
     node: usize,
     /// The idle connection to each node.
@@ -87,20 +87,20 @@ pub(super) struct Caller {
 
 impl Caller {
     /// Creates caller `number`. The callers begin at the nodes in turn.
-    pub(super) fn new(shop: &Arc<Shop>, number: usize) -> Caller {
+    pub(super) fn new(shop: &Arc<CallerSetup>, number: usize) -> Caller {
         let idle = shop.nodes.iter().map(|_| None).collect();
         Caller { shop: Arc::clone(shop), node: number % shop.nodes.len(), idle }
     }
 
     /// Repeats a request until it has a final answer, or `time` has passed.
-    pub(super) async fn call(&mut self, request: &mut [u8], time: Duration) -> CallResult {
+    pub(super) async fn call(&mut self, request: &mut [u8], time: Duration) -> CallEnd {
         let deadline = now() + time;
-        let mut result = CallResult::default();
+        let mut result = CallEnd::default();
         let mut jitter = JITTER_FIRST;
         while now() + Duration::from_millis(2) < deadline {
             let mut pause = jitter.mul_f64(rand::random());
             match self.attempt(request, deadline.min(now() + ATTEMPT_TIME)).await {
-                Attempt::Answered(answer) => return CallResult { answer: Some(answer), ..result },
+                Attempt::Answered(answer) => return CallEnd { answer: Some(answer), ..result },
                 Attempt::Overloaded => {
                     result.shed += 1;
                     pause += OVERLOADED_PAUSE;
@@ -128,9 +128,10 @@ impl Caller {
             429 => Attempt::Overloaded,
             503 => Attempt::NotTaken,
             500.. => Attempt::Unanswered,
-            status => {
-                Attempt::Answered(Answer { status, order: field(body, "id").map(str::to_owned) })
-            }
+            status => Attempt::Answered(FinalAnswer {
+                status,
+                order: field(body, "id").map(str::to_owned),
+            }),
         };
         if !connection.http.is_closed {
             self.idle[self.node] = Some(connection);

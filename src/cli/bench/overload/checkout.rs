@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_server::runtime::{Instant, now, sleep};
 
-use super::caller::{Answer, CALL_TIME, Caller};
+use super::caller::{CALL_TIME, Caller, FinalAnswer};
 
 /// The part of a call's time that a placement leaves for its void.
 const VOID_TIME: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ pub(super) async fn check_out(caller: &mut Caller, number: u64, payment: Duratio
     let placed = now();
     let mut was_unheard = false;
     let outcome = match placement.answer {
-        Some(Answer { status: status @ (200 | 201), order: Some(order) }) => {
+        Some(FinalAnswer { status: status @ (200 | 201), order: Some(order) }) => {
             was_unheard = status == 200;
             confirm(caller, number, order, payment).await
         }
@@ -73,12 +73,14 @@ pub(super) async fn check_out(caller: &mut Caller, number: u64, payment: Duratio
         refusal => {
             caller.shop.requests.void(number, &mut request);
             match caller.call(&mut request, CALL_TIME).await.answer {
-                Some(Answer { status: 200, order: Some(order) }) => {
+                Some(FinalAnswer { status: 200, order: Some(order) }) => {
                     was_unheard = true;
                     confirm(caller, number, order, payment).await
                 }
-                Some(Answer { status: 200, .. }) if refusal.is_some() => CheckoutOutcome::Refused,
-                Some(Answer { status: 200, .. }) => CheckoutOutcome::GaveUp,
+                Some(FinalAnswer { status: 200, .. }) if refusal.is_some() => {
+                    CheckoutOutcome::Refused
+                }
+                Some(FinalAnswer { status: 200, .. }) => CheckoutOutcome::GaveUp,
                 Some(_) | None => CheckoutOutcome::Unknown,
             }
         }
@@ -99,10 +101,10 @@ async fn confirm(
     let mut request = Vec::new();
     caller.shop.requests.change(&order, "confirm", number, &mut request);
     match caller.call(&mut request, CALL_TIME).await.answer {
-        Some(Answer { status: 200, .. }) => {
+        Some(FinalAnswer { status: 200, .. }) => {
             CheckoutOutcome::Sold { order, confirm_took: now() - paid }
         }
-        Some(Answer { status, .. }) => CheckoutOutcome::Failed(status),
+        Some(FinalAnswer { status, .. }) => CheckoutOutcome::Failed(status),
         None => CheckoutOutcome::Unconfirmed,
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_server::runtime::{Instant, now, sleep, spawn};
 use parking_lot::Mutex;
 
-use super::caller::{Caller, Shop};
+use super::caller::{Caller, CallerSetup};
 use super::checkout::{Checkout, check_out};
 
 /// The time that a buyer needs to pay.
@@ -18,14 +18,14 @@ const TICK: Duration = Duration::from_millis(2);
 /// A shop's callers and their checkouts. As a pool prefers an open connection, a buyer takes the
 /// caller that was served last, then one that has failed, and then a new one.
 #[derive(Clone)]
-pub(super) struct Crowd {
-    shop: Arc<Shop>,
+pub(super) struct CallerPool {
+    shop: Arc<CallerSetup>,
     callers_max: usize,
-    state: Arc<Mutex<CrowdState>>,
+    state: Arc<Mutex<PoolState>>,
 }
 
 #[derive(Default)]
-struct CrowdState {
+struct PoolState {
     free: VecDeque<Caller>,
     callers: usize,
     next_number: u64,
@@ -42,9 +42,9 @@ pub(super) struct Arrivals {
     pub(super) lateness_max: Duration,
 }
 
-impl Crowd {
-    pub(super) fn new(shop: Shop, callers_max: usize) -> Crowd {
-        Crowd { shop: Arc::new(shop), callers_max, state: Arc::default() }
+impl CallerPool {
+    pub(super) fn new(shop: CallerSetup, callers_max: usize) -> CallerPool {
+        CallerPool { shop: Arc::new(shop), callers_max, state: Arc::default() }
     }
 
     /// Lets `callers` check out one buyer after another, without a payment, until `end`.

@@ -19,9 +19,9 @@ use holdfast_server::runtime::{Instant, now, sleep_until, timeout_at};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
-use self::caller::Shop;
+use self::caller::CallerSetup;
 use self::checkout::{Checkout, CheckoutOutcome};
-use self::crowd::Crowd;
+use self::crowd::CallerPool;
 use self::report::{Phase, RushRecord};
 use self::starvation::Starvation;
 use super::load::LoadPlan;
@@ -57,7 +57,7 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let callers_max = (bench.connections as usize).min(descriptors);
     let requests = testbed.plan().requests.forwarded();
     // Beyond this number of connections, a caller closes its others before it opens one.
-    let crowd = Crowd::new(shop(&testbed, &requests, descriptors - callers_max)?, callers_max);
+    let crowd = CallerPool::new(shop(&testbed, &requests, descriptors - callers_max)?, callers_max);
     let quiet = quiet_crowd(&testbed).await?;
 
     // A starved node of an older release does not survive even these handshakes.
@@ -110,8 +110,8 @@ fn shop(
     testbed: &Testbed<'_>,
     requests: &RequestWriter,
     connections_max: usize,
-) -> Result<Shop, CliError> {
-    Ok(Shop {
+) -> Result<CallerSetup, CliError> {
+    Ok(CallerSetup {
         nodes: testbed.addresses()?,
         tls: testbed.plan().tls,
         requests: requests.clone(),
@@ -121,7 +121,7 @@ fn shop(
 }
 
 /// Creates the item of the second tenant. A `sell` token has only one tenant.
-async fn quiet_crowd(testbed: &Testbed<'_>) -> Result<Option<Crowd>, CliError> {
+async fn quiet_crowd(testbed: &Testbed<'_>) -> Result<Option<CallerPool>, CliError> {
     if testbed.bench.token {
         return Ok(None);
     }
@@ -132,11 +132,14 @@ async fn quiet_crowd(testbed: &Testbed<'_>) -> Result<Option<Crowd>, CliError> {
     let plan = LoadPlan::new(testbed.bench, &testbed.item, Some(QUIET_TENANT));
     let mut shop = shop(testbed, &plan.requests.forwarded(), usize::MAX)?;
     shop.tls = shop.tls.map(|tls| tls.of_another_program(QUIET_TENANT));
-    Ok(Some(Crowd::new(shop, QUIET_CALLERS)))
+    Ok(Some(CallerPool::new(shop, QUIET_CALLERS)))
 }
 
 /// Returns the buyers that a closed loop serves in a second, and its checkouts.
-async fn find_capacity(bench: &Bench, crowd: &Crowd) -> Result<(f64, Vec<Checkout>), CliError> {
+async fn find_capacity(
+    bench: &Bench,
+    crowd: &CallerPool,
+) -> Result<(f64, Vec<Checkout>), CliError> {
     let _spinner = spinner("finding the capacity");
     let begin = now() + bench.warm_up;
     let lasts = CAPACITY_TIME.min(bench.duration);
@@ -154,8 +157,8 @@ async fn find_capacity(bench: &Bench, crowd: &Crowd) -> Result<(f64, Vec<Checkou
 /// Runs the phases. The last one lasts twice as long, to show a late recovery.
 async fn rush(
     testbed: &mut Testbed<'_>,
-    crowd: &Crowd,
-    quiet: Option<&Crowd>,
+    crowd: &CallerPool,
+    quiet: Option<&CallerPool>,
     capacity: f64,
 ) -> Result<RushRecord, CliError> {
     let bench = testbed.bench;
@@ -187,7 +190,7 @@ async fn rush(
     }
     let _spinner = spinner("waiting for the last buyers");
     let checkouts = crowd.finish().await;
-    let quiet = OptionFuture::from(quiet.map(Crowd::finish)).await.unwrap_or_default();
+    let quiet = OptionFuture::from(quiet.map(CallerPool::finish)).await.unwrap_or_default();
     Ok(RushRecord { capacity, phases, checkouts, abandoned: BTreeSet::new(), quiet, probes })
 }
 

@@ -6,7 +6,7 @@
 
 use super::{ParsedBatch, ParsedOperation};
 use crate::http::door::Pass;
-use crate::http::door::triage::{Reception, Waiter};
+use crate::http::door::triage::{DoorWaiter, Reception};
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
 use crate::http::state::HttpState;
@@ -58,7 +58,7 @@ fn new_placements(state: &HttpState, batch: &ParsedBatch) -> Vec<bool> {
 }
 
 /// Replaces each operation that is marked in `sheds` by its failure.
-fn without(mut batch: ParsedBatch, sheds: &[bool], waiter: &Waiter) -> ParsedBatch {
+fn without(mut batch: ParsedBatch, sheds: &[bool], waiter: &DoorWaiter) -> ParsedBatch {
     let mut kept = Packer::default();
     let mut places = batch.places.borrowed();
     for (operation, &is_shed) in batch.parsed.iter_mut().zip(sheds) {

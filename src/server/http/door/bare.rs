@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_client::api;
 
-use super::Ticket;
+use super::DoorTicket;
 use super::triage::{PlacementHead, WorkKind};
 use crate::http::request::digits;
 use crate::http::request::fields::Fields;
@@ -54,7 +54,11 @@ impl<'a> DoorHeaders<'a> {
 
 impl HttpState {
     /// Returns the ticket for `bytes` if they are one whole placement by a buyer who holds nothing.
-    pub(in crate::http) fn ticket_of_bare(&self, bytes: &[u8], arrived: Instant) -> Option<Ticket> {
+    pub(in crate::http) fn ticket_of_bare(
+        &self,
+        bytes: &[u8],
+        arrived: Instant,
+    ) -> Option<DoorTicket> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
         let httparse::Status::Complete(head_end) = request.parse(bytes).ok()? else { return None };
@@ -82,7 +86,7 @@ impl HttpState {
             return None;
         }
         let deadline = arrived + Duration::from_millis(deadline_ms);
-        Some(Ticket::single(WorkKind::Placement, tenant, arrived, deadline))
+        Some(DoorTicket::single(WorkKind::Placement, tenant, arrived, deadline))
     }
 }
 

@@ -66,7 +66,7 @@ const IDLE_CHECK: Duration = Duration::from_millis(50);
 
 /// A request that wants to start.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Ticket {
+pub(super) struct DoorTicket {
     class: Class,
     kind: WorkKind,
     cost: u32,
@@ -74,9 +74,9 @@ pub(super) struct Ticket {
     deadline: Instant,
 }
 
-impl Ticket {
-    fn single(kind: WorkKind, tenant: &str, arrived: Instant, deadline: Instant) -> Ticket {
-        Ticket { class: Class::of((tenant, kind)), kind, cost: REQUEST_COST, arrived, deadline }
+impl DoorTicket {
+    fn single(kind: WorkKind, tenant: &str, arrived: Instant, deadline: Instant) -> DoorTicket {
+        DoorTicket { class: Class::of((tenant, kind)), kind, cost: REQUEST_COST, arrived, deadline }
     }
 
     /// Returns the longest wait after which an overloaded thread starts the request.
@@ -116,7 +116,7 @@ impl Drop for Pass {
 }
 
 struct WaitingRequest {
-    ticket: Ticket,
+    ticket: DoorTicket,
     start: oneshot::Sender<Pass>,
 }
 
@@ -217,7 +217,7 @@ impl Door {
     }
 
     /// Waits in line. Returns `None` if the request is shed. [`Door::approach`] must come first.
-    pub(super) async fn wait(self: &Arc<Self>, ticket: Ticket) -> Option<Pass> {
+    pub(super) async fn wait(self: &Arc<Self>, ticket: DoorTicket) -> Option<Pass> {
         let started = self.join_line(ticket);
         let answer_at = ticket.arrived + ticket.patience() * 3 / 2;
         match runtime::timeout_at(answer_at, started).await {
@@ -237,7 +237,7 @@ impl Door {
     }
 
     /// Returns the channel for the request's pass. It closes if the request is passed over.
-    fn join_line(&self, ticket: Ticket) -> oneshot::Receiver<Pass> {
+    fn join_line(&self, ticket: DoorTicket) -> oneshot::Receiver<Pass> {
         let (start, started) = oneshot::channel();
         self.state.lock().requests.push(ticket.class, WaitingRequest { ticket, start });
         started
@@ -367,7 +367,7 @@ impl DoorState {
             && let Some(waiting) = self.requests.pop_oldest()
         {
             if !is_passed_over(&waiting) {
-                let Ticket { kind, cost, arrived, .. } = waiting.ticket;
+                let DoorTicket { kind, cost, arrived, .. } = waiting.ticket;
                 self.allowance -= i64::from(cost);
                 starts.push((waiting.start, self.pass(door, kind, Some(arrived), now)));
             }

@@ -19,11 +19,11 @@ fn overload(door: &Door, now: Instant) {
 }
 
 /// Returns the ticket of a placement with the default deadline.
-fn ticket(tenant: &str, arrived: Instant) -> Ticket {
-    Ticket::single(WorkKind::Placement, tenant, arrived, arrived + 2 * SECOND)
+fn ticket(tenant: &str, arrived: Instant) -> DoorTicket {
+    DoorTicket::single(WorkKind::Placement, tenant, arrived, arrived + 2 * SECOND)
 }
 
-fn queue(door: &Door, ticket: Ticket, count: usize) -> Vec<oneshot::Receiver<Pass>> {
+fn queue(door: &Door, ticket: DoorTicket, count: usize) -> Vec<oneshot::Receiver<Pass>> {
     (0..count).map(|_| door.join_line(ticket)).collect()
 }
 
@@ -86,7 +86,7 @@ fn wait_that_runs_out_is_shed_only_in_an_overload() {
     run(async {
         let door = door();
         let now = runtime::now();
-        let late = Ticket::single(WorkKind::Placement, "shop", now, now);
+        let late = DoorTicket::single(WorkKind::Placement, "shop", now, now);
         assert!(door.wait(late).await.is_some());
         overload(&door, now);
         assert!(door.wait(late).await.is_none());
@@ -109,7 +109,7 @@ fn refusals_let_the_next_turn_start_more_and_a_batch_fewer() {
         assert!((PER_TURN * 4 - 1..=PER_TURN * 4).contains(&started), "{started}");
 
         let door = self::door();
-        let batch = Ticket { cost: 3 * COST_PER_TURN as u32, ..ticket("shop", now) };
+        let batch = DoorTicket { cost: 3 * COST_PER_TURN as u32, ..ticket("shop", now) };
         let mut batches = queue(&door, batch, 9);
         let by_turn = [(); 4].map(|()| {
             door.end_turn(now);

@@ -13,7 +13,7 @@ use holdfast_ledger::cluster::access::Scopes;
 use holdfast_ledger::{NameRef, OrderBook, PlaceRef, ScopeRef};
 
 use super::overload::DELAY_TARGET;
-use super::{Door, Entrance, Pass, Ticket};
+use super::{Door, DoorTicket, Entrance, Pass};
 use crate::http::access::policy::Permission;
 use crate::http::problem::HttpError;
 use crate::http::problem::body::ProblemBody;
@@ -59,7 +59,7 @@ pub(super) struct PlacementHead<'a> {
 pub(crate) enum Reception {
     /// The request starts now. A router without our server has no door, and so no pass.
     Start(Option<Pass>),
-    Wait(Waiter),
+    Wait(DoorWaiter),
 }
 
 impl Reception {
@@ -75,8 +75,8 @@ impl Reception {
             }
             let arrived = call.arrived - approach.lag;
             let deadline = call.deadline().ok()? - approach.lag;
-            let ticket = Ticket::single(kind, call.tenant().ok()?, arrived, deadline);
-            Some(Reception::Wait(Waiter { door: Arc::clone(door), ticket }))
+            let ticket = DoorTicket::single(kind, call.tenant().ok()?, arrived, deadline);
+            Some(Reception::Wait(DoorWaiter { door: Arc::clone(door), ticket }))
         });
         reception.unwrap_or(Reception::Start(None))
     }
@@ -92,12 +92,12 @@ impl Reception {
 }
 
 /// A request that has found the thread behind.
-pub(crate) struct Waiter {
+pub(crate) struct DoorWaiter {
     door: Arc<Door>,
-    ticket: Ticket,
+    ticket: DoorTicket,
 }
 
-impl Waiter {
+impl DoorWaiter {
     fn expected_wait(&self) -> Duration {
         let now = runtime::now();
         self.door.wait_of(self.ticket.class, now).max(time_between(self.ticket.arrived, now))
@@ -166,7 +166,7 @@ impl HttpState {
     /// Returns the pass of a request that has waited, or `None` for one that goes first.
     async fn wait_at_door(
         &self,
-        waiter: &Waiter,
+        waiter: &DoorWaiter,
         route: Route,
         call: &HttpCall,
     ) -> Result<Option<Pass>, HttpError> {

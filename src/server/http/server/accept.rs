@@ -24,11 +24,11 @@ const ERROR_PAUSE: Duration = Duration::from_millis(50);
 const SURPLUS_PAUSE: Duration = Duration::from_millis(1);
 
 /// One thread's side of the listening socket.
-pub(super) struct Acceptor<'a> {
+pub(super) struct PacedListener<'a> {
     listener: TcpListener,
     door: &'a Door,
     connections: &'a Connections,
-    /// The connections since this acceptor last waited for the end of a turn.
+    /// The connections since this thread last waited for the end of a turn.
     accepted: u32,
     pace: AcceptPace,
     /// The time since which the backlog has never been empty.
@@ -45,14 +45,14 @@ pub(super) struct Accepted {
     pub(super) long_backlog_since: Option<Instant>,
 }
 
-impl<'a> Acceptor<'a> {
+impl<'a> PacedListener<'a> {
     pub(super) fn new(
         listener: std::net::TcpListener,
         door: &'a Door,
         connections: &'a Connections,
-    ) -> io::Result<Acceptor<'a>> {
+    ) -> io::Result<PacedListener<'a>> {
         listener.set_nonblocking(true)?;
-        Ok(Acceptor {
+        Ok(PacedListener {
             listener: TcpListener::from_std(listener)?,
             door,
             connections,

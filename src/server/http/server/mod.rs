@@ -44,7 +44,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::sync::{oneshot, watch};
 
-use self::accept::{Accepted, Acceptor};
+use self::accept::{Accepted, PacedListener};
 pub(super) use self::activity::WriteTimeout;
 use self::activity::{Activity, check_interval};
 use self::connections::{ConnectionPermit, Connections};
@@ -106,20 +106,20 @@ pub(crate) async fn serve_with(
             () = door.run() => {}
         }
     }));
-    let mut acceptor = Acceptor::new(listener, &thread.door, &connections)?;
+    let mut listener = PacedListener::new(listener, &thread.door, &connections)?;
     let mut shutdown = pin!(shutdown);
     loop {
         let accepted = tokio::select! {
             biased;
             () = &mut shutdown => break,
-            accepted = acceptor.accept() => accepted,
+            accepted = listener.accept() => accepted,
         };
         let permit = connections.admit(thread.limits.connections_max, accepted.from.ip());
         let visitor = Arc::clone(&permit.visitor);
         let serving = serve_connection(Arc::clone(&thread), accepted, permit, phase.subscribe());
         drop(runtime::spawn(visitor.host(Box::pin(serving))));
     }
-    drop(acceptor);
+    drop(listener);
     phase.send_replace(ServerPhase::Draining);
     if runtime::timeout(thread.limits.drain_max, phase.closed()).await.is_err() {
         crate::warn!("closing connections whose requests did not end in time");

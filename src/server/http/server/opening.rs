@@ -20,7 +20,7 @@ use super::over_limit::{self, REJECT_TIMEOUT};
 use super::pace::BACKLOG_WAIT;
 use super::{ServerThread, raw_response};
 use crate::http::door::triage::shed_problem;
-use crate::http::door::{Class, Door, Entrance, Ticket};
+use crate::http::door::{Class, Door, DoorTicket, Entrance};
 use crate::runtime::{self, Instant};
 use crate::tls::stream::MaybeTls;
 
@@ -61,7 +61,7 @@ pub(super) async fn open(
         first_pass = thread.door.wait(ticket).await;
         if first_pass.is_none() {
             thread.door.count_shed(1);
-            // An empty send buffer takes the whole response. It leaves in one packet with the close.
+            // The empty send buffer takes the whole response, which shares a packet with the close.
             send(&accepted.socket, &SHED_RESPONSE, SendFlags::MORE | SendFlags::NOSIGNAL)?;
             return Ok(None);
         }
@@ -97,7 +97,7 @@ fn first_ticket(
     thread: &ServerThread,
     accepted: &Accepted,
     unread: &mut Vec<u8>,
-) -> io::Result<Option<Ticket>> {
+) -> io::Result<Option<DoorTicket>> {
     let Some(state) = thread.dispatcher.state() else { return Ok(None) };
     let approach = thread.door.approach(runtime::now());
     if approach.is_clear && accepted.long_backlog_since.is_none() {

@@ -328,6 +328,7 @@ impl Twins {
                     Some(it.view_of(&it.substitute_for(place.key_scope(), place.quantity)?))
                 });
                 self.compare_query(Query::Receipt(place.key_scope().owned()));
+                self.agree(command, |it| it.knows_key(place.key_scope()));
             }
         }
     }
