@@ -94,6 +94,32 @@ async fn callers_who_gather_during_a_stall_are_all_served() {
     assert_eq!(fleet.metrics(1).await.sum("holdfast_http_shed_total", &[]), 0.0);
 }
 
+#[tokio::test]
+async fn slow_body_takes_no_time_from_other_callers() {
+    let fleet = Fleet::start(Plan::new(1, 1).calm().set("http.threads", 1)).await;
+    fleet.put_units("ticket", 9).await;
+    let mut other = fleet.caller(1);
+    other.get("/livez").await.expect("an answer");
+    let body = json!({"quantity": 1});
+    let head = format!(
+        "POST {} HTTP/1.1\r\nhost: localhost\r\nidempotency-key: slow\r\n\
+         content-type: application/json\r\ncontent-length: {}\r\n\r\n",
+        place_path("ticket"),
+        body.to_string().len()
+    );
+    let mut slow = TcpStream::connect(fleet.http(1)).await.expect("it listens");
+    slow.write_all(head.as_bytes()).await.expect("the node reads");
+    pass(Duration::from_millis(4_000)).await;
+
+    // The node finds both in one turn.
+    fleet.freeze(1);
+    slow.write_all(body.to_string().as_bytes()).await.expect("the buffer has room");
+    let headers = [("Idempotency-Key", "quick"), ("Holdfast-Deadline-Ms", "3900")];
+    other.write("POST", &place_path("ticket"), &headers, Some(&body)).await.expect("it is sent");
+    fleet.thaw(1);
+    assert_eq!(other.read().await.expect("an answer").status, 201);
+}
+
 /// A frozen leader keeps its connections open, like a machine that has vanished.
 #[tokio::test]
 async fn forwarded_call_ends_when_its_leader_is_replaced_and_takes_effect_once() {

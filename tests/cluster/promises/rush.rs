@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -115,6 +116,19 @@ async fn expect_batch_to_be_divided(fleet: &Fleet) {
     .await;
 }
 
+/// Returns open connections whose first order has waited at the door, and was then refused before
+/// its handler. Each once kept its place among the orders in progress, until sales stopped.
+async fn refused_after_waiting(fleet: &Fleet) -> Vec<Caller> {
+    let refused = async || {
+        let mut caller = fleet.caller(1);
+        let headers = [("Idempotency-Key", "foreign"), ("Origin", "http://elsewhere.example")];
+        let answer = caller.send("POST", "/v1/orders", &headers, Some(&order("x", 1))).await;
+        let status = answer.expect("an answer").status;
+        if status == 403 && caller.is_connected() { Ok(caller) } else { Err(status.to_string()) }
+    };
+    join_all((0..8).map(|_| wait_for("the refusal of another site", SOON, refused))).await
+}
+
 #[tokio::test]
 async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
     let fleet = Fleet::start(Plan::new(1, 1).shop().calm().set("http.threads", 1)).await;
@@ -134,8 +148,9 @@ async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
     })
     .await;
     let granted_before = crowd.granted.load(Relaxed);
-    futures_util::future::join_all(holders.iter().map(|key| pay(&fleet, key))).await;
+    join_all(holders.iter().map(|key| pay(&fleet, key))).await;
     expect_batch_to_be_divided(&fleet).await;
+    let refused = refused_after_waiting(&fleet).await;
     assert_eq!(fleet.caller(1).get("/readyz").await.expect("an answer").status, 200);
     let url = fleet.url(1);
     let status = tokio::task::spawn_blocking(move || holdfast(&["status", "--url", &url]));
@@ -150,6 +165,12 @@ async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
     let shed = crowd.leave().await;
     fleet.wait_logged(1, "the overload has ended", 1).await;
     assert!(fleet.stderr_of(1).contains("the node is overloaded"));
+    // With its old place, the connection would date this order back beyond its deadline.
+    for (at, mut caller) in refused.into_iter().enumerate() {
+        let key = format!("after-{at}");
+        let answer = caller.post_within("/v1/orders", &key, &order(&key, 1), 2 * DEADLINE).await;
+        assert_eq!(answer.expect("an answer").status, 201);
+    }
     assert!(!shed.is_empty());
     for key in shed.iter().step_by(shed.len().div_ceil(50)) {
         // The order would be a replay if the shed try had taken anything.

@@ -9,6 +9,7 @@ use crate::http::door::Pass;
 use crate::http::door::triage::{DoorWaiter, Reception};
 use crate::http::problem::HttpError;
 use crate::http::request::HttpCall;
+use crate::http::route::Route;
 use crate::http::state::HttpState;
 use crate::raft::Packer;
 
@@ -26,14 +27,23 @@ pub(super) async fn pass(
         Reception::Start(pass) => return Ok((batch, pass)),
         Reception::Wait(waiter) => waiter,
     };
-    if waiter.expects_long_wait() {
+    let has_other = batch.parsed.iter().any(|it| matches!(it, ParsedOperation::Other(..)));
+    if has_other && !waiter.expects_shedding() {
+        return Ok((batch, None));
+    }
+    if has_other || waiter.expects_long_wait() {
         let is_new = new_placements(state, &batch);
         if is_new.contains(&false) {
             let sheds = waiter.expects_shedding();
             return Ok((if sheds { without(batch, &is_new, &waiter) } else { batch }, None));
         }
     }
-    if let Some(pass) = Box::pin(waiter.wait()).await {
+    let pass = Box::pin(waiter.wait()).await;
+    // A wait must not outlast the sender's rights.
+    if state.must_authorize_again(call) {
+        state.authorize(Route::BatchHolds, &mut call.clone())?;
+    }
+    if let Some(pass) = pass {
         return Ok((ParsedBatch { deadline: waiter.deadline(), ..batch }, Some(pass)));
     }
     let is_new = new_placements(state, &batch);

@@ -30,6 +30,12 @@ impl Entrance {
         ENTRANCE.scope(self, connection)
     }
 
+    /// Drops a pass that its request has not taken, because it was refused before the door. The
+    /// connection would otherwise keep a place in the window for as long as it is idle.
+    pub(in crate::http) fn end_request() {
+        Entrance::with(|entrance| entrance.first_pass.take());
+    }
+
     /// Reads the entrance of the running handler. A router without our server has none.
     pub(super) fn with<T>(read: impl FnOnce(&Entrance) -> Option<T>) -> Option<T> {
         ENTRANCE.try_with(read).ok()?

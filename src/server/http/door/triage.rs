@@ -69,9 +69,11 @@ impl Reception {
             if let Some(pass) = first_pass.take() {
                 return Some(Reception::Start(Some(pass)));
             }
-            let approach = door.approach(call.arrived);
+            // The head may have arrived long before the body.
+            let now = runtime::now();
+            let approach = door.approach(now);
             if approach.is_clear {
-                return Some(Reception::Start(Some(door.pass(kind, call.arrived))));
+                return Some(Reception::Start(Some(door.pass(kind, now))));
             }
             let arrived = call.arrived - approach.lag;
             let deadline = call.deadline().ok()? - approach.lag;
@@ -105,7 +107,7 @@ impl DoorWaiter {
 
     /// Returns whether the wait is long enough to be worth a lookup of keys.
     pub(crate) fn expects_long_wait(&self) -> bool {
-        self.expected_wait() > DELAY_TARGET
+        self.expected_wait() > DELAY_TARGET || !self.door.state.lock().window.has_room()
     }
 
     /// Returns whether others like this request are being shed, or soon will be.
@@ -159,6 +161,9 @@ impl HttpState {
         };
         if let Some(arrived) = pass.as_ref().and_then(|pass| pass.waited_since) {
             call.arrived = arrived;
+            if kind == WorkKind::Placement && runtime::now() >= call.deadline()? {
+                return Err(HttpError::late());
+            }
         }
         Ok(pass)
     }

@@ -53,7 +53,7 @@ use self::encryption::TlsPolicy;
 use self::opening::{OpenedConnection, open};
 use self::socket::MonitoredSocket;
 use super::Limits;
-use super::door::Door;
+use super::door::{Door, Entrance};
 use super::problem::HttpError;
 use super::problem::body::ProblemBody;
 use crate::runtime;
@@ -188,8 +188,10 @@ async fn serve_connection(
     builder.keep_alive(!permit.is_over_limit && *phase_rx.borrow() == ServerPhase::Serving);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
     let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
-    let service =
-        service_fn(|request| handle_request(dispatcher, &activity, &guard, policy, request));
+    let service = service_fn(|request| {
+        let handling = handle_request(dispatcher, &activity, &guard, policy, request);
+        handling.inspect(|_| Entrance::end_request())
+    });
     let mut serving = pin!(builder.serve_connection(TokioIo::new(socket), service));
     let watching = async {
         loop {

@@ -4,8 +4,8 @@
 //! it answers costs a third of a sale. In a *flood* the attempts would leave too little time for
 //! sales to end the overload, so the thread takes fewer, and the kernel ignores the rest.
 //!
-//! An overloaded thread keeps the backlog short. A caller whom the kernel ignores knows that it has
-//! sent nothing, whereas one in a long backlog would time out without an answer.
+//! In a flood the backlog is also short. A caller whom the kernel ignores knows that it has sent
+//! nothing, whereas one in a long backlog would time out without an answer.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const FLOOD_BEGINS: u64 = 40;
 const FLOOD_ENDS: u64 = 8;
 /// The turns over which that mean is taken.
 const TURNS_AVERAGED: u64 = 12;
-/// The longest wait in the backlog of an overloaded thread.
+/// The longest wait in the backlog of a flooded thread.
 pub(super) const BACKLOG_WAIT: Duration = Duration::from_millis(300);
 /// The least length of the backlog.
 const BACKLOG_MIN: u32 = 32;
@@ -33,14 +33,13 @@ pub(super) struct AcceptPace {
     first_turn: u64,
     accepts: u64,
     is_flooded: bool,
-    /// The usual length of a turn, while the thread is overloaded.
-    turn_in_overload: Option<Duration>,
+    usual_turn: Duration,
 }
 
 impl AcceptPace {
     /// Notes an accepted connection.
     pub(super) fn note_accept(&mut self, turns: Turns) {
-        self.turn_in_overload = turns.is_overloaded.then_some(turns.usual_length);
+        self.usual_turn = turns.usual_length;
         self.accepts += 1;
         let counted = turns.count - self.first_turn;
         if counted >= TURNS_AVERAGED {
@@ -58,10 +57,12 @@ impl AcceptPace {
 
     /// Returns the length of the backlog. It is a power of two, so that it seldom changes.
     pub(super) fn backlog(&self) -> u32 {
-        let Some(turn) = self.turn_in_overload else { return BACKLOG };
-        let turns = BACKLOG_WAIT.as_micros() / turn.as_micros().max(1);
+        if !self.is_flooded {
+            return BACKLOG;
+        }
+        let turns = BACKLOG_WAIT.as_micros() / self.usual_turn.as_micros().max(1);
         let turns = u32::try_from(turns).unwrap_or(u32::MAX);
-        1 << turns.saturating_mul(self.accepts_per_turn()).clamp(BACKLOG_MIN, BACKLOG).ilog2()
+        1 << turns.saturating_mul(ACCEPTS_IN_FLOOD).clamp(BACKLOG_MIN, BACKLOG).ilog2()
     }
 }
 
@@ -95,6 +96,6 @@ mod tests {
     #[test]
     fn flood_begins_when_attempts_crowd_out_sales_and_lasts_while_they_press() {
         let phases = [(true, 35), (true, 50), (true, 12), (true, 4)];
-        assert_eq!(after(phases), [(64, 256), (24, 128), (24, 128), (64, 256)]);
+        assert_eq!(after(phases), [(64, BACKLOG), (24, 128), (24, 128), (64, BACKLOG)]);
     }
 }
