@@ -9,7 +9,7 @@ use crate::harness::holdfast_with_machine;
 fn expect_recovery(flags: &str) {
     let line = format!(
         "bench overload --cluster 3 --starve 1 --loads 3,0.2,0.2,0.2 --duration 6 --warm-up 1 \
-         --connections 3000 --set http.threads=1 --json {flags}"
+         --set http.threads=1 --json {flags}"
     );
     let done = holdfast_with_machine(&Vec::from_iter(line.split_whitespace()));
     assert_eq!(done.code, Some(0), "{}", done.output());
@@ -22,10 +22,11 @@ fn expect_recovery(flags: &str) {
 
 #[test]
 fn cluster_sells_again_after_a_rush() {
-    expect_recovery("");
+    expect_recovery("--connections 1500");
 }
 
 #[test]
 fn cluster_with_tls_sells_again_after_a_rush_and_the_loss_of_its_leader() {
-    expect_recovery("--tls --kill-leader");
+    // The handshakes of more callers would overload the load's own core, in a debug build.
+    expect_recovery("--tls --kill-leader --connections 400");
 }

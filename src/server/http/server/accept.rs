@@ -86,7 +86,7 @@ impl<'a> PacedListener<'a> {
         let at = runtime::now();
         let since = *self.backlog_since.get_or_insert(at);
         let is_long = time_between(since, at) >= BACKLOG_WAIT;
-        self.pace.note_accept(self.door.turns());
+        self.pace.note_accept(self.door.turns(), self.connections.open());
         self.set_backlog(self.pace.backlog());
         Accepted { socket, from, at, long_backlog_since: is_long.then_some(since) }
     }

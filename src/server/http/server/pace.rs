@@ -19,6 +19,9 @@ const ACCEPTS_IN_FLOOD: u32 = 24;
 /// The mean accepts of a turn at which a flood begins, and below which it ends.
 const FLOOD_BEGINS: u64 = 40;
 const FLOOD_ENDS: u64 = 8;
+/// The open connections without which no flood begins. Fewer callers limit their own attempts, and
+/// a turn may have many of them only because large orders make it long.
+const FLOOD_CONNECTIONS_MIN: usize = 800;
 /// The turns over which that mean is taken.
 const TURNS_AVERAGED: u64 = 12;
 /// The longest wait in the backlog of a flooded thread.
@@ -37,14 +40,15 @@ pub(super) struct AcceptPace {
 }
 
 impl AcceptPace {
-    /// Notes an accepted connection.
-    pub(super) fn note_accept(&mut self, turns: Turns) {
+    /// Notes an accepted connection, beside `open` others.
+    pub(super) fn note_accept(&mut self, turns: Turns, open: usize) {
         self.usual_turn = turns.usual_length;
         self.accepts += 1;
         let counted = turns.count - self.first_turn;
         if counted >= TURNS_AVERAGED {
             let least = if self.is_flooded { FLOOD_ENDS } else { FLOOD_BEGINS };
-            self.is_flooded = self.accepts >= least * counted;
+            let is_crowd = self.is_flooded || open >= FLOOD_CONNECTIONS_MIN;
+            self.is_flooded = is_crowd && self.accepts >= least * counted;
             self.first_turn = turns.count;
             self.accepts = 0;
         }
@@ -72,14 +76,14 @@ mod tests {
 
     /// Runs 30 turns of 50 ms for each phase, given whether the thread is overloaded and the
     /// accepts of a turn. Returns the accepts that a turn may make, and the backlog, after each.
-    fn after<const N: usize>(phases: [(bool, u32); N]) -> [(u32, u32); N] {
+    fn after<const N: usize>(open: usize, phases: [(bool, u32); N]) -> [(u32, u32); N] {
         let mut pace = AcceptPace::default();
         let mut count = 0;
         phases.map(|(is_overloaded, accepts)| {
             for _ in 0..30 {
                 count += 1;
                 let turns = Turns { count, usual_length: Duration::from_millis(50), is_overloaded };
-                (0..accepts).for_each(|_| pace.note_accept(turns));
+                (0..accepts).for_each(|_| pace.note_accept(turns, open));
             }
             (pace.accepts_per_turn(), pace.backlog())
         })
@@ -88,7 +92,7 @@ mod tests {
     #[test]
     fn thread_that_is_not_overloaded_accepts_at_full_pace() {
         assert_eq!(
-            after([(false, 64), (true, 64), (false, 24)]),
+            after(5_000, [(false, 64), (true, 64), (false, 24)]),
             [(64, BACKLOG), (24, 128), (64, BACKLOG)]
         );
     }
@@ -96,6 +100,11 @@ mod tests {
     #[test]
     fn flood_begins_when_attempts_crowd_out_sales_and_lasts_while_they_press() {
         let phases = [(true, 35), (true, 50), (true, 12), (true, 4)];
-        assert_eq!(after(phases), [(64, BACKLOG), (24, 128), (24, 128), (64, BACKLOG)]);
+        assert_eq!(after(5_000, phases), [(64, BACKLOG), (24, 128), (24, 128), (64, BACKLOG)]);
+    }
+
+    #[test]
+    fn few_callers_are_no_flood() {
+        assert_eq!(after(300, [(true, 64)]), [(64, BACKLOG)]);
     }
 }
