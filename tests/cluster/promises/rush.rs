@@ -121,7 +121,7 @@ async fn expect_batch_to_be_divided(fleet: &Fleet) {
 async fn refused_after_waiting(fleet: &Fleet) -> Vec<Caller> {
     let refused = async || {
         let mut caller = fleet.caller(1);
-        let headers = [("Idempotency-Key", "foreign"), ("Origin", "http://elsewhere.example")];
+        let headers = [("Idempotency-Key", "foreign"), ("Sec-Fetch-Site", "cross-site")];
         let answer = caller.send("POST", "/v1/orders", &headers, Some(&order("x", 1))).await;
         let status = answer.expect("an answer").status;
         if status == 403 && caller.is_connected() { Ok(caller) } else { Err(status.to_string()) }
