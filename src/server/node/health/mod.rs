@@ -5,4 +5,5 @@ pub(super) mod full_disk;
 pub(super) mod links;
 pub(super) mod log_status;
 pub(super) mod monitor;
+pub(super) mod overload;
 pub(super) mod supervision;

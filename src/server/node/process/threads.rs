@@ -26,6 +26,7 @@ use crate::node::NodeError;
 use crate::node::controller::{NodeController, StopReason};
 use crate::node::handle::NodeHandle;
 use crate::node::health::full_disk;
+use crate::node::health::overload::watch_overload;
 use crate::node::limits;
 use crate::node::parts::{NetworkOf, Parts, PlaceOf, sled_pages};
 use crate::node::webhooks::WebhookDuty;
@@ -202,6 +203,7 @@ impl Node {
         control(Box::pin(vital::task("webhooks", sending.run(weak.clone()))));
         control(Box::pin(release_unused(weak.clone())));
         control(Box::pin(log_startup(weak.clone())));
+        control(Box::pin(watch_overload(weak.clone(), node.state.connections())));
         control(Box::pin(budget.enforce(weak, node.state.connections())));
         Ok(node)
     }

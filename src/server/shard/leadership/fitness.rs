@@ -106,6 +106,8 @@ struct Measurements {
     /// Grows whenever a verdict may have changed.
     revision: u64,
     unfit: Option<HandoverCause>,
+    /// Whether an HTTP thread is overloaded.
+    is_overloaded: bool,
     sync: Duration,
     unsynced_for: Duration,
     /// The longest delays of this node's timers: since the last poll, and before each of the last.
@@ -169,6 +171,7 @@ impl Fitness {
             round_trip_max: pause_after / 2,
             revision: 0,
             unfit: None,
+            is_overloaded: false,
             sync: Duration::ZERO,
             unsynced_for: Duration::ZERO,
             delay: TimerDelay::default(),
@@ -184,6 +187,11 @@ impl Fitness {
         let mut all = self.0.lock();
         all.revision += u64::from(all.unfit != unfit);
         all.unfit = unfit;
+    }
+
+    /// Records whether an HTTP thread is overloaded.
+    pub(crate) fn note_overload(&self, is_overloaded: bool) {
+        self.0.lock().is_overloaded = is_overloaded;
     }
 
     /// Records the duration of the log's last sync, and the age of its oldest unsynced append.
@@ -317,7 +325,15 @@ impl Fitness {
 
 impl Measurements {
     fn best_round_trip(&self, link: &LinkHistory) -> Option<Duration> {
-        Some(*link.round_trips.iter().flatten().min()? + self.usual_stall())
+        let best = *link.round_trips.iter().flatten().min()?;
+        let stall = self.usual_stall();
+        // The scheduler lets a busy thread wait longest, so in a rush the leader would always look
+        // worst. Then only a standstill counts that pauses the shards.
+        let pause_after = 2 * self.round_trip_max;
+        if self.is_overloaded && stall < pause_after {
+            return Some(best.saturating_sub(stall));
+        }
+        Some(best + stall)
     }
 
     /// Returns the time for which the process keeps standing still: before each of the last polls,
@@ -438,6 +454,22 @@ mod tests {
             fitness.0.lock().standstills[0].ended_at -= STANDSTILLS_WITHIN + ms(1);
             poll(&fitness, Some(1), &PeerReport::Missing);
             assert_eq!(fitness.round_trip(PEER), ms(1));
+        });
+    }
+
+    /// Three equally starved nodes passed their shards around during a rush.
+    #[test]
+    fn overloaded_node_counts_only_a_slow_link_or_a_standstill_that_pauses() {
+        run(async {
+            for (stall, sample, judged) in [(140, 30, 0), (20, 200, 180), (600, 1, 601)] {
+                let fitness = Fitness::new(OWN, ms(300));
+                fitness.note_overload(true);
+                for _ in 0..SAMPLES_KEPT {
+                    fitness.note_timer(ms(stall), Duration::ZERO);
+                    poll(&fitness, Some(sample), &PeerReport::Missing);
+                }
+                assert_eq!(fitness.round_trip(PEER), ms(judged));
+            }
         });
     }
 
