@@ -25,4 +25,5 @@ pub use controller::{NodeController, StopReason};
 pub use handle::NodeHandle;
 pub use health::supervision::install_panic_hook;
 pub use parts::{NetworkOf, PagesOf, Parts, PlaceOf, Random, sled_pages};
+pub use process::descriptors::raise_descriptor_limit;
 pub use process::threads::Node;

@@ -7,6 +7,7 @@
 mod caller;
 mod checkout;
 mod crowd;
+mod origin;
 mod probes;
 mod report;
 mod starvation;
@@ -15,13 +16,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
+use holdfast_server::node::raise_descriptor_limit;
 use holdfast_server::runtime::{Instant, now, sleep_until, timeout_at};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 
 use self::caller::CallerSetup;
 use self::checkout::{Checkout, CheckoutOutcome};
 use self::crowd::CallerPool;
+use self::origin::CallerOrigin;
 use self::report::{Phase, RushRecord};
 use self::starvation::Starvation;
 use super::load::LoadPlan;
@@ -53,7 +55,7 @@ const QUIET_CALLERS: usize = 100;
 
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Box::pin(Testbed::open(bench, global)).await?;
-    let descriptors = claim_descriptors();
+    let descriptors = raise_descriptor_limit().saturating_sub(DESCRIPTORS_SPARED).max(1);
     let callers_max = (bench.connections as usize).min(descriptors);
     let requests = testbed.plan().requests.forwarded();
     // Beyond this number of connections, a caller closes its others before it opens one.
@@ -97,15 +99,6 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
         .audited(Some(verdict.looked_up)))
 }
 
-/// Raises the limit of open files, and returns how many the crowd may use.
-fn claim_descriptors() -> usize {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    // A failure leaves the lower limit, which is read next.
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).ok();
-    let limit = getrlimit(Resource::Nofile).current.and_then(|it| usize::try_from(it).ok());
-    limit.unwrap_or(usize::MAX).saturating_sub(DESCRIPTORS_SPARED).max(1)
-}
-
 fn shop(
     testbed: &Testbed<'_>,
     requests: &RequestWriter,
@@ -113,6 +106,7 @@ fn shop(
 ) -> Result<CallerSetup, CliError> {
     Ok(CallerSetup {
         nodes: testbed.addresses()?,
+        origin: CallerOrigin::Crowd,
         tls: testbed.plan().tls,
         requests: requests.clone(),
         connections_max,
@@ -131,6 +125,7 @@ async fn quiet_crowd(testbed: &Testbed<'_>) -> Result<Option<CallerPool>, CliErr
     create_trial_item(&client, &testbed.item, json!({"total": 1_000_000_000}), TTL_MS).await?;
     let plan = LoadPlan::new(testbed.bench, &testbed.item, Some(QUIET_TENANT));
     let mut shop = shop(testbed, &plan.requests.forwarded(), usize::MAX)?;
+    shop.origin = CallerOrigin::QuietShop.if_possible(&shop.nodes).unwrap_or(CallerOrigin::Crowd);
     shop.tls = shop.tls.map(|tls| tls.of_another_program(QUIET_TENANT));
     Ok(Some(CallerPool::new(shop, QUIET_CALLERS)))
 }

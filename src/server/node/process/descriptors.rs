@@ -33,6 +33,16 @@ const CLIENT_SHARE_MIN: usize = 8;
 /// Time between updates of the reserve from the shard, member and segment counts.
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 
+/// Raises the process's soft limit of open files to the hard limit, and returns the limit in force.
+pub fn raise_descriptor_limit() -> usize {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
+        crate::warn!(%error, "the limit of open files could not be raised");
+    }
+    let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
+    limit.unwrap_or(usize::MAX)
+}
+
 /// The process's limit, and the counts that decide how much of it is reserved.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DescriptorBudget {
@@ -52,13 +62,8 @@ impl DescriptorBudget {
     ///
     /// [`NodeError::Io`] when the limit is too low to run a node.
     pub(crate) fn claim(config: &NodeConfig, shard_threads: u16) -> Result<Self, NodeError> {
-        let maximum = getrlimit(Resource::Nofile).maximum;
-        if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
-            crate::warn!(%error, "the limit of open files could not be raised");
-        }
-        let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
         let budget = DescriptorBudget {
-            limit: limit.unwrap_or(usize::MAX),
+            limit: raise_descriptor_limit(),
             connections_max: config.http.connections_max,
             threads: 1 + config.http.thread_count() + usize::from(shard_threads),
             shards: config.cluster.shards.into(),
