@@ -61,7 +61,7 @@ mod validate;
 
 pub use answer::*;
 pub use cluster::capacity::LimitChange;
-pub use cluster::homes::{HomeRule, Homes};
+pub use cluster::homes::{DEFAULT_TENANT, HomeRule, Homes};
 pub use cluster::regroup::regroup;
 pub use cluster::roster::*;
 pub use cluster::schema::{SchemaRange, SchemaVersion};

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Ledger, NameRef, OrderBook, SchemaVersion, Settings, ShardId, home_shard};
 
 /// The tenant of a request that names none. The first node leads its home.
-const DEFAULT_TENANT: &str = "default";
+pub const DEFAULT_TENANT: &str = "default";
 
 /// The name that chooses an item's home shard. The order of the variants is stored data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 /// The first byte of a TLS handshake. No HTTP request and no peer frame begins with it.
-const HANDSHAKE_RECORD: u8 = 0x16;
+pub const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// A connection. TLS buffers written bytes, so writers must flush.
 pub enum MaybeTls {

@@ -115,7 +115,7 @@ impl HttpState {
         let mut has_foreign = false;
         // A proxy may add credentials of its own.
         let sent = call.parts.headers.get_all(header::AUTHORIZATION).iter();
-        for bearer in sent.filter_map(|value| credentials(value, "bearer")) {
+        for bearer in sent.filter_map(|value| credentials(value.as_bytes(), "bearer")) {
             match self.access.identify(bearer, is_change).map_err(redirect)? {
                 Principal::Anonymous => has_foreign = true,
                 known @ (Principal::Operator | Principal::Token(_)) => return Ok(known),
@@ -186,8 +186,9 @@ impl HttpState {
     }
 }
 
-fn credentials<'a>(value: &'a HeaderValue, scheme: &str) -> Option<&'a str> {
-    let (used, rest) = value.as_bytes().split_at_checked(scheme.len())?;
+/// Returns the credentials in a value of `Authorization`, if it has this scheme.
+pub(in crate::http) fn credentials<'a>(value: &'a [u8], scheme: &str) -> Option<&'a str> {
+    let (used, rest) = value.split_at_checked(scheme.len())?;
     let rest = rest.strip_prefix(b" ").filter(|_| used.eq_ignore_ascii_case(scheme.as_bytes()))?;
     std::str::from_utf8(rest.trim_ascii()).ok()
 }
@@ -197,7 +198,8 @@ fn credentials<'a>(value: &'a HeaderValue, scheme: &str) -> Option<&'a str> {
 fn refuse_misplaced_token(headers: &HeaderMap) -> Result<(), HttpError> {
     let has_token = |value: &HeaderValue| secret::stored_appears_in(value.as_bytes());
     let is_in_basic = |value: &HeaderValue| {
-        let decoded = credentials(value, "basic").and_then(|it| BASE64_STANDARD.decode(it).ok());
+        let decoded =
+            credentials(value.as_bytes(), "basic").and_then(|it| BASE64_STANDARD.decode(it).ok());
         decoded.is_some_and(|bytes| secret::stored_appears_in(&bytes))
     };
     let Some((name, _)) = headers.iter().find(|(_, it)| has_token(it) || is_in_basic(it)) else {

@@ -28,13 +28,13 @@ pub(super) async fn pass(
         Reception::Wait(waiter) => waiter,
     };
     let has_other = batch.parsed.iter().any(|it| matches!(it, ParsedOperation::Other(..)));
-    if has_other && !waiter.expects_shedding() {
+    let sheds = waiter.expects_shedding();
+    if has_other && !sheds {
         return Ok((batch, None));
     }
     if has_other || waiter.expects_long_wait() {
         let is_new = new_placements(state, &batch);
         if is_new.contains(&false) {
-            let sheds = waiter.expects_shedding();
             return Ok((if sheds { without(batch, &is_new, &waiter) } else { batch }, None));
         }
     }

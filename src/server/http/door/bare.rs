@@ -3,20 +3,46 @@
 //! Only the plainest form is recognised. Any other request takes the usual way, and may wait there.
 //! A recognised one that starts is parsed and authorized like all others.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::http::StatusCode;
 use holdfast_client::api;
+use holdfast_ledger::DEFAULT_TENANT;
 
-use super::DoorTicket;
 use super::triage::{PlacementHead, WorkKind};
+use super::{Door, DoorTicket, Pass};
+use crate::http::access::guard::credentials;
 use crate::http::request::digits;
 use crate::http::request::fields::Fields;
 use crate::http::request::json;
+use crate::http::route::Route;
+use crate::http::server::dispatch::direct_route;
 use crate::http::state::HttpState;
 use crate::runtime::Instant;
 
 /// The most header lines of a request that is recognised.
 const HEADERS_MAX: usize = 32;
+
+/// A new placement whose connection has no HTTP yet.
+pub(in crate::http) struct BarePlacement<'a> {
+    state: &'a HttpState,
+    route: Route,
+    ticket: DoorTicket,
+}
+
+impl BarePlacement<'_> {
+    /// Waits in line. Returns `None` if the placement is shed, and counts its 503.
+    pub(in crate::http) async fn wait(&self, door: &Arc<Door>) -> Option<Pass> {
+        let pass = door.wait(self.ticket).await;
+        if pass.is_none() {
+            door.count_shed(1);
+            let timer = self.state.counts.begin(self.route, self.ticket.arrived);
+            timer.end(StatusCode::SERVICE_UNAVAILABLE);
+        }
+        pass
+    }
+}
 
 /// The headers that the door reads.
 #[derive(Default)]
@@ -53,16 +79,22 @@ impl<'a> DoorHeaders<'a> {
 }
 
 impl HttpState {
-    /// Returns the ticket for `bytes` if they are one whole placement by a buyer who holds nothing.
-    pub(in crate::http) fn ticket_of_bare(
+    /// Recognises `bytes` if they are one whole placement by a buyer who holds nothing.
+    pub(in crate::http) fn bare_placement(
         &self,
         bytes: &[u8],
         arrived: Instant,
-    ) -> Option<DoorTicket> {
+    ) -> Option<BarePlacement<'_>> {
         let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
         let mut request = httparse::Request::new(&mut headers);
         let httparse::Status::Complete(head_end) = request.parse(bytes).ok()? else { return None };
-        let item = placed_item(request.path.filter(|_| request.method == Some("POST"))?)?;
+        let path = request.path.filter(|_| request.method == Some("POST"))?;
+        // A name that needs decoding takes the usual way.
+        let route = direct_route(path).filter(|_| path.is_ascii() && !path.contains('%'))?;
+        if WorkKind::of(route) != Some(WorkKind::Placement) {
+            return None;
+        }
+        let item = path.split('/').nth(3);
         let headers = DoorHeaders::of(request.headers);
         let body = &bytes[head_end..];
         if digits(headers.length?.as_bytes())? != body.len() as u64 {
@@ -73,29 +105,21 @@ impl HttpState {
             None => api::DEADLINE_MS_DEFAULT,
         };
 
-        let principal = match headers.authorization.and_then(|it| it.strip_prefix("Bearer ")) {
+        let bearer = headers.authorization.and_then(|it| credentials(it.as_bytes(), "bearer"));
+        let principal = match bearer {
             Some(token) => self.access.identify(token, false).ok()?,
             None => Default::default(),
         };
         if principal.is_anonymous() && self.access.is_required() {
             return None;
         }
-        let tenant = principal.tenant().or(headers.tenant).unwrap_or("default");
+        let tenant = principal.tenant().or(headers.tenant).unwrap_or(DEFAULT_TENANT);
         let fields = Fields::of(json::parse(body).ok()?, "body").ok()?;
         if self.is_holder(PlacementHead { tenant, item, key: headers.key? }, fields) {
             return None;
         }
         let deadline = arrived + Duration::from_millis(deadline_ms);
-        Some(DoorTicket::single(WorkKind::Placement, tenant, arrived, deadline))
+        let ticket = DoorTicket::single(WorkKind::Placement, tenant, arrived, deadline);
+        Some(BarePlacement { state: self, route, ticket })
     }
-}
-
-/// Returns the item in the path of a placement, which an order does not have. Returns `None` for
-/// any other path, and for a name that needs decoding.
-fn placed_item(path: &str) -> Option<Option<&str>> {
-    if path == "/v1/orders" {
-        return Some(None);
-    }
-    let item = path.strip_prefix("/v1/items/")?.strip_suffix("/holds")?;
-    (item.is_ascii() && !item.contains(['/', '%'])).then_some(Some(item))
 }

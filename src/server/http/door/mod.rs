@@ -33,6 +33,7 @@ use axum::http::StatusCode;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
+pub(super) use self::bare::BarePlacement;
 pub(super) use self::entrance::Entrance;
 use self::figures::{DoorFigures, ThreadFigures};
 pub(super) use self::line::Class;
@@ -56,6 +57,9 @@ const REFUSAL_COST: u32 = 1;
 /// While requests are left in line, only one turn in this many starts a handshake. It costs about
 /// as much as six sales, so handshakes then get a fifth of the thread.
 const TURNS_PER_HANDSHAKE: u32 = 3;
+/// The handshakes that a turn starts if no request is left. With fewer, the connections that are
+/// turned away would take most of the thread after a failover.
+const HANDSHAKES_PER_TURN: u32 = 4;
 /// The requests in a turn that are shed and keep their connection. The others lose it, so that
 /// their retries come through the backlog, whose pace the thread sets.
 const KEPT_PER_TURN: u32 = 16;
@@ -139,9 +143,6 @@ struct DoorState {
     /// `None` while the door is not in use.
     turn_began: Option<Instant>,
     last_turn: Duration,
-    /// A moving average of the turns.
-    usual_turn: Duration,
-    turns: u64,
     requests: FairLine<WaitingRequest>,
     handshakes: FairLine<WaitingHandshake>,
     /// The cost that may still start. A large batch makes it negative for some turns.
@@ -162,14 +163,6 @@ pub(super) struct Approach {
     pub(super) is_clear: bool,
     /// The time for which the request may have lain unread in its socket.
     pub(super) lag: Duration,
-}
-
-/// The turns of a thread so far.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Turns {
-    pub(super) count: u64,
-    pub(super) usual_length: Duration,
-    pub(super) is_overloaded: bool,
 }
 
 impl Door {
@@ -203,12 +196,6 @@ impl Door {
 
     pub(super) fn is_overloaded(&self) -> bool {
         self.state.lock().overload.is_overloaded()
-    }
-
-    pub(super) fn turns(&self) -> Turns {
-        let state = self.state.lock();
-        let is_overloaded = state.overload.is_overloaded();
-        Turns { count: state.turns, usual_length: state.usual_turn, is_overloaded }
     }
 
     /// Lets a request start without a wait.
@@ -294,13 +281,11 @@ impl Door {
         let requests = state.requests.oldest().map(|waiting| waiting.ticket.arrived);
         let oldest = requests.chain(state.handshakes.oldest().map(|waiting| waiting.since)).min();
         let delay = oldest.map_or(Duration::ZERO, |at| time_between(at, now)).max(turn);
-        state.turns += 1;
-        state.usual_turn = (state.usual_turn * 3 + turn) / 4;
         state.overload = state.overload.after(delay, now);
         self.figures.note_turn(delay, state.overload.is_overloaded());
 
         let starts = state.take_starts(self, now);
-        state.start_handshake();
+        state.start_handshakes();
         let can_start_more = state.window.has_room() && !state.requests.is_empty();
         // The next requests may have waited during a long turn.
         let next = if can_start_more || !state.handshakes.is_empty() || turn >= TURN_MAX {
@@ -375,14 +360,19 @@ impl DoorState {
         starts
     }
 
-    fn start_handshake(&mut self) {
+    fn start_handshakes(&mut self) {
         self.turns_without_handshake = self.turns_without_handshake.saturating_add(1);
-        if self.requests.is_empty() || self.turns_without_handshake >= TURNS_PER_HANDSHAKE {
-            while let Some(WaitingHandshake { start, .. }) = self.handshakes.pop_newest() {
-                if start.send(()).is_ok() {
-                    self.turns_without_handshake = 0;
-                    break;
-                }
+        let mut starts = if self.requests.is_empty() {
+            HANDSHAKES_PER_TURN
+        } else {
+            u32::from(self.turns_without_handshake >= TURNS_PER_HANDSHAKE)
+        };
+        while starts > 0
+            && let Some(WaitingHandshake { start, .. }) = self.handshakes.pop_newest()
+        {
+            if start.send(()).is_ok() {
+                self.turns_without_handshake = 0;
+                starts -= 1;
             }
         }
         // The oldest never get their turn, and their clients leave.

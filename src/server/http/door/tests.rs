@@ -120,12 +120,12 @@ fn refusals_let_the_next_turn_start_more_and_a_batch_fewer() {
 }
 
 #[test]
-fn newest_handshake_of_each_class_goes_first_and_one_at_a_time() {
+fn newest_handshake_of_each_class_goes_first_and_four_at_a_time() {
     run(async {
         let door = door();
         let now = runtime::now();
         let _in_line = door.join_line(ticket("shop", now));
-        let mut waiting = ["crowd", "probe", "crowd", "crowd"]
+        let mut waiting = ["crowd", "probe", "crowd", "crowd", "crowd", "crowd"]
             .map(|program| Box::pin(door.wait_for_handshake(Class::of(program)).fuse()));
         let mut started = || {
             let ends = waiting.iter_mut().map(|one| one.now_or_never().is_some());
@@ -133,12 +133,7 @@ fn newest_handshake_of_each_class_goes_first_and_one_at_a_time() {
         };
         assert_eq!(started(), [0; 0]);
         door.end_turn(now);
-        let mut first_two = started();
-        assert_eq!(first_two.len(), 1);
-        door.end_turn(now);
-        first_two.extend(started());
-        first_two.sort_unstable();
-        assert_eq!(first_two, [1, 3]);
+        assert_eq!(started(), [1, 3, 4, 5]);
     });
 }
 

@@ -35,7 +35,7 @@ pub(super) enum WorkKind {
 }
 
 impl WorkKind {
-    fn of(route: Route) -> Option<WorkKind> {
+    pub(super) fn of(route: Route) -> Option<WorkKind> {
         use Route::{ListEvents, PlaceHold, PlaceOrder, ReadHold, ReadReceipt, ReadSelf};
         if matches!(route, PlaceHold | PlaceOrder) {
             return Some(WorkKind::Placement);
@@ -192,8 +192,10 @@ impl HttpState {
             failure = failure.for_read();
         }
         // Near the limit, the crowd would evict the idle connections of buyers who are paying.
-        let is_crowded = self.counts.connections.is_nearly_full(self.limits.connections_max);
-        if is_crowded || !waiter.door.keeps_connection() {
+        // In a flood, every retry must come through the throttle.
+        let connections = &self.counts.connections;
+        let is_crowded = connections.is_nearly_full(self.limits.connections_max);
+        if is_crowded || connections.is_flooded() || !waiter.door.keeps_connection() {
             failure = failure.closing();
         }
         Err(failure)

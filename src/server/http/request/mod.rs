@@ -18,6 +18,7 @@ use axum::body::Bytes;
 use axum::http::header::{self, HeaderName};
 use axum::http::request::Parts;
 use holdfast_client::api::{self, ProblemKind};
+use holdfast_ledger::DEFAULT_TENANT;
 use holdfast_ledger::{HoldId, ItemName};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 
@@ -109,7 +110,7 @@ impl HttpCall {
     pub(crate) fn tenant(&self) -> Result<&str, HttpError> {
         match self.clearance.principal.tenant() {
             Some(own) => Ok(own),
-            None => Ok(self.named_tenant()?.unwrap_or("default")),
+            None => Ok(self.named_tenant()?.unwrap_or(DEFAULT_TENANT)),
         }
     }
 

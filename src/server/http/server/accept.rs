@@ -12,12 +12,13 @@ use socket2::SockRef;
 use tokio::net::TcpListener;
 
 use super::connections::Connections;
-use super::listen::BACKLOG;
-use super::pace::{AcceptPace, BACKLOG_WAIT};
+use super::throttle::REVIEW_EVERY;
 use crate::http::door::Door;
 use crate::runtime::{self, Instant};
 use crate::shard::time_between;
 
+/// The connections that one turn accepts. An idle thread has very short turns.
+const ACCEPTS_PER_TURN: u32 = 64;
 /// The pause after a system-wide `accept` error, such as running out of file descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 /// The pause while connections above the limit hold all spare descriptors.
@@ -30,10 +31,6 @@ pub(super) struct PacedListener<'a> {
     connections: &'a Connections,
     /// The connections since this thread last waited for the end of a turn.
     accepted: u32,
-    pace: AcceptPace,
-    /// The time since which the backlog has never been empty.
-    backlog_since: Option<Instant>,
-    backlog_length: u32,
 }
 
 /// A new connection. The runtime does not know its socket yet, which a rejection spares.
@@ -41,8 +38,17 @@ pub(super) struct Accepted {
     pub(super) socket: TcpStream,
     pub(super) from: SocketAddr,
     pub(super) at: Instant,
+    /// The time that the thread needed to accept it.
+    pub(super) cost: Duration,
     /// The earliest time at which it can have been made, if the backlog has been in use for long.
     pub(super) long_backlog_since: Option<Instant>,
+}
+
+impl Accepted {
+    fn new(socket: TcpStream, from: SocketAddr, began: Instant) -> Accepted {
+        let at = runtime::now();
+        Accepted { socket, from, at, cost: time_between(began, at), long_backlog_since: None }
+    }
 }
 
 impl<'a> PacedListener<'a> {
@@ -57,14 +63,11 @@ impl<'a> PacedListener<'a> {
             door,
             connections,
             accepted: 0,
-            pace: AcceptPace::default(),
-            backlog_since: None,
-            backlog_length: BACKLOG,
         })
     }
 
     pub(super) async fn accept(&mut self) -> Accepted {
-        if self.accepted >= self.pace.accepts_per_turn() {
+        if self.accepted >= ACCEPTS_PER_TURN {
             self.door.next_turn().await;
             self.accepted = 0;
         }
@@ -72,43 +75,53 @@ impl<'a> PacedListener<'a> {
         while !self.connections.has_spare_descriptor() {
             runtime::sleep(SURPLUS_PAUSE).await;
         }
-        let (socket, from) = loop {
+        loop {
             match self.next_connection().await {
-                Ok(connection) => break connection,
+                Ok(Some(accepted)) => return self.note(accepted),
+                Ok(None) => {}
                 Err(error) if is_connection_error(&error) => {}
                 Err(error) => {
                     crate::warn!(%error, "cannot accept connections");
                     runtime::sleep(ERROR_PAUSE).await;
                 }
             }
-        };
-        self.accepted += 1;
-        let at = runtime::now();
-        let since = *self.backlog_since.get_or_insert(at);
-        let is_long = time_between(since, at) >= BACKLOG_WAIT;
-        self.pace.note_accept(self.door.turns(), self.connections.open());
-        self.set_backlog(self.pace.backlog());
-        Accepted { socket, from, at, long_backlog_since: is_long.then_some(since) }
+        }
     }
 
-    async fn next_connection(&mut self) -> io::Result<(TcpStream, SocketAddr)> {
+    /// Returns the next connection, or `None` if a flood is due for its review.
+    async fn next_connection(&self) -> io::Result<Option<Accepted>> {
+        let began = runtime::now();
         match accept_now(&self.listener) {
+            Ok((socket, from)) => return Ok(Some(Accepted::new(socket, from, began))),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            accepted => return accepted,
+            Err(error) => return Err(error),
         }
-        self.backlog_since = None;
-        let (stream, from) = self.listener.accept().await?;
-        Ok((stream.into_std()?, from))
+        self.connections.throttle().note_empty_backlog();
+        self.adjust_throttle(began);
+        let accepting = self.listener.accept();
+        let (stream, from) = if self.connections.is_flooded() {
+            let Ok(accepted) = runtime::timeout(REVIEW_EVERY, accepting).await else {
+                return Ok(None);
+            };
+            accepted?
+        } else {
+            accepting.await?
+        };
+        let began = runtime::now();
+        Ok(Some(Accepted::new(stream.into_std()?, from, began)))
     }
 
-    fn set_backlog(&mut self, length: u32) {
-        if length == self.backlog_length {
-            return;
-        }
-        self.backlog_length = length;
-        if let Err(error) = SockRef::from(&self.listener).listen(length.cast_signed()) {
-            crate::debug!(%error, "cannot change the length of the backlog");
-        }
+    fn note(&mut self, accepted: Accepted) -> Accepted {
+        self.accepted += 1;
+        let throttle = self.connections.throttle();
+        let long_backlog_since = throttle.note_accept(accepted.from.ip(), accepted.at);
+        self.adjust_throttle(accepted.at);
+        Accepted { long_backlog_since, ..accepted }
+    }
+
+    fn adjust_throttle(&self, now: Instant) {
+        let listener = SockRef::from(&self.listener);
+        self.connections.throttle().adjust(&listener, self.connections.doors(), now);
     }
 }
 

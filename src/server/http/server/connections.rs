@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use super::activity::Activity;
 use super::idle::IdleOrder;
+use super::throttle::SynThrottle;
 use super::visitor::{Visitor, Visitors};
 use crate::access::AccessControl;
 use crate::http::door::figures::DoorFigures;
@@ -30,6 +31,7 @@ struct ConnectionCounts {
     surplus: AtomicUsize,
     evicted: AtomicU64,
     idle: IdleOrder,
+    throttle: SynThrottle,
     doors: Arc<DoorFigures>,
     visitors: Arc<Visitors>,
 }
@@ -57,6 +59,19 @@ impl Connections {
     /// Returns the figures of the threads' doors.
     pub(crate) fn doors(&self) -> &Arc<DoorFigures> {
         &self.inner.doors
+    }
+
+    pub(super) fn throttle(&self) -> &SynThrottle {
+        &self.inner.throttle
+    }
+
+    /// Returns the share of a crowd's attempts to connect that the kernel lets through, in a flood.
+    pub(crate) fn passing_share(&self) -> Option<f64> {
+        self.inner.throttle.passing_share()
+    }
+
+    pub(crate) fn is_flooded(&self) -> bool {
+        self.passing_share().is_some()
     }
 
     /// Returns `max`, or the ceiling if that is lower.

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use socket2::{Domain, Protocol, Socket, Type};
 
 /// The length of the kernel's accept queue.
-pub(super) const BACKLOG: u32 = 4_096;
+const BACKLOG: u32 = 4_096;
 
 /// Binds an address without listening yet. SO_REUSEADDR lets a restarted node bind at once.
 ///

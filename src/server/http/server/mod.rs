@@ -1,6 +1,7 @@
 //! The server loop of one HTTP thread: accepts, limits and times out connections.
 //!
 //! `accept.rs` paces new connections, and the thread's [`Door`] its handshakes and placements.
+//! `throttle/` thins out a crowd that is too large even to be turned away.
 //!
 //! A client that is silent, sends its head slowly or does not read its response is disconnected
 //! within twice the relevant timeout, and an idle one within the idle timeout. Body timeouts are in
@@ -24,8 +25,8 @@ mod idle;
 pub(super) mod listen;
 mod opening;
 mod over_limit;
-mod pace;
 mod socket;
+mod throttle;
 pub(super) mod visitor;
 
 use std::future::Future;
@@ -33,6 +34,7 @@ use std::io;
 use std::net::TcpListener;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use axum::Router;
 use axum::http::{Version, header};
@@ -56,6 +58,7 @@ use super::Limits;
 use super::door::{Door, Entrance};
 use super::problem::HttpError;
 use super::problem::body::ProblemBody;
+use super::route::Route;
 use crate::runtime;
 use crate::tls::port::PortTls;
 
@@ -187,7 +190,8 @@ async fn serve_connection(
     builder.half_close(true);
     builder.keep_alive(!permit.is_over_limit && *phase_rx.borrow() == ServerPhase::Serving);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
-    let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone() });
+    let is_new_and_plain = AtomicBool::new(thread.tls.is_none());
+    let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone(), is_new_and_plain });
     let service = service_fn(|request| {
         let handling = handle_request(dispatcher, &activity, &guard, policy, request);
         handling.inspect(|_| Entrance::end_request())
@@ -231,7 +235,12 @@ async fn serve_connection(
             }
         }
     };
-    entrance.serve(watching).await;
+    let serving = entrance.serve(watching);
+    if guard.permit.is_over_limit {
+        runtime::timeout(over_limit::SERVE_TIMEOUT, serving).await.ok();
+    } else {
+        serving.await;
+    }
 }
 
 /// Keeps a permit until the connection and its requests have ended. A client therefore cannot
@@ -239,9 +248,23 @@ async fn serve_connection(
 struct ConnectionGuard {
     permit: ConnectionPermit,
     phase_rx: watch::Receiver<ServerPhase>,
+    /// Whether the port has no TLS, and the connection has had no request.
+    is_new_and_plain: AtomicBool,
 }
 
 impl ConnectionGuard {
+    /// Tells the throttle if a paid buyer had to open this connection. With TLS a larger share of
+    /// the crowd would not help such a buyer, who then competes for a handshake.
+    fn note_request(&self, route: Option<Route>) {
+        if !self.is_new_and_plain.load(Relaxed) {
+            return;
+        }
+        self.is_new_and_plain.store(false, Relaxed);
+        if route == Some(Route::ConfirmHold) {
+            self.permit.connections.throttle().note_paid_buyer();
+        }
+    }
+
     /// Waits until the server closes all remaining connections.
     async fn closing(&self) {
         let mut phase_rx = self.phase_rx.clone();

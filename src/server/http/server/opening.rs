@@ -4,8 +4,10 @@
 //! TLS for each would take the whole thread. So while the thread is behind, a connection that
 //! begins with a handshake or a new placement waits at the door as a bare socket.
 
+use std::future::poll_fn;
 use std::io::{self, Read};
-use std::net::TcpStream as BareSocket;
+use std::net::{IpAddr, TcpStream as BareSocket};
+use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -17,15 +19,14 @@ use super::accept::Accepted;
 use super::connections::ConnectionPermit;
 use super::encryption::{TlsPolicy, negotiate};
 use super::over_limit::{self, REJECT_TIMEOUT};
-use super::pace::BACKLOG_WAIT;
+use super::throttle::BACKLOG_WAIT;
 use super::{ServerThread, raw_response};
 use crate::http::door::triage::shed_problem;
-use crate::http::door::{Class, Door, DoorTicket, Entrance};
+use crate::http::door::{BarePlacement, Class, Door, Entrance};
 use crate::runtime::{self, Instant};
-use crate::tls::stream::MaybeTls;
+use crate::shard::time_between;
+use crate::tls::stream::{HANDSHAKE_RECORD, MaybeTls};
 
-/// The first byte of a TLS handshake.
-const HANDSHAKE_RECORD: u8 = 0x16;
 /// The longest placement that is recognised on a bare socket. A longer one waits after its parsing.
 const PLACEMENT_BYTES_MAX: usize = 4_096;
 /// The interval at which a waiting handshake checks whether its client has left.
@@ -43,7 +44,8 @@ pub(super) struct OpenedConnection {
     pub(super) entrance: Entrance,
 }
 
-/// Opens a connection. Returns `None` if it has had its answer.
+/// Opens a connection. Returns `None` if it has had its answer. The throttle learns the time that
+/// was spent on a connection that never got to a request.
 ///
 /// # Errors
 ///
@@ -53,14 +55,33 @@ pub(super) async fn open(
     accepted: Accepted,
     permit: &ConnectionPermit,
 ) -> io::Result<Option<OpenedConnection>> {
+    let mut spent = accepted.cost;
+    let mut opening = pin!(screen_and_negotiate(thread, accepted, permit));
+    let opened = poll_fn(|context| {
+        let began = runtime::now();
+        let polled = opening.as_mut().poll(context);
+        spent += time_between(began, runtime::now());
+        polled
+    })
+    .await;
+    if !matches!(opened, Ok(Some(_))) {
+        permit.connections.throttle().note_waste(spent);
+    }
+    opened
+}
+
+async fn screen_and_negotiate(
+    thread: &ServerThread,
+    accepted: Accepted,
+    permit: &ConnectionPermit,
+) -> io::Result<Option<OpenedConnection>> {
     let mut unread = Vec::new();
     let mut first_pass = None;
     let is_plain = thread.tls.is_none() && !permit.is_over_limit;
-    if is_plain && let Some(ticket) = first_ticket(thread, &accepted, &mut unread)? {
+    if is_plain && let Some(placement) = first_placement(thread, &accepted, &mut unread)? {
         permit.activity.set_waiting(true);
-        first_pass = thread.door.wait(ticket).await;
+        first_pass = placement.wait(&thread.door).await;
         if first_pass.is_none() {
-            thread.door.count_shed(1);
             // The empty send buffer takes the whole response, which shares a packet with the close.
             send(&accepted.socket, &SHED_RESPONSE, SendFlags::MORE | SendFlags::NOSIGNAL)?;
             return Ok(None);
@@ -91,13 +112,13 @@ pub(super) async fn open(
     Ok(Some(OpenedConnection { stream, policy, unread, entrance }))
 }
 
-/// Returns the ticket of a connection that begins with a new placement while the thread is behind.
+/// Returns the new placement with which a connection begins, while the thread is behind.
 /// The bytes that it has read are in `unread`.
-fn first_ticket(
-    thread: &ServerThread,
+fn first_placement<'a>(
+    thread: &'a ServerThread,
     accepted: &Accepted,
     unread: &mut Vec<u8>,
-) -> io::Result<Option<DoorTicket>> {
+) -> io::Result<Option<BarePlacement<'a>>> {
     let Some(state) = thread.dispatcher.state() else { return Ok(None) };
     let approach = thread.door.approach(runtime::now());
     if approach.is_clear && accepted.long_backlog_since.is_none() {
@@ -110,7 +131,7 @@ fn first_ticket(
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(None),
         Err(error) => return Err(error),
     }
-    Ok(state.ticket_of_bare(unread, arrival(accepted, approach.lag)))
+    Ok(state.bare_placement(unread, arrival(accepted, approach.lag)))
 }
 
 /// Estimates when a connection's first request arrived. Its time in a long backlog is unknown, but
@@ -129,7 +150,7 @@ fn arrival(accepted: &Accepted, lag: Duration) -> Instant {
 /// TLS client closes first, which then costs no cryptography.
 async fn wait_for_handshake(
     mut socket: BareSocket,
-    from: std::net::IpAddr,
+    from: IpAddr,
     door: &Door,
 ) -> io::Result<BareSocket> {
     // A record begins with its type, its version and its length.
@@ -144,7 +165,7 @@ async fn wait_for_handshake(
     }
     // A probe cannot be seen before its handshake. It comes from another machine than the crowd,
     // or from another program, whose first record has another length. So it has its own class.
-    let mut turn = std::pin::pin!(door.wait_for_handshake(Class::of((from, header))));
+    let mut turn = pin!(door.wait_for_handshake(Class::of((from, header))));
     loop {
         let has_turn = runtime::timeout(LEAVE_CHECK, turn.as_mut()).await.is_ok();
         if has_closed(&socket) {

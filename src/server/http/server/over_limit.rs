@@ -17,6 +17,9 @@ use crate::tls::stream::MaybeTls;
 
 /// How long a client has for its handshake, and then to read its 503.
 pub(super) const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a connection that is served may last. There are few places above the limit, and the
+/// thread accepts nothing while all are taken.
+pub(super) const SERVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a rejection waits for the request, which decides its form.
 const HEAD_WAIT: Duration = Duration::from_millis(50);
 
