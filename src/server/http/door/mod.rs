@@ -48,15 +48,16 @@ use crate::shard::time_between;
 /// The age of a turn from which new work waits in line. It exceeds the turns of a thousand busy
 /// connections, which therefore pay nothing for the door.
 const TURN_MAX: Duration = Duration::from_millis(25);
-/// The cost of a single request. Each turn starts eight: more would delay the confirms.
+/// The cost of a single request. Each turn starts 16: more would delay the confirms, and fewer
+/// would share the cost of a turn and of a message to the leader among too few.
 const REQUEST_COST: u32 = 4;
-const COST_PER_TURN: i64 = 8 * REQUEST_COST as i64;
+const COST_PER_TURN: i64 = 16 * REQUEST_COST as i64;
 /// The cost of a placement that is refused. It needs no log entry and no confirm, and its true
 /// answer ends its retries. So a turn starts four times as many of a sold-out item.
 const REFUSAL_COST: u32 = 1;
 /// While requests are left in line, only one turn in this many starts a handshake. It costs about
-/// as much as six sales, so handshakes then get a fifth of the thread.
-const TURNS_PER_HANDSHAKE: u32 = 3;
+/// as much as six sales, so handshakes then get a sixth of the thread.
+const TURNS_PER_HANDSHAKE: u32 = 2;
 /// The handshakes that a turn starts if no request is left. With fewer, the connections that are
 /// turned away would take most of the thread after a failover.
 const HANDSHAKES_PER_TURN: u32 = 4;

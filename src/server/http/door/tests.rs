@@ -98,7 +98,7 @@ fn refusals_let_the_next_turn_start_more_and_a_batch_fewer() {
     run(async {
         let door = door();
         let now = runtime::now();
-        let mut crowd = queue(&door, ticket("shop", now), 1_000);
+        let mut crowd = queue(&door, ticket("shop", now), 2_000);
         let mut started = 0;
         for _ in 0..20 {
             door.end_turn(now);
@@ -138,7 +138,7 @@ fn newest_handshake_of_each_class_goes_first_and_four_at_a_time() {
 }
 
 #[test]
-fn handshakes_get_one_turn_in_three_while_requests_wait() {
+fn handshakes_get_one_turn_in_two_while_requests_wait() {
     run(async {
         let door = door();
         let now = runtime::now();
@@ -146,7 +146,7 @@ fn handshakes_get_one_turn_in_three_while_requests_wait() {
         let mut waiting = [(); 9].map(|()| Box::pin(door.wait_for_handshake(Class::of(0)).fuse()));
         let mut started = || waiting.iter_mut().filter_map(|one| one.now_or_never()).count();
         assert_eq!(started(), 0);
-        for _ in 0..9 {
+        for _ in 0..6 {
             door.end_turn(now);
             passes(&mut crowd);
         }

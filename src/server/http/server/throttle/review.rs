@@ -15,11 +15,11 @@ use crate::http::door::figures::DoorReport;
 const WASTE_TO_BEGIN: f64 = 0.33;
 /// The part that may be wasted in a flood. It lets waiting callers replace those who are connected.
 const WASTE_IN_FLOOD: f64 = 0.12;
-/// The same while paid buyers must connect: after the loss of a node, or if callers keep no
+/// The same while many paid buyers must connect, for example because the callers keep no
 /// connections. The kernel cannot tell them from the others, so new sales yield to them.
 const WASTE_FOR_PAID_BUYERS: f64 = 0.4;
 /// The part of the new connections that must begin with a confirm for that.
-const PAID_PART_MIN: f64 = 0.004;
+const PAID_PART_MIN: f64 = 0.03;
 /// The delay at the door below which the threads have room for more callers.
 const DELAY_WITH_ROOM: Duration = Duration::from_millis(400);
 /// The least share that passes. From here a flood ends within eight reviews.
@@ -209,8 +209,8 @@ mod tests {
             let review = Review { paid_part, ..second_with(2_398) };
             review.next_filter(Some(&before)).map(|filter| (filter.share * 1_000.0).round())
         };
-        assert_eq!(share_with(0.001), Some(50.0));
-        assert_eq!(share_with(0.02), Some(125.0));
+        assert_eq!(share_with(0.01), Some(50.0));
+        assert_eq!(share_with(0.2), Some(125.0));
     }
 
     #[test]
