@@ -15,6 +15,7 @@ pub(crate) struct DoorFigures {
     threads: Mutex<Vec<Arc<ThreadGauges>>>,
     shed: AtomicU64,
     overloads: AtomicU64,
+    is_flooded: AtomicBool,
     /// Present while any thread is overloaded.
     overload: Mutex<Option<Overload>>,
 }
@@ -61,6 +62,15 @@ impl DoorFigures {
         ThreadFigures { node: Arc::clone(self), gauges }
     }
 
+    /// Records whether the kernel ignores part of a crowd.
+    pub(crate) fn note_flood(&self, is_flooded: bool) {
+        self.is_flooded.store(is_flooded, Relaxed);
+    }
+
+    pub(crate) fn is_flooded(&self) -> bool {
+        self.is_flooded.load(Relaxed)
+    }
+
     pub(crate) fn report(&self) -> DoorReport {
         let overload = *self.overload.lock();
         let threads = self.threads.lock();
@@ -96,7 +106,8 @@ impl DoorFigures {
             );
         } else if !is_overloaded && let Some(ended) = overload.take() {
             let OverloadReport { lasted, shed } = self.report_of(ended);
-            crate::info!(lasted_ms = millis(lasted), shed, "the overload has ended");
+            // At the level of its start, so that no log shows only that.
+            crate::warn!(lasted_ms = millis(lasted), shed, "the overload has ended");
         }
     }
 }
@@ -113,6 +124,10 @@ impl ThreadFigures {
         if self.gauges.is_overloaded.swap(is_overloaded, Relaxed) != is_overloaded {
             self.node.review(delay);
         }
+    }
+
+    pub(super) fn is_flooded(&self) -> bool {
+        self.node.is_flooded()
     }
 
     pub(super) fn count_shed(&self, requests: u64) {

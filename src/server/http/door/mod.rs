@@ -77,16 +77,24 @@ pub(super) struct DoorTicket {
     cost: u32,
     arrived: Instant,
     deadline: Instant,
+    wait_max: Duration,
 }
 
 impl DoorTicket {
     fn single(kind: WorkKind, tenant: &str, arrived: Instant, deadline: Instant) -> DoorTicket {
-        DoorTicket { class: Class::of((tenant, kind)), kind, cost: REQUEST_COST, arrived, deadline }
+        DoorTicket {
+            class: Class::of((tenant, kind)),
+            kind,
+            cost: REQUEST_COST,
+            arrived,
+            deadline,
+            wait_max: WAIT_MAX,
+        }
     }
 
     /// Returns the longest wait after which an overloaded thread starts the request.
     fn patience(&self) -> Duration {
-        WAIT_MAX.min(time_between(self.arrived, self.deadline) / 2)
+        self.wait_max.min(time_between(self.arrived, self.deadline) / 2)
     }
 }
 
@@ -258,7 +266,8 @@ impl Door {
     fn keeps_connection(&self) -> bool {
         let mut state = self.state.lock();
         state.kept = state.kept.saturating_add(1);
-        state.kept <= KEPT_PER_TURN
+        // In a flood, every retry must come through the throttle.
+        state.kept <= KEPT_PER_TURN && !self.figures.is_flooded()
     }
 
     /// Ends one turn after another. It sleeps while it has nothing to start or to measure.

@@ -192,10 +192,8 @@ impl HttpState {
             failure = failure.for_read();
         }
         // Near the limit, the crowd would evict the idle connections of buyers who are paying.
-        // In a flood, every retry must come through the throttle.
-        let connections = &self.counts.connections;
-        let is_crowded = connections.is_nearly_full(self.limits.connections_max);
-        if is_crowded || connections.is_flooded() || !waiter.door.keeps_connection() {
+        let is_crowded = self.counts.connections.is_nearly_full(self.limits.connections_max);
+        if is_crowded || !waiter.door.keeps_connection() {
             failure = failure.closing();
         }
         Err(failure)

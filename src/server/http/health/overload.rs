@@ -14,7 +14,10 @@ pub(crate) fn alert(state: &HttpState, node: NodeId) -> Option<NodeAlert> {
         "it goes on selling, and confirms go first; further buyers get 503 and retry".to_owned();
     if let Some(share) = state.counts.connections.passing_share() {
         let ignored = 100.0 * (1.0 - share);
-        effect += &format!(". It ignores {ignored:.0} % of its busiest callers' new connections");
+        effect += &format!(
+            ". But it ignores {ignored:.0} % of its busiest callers' new connections, also those \
+             for confirms"
+        );
     }
     Some(warning(
         format!(

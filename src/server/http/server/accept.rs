@@ -99,7 +99,7 @@ impl<'a> PacedListener<'a> {
         self.connections.throttle().note_empty_backlog();
         self.adjust_throttle(began);
         let accepting = self.listener.accept();
-        let (stream, from) = if self.connections.is_flooded() {
+        let (stream, from) = if self.connections.doors().is_flooded() {
             let Ok(accepted) = runtime::timeout(REVIEW_EVERY, accepting).await else {
                 return Ok(None);
             };

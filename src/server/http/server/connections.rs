@@ -70,10 +70,6 @@ impl Connections {
         self.inner.throttle.passing_share()
     }
 
-    pub(crate) fn is_flooded(&self) -> bool {
-        self.passing_share().is_some()
-    }
-
     /// Returns `max`, or the ceiling if that is lower.
     fn limit(&self, max: usize) -> usize {
         let ceiling = self.inner.ceiling.load(Ordering::Relaxed);

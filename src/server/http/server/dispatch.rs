@@ -47,7 +47,7 @@ impl Dispatcher {
     ) -> RunningHandler {
         let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
         let route = direct_route(request.uri().path()).filter(|_| request.method() == Method::POST);
-        guard.note_request(route);
+        guard.note_request(request.uri().path(), route);
         let work = match self.state.as_ref().zip(route) {
             Some((state, route)) => Arc::clone(state).handle(route, request.map(Body::new)),
             None => self.router.clone().call(request).map(|Ok(response)| response).boxed(),

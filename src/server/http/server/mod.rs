@@ -190,8 +190,12 @@ async fn serve_connection(
     builder.half_close(true);
     builder.keep_alive(!permit.is_over_limit && *phase_rx.borrow() == ServerPhase::Serving);
     builder.header_read_timeout(None).max_buf_size(limits.head_bytes_max.max(8_192));
-    let is_new_and_plain = AtomicBool::new(thread.tls.is_none());
-    let guard = Arc::new(ConnectionGuard { permit, phase_rx: phase_rx.clone(), is_new_and_plain });
+    let guard = Arc::new(ConnectionGuard {
+        permit,
+        phase_rx: phase_rx.clone(),
+        has_tls: thread.tls.is_some(),
+        is_new: AtomicBool::new(true),
+    });
     let service = service_fn(|request| {
         let handling = handle_request(dispatcher, &activity, &guard, policy, request);
         handling.inspect(|_| Entrance::end_request())
@@ -248,20 +252,25 @@ async fn serve_connection(
 struct ConnectionGuard {
     permit: ConnectionPermit,
     phase_rx: watch::Receiver<ServerPhase>,
-    /// Whether the port has no TLS, and the connection has had no request.
-    is_new_and_plain: AtomicBool,
+    /// Whether the port has TLS.
+    has_tls: bool,
+    /// Whether the connection has had no request.
+    is_new: AtomicBool,
 }
 
 impl ConnectionGuard {
-    /// Tells the throttle if a paid buyer had to open this connection. With TLS a larger share of
-    /// the crowd would not help such a buyer, who then competes for a handshake.
-    fn note_request(&self, route: Option<Route>) {
-        if !self.is_new_and_plain.load(Relaxed) {
+    /// Tells the throttle if a probe or a paid buyer has opened this connection.
+    fn note_request(&self, path: &str, direct_route: Option<Route>) {
+        if !self.is_new.load(Relaxed) {
             return;
         }
-        self.is_new_and_plain.store(false, Relaxed);
-        if route == Some(Route::ConfirmHold) {
-            self.permit.connections.throttle().note_paid_buyer();
+        self.is_new.store(false, Relaxed);
+        let throttle = self.permit.connections.throttle();
+        if [Route::Livez, Route::Readyz, Route::Metrics].iter().any(|it| it.path() == path) {
+            throttle.note_prober(self.permit.visitor.address());
+        } else if direct_route == Some(Route::ConfirmHold) && !self.has_tls {
+            // With TLS a larger share of the crowd would not help: all compete for a handshake.
+            throttle.note_paid_buyer();
         }
     }
 

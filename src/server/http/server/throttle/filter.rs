@@ -24,6 +24,10 @@ const JUMP_IF_EQUAL: u16 = 0x15;
 const JUMP_IF_GREATER: u16 = 0x25;
 const RETURN: u16 = 0x06;
 
+/// A program returns the number of bytes to keep.
+const KEEP: u32 = u32::MAX;
+const DROP: u32 = 0;
+
 /// The offset of the flags in the TCP header, at which the program's packet begins.
 const TCP_FLAGS: u32 = 13;
 const SYN: u32 = 0x02;
@@ -40,16 +44,17 @@ const IPV6_SOURCE: u32 = IP_HEADER + 8;
 pub(super) enum CrowdAddresses {
     /// At most [`ADDRESSES_MAX`].
     At(Arc<BTreeSet<IpAddr>>),
-    Everybody,
+    /// A crowd at more addresses. The others are those of known probes.
+    AllBut(Arc<BTreeSet<IpAddr>>),
 }
 
-impl FromIterator<IpAddr> for CrowdAddresses {
-    fn from_iter<I: IntoIterator<Item = IpAddr>>(addresses: I) -> CrowdAddresses {
-        let addresses = BTreeSet::from_iter(addresses);
-        if addresses.len() > ADDRESSES_MAX {
-            return CrowdAddresses::Everybody;
-        }
-        CrowdAddresses::At(Arc::new(addresses))
+impl CrowdAddresses {
+    pub(super) fn at(addresses: impl IntoIterator<Item = IpAddr>) -> CrowdAddresses {
+        CrowdAddresses::At(Arc::new(BTreeSet::from_iter(addresses)))
+    }
+
+    pub(super) fn all_but(addresses: impl IntoIterator<Item = IpAddr>) -> CrowdAddresses {
+        CrowdAddresses::AllBut(Arc::new(BTreeSet::from_iter(addresses)))
     }
 }
 
@@ -73,21 +78,21 @@ impl SynFilter {
             step(LOAD_BYTE, TCP_FLAGS),
             step(AND, SYN | ACK),
             SockFilter::new(JUMP_IF_EQUAL, 1, 0, SYN),
-            keep_packet(),
+            step(RETURN, KEEP),
             step(LOAD_WORD, RANDOM),
             SockFilter::new(JUMP_IF_GREATER, 1, 0, passing_max),
-            keep_packet(),
+            step(RETURN, KEEP),
         ];
-        let CrowdAddresses::At(addresses) = &self.crowd else {
-            program.push(drop_packet());
-            return program;
+        let (addresses, if_listed, otherwise) = match &self.crowd {
+            CrowdAddresses::At(addresses) => (addresses, DROP, KEEP),
+            CrowdAddresses::AllBut(addresses) => (addresses, KEEP, DROP),
         };
         program.extend(load_folded_source());
         for address in addresses.iter() {
             program.push(SockFilter::new(JUMP_IF_EQUAL, 0, 1, folded(*address)));
-            program.push(drop_packet());
+            program.push(step(RETURN, if_listed));
         }
-        program.push(keep_packet());
+        program.push(step(RETURN, otherwise));
         program
     }
 }
@@ -124,15 +129,6 @@ fn load_folded_source() -> Vec<SockFilter> {
 
 fn step(operation: u16, operand: u32) -> SockFilter {
     SockFilter::new(operation, 0, 0, operand)
-}
-
-/// A program returns the number of bytes to keep.
-fn keep_packet() -> SockFilter {
-    step(RETURN, u32::MAX)
-}
-
-fn drop_packet() -> SockFilter {
-    step(RETURN, 0)
 }
 
 #[cfg(test)]
@@ -177,17 +173,20 @@ mod tests {
     #[test]
     fn kernel_ignores_only_the_crowd_until_the_filter_goes() {
         let others = (1..ADDRESSES_MAX as u32).map(|bits| Ipv4Addr::from_bits(bits).into());
-        let listener = listen(others.chain([SHOP]).collect(), 0.0);
+        let listener = listen(CrowdAddresses::at(others.chain([SHOP])), 0.0);
         assert!(!passes(&listener, SHOP));
         assert!(passes(&listener, PROBER));
         SockRef::from(&listener).detach_filter().expect("it has one");
         assert!(passes(&listener, SHOP));
-        assert!(!passes(&listen(CrowdAddresses::Everybody, 0.0), PROBER));
+
+        let listener = listen(CrowdAddresses::all_but([PROBER]), 0.0);
+        assert!(!passes(&listener, SHOP));
+        assert!(passes(&listener, PROBER));
     }
 
     #[test]
     fn share_of_the_crowd_passes_and_loses_no_later_packet() {
-        let listener = listen(CrowdAddresses::from_iter([SHOP]), 0.5);
+        let listener = listen(CrowdAddresses::at([SHOP]), 0.5);
         let attempts = (0..60).map(|_| connect(&listener, SHOP, Duration::from_millis(10)));
         let mut passed = Vec::from_iter(attempts.flatten());
         assert!((5..=55).contains(&passed.len()), "{}", passed.len());
@@ -203,7 +202,7 @@ mod tests {
     #[test]
     fn ipv6_caller_is_recognised() {
         let is_ignored_with = |crowd: &str| {
-            let crowd = CrowdAddresses::from_iter([crowd.parse().expect("an address")]);
+            let crowd = CrowdAddresses::at([crowd.parse().expect("an address")]);
             listen_with(IPV6, crowd, 0.0).map(|listener| !passes(&listener, IPV6))
         };
         // A machine without IPv6 has no such callers.

@@ -14,6 +14,7 @@
 mod filter;
 mod review;
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -41,6 +42,8 @@ const WASTES_AVERAGED: u32 = 1_024;
 const WASTE_MAX: Duration = Duration::from_millis(250);
 /// The paid part is taken over about this many reviews. Few paid buyers pass a flood in one.
 const PAID_PARTS_AVERAGED: f64 = 4.0;
+/// The most addresses of probes that are remembered: balancers, kubelets and scrapers.
+const PROBERS_MAX: usize = 64;
 
 /// The throttle of a node's listening socket, which all HTTP threads share.
 #[derive(Debug, Default)]
@@ -60,6 +63,8 @@ struct ThrottleState {
     wastes_counted: u32,
     /// The recent part of the new connections that began with a confirm.
     paid_part: f64,
+    /// The addresses from which probes have come, the latest last.
+    probers: VecDeque<IpAddr>,
     flood: Option<Flood>,
     /// The filter that the kernel has.
     attached: Option<SynFilter>,
@@ -98,6 +103,16 @@ impl SynThrottle {
     pub(super) fn note_paid_buyer(&self) {
         let arrivals = &mut self.0.lock().arrivals;
         arrivals.paid = arrivals.paid.saturating_add(1);
+    }
+
+    /// Notes a connection whose first request is a probe or a scrape.
+    pub(super) fn note_prober(&self, from: IpAddr) {
+        let probers = &mut self.0.lock().probers;
+        probers.retain(|address| *address != from);
+        if probers.len() == PROBERS_MAX {
+            probers.pop_front();
+        }
+        probers.push_back(from);
     }
 
     /// Notes the time spent on a connection that was shed, or whose client has left.
@@ -144,12 +159,23 @@ impl ThrottleState {
             lasted,
             mean_waste: self.mean_waste,
             paid_part: self.paid_part,
+            probers: self.probers.iter().copied().collect(),
             doors: doors.report(),
         };
-        match review.next_filter(self.flood.as_ref().map(|flood| &flood.filter)) {
-            Some(filter) => self.flood = Some(Flood { filter, seen_at: now }),
-            None => self.flood.iter_mut().for_each(|ended| ended.filter.share = 1.0),
+        let filter = review.next_filter(self.flood.as_ref().map(|flood| &flood.filter));
+        doors.note_flood(filter.is_some());
+        let Some(filter) = filter else {
+            self.flood.iter_mut().for_each(|ended| ended.filter.share = 1.0);
+            return;
+        };
+        if self.flood.is_none() && !self.has_warned {
+            crate::warn!(
+                "the node is flooded: it ignores some new connections of its busiest callers, also \
+                 those for confirms. Let the callers keep their connections, or limit them at a \
+                 balancer"
+            );
         }
+        self.flood = Some(Flood { filter, seen_at: now });
     }
 
     fn wanted_filter(&self, now: Instant) -> Option<SynFilter> {
@@ -190,7 +216,7 @@ mod tests {
     }
 
     fn flooded(share: f64, now: Instant) -> SynThrottle {
-        let filter = SynFilter { crowd: CrowdAddresses::from_iter([SHOP]), share };
+        let filter = SynFilter { crowd: CrowdAddresses::at([SHOP]), share };
         let flood = Some(Flood { filter, seen_at: now });
         SynThrottle(Mutex::new(ThrottleState { flood, ..ThrottleState::default() }))
     }
@@ -240,7 +266,7 @@ mod tests {
         let connections = Connections::default();
         let throttle = connections.throttle();
         let serving = async {
-            let filter = SynFilter { crowd: CrowdAddresses::Everybody, share: 0.2 };
+            let filter = SynFilter { crowd: CrowdAddresses::all_but([]), share: 0.2 };
             throttle.0.lock().flood = Some(Flood { filter, seen_at: runtime::now() });
             let has_ended = async {
                 while throttle.0.lock().attached.is_none() {

@@ -3,7 +3,7 @@
 //! The kernel does not say how many attempts it has ignored. So each review scales the last share
 //! by the ratio of the connections that the threads can afford to those that they got.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const WASTE_FOR_PAID_BUYERS: f64 = 0.4;
 /// The part of the new connections that must begin with a confirm for that.
 const PAID_PART_MIN: f64 = 0.03;
 /// The delay at the door below which the threads have room for more callers.
-const DELAY_WITH_ROOM: Duration = Duration::from_millis(400);
+const DELAY_WITH_ROOM: Duration = Duration::from_millis(100);
 /// The least share that passes. From here a flood ends within eight reviews.
 const SHARE_MIN: f64 = 1.0 / 256.0;
 /// The least connections in a second of an address that joins the crowd. Probes make fewer.
@@ -44,7 +44,7 @@ impl NewConnections {
     pub(super) fn add(&mut self, from: IpAddr, is_backlog_long: bool) {
         self.accepted += 1;
         self.had_long_backlog |= is_backlog_long;
-        if self.accepted_from.len() <= ADDRESSES_MAX {
+        if self.accepted_from.len() <= ADDRESSES_MAX || self.accepted_from.contains_key(&from) {
             *self.accepted_from.entry(from).or_default() += 1;
         }
     }
@@ -63,6 +63,8 @@ pub(super) struct Review {
     pub(super) mean_waste: Duration,
     /// The recent part of the new connections that began with a confirm.
     pub(super) paid_part: f64,
+    /// The addresses from which probes have come.
+    pub(super) probers: Vec<IpAddr>,
     pub(super) doors: DoorReport,
 }
 
@@ -115,21 +117,34 @@ impl Review {
     /// Returns the crowd. Nobody leaves it during a flood, because the filter hides how often its
     /// members call.
     fn crowd(&self, before: Option<&SynFilter>) -> CrowdAddresses {
-        let callers = &self.arrivals.accepted_from;
-        if callers.len() > ADDRESSES_MAX {
-            return CrowdAddresses::Everybody;
+        let joining = self.joining();
+        let spare = |address: &IpAddr| !joining.contains(address);
+        let mut members = joining.clone();
+        match before.map(|filter| &filter.crowd) {
+            None => {}
+            Some(CrowdAddresses::At(before)) => members.extend(before.iter()),
+            Some(CrowdAddresses::AllBut(spared)) => {
+                return CrowdAddresses::all_but(spared.iter().copied().filter(spare));
+            }
         }
+        if members.len().max(self.arrivals.accepted_from.len()) <= ADDRESSES_MAX {
+            return CrowdAddresses::at(members);
+        }
+        // A balancer both probes and brings a crowd.
+        CrowdAddresses::all_but(self.probers.iter().copied().filter(|it| !members.contains(it)))
+    }
+
+    /// Returns the addresses that have connected often.
+    fn joining(&self) -> BTreeSet<IpAddr> {
+        // While the filter suffices, it makes every other caller look frequent.
+        if !self.is_too_much() {
+            return BTreeSet::new();
+        }
+        let callers = &self.arrivals.accepted_from;
         let half_of_mean = f64::from(self.arrivals.accepted) / callers.len() as f64 / 2.0;
         let accepted_min = half_of_mean.max(CROWD_RATE_MIN * self.lasted.as_secs_f64());
-        // While the filter suffices, it makes every other caller look frequent.
-        let joins = |accepted: u32| self.is_too_much() && f64::from(accepted) >= accepted_min;
-        let joining = callers.iter().filter(|(_, accepted)| joins(**accepted));
-        let joining = joining.map(|(address, _)| *address);
-        match before.map(|filter| &filter.crowd) {
-            None => joining.collect(),
-            Some(CrowdAddresses::At(members)) => joining.chain(members.iter().copied()).collect(),
-            Some(CrowdAddresses::Everybody) => CrowdAddresses::Everybody,
-        }
+        let frequent = callers.iter().filter(|(_, accepted)| f64::from(**accepted) >= accepted_min);
+        frequent.map(|(address, _)| *address).collect()
     }
 }
 
@@ -157,7 +172,14 @@ mod tests {
             overload: Some(OverloadReport { lasted, shed: 0 }),
             ..DoorReport::default()
         };
-        Review { arrivals, lasted, mean_waste: Duration::from_micros(100), paid_part: 0.0, doors }
+        Review {
+            arrivals,
+            lasted,
+            mean_waste: Duration::from_micros(100),
+            paid_part: 0.0,
+            probers: vec![SHOP, PROBER],
+            doors,
+        }
     }
 
     /// Lets the shop make `attempts` in each of some reviews. Returns how many passed in the last.
@@ -204,7 +226,7 @@ mod tests {
 
     #[test]
     fn more_of_the_crowd_passes_while_paid_buyers_are_in_it() {
-        let before = SynFilter { crowd: CrowdAddresses::from_iter([SHOP]), share: 0.1 };
+        let before = SynFilter { crowd: CrowdAddresses::at([SHOP]), share: 0.1 };
         let share_with = |paid_part| {
             let review = Review { paid_part, ..second_with(2_398) };
             review.next_filter(Some(&before)).map(|filter| (filter.share * 1_000.0).round())
@@ -230,17 +252,17 @@ mod tests {
         quiet.arrivals.had_long_backlog = true;
         let later = quiet.next_filter(Some(&first)).expect("a flood");
         for filter in [first, later] {
-            assert_eq!(filter.crowd, CrowdAddresses::from_iter([SHOP]));
+            assert_eq!(filter.crowd, CrowdAddresses::at([SHOP]));
         }
     }
 
     #[test]
-    fn crowd_at_too_many_addresses_is_everybody() {
+    fn crowd_at_too_many_addresses_is_everybody_who_does_not_only_probe() {
         let mut review = second_with(10_000);
         (0..300).for_each(|bits| review.arrivals.add(Ipv4Addr::from_bits(bits).into(), false));
         assert_eq!(
             review.next_filter(None).map(|filter| filter.crowd),
-            Some(CrowdAddresses::Everybody)
+            Some(CrowdAddresses::all_but([PROBER]))
         );
     }
 }
