@@ -59,17 +59,20 @@ groups:
       # The symptom, whatever its cause: more calls fail than placements get a verdict, or an entry
       # is stuck. A refusal is a verdict. A pause counts only if every node has seen one, because an
       # isolated node refuses while the others sell. `for` exceeds the window, so that one failover
-      # does not fire.
+      # does not fire. If the window has fewer than two samples, the last two count.
       - alert: HoldfastSalesFailing
         expr: |
           sum by (job, shard) (
-            rate(holdfast_unknown_outcomes_total[40s]) + rate(holdfast_shed_total[40s])
-          ) + sum by (job, shard) (rate(holdfast_paused_refusals_total[40s])) * min by (job, shard) (
-            max by (job, instance, shard) (max_over_time(holdfast_shard_paused[40s]))
+            (rate(holdfast_unknown_outcomes_total[40s]) or irate(holdfast_unknown_outcomes_total[150s]))
+            + (rate(holdfast_shed_total[40s]) or irate(holdfast_shed_total[150s]))
+          ) + sum by (job, shard) (
+            (rate(holdfast_paused_refusals_total[40s]) or irate(holdfast_paused_refusals_total[150s]))
+          ) * min by (job, shard) (
+            max by (job, instance, shard) (max_over_time(holdfast_shard_paused[40s]) or holdfast_shard_paused)
           ) > sum by (job, shard) (
-            rate(holdfast_grants_total[40s])
-            + rate(holdfast_replays_total[40s])
-            + sum without (reason) (rate(holdfast_refusals_total[40s]))
+            (rate(holdfast_grants_total[40s]) or irate(holdfast_grants_total[150s]))
+            + (rate(holdfast_replays_total[40s]) or irate(holdfast_replays_total[150s]))
+            + sum without (reason) (rate(holdfast_refusals_total[40s]) or irate(holdfast_refusals_total[150s]))
           )
           or max by (job, shard) (holdfast_shard_commit_wait_seconds) > 10
         for: 1m

@@ -694,6 +694,47 @@ tests:
               summary: Most calls to shard 0 fail, or its entries do not commit.
               runbook_url: docs/reference/alerts.md#sales-failing
 
+  - name: failing calls page at the default interval of a minute, and one failover does not
+    interval: 1m
+    input_series:
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="0",reason="quorum-lost"}
+        values: 0x8
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="0"}
+        values: 0x2 400+400x5
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="0"}
+        values: 0x8
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="0"}
+        values: 0x8
+      - series: holdfast_grants_total{job="holdfast",instance="a",shard="0"}
+        values: 0+400x2 800x5
+      - series: holdfast_replays_total{job="holdfast",instance="a",shard="0"}
+        values: 0x8
+      - series: holdfast_refusals_total{job="holdfast",instance="a",shard="0",reason="sold-out"}
+        values: 0x8
+      - series: holdfast_shard_paused{job="holdfast",instance="a",shard="1",reason="quorum-lost"}
+        values: 0x8
+      - series: holdfast_unknown_outcomes_total{job="holdfast",instance="a",shard="1"}
+        values: 0x2 20x5
+      - series: holdfast_paused_refusals_total{job="holdfast",instance="a",shard="1"}
+        values: 0x8
+      - series: holdfast_shed_total{job="holdfast",instance="a",shard="1"}
+        values: 0x8
+      - series: holdfast_grants_total{job="holdfast",instance="a",shard="1"}
+        values: 0+400x8
+      - series: holdfast_replays_total{job="holdfast",instance="a",shard="1"}
+        values: 0x8
+      - series: holdfast_refusals_total{job="holdfast",instance="a",shard="1",reason="sold-out"}
+        values: 0x8
+    alert_rule_test:
+      - {alertname: HoldfastSalesFailing, eval_time: 3m, exp_alerts: []}
+      - alertname: HoldfastSalesFailing
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, shard: "0"}
+            exp_annotations:
+              summary: Most calls to shard 0 fail, or its entries do not commit.
+              runbook_url: docs/reference/alerts.md#sales-failing
+
   - name: an entry that does not commit pages in a quiet shop
     interval: 1m
     input_series:
