@@ -31,7 +31,7 @@ impl ReadyArgs {
         global.credentials.token_file = None;
         let readyz = if self.any_shard { "/readyz?shards=any" } else { "/readyz" };
         let (path, state) = if self.live { ("/livez", "alive") } else { (readyz, "ready") };
-        let probes = global.url.iter().map(|url| probe(&global, url, path));
+        let probes = global.url.iter().map(|url| probe(&global, url, path, state));
         let mut reasons = Vec::new();
         for reason in join_all(probes).await {
             reasons.extend(reason?);
@@ -44,21 +44,28 @@ impl ReadyArgs {
     }
 }
 
-/// A node answers in plain words, and a gateway with JSON or HTML.
-fn is_foreign(body: &[u8]) -> bool {
-    matches!(body.trim_ascii_start().first(), Some(b'{' | b'<'))
+/// Returns whether a body begins with the line by which a node of any release states `state`.
+fn says(state: &str, body: &[u8]) -> bool {
+    body.split(|byte| *byte == b'\n').next() == Some(state.as_bytes())
 }
 
 /// Returns the reason why a node fails the check, or `None` if it passes.
-async fn probe(global: &GlobalArgs, url: &str, path: &str) -> Result<Option<String>, CliError> {
+async fn probe(
+    global: &GlobalArgs,
+    url: &str,
+    path: &str,
+    state: &str,
+) -> Result<Option<String>, CliError> {
     let reason = match global.client_for(&[url.to_owned()])?.probe(path).await {
-        Ok(response) if response.status.is_success() && !is_foreign(&response.body) => {
+        Ok(response) if response.status.is_success() && says(state, &response.body) => {
             return Ok(None);
         }
         Ok(response) => {
             let text = String::from_utf8_lossy(&response.body);
             let text: String = text.trim().chars().take(REASON_CHARS_MAX).collect();
-            format!("{} {text}", response.status.as_u16())
+            let foreign = " (the answer is not from Holdfast; check the URL and any gateway)";
+            let note = if response.status.is_success() { foreign } else { "" };
+            format!("{} {text}{note}", response.status.as_u16())
         }
         Err(failure) => failure.to_string(),
     };

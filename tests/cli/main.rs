@@ -7,6 +7,7 @@ mod deliveries;
 mod dev;
 mod endings;
 mod floors;
+mod gateways;
 mod hall;
 mod import;
 mod item_kinds;

@@ -18,35 +18,84 @@ pub(super) fn is_own_problem(status: u16, members: &Map<String, Value>) -> bool 
         && text("reason") != Some("unknown-path")
 }
 
-/// Returns whether a 2xx body has the mark of its route. It only searches, as the caller parses.
+/// Returns whether a 2xx body has a mark of its route. It only searches, as the caller parses.
 pub(super) fn is_own_success(request: &ClientRequest, body: &[u8]) -> bool {
-    mark(request).is_none_or(|mark| {
-        str::from_utf8(body).is_ok_and(|it| it.trim_start().starts_with('{') && it.contains(mark))
+    marks(request).is_none_or(|marks| {
+        let has_mark = |text: &str| marks.iter().any(|mark| text.contains(mark));
+        str::from_utf8(body).is_ok_and(|text| text.trim_start().starts_with('{') && has_mark(text))
     })
 }
 
-/// Returns the quoted name of a member that every success has, for the routes of the typed calls.
-fn mark(request: &ClientRequest) -> Option<&'static str> {
-    let mut segments = request.path.strip_prefix("/v1/")?.split('?').next()?.split('/');
+/// Returns the quoted names of members, of which every success has one in every release.
+fn marks(request: &ClientRequest) -> Option<&'static [&'static str]> {
+    let path = request.path.split('?').next()?;
     let is_read = request.method == Method::GET;
+    match path.strip_prefix("/admin/v1/") {
+        Some(rest) => marks_of_operators(rest, is_read),
+        None => marks_of_sellers(path.strip_prefix("/v1/")?, is_read),
+    }
+}
+
+fn marks_of_sellers(path: &str, is_read: bool) -> Option<&'static [&'static str]> {
+    let mut segments = path.split('/');
     Some(match (segments.next()?, segments.next(), segments.next()) {
-        ("holds", None, _) => "\"holds\"",
-        ("orders", None, _) if is_read => "\"orders\"",
+        ("holds", None, _) => &["\"holds\""],
+        ("orders", None, _) if is_read => &["\"orders\""],
         ("holds" | "orders" | "sales", ..) | ("items", _, Some("holds" | "sales")) => {
-            "\"extends_left\""
+            &["\"extends_left\""]
         }
-        ("receipts", ..) => "\"state\"",
-        ("order-book", ..) => "\"hold\"",
-        ("webhooks", None, _) => "\"webhooks\"",
-        ("webhooks", _, None) => "\"name\"",
-        ("events", None, _) => "\"events\"",
-        ("items" | "stock" | "adjustments", None, _) => "\"items\"",
-        ("items", _, Some("adjustments")) if is_read => "\"adjustments\"",
-        ("items", _, Some("movements")) => "\"movements\"",
-        ("items", _, Some("availability")) => "\"available\"",
-        ("items", _, Some("sections")) if segments.next().is_some() => "\"rows\"",
-        ("items", _, Some("sections" | "units")) => "\"sections\"",
-        ("items", _, None | Some("adjustments" | "pause" | "resume" | "close")) => "\"item\"",
+        ("receipts", ..) => &["\"state\""],
+        ("order-book", ..) => &["\"hold\""],
+        ("webhooks", None, _) => &["\"webhooks\""],
+        ("webhooks", _, None) => &["\"name\""],
+        ("events", None, _) => &["\"events\""],
+        ("items" | "stock" | "adjustments", None, _) => &["\"items\""],
+        ("items", _, Some("adjustments")) if is_read => &["\"adjustments\""],
+        ("items", _, Some("movements")) => &["\"movements\""],
+        ("items", _, Some("availability")) => &["\"available\""],
+        ("items", _, Some("sections")) if segments.next().is_some() => &["\"rows\""],
+        ("items", _, Some("sections" | "units")) => &["\"sections\""],
+        ("items", _, None | Some("adjustments" | "pause" | "resume" | "close")) => &["\"item\""],
+        ("items", _, Some("collapse")) => &["\"item\""],
+        ("items", _, Some("audit")) => &["\"conserved\""],
+        ("items", _, Some("draw")) => &["\"commitment\""],
+        ("items", _, Some("layout")) => &["\"revision\"", "\"steps\""],
+        ("items", _, Some("links")) => &["\"stock_id\""],
+        ("items", _, Some("operations")) => &["\"steps\""],
+        ("items", _, Some("transfers")) if is_read => &["\"transfers\""],
+        ("items", _, Some("transfers")) => &["\"accepted\""],
+        ("catalog" | "sold-out", ..) => &["\"items\""],
+        ("sales:check", ..) => &["\"calls\""],
+        ("sales-history", ..) => &["\"minutes\""],
+        ("self", ..) => &["\"scopes\""],
+        _ => return None,
+    })
+}
+
+fn marks_of_operators(path: &str, is_read: bool) -> Option<&'static [&'static str]> {
+    let mut segments = path.split('/');
+    Some(match (segments.next()?, segments.next()) {
+        ("cluster", None) => &["\"failures_tolerated\""],
+        ("cluster", Some("views")) => &["\"views\""],
+        ("nodes", None) if is_read => &["\"operations\""],
+        ("nodes", Some(_)) if segments.next() == Some("address") => &["\"informed\""],
+        ("digest" | "history" | "shards", None) => &["\"shards\""],
+        // A change, or the plan of its dry run.
+        ("cluster" | "nodes" | "shards", _) => &["\"done\"", "\"warnings\""],
+        ("operations", None) => &["\"operations\""],
+        ("operations", Some(_)) => &["\"steps\"", "\"done\""],
+        ("access", None) => &["\"revision\""],
+        ("actions", None) => &["\"actions\""],
+        ("adopt" | "invitation", None) => &["\"log_uuid\""],
+        ("admission" | "begin" | "join", None) => &["\"members\""],
+        ("backup", Some("stored")) => &["\"age_ms\""],
+        ("history", Some(_)) => &["\"forgotten\""],
+        ("limits", None) => &["\"items_per_shard\""],
+        ("tenants" | "tokens", Some(_)) if !is_read => &["\"pending_nodes\""],
+        ("tenants", None) => &["\"tenants\""],
+        ("tenants", Some(_)) => &["\"limits\""],
+        ("tokens", None) if is_read => &["\"tokens\""],
+        ("tokens", None) => &["\"scopes\""],
         _ => return None,
     })
 }
