@@ -698,6 +698,16 @@ async fn a_peer_that_never_welcomes_is_not_waited_for() {
 }
 
 #[tokio::test]
+async fn an_empty_queue_takes_one_call_of_any_length() {
+    let server = server().await;
+    let (_network, link) =
+        link_to(server.address(), PeerLimits { queue_bytes_max: 1, ..patient() });
+    let [first, second] = [1, 2].map(|n| link.send(ECHO, number(n), soon()));
+    first.await.expect("answered");
+    assert_eq!(second.await, Err(PeerError::NotSent("the link's queue is full".to_owned())));
+}
+
+#[tokio::test]
 async fn a_full_queue_sheds_instead_of_growing() {
     let server = server().await;
     let limits = PeerLimits { queue_max: 3, ..patient() };

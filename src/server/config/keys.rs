@@ -179,7 +179,7 @@ keys! {
         advertise: Option<String> = None, Rule::OptionalAuthority;
         /// The largest frame between two nodes; a longer one closes the connection.
         frame_bytes_max: u64 = 4 * MIB, integer(64 * KIB, 64 * MIB);
-        /// The most bytes of log entries in one append message.
+        /// The most bytes of log entries in one append message. More than 4 MiB count as 4 MiB.
         append_bytes_max: u64 = MIB, integer(16 * KIB, 16 * MIB);
         /// The most bytes of pages in one message of a checkpoint transfer.
         chunk_bytes_max: u64 = MIB, integer(16 * KIB, 16 * MIB);

@@ -76,18 +76,27 @@ pub(super) fn maintenance(config: &NodeConfig, own: NodeId) -> MaintenanceConfig
     }
 }
 
+/// Bytes allowed for the framing around a message's entries or pages.
+const FRAME_OVERHEAD: u64 = 64 << 10;
+/// The most entry bytes that a node of any release takes in a message, whatever its settings. No
+/// node's `batch.entry_bytes_max` lets a longer entry into the log.
+const TAKEN_BY_ALL: u64 = 4 << 20;
+/// The most entry or page bytes that the settings of an older node can put into a message.
+const SENT_BY_ANY: u64 = 16 << 20;
+
+/// Returns the most entry bytes that this node sends in one append.
+pub(super) fn append_bytes_max(config: &NodeConfig) -> usize {
+    bytes(config.peer.append_bytes_max.min(TAKEN_BY_ALL))
+}
+
 pub(super) fn peer(config: &NodeConfig) -> PeerLimits {
     let peer = &config.peer;
-    /// Bytes allowed for the framing around a message's entries or pages.
-    const FRAME_OVERHEAD: u64 = 64 << 10;
-    /// The longest entry that any node's `batch.entry_bytes_max` lets into the log.
-    const ENTRY_MAX: u64 = 4 << 20;
     PeerLimits {
         frame_bytes_max: LaneBytes {
             // A lower local limit must not reject the larger messages of other nodes.
-            append: bytes(peer.append_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
+            append: bytes(SENT_BY_ANY + FRAME_OVERHEAD),
             // This lane carries entries too, for a node that has lost its pages.
-            snapshot: bytes(peer.chunk_bytes_max.max(ENTRY_MAX) + FRAME_OVERHEAD),
+            snapshot: bytes(SENT_BY_ANY + FRAME_OVERHEAD),
             forward: bytes(peer.frame_bytes_max),
             ..PeerLimits::default().frame_bytes_max
         },
@@ -126,7 +135,7 @@ mod tests {
         config.peer.chunk_bytes_max = 16 << 10;
         let (limits, usual) = (peer(&config), PeerLimits::default());
         assert_eq!(limits.chunk_bytes_max, 16 << 10);
-        assert_eq!(limits.frame_bytes_max.snapshot, (4 << 20) + (64 << 10));
+        assert_eq!(limits.frame_bytes_max.snapshot, (16 << 20) + (64 << 10));
         assert!(limits.frame_bytes_max.snapshot > usual.frame_bytes_max.snapshot);
     }
 
@@ -135,7 +144,15 @@ mod tests {
         let mut config = NodeConfig::default();
         config.batch.entry_bytes_max = 4 << 10;
         config.peer.append_bytes_max = 16 << 10;
-        assert!(peer(&config).frame_bytes_max.append > 4 << 20);
+        assert!(peer(&config).frame_bytes_max.append > 16 << 20);
+    }
+
+    /// A returning voter refused the appends of such a leader for ever.
+    #[test]
+    fn a_node_that_may_send_large_appends_sends_only_what_every_release_takes() {
+        let mut config = NodeConfig::default();
+        config.peer.append_bytes_max = 8 << 20;
+        assert_eq!(append_bytes_max(&config), 4 << 20);
     }
 
     #[test]

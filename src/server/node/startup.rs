@@ -321,7 +321,7 @@ impl NodeStartup<'_> {
             heartbeat: ms(config.raft.heartbeat_ms),
             election_min: ms(config.raft.election_min_ms),
             election_max: ms(config.raft.election_max_ms),
-            append_bytes_max: usize::try_from(config.peer.append_bytes_max).unwrap_or(1 << 20),
+            append_bytes_max: limits::append_bytes_max(config),
             cut_pages: config.checkpoint.cut_pages,
             chunk_timeout: ms(config.peer.chunk_timeout_ms),
             electable: self.takes_part_at_once(),

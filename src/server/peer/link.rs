@@ -127,9 +127,9 @@ impl Link {
             if queue.closed {
                 return Pending::failed(PeerError::NotSent("the link is closed".to_owned()));
             }
-            if queue.calls.len() >= limits.queue_max
-                || queue.bytes.saturating_add(body.len()) > limits.queue_bytes_max
-            {
+            // An entry of another leader may be longer than this node's whole queue.
+            let lacks_room = queue.bytes.saturating_add(body.len()) > limits.queue_bytes_max;
+            if queue.calls.len() >= limits.queue_max || (lacks_room && !queue.calls.is_empty()) {
                 return Pending::failed(PeerError::NotSent("the link's queue is full".to_owned()));
             }
             queue.bytes += body.len();
