@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_client::CallError;
 use holdfast_server::http::AlertKind;
 
-use super::alert::{StatusAlert, warning};
+use super::alert::{AlertLevel, StatusAlert, warning};
 use super::best_report::{adopt_best_reports, recency};
 use super::discovery::{local_siblings, members_of, poll_members};
 use super::unknown_nodes::{self, NodeReply, address_of, other_known_urls};
@@ -60,6 +60,9 @@ impl ClusterPoll {
         let mut alerts = all_alerts(&cluster, &views, failures);
         for alert in &mut alerts {
             alert.act = global.credentials.secure_advice(&alert.act);
+            if alert.kind == Some(AlertKind::DistantLearner) {
+                alert.severity = AlertLevel::Note;
+            }
         }
         let from_other_member = !is_named(&cluster);
         let serving = named.into_iter().filter(|one| one.view.takes_part()).map(|one| one.at);

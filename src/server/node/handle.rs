@@ -28,7 +28,7 @@ use crate::routing::{HistoryReader, MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::service::{
     Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeProgress, NodeStatus, ReportWriter,
-    SchemaStatus, Service, ShardProgress, Timers, ask_members,
+    SchemaStatus, Service, ShardProgress, Timers, UnresolvedName, ask_members,
 };
 use crate::shard::{Histogram, Reply, Request};
 
@@ -317,7 +317,12 @@ impl NodeApi for NodeHandle {
     fn progress(&self) -> NodeProgress {
         let Some(running) = self.0.running() else { return NodeProgress::default() };
         let shards = running.shards.iter().map(ShardProgress::of).collect();
-        NodeProgress { shards, links: running.fitness.survey() }
+        let unresolved = |member: MemberSpec| {
+            let why = running.network.name_fault(&member.peer_addr)?;
+            Some(UnresolvedName { peer_addr: member.peer_addr, why })
+        };
+        let unresolved = running.service.router.others().into_iter().filter_map(unresolved);
+        NodeProgress { shards, links: running.fitness.survey(), unresolved: unresolved.collect() }
     }
 
     fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {

@@ -100,6 +100,11 @@ impl Network {
         self.inner.transport.has_tls()
     }
 
+    /// Returns why the name in a peer's address does not resolve, if a dial has found that.
+    pub(crate) fn name_fault(&self, addr: &str) -> Option<String> {
+        self.inner.transport.name_fault(addr)
+    }
+
     fn new(
         transport: transport::PeerTransport,
         local: LocalIdentity,

@@ -14,6 +14,14 @@ use crate::shard::leadership::FitnessSurvey;
 pub struct NodeProgress {
     pub(crate) shards: Vec<ShardProgress>,
     pub(crate) links: FitnessSurvey,
+    pub(crate) unresolved: Vec<UnresolvedName>,
+}
+
+/// A member's address that the resolver cannot look up.
+#[derive(Debug, Clone)]
+pub(crate) struct UnresolvedName {
+    pub(crate) peer_addr: String,
+    pub(crate) why: String,
 }
 
 /// One replica's progress.

@@ -32,8 +32,8 @@ pub(crate) struct NodeAlert {
     pub why: String,
     /// The remedy, with a command where possible.
     pub act: String,
-    /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history` or `other`. Older
-    /// nodes omit it; kinds may be added.
+    /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner` or
+    /// `other`. Older nodes omit it; kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -56,6 +56,8 @@ pub enum AlertKind {
     /// A member runs at an address that no majority can record.
     Moved,
     History,
+    /// A slow link to a learner, which delays no sale.
+    DistantLearner,
     #[serde(other)]
     Other,
 }

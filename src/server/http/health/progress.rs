@@ -1,12 +1,12 @@
 //! Findings about a node that runs, but does not keep pace: a replica that is behind, a leader
-//! whose entries do not commit, a starved process, and slow links.
+//! whose entries do not commit, a starved process, slow links, and a failing resolver.
 
 use std::time::Duration;
 
 use holdfast_ledger::NodeId;
 
 use super::alerts::{AlertKind, NodeAlert, broken, warning};
-use crate::service::{NodeProgress, NodeStatus, ShardProgress};
+use crate::service::{NodeProgress, NodeStatus, ShardProgress, UnresolvedName};
 use crate::shard::leadership::SurveyedLink;
 
 /// A commit that takes longer is an outage. It outlasts the slowest disk that still sells.
@@ -24,11 +24,13 @@ pub(super) fn alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAl
     let own = status.node;
     let mut found = Vec::from_iter(progress.shards.iter().filter_map(|it| stall_alert(own, it)));
     found.extend(lag_alert(own, &progress.shards));
+    found.extend(resolver_alert(own, &progress.unresolved));
     if progress.links.is_starved() {
         found.push(starvation_alert(own, progress.links.stands_still));
     } else {
         let heartbeat = Duration::from_millis(status.timers.heartbeat);
-        found.extend(link_alerts(own, &progress.links.links, heartbeat));
+        let is_learner = |node| status.shards.iter().all(|shard| shard.learners.contains(&node));
+        found.extend(link_alerts(own, &progress.links.links, heartbeat, &is_learner));
     }
     found
 }
@@ -59,6 +61,17 @@ fn lag_alert(own: NodeId, shards: &[ShardProgress]) -> Option<NodeAlert> {
     Some(NodeAlert { kind: AlertKind::Behind, ..alert })
 }
 
+fn resolver_alert(own: NodeId, unresolved: &[UnresolvedName]) -> Option<NodeAlert> {
+    let why = &unresolved.first()?.why;
+    let names = Vec::from_iter(unresolved.iter().map(|name| name.peer_addr.as_str())).join(", ");
+    Some(warning(
+        format!("node {own}: its resolver (DNS) finds no address for {names}: {why}"),
+        "the node dials the last addresses that it knew, and forgets them at a restart",
+        "restart no node yet. On its machine, check the name servers of /etc/resolv.conf: getent \
+         hosts NAME. On Kubernetes, a pod that is down has no name",
+    ))
+}
+
 fn starvation_alert(own: NodeId, stands_still: Duration) -> NodeAlert {
     warning(
         format!("node {own}: its process is starved"),
@@ -85,8 +98,19 @@ impl LinkFault {
         link.round_trip.filter(|time| *time > heartbeat).map(LinkFault::Slow)
     }
 
-    fn alert(self, own: NodeId, peers: &str) -> NodeAlert {
+    fn alert(self, own: NodeId, peers: &str, is_of_learner: bool) -> NodeAlert {
         match self {
+            LinkFault::Slow(time) if is_of_learner => {
+                let alert = warning(
+                    format!("node {own}: its network to {peers} is slow"),
+                    format!(
+                        "a round trip takes {} ms; no commit waits for a learner",
+                        time.as_millis()
+                    ),
+                    "raise the [raft] timers before you promote the learner",
+                );
+                NodeAlert { kind: AlertKind::DistantLearner, ..alert }
+            }
             LinkFault::LosesCalls => warning(
                 format!("node {own}: calls between it and {peers} fail"),
                 "one direction is blocked, or large messages are lost while small ones pass",
@@ -104,15 +128,25 @@ impl LinkFault {
 
 /// Names this node if all its links are bad. Otherwise names each bad link whose other end has a
 /// good one: without any, that member names itself.
-fn link_alerts(own: NodeId, links: &[SurveyedLink], heartbeat: Duration) -> Vec<NodeAlert> {
+fn link_alerts(
+    own: NodeId,
+    links: &[SurveyedLink],
+    heartbeat: Duration,
+    is_learner: &dyn Fn(NodeId) -> bool,
+) -> Vec<NodeAlert> {
+    let is_of_learner = |link: &SurveyedLink| is_learner(own) || is_learner(link.peer);
     let fault = |link: &SurveyedLink| LinkFault::of(link, heartbeat);
     let has_good_link = links.iter().any(|link| link.round_trip.is_some() && fault(link).is_none());
     if !has_good_link {
         let worst = links.iter().filter_map(fault).min();
-        return Vec::from_iter(worst.map(|fault| fault.alert(own, "the other nodes")));
+        let are_of_learners = links.iter().filter(|link| fault(link).is_some()).all(is_of_learner);
+        let alert = |fault: LinkFault| fault.alert(own, "the other nodes", are_of_learners);
+        return Vec::from_iter(worst.map(alert));
     }
     let is_peer_well = |link: &&SurveyedLink| link.best_of_peer.is_some_and(|it| it <= heartbeat);
-    let alert = |link: &SurveyedLink| Some(fault(link)?.alert(own, &format!("node {}", link.peer)));
+    let alert = |link: &SurveyedLink| {
+        Some(fault(link)?.alert(own, &format!("node {}", link.peer), is_of_learner(link)))
+    };
     links.iter().filter(is_peer_well).filter_map(alert).collect()
 }
 
@@ -130,7 +164,7 @@ mod tests {
     }
 
     fn symptoms(links: &[SurveyedLink]) -> Vec<String> {
-        let found = link_alerts(NodeId(1), links, Duration::from_millis(50));
+        let found = link_alerts(NodeId(1), links, Duration::from_millis(50), &|_| false);
         found.into_iter().map(|alert| alert.what).collect()
     }
 
@@ -142,6 +176,21 @@ mod tests {
         assert!(symptoms(&[link(2, Some(55), 55), link(3, Some(1), 1)]).is_empty());
         let one = ["node 1: its network to node 2 is slow"];
         assert_eq!(symptoms(&[link(2, Some(55), 1), link(3, Some(1), 1)]), one);
+    }
+
+    #[test]
+    fn slow_link_has_its_own_kind_only_if_one_end_is_a_learner() {
+        let kinds = |learner, links: &[SurveyedLink]| {
+            let is_learner = |node| node == NodeId(learner);
+            let found = link_alerts(NodeId(1), links, Duration::from_millis(50), &is_learner);
+            Vec::from_iter(found.into_iter().map(|alert| alert.kind))
+        };
+        let all_slow = [link(2, Some(70), 1), link(3, Some(70), 1)];
+        assert_eq!(kinds(1, &all_slow), [AlertKind::DistantLearner]);
+        assert_eq!(kinds(2, &all_slow), [AlertKind::Other]);
+        let one_slow = [link(2, Some(70), 1), link(3, Some(1), 1)];
+        assert_eq!(kinds(2, &one_slow), [AlertKind::DistantLearner]);
+        assert_eq!(kinds(3, &one_slow), [AlertKind::Other]);
     }
 
     #[test]

@@ -30,6 +30,11 @@ impl PeerTransport {
     pub(crate) fn has_tls(&self) -> bool {
         false
     }
+
+    /// The simulator has no name server.
+    pub(crate) fn name_fault(&self, _addr: &str) -> Option<String> {
+        None
+    }
 }
 
 /// Connects in one round trip, retrying for as long as a partition lasts. Fails if the address has

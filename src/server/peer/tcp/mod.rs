@@ -1,5 +1,6 @@
 //! TCP sockets for peers. Every connection has `TCP_NODELAY`, keepalive and a user timeout.
 
+mod resolver;
 mod socket;
 
 use std::io;
@@ -10,6 +11,7 @@ use holdfast_ledger::NodeId;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
+use self::resolver::NameResolver;
 pub(super) use self::socket::{Socket, attach, detach};
 use super::limits::PeerLimits;
 use crate::tls::port::{PlainClients, PortTls};
@@ -25,15 +27,21 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct PeerTransport {
     limits: PeerLimits,
     tls: Option<Arc<PortTls>>,
+    resolver: Arc<NameResolver>,
 }
 
 impl PeerTransport {
     pub(super) fn new(limits: &PeerLimits, tls: Option<Arc<PortTls>>) -> PeerTransport {
-        PeerTransport { limits: limits.clone(), tls }
+        PeerTransport { limits: limits.clone(), tls, resolver: Arc::new(NameResolver::of_system()) }
     }
 
     pub(super) fn has_tls(&self) -> bool {
         self.tls.is_some()
+    }
+
+    /// Returns why the name in a peer's address does not resolve.
+    pub(super) fn name_fault(&self, addr: &str) -> Option<String> {
+        self.resolver.fault(addr)
     }
 
     fn configure(&self, stream: TcpStream) -> io::Result<RawSocket> {
@@ -50,15 +58,16 @@ impl PeerTransport {
 /// Connects to a peer with TLS if this node has a certificate. During a change-over it falls back
 /// to plain TCP if the peer hangs up, but not if a certificate is rejected.
 pub(super) async fn dial(transport: &PeerTransport, _to: NodeId, addr: &str) -> io::Result<Socket> {
+    let addresses = transport.resolver.resolve(addr).await?;
     if let Some(tls) = &transport.tls {
-        let stream = transport.configure(TcpStream::connect(addr).await?)?;
+        let stream = transport.configure(TcpStream::connect(&*addresses).await?)?;
         match Socket::dialled(stream, tls).await {
             Err(error)
                 if tls.plain == PlainClients::All && crate::tls::rejection(&error).is_none() => {}
             dialled => return dialled,
         }
     }
-    transport.configure(TcpStream::connect(addr).await?).map(Socket::plain)
+    transport.configure(TcpStream::connect(&*addresses).await?).map(Socket::plain)
 }
 
 pub(super) async fn bind(transport: &PeerTransport, addr: &str) -> io::Result<Acceptor> {
