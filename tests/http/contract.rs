@@ -735,9 +735,12 @@ async fn readyz_for_any_shard_needs_a_sound_node_and_one_ready_shard() {
     let listed = shop.get("/readyz?shards=any").await.text;
     assert_eq!(listed, "ready\n- shard 0: paused (quorum-lost)\n");
     shop.backend.set_status(|status| status.log.disk_full = true);
+    assert_eq!(statuses().await, (503, 200), "a short disk still takes confirms");
+    shop.backend.set_status(|status| status.log.waits_for_room_ms = Some(1));
     assert_eq!(statuses().await, (503, 503), "a fault of the whole node");
     shop.backend.set_status(|status| {
         status.log.disk_full = false;
+        status.log.waits_for_room_ms = None;
         status.shards[1].leader = None;
     });
     assert_eq!(statuses().await, (503, 503), "no shard is ready");

@@ -49,7 +49,8 @@ use view::{NodeView, UnknownNode};
   holdfast status --data-dir /var/lib/holdfast
   watch -n 2 holdfast status
 
-Exits 3 if a shard has no leader, is paused or commits nothing, or if no node of --url is serving.
+Exits 3 if a shard has no leader, is paused, commits nothing or lacks the disk space for new orders,
+or if no node of --url is serving.
 Exits 4 if all shards are serving but something needs attention, such as a node that is catching up,
 a suspended or expiring token, or a tenant whose items are all paused. A finding marked · may be
 intended, and exits 0.
@@ -108,6 +109,7 @@ impl Status {
             findings.extend(restore::notes(&cluster, &views));
             findings.extend(backup::notes(&cluster));
             findings.extend(history::notes(&views));
+            findings.extend(memory::notes(&views));
             findings.extend(of_retention);
             alerts.extend(findings.iter().cloned());
             restore::sort_as_steps(&mut alerts, &cluster, of_shops);
@@ -133,6 +135,7 @@ impl Status {
         if outage.is_empty() {
             let stalls = alerts.iter().filter(|one| one.kind == Some(AlertKind::NoCommit));
             outage.extend(stalls.map(|one| one.what.clone()));
+            outage.extend(shards_without_space(&cluster, &views));
         }
         if !outage.is_empty() {
             return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
@@ -148,6 +151,14 @@ impl Status {
             more => Err(CliError::Attention(format!("{more} problems need attention"))),
         }
     }
+}
+
+/// Describes each shard whose leader takes no new order, because its disk runs short.
+fn shards_without_space(cluster: &NodeView, views: &[NodeView]) -> Vec<String> {
+    let is_short =
+        |node| views.iter().any(|it| it.node == node && it.reports(AlertKind::ShortDisk));
+    let shedding = cluster.shards.iter().filter(|shard| shard.leader.is_some_and(is_short));
+    shedding.map(|shard| format!("shard {} (its leader's disk is full)", shard.shard)).collect()
 }
 
 /// Merges the alerts of all nodes, without duplicates and worst first. Adds one for each member

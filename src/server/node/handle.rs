@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use holdfast_ledger::{
 };
 
 use super::controller::{NodeController, NodePhase};
+use super::health::full_disk::SpaceLimits;
 use super::health::full_disk::free_bytes_min;
 use super::health::log_status::{log_status, sync_seconds};
 use super::limits;
@@ -322,7 +324,14 @@ impl NodeApi for NodeHandle {
             Some(UnresolvedName { peer_addr: member.peer_addr, why })
         };
         let unresolved = running.service.router.others().into_iter().filter_map(unresolved);
-        NodeProgress { shards, links: running.fitness.survey(), unresolved: unresolved.collect() }
+        let holds_ballast = !running.ballast_released.load(Ordering::Relaxed);
+        NodeProgress {
+            shards,
+            links: running.fitness.survey(),
+            unresolved: unresolved.collect(),
+            free_bytes_to_recover: SpaceLimits::of(&self.0.config)
+                .free_bytes_to_recover(holds_ballast),
+        }
     }
 
     fn unrecorded_moves(&self) -> Vec<UnrecordedMove> {

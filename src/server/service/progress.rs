@@ -15,6 +15,8 @@ pub struct NodeProgress {
     pub(crate) shards: Vec<ShardProgress>,
     pub(crate) links: FitnessSurvey,
     pub(crate) unresolved: Vec<UnresolvedName>,
+    /// The free bytes that end a shortage of disk space.
+    pub(crate) free_bytes_to_recover: u64,
 }
 
 /// A member's address that the resolver cannot look up.

@@ -32,8 +32,8 @@ pub(crate) struct NodeAlert {
     pub why: String,
     /// The remedy, with a command where possible.
     pub act: String,
-    /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner` or
-    /// `other`. Older nodes omit it; kinds may be added.
+    /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner`,
+    /// `short-disk` or `other`. Older nodes omit it; kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -58,6 +58,8 @@ pub enum AlertKind {
     History,
     /// A slow link to a learner, which delays no sale.
     DistantLearner,
+    /// The reporting node sheds new holds on the shards that it leads.
+    ShortDisk,
     #[serde(other)]
     Other,
 }
@@ -101,7 +103,7 @@ pub(crate) fn alerts(
              new cluster: holdfast cluster init --shop --nodes URL,URL,URL",
         ));
     }
-    found.extend(disk_alerts(status));
+    found.extend(disk_alerts(status, progress));
     found.extend(clock_alerts(status));
     found.extend(abstention.and_then(|it| abstention_alert(status, progress, it)));
     found.extend(progress::alerts(status, progress));
@@ -140,12 +142,12 @@ pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<NodeAlert> {
     (count > 0).then(|| warning(format!("webhooks have stopped: {count}"), why, act))
 }
 
-fn disk_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
+fn disk_alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
     let (log, own) = (&status.log, status.node);
-    let mib = |bytes: u64| bytes >> 20;
-    let (free, free_min) = (mib(log.disk_free_bytes), mib(log.disk_floor_bytes));
+    let free = log.disk_free_bytes >> 20;
+    let needed = progress.free_bytes_to_recover.max(log.disk_floor_bytes).div_ceil(1 << 20);
     let make_room = format!(
-        "enlarge the disk, or delete files outside {}, until more than {free_min} MiB are free; \
+        "enlarge the disk, or delete files outside {}, until more than {needed} MiB are free; \
          no restart is needed",
         status.data_dir
     );
@@ -163,12 +165,13 @@ fn disk_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
             make_room,
         ));
     } else if log.disk_full {
-        found.push(broken(
+        let alert = broken(
             format!("node {own}: the disk has too little space ({free} MiB free)"),
             "nodes with free space take over its shards and sell. Without such nodes new holds \
              are shed, but confirm, release and extend still work",
             make_room,
-        ));
+        );
+        found.push(NodeAlert { kind: AlertKind::ShortDisk, ..alert });
     } else if log.ballast_released {
         found.push(warning(
             format!("node {own}: the ballast file is missing"),

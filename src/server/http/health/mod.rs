@@ -145,18 +145,22 @@ pub(crate) fn readyz_doc() -> RouteDoc {
 /// Returns the reasons why a node is not ready; empty if it is ready.
 pub(crate) fn reasons(status: &NodeStatus, progress: &NodeProgress) -> Vec<String> {
     let mut reasons = node_reasons(status);
+    if status.log.disk_full && status.log.waits_for_room_ms.is_none() {
+        reasons.push("the disk is full: new holds are shed".to_owned());
+    }
     reasons.extend(status.shards.iter().flat_map(|shard| shard_reasons(shard, progress)));
     reasons.extend(progress::reasons(progress));
     reasons
 }
 
-/// Returns whether the node itself and at least one of its shards are ready.
+/// Returns whether the node can confirm an order on at least one shard. A disk that only runs
+/// short does not count: equal disks do so together, and paid buyers must still reach a node.
 fn serves_any_shard(status: &NodeStatus, progress: &NodeProgress) -> bool {
     node_reasons(status).is_empty()
         && status.shards.iter().any(|shard| shard_reasons(shard, progress).is_empty())
 }
 
-/// Returns the reasons that concern all shards of the node.
+/// Returns the reasons that stop every call at the node.
 fn node_reasons(status: &NodeStatus) -> Vec<String> {
     let mut reasons = Vec::new();
     if let Some(why) = &status.stopped {
@@ -176,8 +180,6 @@ fn node_reasons(status: &NodeStatus) -> Vec<String> {
             "the disk is full: the log waits for room; the node resumes when space is free"
                 .to_owned(),
         );
-    } else if status.log.disk_full {
-        reasons.push("the disk is full: new holds are shed".to_owned());
     }
     if status.stopped.is_none() && (status.cluster_id.is_none() || status.shards.is_empty()) {
         reasons.push(not_serving_detail(status));

@@ -33,10 +33,28 @@ enum DiskSpace {
 }
 
 /// The thresholds of the disk watch.
-pub(super) struct SpaceLimits {
+pub(crate) struct SpaceLimits {
     /// The free bytes below which placements are shed.
-    pub(super) free_bytes_min: u64,
-    pub(super) ballast_bytes: u64,
+    free_bytes_min: u64,
+    ballast_bytes: u64,
+}
+
+impl SpaceLimits {
+    pub(crate) fn of(config: &NodeConfig) -> SpaceLimits {
+        SpaceLimits {
+            free_bytes_min: free_bytes_min(config),
+            ballast_bytes: config.log.ballast_bytes,
+        }
+    }
+
+    /// Returns the free bytes from which a full disk takes placements again.
+    pub(crate) fn free_bytes_to_recover(&self, holds_ballast: bool) -> u64 {
+        let ballast = if holds_ballast { 0 } else { self.ballast_bytes };
+        // Recovery needs a quarter more than the minimum, to prevent flapping.
+        let enough = self.free_bytes_min.saturating_add(self.free_bytes_min / 4);
+        // The ballast is restored only if twice its size is free.
+        enough.saturating_add(ballast.saturating_mul(2))
+    }
 }
 
 /// Returns the ballast: a file that reserves the space for checkpoints on a full disk.
@@ -89,12 +107,7 @@ pub(super) async fn watch_space(running: Weak<RunningNode>, limits: SpaceLimits)
 
 /// Classifies `free` bytes, given whether the disk was full and whether the ballast exists.
 fn classify_space(free: u64, full: bool, holds_ballast: bool, limits: &SpaceLimits) -> DiskSpace {
-    let ballast = if holds_ballast { 0 } else { limits.ballast_bytes };
-    // Recovery needs a quarter more than the minimum, to prevent flapping.
-    let enough = limits.free_bytes_min.saturating_add(limits.free_bytes_min / 4);
-    // The ballast is restored only if twice its size is free.
-    let back = enough.saturating_add(ballast.saturating_mul(2));
-    match (free < limits.free_bytes_min, free >= back) {
+    match (free < limits.free_bytes_min, free >= limits.free_bytes_to_recover(holds_ballast)) {
         (true, _) => DiskSpace::Full,
         (false, true) if full || !holds_ballast => DiskSpace::Recovered,
         (false, true | false) => DiskSpace::Enough,

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
-use super::full_disk::{SpaceLimits, free_bytes_min, watch_space};
+use super::full_disk::{SpaceLimits, watch_space};
 use super::links::watch_links;
 use crate::config::NodeConfig;
 use crate::node::controller::{NodeController, StopReason};
@@ -115,10 +115,7 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
         (&running.main_thread, &controller.config, Arc::downgrade(running));
     let health = watch_health(Arc::downgrade(controller), live.clone(), config.clone());
     main_thread(Box::pin(vital::task("the health watch", health)));
-    let space = SpaceLimits {
-        free_bytes_min: free_bytes_min(config),
-        ballast_bytes: config.log.ballast_bytes,
-    };
+    let space = SpaceLimits::of(config);
     main_thread(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
     let links = watch_links(live.clone(), ms(config.raft.lease_ms()));
     main_thread(Box::pin(vital::task("the link watch", links)));
