@@ -99,7 +99,7 @@ impl<'a> PacedListener<'a> {
         self.connections.throttle().note_empty_backlog();
         self.adjust_throttle(began);
         let accepting = self.listener.accept();
-        let (stream, from) = if self.connections.doors().is_flooded() {
+        let (stream, from) = if self.connections.passing_share().is_some() {
             let Ok(accepted) = runtime::timeout(REVIEW_EVERY, accepting).await else {
                 return Ok(None);
             };
@@ -121,7 +121,7 @@ impl<'a> PacedListener<'a> {
 
     fn adjust_throttle(&self, now: Instant) {
         let listener = SockRef::from(&self.listener);
-        self.connections.throttle().adjust(&listener, self.connections.doors(), now);
+        self.connections.throttle().adjust(&listener, self.connections, now);
     }
 }
 

@@ -24,7 +24,7 @@ use socket2::SockRef;
 
 use self::filter::SynFilter;
 use self::review::{NewConnections, Review};
-use crate::http::door::figures::DoorFigures;
+use super::connections::Connections;
 use crate::runtime::Instant;
 use crate::shard::time_between;
 
@@ -126,9 +126,9 @@ impl SynThrottle {
 
     /// Adjusts the filter of `listener`. Call it after each look at the backlog, and in a flood at
     /// least every [`REVIEW_EVERY`].
-    pub(super) fn adjust(&self, listener: &SockRef<'_>, doors: &DoorFigures, now: Instant) {
+    pub(super) fn adjust(&self, listener: &SockRef<'_>, connections: &Connections, now: Instant) {
         let mut state = self.0.lock();
-        state.review_if_due(doors, now);
+        state.review_if_due(connections, now);
         let wanted = state.wanted_filter(now);
         if wanted == state.attached {
             return;
@@ -145,7 +145,7 @@ impl SynThrottle {
 }
 
 impl ThrottleState {
-    fn review_if_due(&mut self, doors: &DoorFigures, now: Instant) {
+    fn review_if_due(&mut self, connections: &Connections, now: Instant) {
         let lasted = time_between(*self.reviewed_at.get_or_insert(now), now);
         if lasted < REVIEW_EVERY {
             return;
@@ -160,10 +160,11 @@ impl ThrottleState {
             mean_waste: self.mean_waste,
             paid_part: self.paid_part,
             probers: self.probers.iter().copied().collect(),
-            doors: doors.report(),
+            open: connections.open(),
+            doors: connections.doors().report(),
         };
         let filter = review.next_filter(self.flood.as_ref().map(|flood| &flood.filter));
-        doors.note_flood(filter.is_some());
+        connections.doors().note_flood(filter.is_some());
         let Some(filter) = filter else {
             self.flood.iter_mut().for_each(|ended| ended.filter.share = 1.0);
             return;
@@ -205,7 +206,7 @@ mod tests {
 
     use super::filter::CrowdAddresses;
     use super::*;
-    use crate::http::{Connections, Limits, serve};
+    use crate::http::{Limits, serve};
     use crate::raft::fixtures::run;
     use crate::runtime;
 
@@ -224,7 +225,7 @@ mod tests {
     /// Returns the share that the kernel should let through, if it needs a filter.
     fn share_at(throttle: &SynThrottle, now: Instant) -> Option<f64> {
         let mut state = throttle.0.lock();
-        state.review_if_due(&DoorFigures::default(), now);
+        state.review_if_due(&Connections::default(), now);
         state.wanted_filter(now).map(|filter| filter.share)
     }
 

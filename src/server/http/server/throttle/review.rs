@@ -22,6 +22,9 @@ const WASTE_FOR_PAID_BUYERS: f64 = 0.4;
 const PAID_PART_MIN: f64 = 0.03;
 /// The delay at the door below which the threads have room for more callers.
 const DELAY_WITH_ROOM: Duration = Duration::from_millis(100);
+/// The open connections without which no flood begins. Fewer callers limit their own attempts, and
+/// their backlog stands only because large orders make the turns long.
+const CONNECTIONS_MIN: usize = 800;
 /// The least share that passes. From here a flood ends within eight reviews.
 const SHARE_MIN: f64 = 1.0 / 256.0;
 /// The least connections in a second of an address that joins the crowd. Probes make fewer.
@@ -65,6 +68,8 @@ pub(super) struct Review {
     pub(super) paid_part: f64,
     /// The addresses from which probes have come.
     pub(super) probers: Vec<IpAddr>,
+    /// The open connections.
+    pub(super) open: usize,
     pub(super) doors: DoorReport,
 }
 
@@ -73,7 +78,8 @@ impl Review {
     /// its flood has just ended.
     pub(super) fn next_filter(&self, before: Option<&SynFilter>) -> Option<SynFilter> {
         let share_before = before.map_or(1.0, |filter| filter.share);
-        let has_crowd = self.doors.overload.is_some() || before.is_some();
+        let is_under_rush = self.doors.overload.is_some() && self.open >= CONNECTIONS_MIN;
+        let has_crowd = is_under_rush || before.is_some();
         if share_before >= 1.0 && !(has_crowd && self.is_too_much()) {
             return None;
         }
@@ -178,6 +184,7 @@ mod tests {
             mean_waste: Duration::from_micros(100),
             paid_part: 0.0,
             probers: vec![SHOP, PROBER],
+            open: 5_000,
             doors,
         }
     }
@@ -211,6 +218,11 @@ mod tests {
         review.arrivals.had_long_backlog = true;
         review.doors.overload = None;
         assert_eq!(review.next_filter(None), None);
+    }
+
+    #[test]
+    fn few_callers_are_no_flood() {
+        assert_eq!(Review { open: 300, ..second_with(10_000) }.next_filter(None), None);
     }
 
     #[test]
