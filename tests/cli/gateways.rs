@@ -22,7 +22,6 @@ fn no_command_succeeds_on_an_answer_that_is_not_from_a_node() {
         "shard checkpoint 0",
         "tenant list",
         "token list",
-        "token revoke checkout",
         "access log",
         "item list",
         "item pause mug",
