@@ -12,12 +12,12 @@ use socket2::SockRef;
 use tokio::net::TcpListener;
 
 use super::connections::Connections;
-use super::throttle::REVIEW_EVERY;
+use super::throttle::{FEW_CONNECTIONS, REVIEW_EVERY};
 use crate::http::door::Door;
 use crate::runtime::{self, Instant};
 use crate::shard::time_between;
 
-/// The connections that one turn accepts. An idle thread has very short turns.
+/// The connections that one turn accepts of a crowd. An idle thread has very short turns.
 const ACCEPTS_PER_TURN: u32 = 64;
 /// The pause after a system-wide `accept` error, such as running out of file descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
@@ -67,7 +67,7 @@ impl<'a> PacedListener<'a> {
     }
 
     pub(super) async fn accept(&mut self) -> Accepted {
-        if self.accepted >= ACCEPTS_PER_TURN {
+        if self.accepted >= ACCEPTS_PER_TURN && self.has_crowd() {
             self.door.next_turn().await;
             self.accepted = 0;
         }
@@ -86,6 +86,10 @@ impl<'a> PacedListener<'a> {
                 }
             }
         }
+    }
+
+    fn has_crowd(&self) -> bool {
+        self.connections.open() >= FEW_CONNECTIONS || self.connections.doors().is_flooded()
     }
 
     /// Returns the next connection, or `None` if a flood is due for its review.
@@ -112,7 +116,7 @@ impl<'a> PacedListener<'a> {
     }
 
     fn note(&mut self, accepted: Accepted) -> Accepted {
-        self.accepted += 1;
+        self.accepted = self.accepted.saturating_add(1);
         let throttle = self.connections.throttle();
         let long_backlog_since = throttle.note_accept(accepted.from.ip(), accepted.at);
         self.adjust_throttle(accepted.at);

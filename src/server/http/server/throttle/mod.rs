@@ -28,6 +28,9 @@ use super::connections::Connections;
 use crate::runtime::Instant;
 use crate::shard::time_between;
 
+/// Fewer callers than this limit their own attempts. They are all accepted at once, and begin no
+/// flood, even if their large orders make the turns long.
+pub(super) const FEW_CONNECTIONS: usize = 800;
 /// A backlog that has not been empty for this time is long.
 pub(super) const BACKLOG_WAIT: Duration = Duration::from_millis(300);
 /// The time after which a backlog that is not empty shuts the crowd out, until it is.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::FEW_CONNECTIONS;
 use super::filter::{ADDRESSES_MAX, CrowdAddresses, SynFilter};
 use crate::http::door::figures::DoorReport;
 
@@ -22,9 +23,6 @@ const WASTE_FOR_PAID_BUYERS: f64 = 0.4;
 const PAID_PART_MIN: f64 = 0.03;
 /// The delay at the door below which the threads have room for more callers.
 const DELAY_WITH_ROOM: Duration = Duration::from_millis(100);
-/// The open connections without which no flood begins. Fewer callers limit their own attempts, and
-/// their backlog stands only because large orders make the turns long.
-const CONNECTIONS_MIN: usize = 800;
 /// The least share that passes. From here a flood ends within eight reviews.
 const SHARE_MIN: f64 = 1.0 / 256.0;
 /// The least connections in a second of an address that joins the crowd. Probes make fewer.
@@ -78,8 +76,8 @@ impl Review {
     /// its flood has just ended.
     pub(super) fn next_filter(&self, before: Option<&SynFilter>) -> Option<SynFilter> {
         let share_before = before.map_or(1.0, |filter| filter.share);
-        let is_under_rush = self.doors.overload.is_some() && self.open >= CONNECTIONS_MIN;
-        let has_crowd = is_under_rush || before.is_some();
+        let are_many = self.open >= FEW_CONNECTIONS || self.arrivals.had_long_backlog;
+        let has_crowd = (are_many && self.doors.overload.is_some()) || before.is_some();
         if share_before >= 1.0 && !(has_crowd && self.is_too_much()) {
             return None;
         }
@@ -223,6 +221,14 @@ mod tests {
     #[test]
     fn few_callers_are_no_flood() {
         assert_eq!(Review { open: 300, ..second_with(10_000) }.next_filter(None), None);
+    }
+
+    /// Nodes that shed quickly had few open connections, and left their backlog full for good.
+    #[test]
+    fn crowd_in_the_backlog_is_a_flood_although_few_connections_are_open() {
+        let mut review = Review { open: 300, ..second_with(2_000) };
+        review.arrivals.had_long_backlog = true;
+        assert!(review.next_filter(None).is_some());
     }
 
     #[test]
