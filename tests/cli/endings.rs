@@ -66,7 +66,8 @@ fn survey_that_fails_is_reported_and_does_not_prevent_closing() {
 
 #[test]
 fn change_that_a_shard_lacks_is_no_success() {
-    let stored = |status| answer(status, r#"{"item":"x","revision":1,"state":"paused"}"#);
+    let stored =
+        |status| answer(status, r#"{"item":"x","revision":1,"state":"paused","accepted":0}"#);
     let transfer = "item transfer x --from 0 --to 1 --quantity 1";
     for line in ["item pause x", "item resume x", "item set x --ttl-ms 5000", transfer] {
         let lagging = Scripted::start((0..99).map(|_| stored(202)).collect());
@@ -97,7 +98,8 @@ fn output_on_a_full_disk_is_no_success() {
     let url = shop();
     run(&url, "item create x --total 9", 0);
     sell(&url, "x", 1);
-    let tokens = Scripted::start(vec![answer(201, r#"{"id":"t1","token":"secret"}"#)]).url();
+    let tokens =
+        Scripted::start(vec![answer(201, r#"{"id":"t1","scopes":[],"token":"secret"}"#)]).url();
     for (url, line, advice) in [
         (&url, "hold list x --json", "output is lost"),
         (&url, "hold place x", "output is lost"),

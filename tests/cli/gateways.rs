@@ -34,9 +34,9 @@ fn no_command_succeeds_on_an_answer_that_is_not_from_a_node() {
             let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast"));
             command.env("HOLDFAST_URL", gateway.url()).args(line.split(' '));
             let output = command.output().expect("the binary runs");
-            let said = String::from_utf8_lossy(&output.stderr);
+            let reply = String::from_utf8_lossy(&output.stderr);
             assert!(!output.status.success(), "`{line}` takes {body:?}");
-            assert!(said.contains("not from Holdfast"), "`{line}` on {body:?}: {said}");
+            assert!(reply.contains("not from Holdfast"), "`{line}` on {body:?}: {reply}");
         }
     }
 }

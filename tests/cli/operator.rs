@@ -112,7 +112,8 @@ fn removing_a_webhook_asks_only_if_it_is_behind() {
 
 #[test]
 fn output_of_a_failed_command_is_no_value_for_a_draw() {
-    let server = Scripted::start((0..3).map(|_| json(200, r#"{"value":"v"}"#)).collect());
+    let server =
+        Scripted::start((0..3).map(|_| json(200, r#"{"commitment":"c","value":"v"}"#)).collect());
     let draw = |flags: &[&str]| holdfast(&server.url(), &[&["item", "draw", "x"], flags].concat());
     for (value, cause) in [
         ("null", "missing value"),

@@ -104,7 +104,7 @@ fn item_counts_as_resumed_only_when_it_is_open_on_all_shards() {
     let (open, broken) =
         (r#"{"item":"x","state":"open"}"#, r#"{"item":"x","paused_reason":"invariant"}"#);
     for (answers, code) in [([(202, open), (200, open)], 0), ([(202, broken), (200, broken)], 1)] {
-        let steps = [(200, open)].into_iter().chain(answers);
+        let steps = [(200, r#"{"tenant":"default"}"#)].into_iter().chain(answers);
         let node = Scripted::start(steps.map(|(code, body)| scripted::json(code, body)).collect());
         resume(&node.url(), "", "item\na", code);
         assert_eq!(node.got().len(), 3);

@@ -465,7 +465,7 @@ fn cluster_init_adopts_all_before_any_begins() {
     let ready = r#"{"cluster_id":"c","nodes":[],"shards":[{"shard":0,"leader":1}]}"#;
     let writes = |active: u8| {
         let reads = r#"{"oldest":1,"newest":2}"#;
-        json(200, &format!(r#"{{"schema":{{"active":{active},"reads":{reads}}}}}"#))
+        json(200, &format!(r#"{{"nodes":[],"schema":{{"active":{active},"reads":{reads}}}}}"#))
     };
     let node = |n: u8, after: Vec<Step>| {
         let mut script = vec![

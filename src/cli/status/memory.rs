@@ -46,7 +46,7 @@ pub(super) fn notes(views: &[NodeView]) -> Vec<StatusAlert> {
         as_note(warning(
             &format!("node {}: its memory runs short: {}", memory.view.node, memory.text()),
             "the kernel kills a node at its limit, and all nodes fill alike",
-            "raise the limit, and restart one node at a time; docs/operating/sizing.md has the need",
+            "raise the limit, and restart one node at a time: docs/operating/sizing.md",
         ))
     };
     let all = views.iter().filter_map(NodeMemory::of);

@@ -67,7 +67,7 @@ fn marks_of_sellers(path: &str, is_read: bool) -> Option<&'static [&'static str]
         ("catalog" | "sold-out", ..) => &["\"items\""],
         ("sales:check", ..) => &["\"calls\""],
         ("sales-history", ..) => &["\"minutes\""],
-        ("self", ..) => &["\"scopes\""],
+        ("self", ..) => &["\"tenant\""],
         _ => return None,
     })
 }
@@ -75,7 +75,7 @@ fn marks_of_sellers(path: &str, is_read: bool) -> Option<&'static [&'static str]
 fn marks_of_operators(path: &str, is_read: bool) -> Option<&'static [&'static str]> {
     let mut segments = path.split('/');
     Some(match (segments.next()?, segments.next()) {
-        ("cluster", None) => &["\"failures_tolerated\""],
+        ("cluster", None) => &["\"nodes\"", "\"shards\""],
         ("cluster", Some("views")) => &["\"views\""],
         ("nodes", None) if is_read => &["\"operations\""],
         ("nodes", Some(_)) if segments.next() == Some("address") => &["\"informed\""],

@@ -138,14 +138,15 @@ mod tests {
     use super::*;
 
     const NAME: &str = "n2:7201";
+    const ANSWERS_MAX: usize = 3;
 
     fn at(last_byte: u8) -> Vec<SocketAddr> {
         vec![SocketAddr::from(([192, 0, 2, last_byte], 7201))]
     }
 
     /// Returns a resolver whose lookups wait for the answers in the channel.
-    fn resolver() -> (NameResolver, mpsc::Sender<io::Result<Vec<SocketAddr>>>) {
-        let (answer, answers) = mpsc::channel();
+    fn resolver() -> (NameResolver, mpsc::SyncSender<io::Result<Vec<SocketAddr>>>) {
+        let (answer, answers) = mpsc::sync_channel(ANSWERS_MAX);
         let answers = Mutex::new(answers);
         let lookup = move |_: &str| answers.lock().expect("no panic").recv().unwrap_or(Ok(vec![]));
         (NameResolver::with(Arc::new(lookup)), answer)
