@@ -11,8 +11,9 @@ use tokio::task::JoinSet;
 
 use crate::harness::{Answer, Caller, Fleet, Plan, SOON, holdfast, wait_for};
 
-/// Few callers overload a node, because each order has the most lines.
-const CALLERS: usize = 300;
+/// Few callers overload a node, because each order has the most lines. With fewer, a quick machine
+/// serves nearly all within half of their deadline.
+const CALLERS: usize = 400;
 const LINES: usize = 100;
 const DEADLINE: Duration = Duration::from_secs(1);
 /// The orders that are placed before the rush, and paid during it.
