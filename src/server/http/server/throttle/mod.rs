@@ -281,7 +281,8 @@ mod tests {
                 }
             };
             let listener = listener.try_clone().expect("a descriptor");
-            let (router, limits) = (axum::Router::new(), Limits::default());
+            let router = axum::Router::new();
+            let limits = Limits::default();
             let serving = serve(listener, router, limits, connections.clone(), has_ended);
             runtime::timeout(ms(30_000), serving).await
         };

@@ -14,7 +14,7 @@ use crate::http::door::figures::DoorReport;
 /// The part of the threads' time whose waste begins a flood. Below it, more than half of the
 /// capacity is sold although everybody gets an answer.
 const WASTE_TO_BEGIN: f64 = 0.33;
-/// The part that may be wasted in a flood. It lets waiting callers replace those who are connected.
+/// The part that may be wasted in a flood. It keeps callers at hand for any place that frees up.
 const WASTE_IN_FLOOD: f64 = 0.12;
 /// The same while many paid buyers must connect, for example because the callers keep no
 /// connections. The kernel cannot tell them from the others, so new sales yield to them.
