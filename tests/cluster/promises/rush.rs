@@ -96,6 +96,24 @@ async fn pay(fleet: &Fleet, key: &str) {
     assert_eq!(sold.text_of("state"), "sold");
 }
 
+/// Sends repeats beside new orders, until a repeat that waited like those would have been shed.
+async fn expect_repeat_to_go_first(fleet: &Fleet) {
+    let mut attempts = 0..;
+    let mut shed = 0;
+    wait_for("new orders are shed beside the repeats", SOON, async || {
+        let key = format!("beside-{:?}", attempts.next());
+        let body = order(&key, 1);
+        let mut caller = fleet.caller(1);
+        let new = caller.post_within("/v1/orders", &key, &body, DEADLINE);
+        let known = order("unpaid", 1);
+        let repeat = insist(fleet, "/v1/orders", &[("Idempotency-Key", "unpaid")], &known);
+        let (new, _) = tokio::join!(new, repeat);
+        shed += usize::from(is_shed_at_door(&new.expect("an answer").body));
+        if shed >= 3 { Ok(()) } else { Err(format!("{shed} were shed")) }
+    })
+    .await;
+}
+
 /// A batch loses its new order, and keeps the repeat beside it.
 async fn expect_batch_to_be_divided(fleet: &Fleet) {
     let mut attempts = 0..;
@@ -150,7 +168,7 @@ async fn rush_is_shed_while_paid_orders_are_confirmed_and_the_node_recovers() {
     .await;
     let granted_before = crowd.granted.load(Relaxed);
     join_all(holders.iter().map(|key| pay(&fleet, key))).await;
-    expect_batch_to_be_divided(&fleet).await;
+    tokio::join!(expect_repeat_to_go_first(&fleet), expect_batch_to_be_divided(&fleet));
     let refused = refused_after_waiting(&fleet).await;
     assert_eq!(fleet.caller(1).get("/readyz").await.expect("an answer").status, 200);
     let url = fleet.url(1);
