@@ -41,6 +41,24 @@ async fn idle_connections_keep_out_neither_a_confirm_nor_a_probe_nor_a_new_order
     assert_eq!(idle[31].get("/livez").await.expect("the newest stays").status, 200);
 }
 
+/// The places above the limit are few, and the node accepts nothing while all are taken.
+#[tokio::test]
+async fn unfinished_confirm_above_the_limit_loses_its_connection() {
+    let plan = Plan::new(1, 1).calm().set("http.connections_max", 16);
+    let fleet = Fleet::start(plan.set("http.body_timeout_ms", 600_000)).await;
+    let head = "POST /v1/orders/o/confirm HTTP/1.1\r\nhost: localhost\r\nidempotency-key: k\r\n\
+                content-type: application/json\r\ncontent-length: 2\r\n\r\n";
+    let mut callers = JoinSet::new();
+    for _ in 0..17 {
+        let mut stream = TcpStream::connect(fleet.http(1)).await.expect("it listens");
+        stream.write_all(head.as_bytes()).await.expect("the buffer has room");
+        callers.spawn(async move { stream.read_u8().await });
+    }
+    let first = timeout(SOON, callers.join_next()).await.expect("a connection ends");
+    assert!(first.expect("a caller").expect("it does not panic").is_err(), "it got an answer");
+    assert!(callers.try_join_next().is_none(), "the connections within the limit stay");
+}
+
 #[tokio::test]
 async fn client_that_has_closed_gets_no_handshake_but_a_plain_one_gets_its_answer() {
     let mut fleet = Fleet::prepare(Plan::new(1, 1).calm());
