@@ -55,8 +55,9 @@ fn marks_of_sellers(path: &str, is_read: bool) -> Option<&'static [&'static str]
         ("items", _, Some("availability")) => &["\"available\""],
         ("items", _, Some("sections")) if segments.next().is_some() => &["\"rows\""],
         ("items", _, Some("sections" | "units")) => &["\"sections\""],
-        ("items", _, None | Some("adjustments" | "pause" | "resume" | "close")) => &["\"item\""],
-        ("items", _, Some("collapse")) => &["\"item\""],
+        ("items", _, None | Some("adjustments" | "pause" | "resume" | "close" | "collapse")) => {
+            &["\"item\""]
+        }
         ("items", _, Some("audit")) => &["\"conserved\""],
         ("items", _, Some("draw")) => &["\"commitment\""],
         ("items", _, Some("layout")) => &["\"revision\"", "\"steps\""],

@@ -62,7 +62,7 @@ impl DoorFigures {
         ThreadFigures { node: Arc::clone(self), gauges }
     }
 
-    /// Records whether the kernel ignores part of a crowd.
+    /// Records the throttle's verdict. It holds for the doors even if the kernel takes no filter.
     pub(crate) fn note_flood(&self, is_flooded: bool) {
         self.is_flooded.store(is_flooded, Relaxed);
     }
