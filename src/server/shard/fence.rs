@@ -12,7 +12,8 @@
 //! gate closes before that order. A delayed request from an earlier leader's transfer does not
 //! count (`raft/network/wire.rs`). A voter that lacks this leader's entries could otherwise grant
 //! it, and then help to elect a third node while its acknowledgement is still fresh here. A voter
-//! that restarts gives its last leader a whole new lease.
+//! that restarts gives its last leader a whole new lease. If a voter's lease is shorter than this
+//! node's, its acknowledgements age faster (`raft/network/leases.rs`).
 
 use std::time::Duration;
 
@@ -257,5 +258,109 @@ mod tests {
             assert!(!closed.is_open(&leads(OWN, at + ms(5))), "sent before");
             assert!(closed.is_open(&leads(OWN, at + ms(6))));
         });
+    }
+
+    /// Each test breaks one condition, on a leader that would otherwise answer.
+    #[cfg(not(feature = "sim"))]
+    mod on_a_leader {
+        use holdfast_ledger::LogIndex;
+
+        use super::*;
+        use crate::raft::fixtures::{Three, run, until};
+
+        const PAUSE_AFTER: Duration = Duration::from_secs(600);
+
+        fn fence_of(three: &Three, place: usize) -> Fence {
+            Fence::new(three.seats[place].group.clone(), PAUSE_AFTER, 2 * PAUSE_AFTER)
+        }
+
+        async fn leading() -> (Three, Fence, LeaderId) {
+            let three = Three::start().await;
+            let fence = fence_of(&three, three.led().await);
+            let leader = fence.may_propose().expect("it leads");
+            (three, fence, leader)
+        }
+
+        fn entry_of(leader: LeaderId) -> Option<LogPosition> {
+            Some(LogPosition { leader, index: LogIndex(1) })
+        }
+
+        #[test]
+        fn only_a_leader_with_an_applied_entry_of_its_own_answers() {
+            run(async {
+                let (three, fence, leader) = Box::pin(leading()).await;
+                assert_eq!(fence.may_answer(entry_of(leader)), Ok(leader));
+                let earlier = LeaderId { term: leader.term - 1, ..leader };
+                let rival = LeaderId { node: NodeId(0), ..leader };
+                for applied in [None, entry_of(earlier), entry_of(rival)] {
+                    assert_eq!(fence.may_answer(applied), Err(PauseReason::Restoring));
+                }
+                three.agreed().await;
+                let follower = fence_of(&three, (three.led().await + 1) % 3);
+                assert_eq!(follower.may_answer(entry_of(leader)), Err(PauseReason::Moving));
+            });
+        }
+
+        #[test]
+        fn each_cause_bars_and_abstains_until_it_is_lifted_itself() {
+            run(async {
+                let (_three, fence, leader) = Box::pin(leading()).await;
+                let [node, digest] = [FenceCause::Node, FenceCause::Digest];
+                for (lasting, other) in [(node, digest), (digest, node)] {
+                    fence.bar(lasting, Some(PauseReason::Restoring));
+                    fence.stand(lasting, false);
+                    fence.bar(other, None);
+                    fence.stand(other, true);
+                    assert_eq!(fence.may_answer(entry_of(leader)), Err(PauseReason::Restoring));
+                    assert!(!fence.group.is_electable());
+                    fence.bar(lasting, None);
+                    fence.stand(lasting, true);
+                    assert_eq!(fence.may_propose(), Ok(leader));
+                    assert!(fence.group.is_electable());
+                }
+            });
+        }
+
+        #[test]
+        fn reopened_gate_waits_for_a_new_acknowledgement() {
+            run(async {
+                let (_three, fence, leader) = Box::pin(leading()).await;
+                assert_eq!(fence.close(), Some(leader));
+                fence.reopen(LeaderId { term: leader.term - 1, ..leader });
+                let closed_at = Some(runtime::now());
+                let acked = || fence.leadership().and_then(|leadership| leadership.acked);
+                until("a later acknowledgement", || acked() > closed_at).await;
+                assert_eq!(fence.may_answer(entry_of(leader)), Err(PauseReason::Moving));
+
+                // The group runs on this thread, so nothing is acknowledged between these calls.
+                fence.reopen(leader);
+                assert_eq!(fence.may_answer(entry_of(leader)), Err(PauseReason::Moving));
+                until("the gate opens", || fence.may_propose().is_ok()).await;
+            });
+        }
+
+        #[test]
+        fn suspended_leader_pauses_until_the_second_fresh_acknowledgement() {
+            run(async {
+                let (_three, fence, leader) = Box::pin(leading()).await;
+                suspend::tests::suspend_for_an_hour();
+                assert_eq!(fence.may_answer(entry_of(leader)), Err(PauseReason::QuorumLost));
+                assert_eq!(fence.fresh_for(), Duration::ZERO);
+                let acked_now = || Leadership { id: leader, acked: Some(suspend::now()) };
+                assert!(!fence.is_fresh(&acked_now()));
+                assert!(fence.is_fresh(&acked_now()));
+            });
+        }
+
+        #[test]
+        fn quorum_is_stale_after_the_pause_time_and_before_any_acknowledgement() {
+            run(async {
+                let (_three, fence, id) = Box::pin(leading()).await;
+                assert!(!fence.is_fresh(&Leadership { id, acked: None }));
+                let aged = |age| Leadership { id, acked: Some(suspend::now() - age) };
+                assert!(fence.is_fresh(&aged(PAUSE_AFTER / 2)));
+                assert!(!fence.is_fresh(&aged(PAUSE_AFTER)), "although the lease lasts");
+            });
+        }
     }
 }
