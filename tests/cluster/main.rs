@@ -35,6 +35,7 @@ mod limits;
 mod links;
 mod machine;
 mod many_items;
+mod mixed_limits;
 mod monitoring;
 mod movements;
 mod on_request;

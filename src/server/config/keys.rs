@@ -177,7 +177,7 @@ keys! {
         listen: SocketAddr = loopback(7201), Rule::Listen;
         /// The address for other nodes. If empty, `listen` is used.
         advertise: Option<String> = None, Rule::OptionalAuthority;
-        /// The largest frame between two nodes; a longer one closes the connection.
+        /// The largest frame in which this node forwards requests or answers them.
         frame_bytes_max: u64 = 4 * MIB, integer(64 * KIB, 64 * MIB);
         /// The most bytes of log entries in one append message. More than 4 MiB count as 4 MiB.
         append_bytes_max: u64 = MIB, integer(16 * KIB, 16 * MIB);
@@ -233,7 +233,8 @@ keys! {
 
     /// Each shard's request queue, and the batching of requests into log entries.
     batch: BatchSection {
-        /// The largest log entry. Commands that do not fit wait for the next one.
+        /// The largest log entry. Commands that do not fit wait for the next one. More than
+        /// 500 KiB count as 500 KiB.
         entry_bytes_max: u64 = 256 * KIB, integer(4 * KIB, 4 * MIB);
         /// The most log entries proposed but not yet applied. Two keep both disk and network busy.
         entries_in_flight: usize = 2, integer(1, 16);

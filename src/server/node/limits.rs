@@ -42,7 +42,7 @@ pub(super) fn shard(config: &NodeConfig) -> ShardLimits {
     let batch = &config.batch;
     ShardLimits {
         pause_after: ms(config.raft.pause_after_ms),
-        entry_bytes_max: usize::try_from(batch.entry_bytes_max).unwrap_or(64 << 10),
+        entry_bytes_max: bytes(batch.entry_bytes_max.min(STORED_BY_ALL)),
         entries_in_flight_max: batch.entries_in_flight,
         queue_max: batch.queue_max,
         finish_lane: batch.finish_lane(),
@@ -83,6 +83,19 @@ const FRAME_OVERHEAD: u64 = 64 << 10;
 const TAKEN_BY_ALL: u64 = 4 << 20;
 /// The most entry or page bytes that the settings of an older node can put into a message.
 const SENT_BY_ANY: u64 = 16 << 20;
+
+/// The largest entry that fits into the log of every node: half of the smallest segment, less a
+/// margin for its header. Larger entries would be no faster.
+const STORED_BY_ALL: u64 = 500 << 10;
+/// The largest `peer.frame_bytes_max` that another node can have.
+#[cfg(not(feature = "sim"))]
+const FORWARDED_BY_ANY: u64 = 64 << 20;
+
+/// Returns the largest frames that a node with these limits reads.
+#[cfg(not(feature = "sim"))]
+pub(super) fn taken_frames(limits: &PeerLimits) -> LaneBytes {
+    LaneBytes { forward: bytes(FORWARDED_BY_ANY), ..limits.frame_bytes_max }
+}
 
 /// Returns the most entry bytes that this node sends in one append.
 pub(super) fn append_bytes_max(config: &NodeConfig) -> usize {

@@ -42,7 +42,7 @@ impl InboundConnection {
         registration: Registration,
         conversation: Box<dyn Conversation>,
     ) -> InboundConnection {
-        let limit = network.limits.frame_bytes_max.of(hello.lane);
+        let limit = network.taken_bytes_max.of(hello.lane);
         InboundConnection {
             network,
             hello,

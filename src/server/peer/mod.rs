@@ -67,6 +67,8 @@ struct NetworkShared {
     transport: transport::PeerTransport,
     local: LocalIdentity,
     limits: PeerLimits,
+    /// The largest frames that this node reads. Other nodes may send larger ones than it does.
+    taken_bytes_max: LaneBytes,
     counters: Counters,
     addresses: AddressBook,
 }
@@ -75,7 +77,8 @@ impl Network {
     /// Creates a TCP endpoint.
     #[cfg(not(feature = "sim"))]
     pub fn tcp(local: LocalIdentity, limits: PeerLimits) -> Network {
-        Network::tcp_with(local, limits, None)
+        let taken_bytes_max = limits.frame_bytes_max;
+        Network::tcp_with(local, limits, taken_bytes_max, None)
     }
 
     /// Creates a TCP endpoint that uses mutual TLS if it has a certificate.
@@ -83,9 +86,10 @@ impl Network {
     pub(crate) fn tcp_with(
         local: LocalIdentity,
         limits: PeerLimits,
+        taken_bytes_max: LaneBytes,
         tls: Option<Arc<crate::tls::port::PortTls>>,
     ) -> Network {
-        Network::new(tcp::PeerTransport::new(&limits, tls), local, limits)
+        Network::new(tcp::PeerTransport::new(&limits, tls), local, limits, taken_bytes_max)
     }
 
     /// Creates a simulated endpoint. [`SimNetwork::crash`] disables it permanently, so a restarted
@@ -93,7 +97,8 @@ impl Network {
     #[cfg(feature = "sim")]
     pub fn sim(network: &SimNetwork, local: LocalIdentity, limits: PeerLimits) -> Network {
         let transport = network.join(local.id.node, limits.tcp_user_timeout);
-        Network::new(transport, local, limits)
+        let taken_bytes_max = limits.frame_bytes_max;
+        Network::new(transport, local, limits, taken_bytes_max)
     }
 
     pub(crate) fn has_tls(&self) -> bool {
@@ -109,9 +114,11 @@ impl Network {
         transport: transport::PeerTransport,
         local: LocalIdentity,
         limits: PeerLimits,
+        taken_bytes_max: LaneBytes,
     ) -> Network {
         let (counters, addresses) = Default::default();
-        let inner = NetworkShared { transport, local, limits, counters, addresses };
+        let inner =
+            NetworkShared { transport, local, limits, taken_bytes_max, counters, addresses };
         Network { inner: Arc::new(inner) }
     }
 

@@ -77,7 +77,7 @@ enum CloseCause {
 impl<'a> OutboundConnection<'a> {
     /// Wraps a socket that has completed the handshake.
     pub(super) fn new(link: &'a LinkShared, socket: Socket) -> OutboundConnection<'a> {
-        let limit = link.network.limits.frame_bytes_max.of(link.lane);
+        let limit = link.network.taken_bytes_max.of(link.lane);
         OutboundConnection {
             link,
             socket,

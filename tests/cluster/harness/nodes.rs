@@ -78,6 +78,16 @@ impl Fleet {
         ended
     }
 
+    /// Hands shard 0 to a node, and waits until it leads.
+    pub(crate) async fn make_leader(&self, node: usize) {
+        wait_for(&format!("node {node} leads"), SOON, async || {
+            self.order("POST", "/admin/v1/shards/0/leader", &json!({"node": node})).await;
+            let (leader, _) = self.leader_of_shard(0).await;
+            if leader == node { Ok(()) } else { Err(format!("node {leader} leads")) }
+        })
+        .await;
+    }
+
     /// Runs `holdfast recover` with the fleet's nodes as `--url`, whose default is a fixed port.
     pub(crate) fn recover(&self, arguments: &[&str]) -> super::Finished {
         let urls: Vec<_> = self.ids().map(|id| self.url(id)).collect();

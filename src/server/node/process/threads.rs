@@ -309,7 +309,8 @@ fn serve_http(
 
 #[cfg(not(feature = "sim"))]
 pub(crate) fn network_factory(limits: PeerLimits, tls: Option<Arc<PortTls>>) -> NetworkOf {
-    Arc::new(move |local| Network::tcp_with(local, limits.clone(), tls.clone()))
+    let taken = limits::taken_frames(&limits);
+    Arc::new(move |local| Network::tcp_with(local, limits.clone(), taken, tls.clone()))
 }
 
 /// Returns a factory for an empty network: [`Node::start_with`] refuses to run in a simulated
