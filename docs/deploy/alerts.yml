@@ -41,6 +41,13 @@ groups:
           summary: Node {{ $labels.instance }} runs but is not ready.
           runbook_url: docs/reference/alerts.md#node-not-ready
 
+      - alert: HoldfastNodeLostWrites
+        expr: holdfast_lost_writes == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} runs on an old copy of its data, and must be replaced.
+          runbook_url: docs/reference/alerts.md#node-lost-writes
+
       # An isolated node reports a lost quorum while the others sell, so that reason counts only
       # when every node reports a pause. Any other reason counts when the leader reports it.
       - alert: HoldfastShardPaused

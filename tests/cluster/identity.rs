@@ -192,7 +192,12 @@ async fn copy_of_a_node_takes_no_part_beside_it_whichever_came_first() {
     fleet.start_node(1);
     wait_for("the first one ends its part", SOON, async || {
         let answer = fleet.caller(3).get("/readyz").await.map_err(|lost| format!("{lost:?}"))?;
-        if answer.text.contains(&runs[1]) { Ok(()) } else { Err(answer.text) }
+        // The copy has run ahead, so a witness may be quicker than the search for it.
+        if answer.text.contains(&runs[1]) || answer.text.contains("has lost writes") {
+            Ok(())
+        } else {
+            Err(answer.text)
+        }
     })
     .await;
     fleet.kill(3);

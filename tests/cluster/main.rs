@@ -56,6 +56,7 @@ mod shipments;
 mod skip;
 mod spread;
 mod stock;
+mod timers;
 mod tls;
 mod total;
 mod waiting;

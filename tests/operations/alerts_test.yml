@@ -143,6 +143,21 @@ tests:
               summary: Shard 0 has no leader or is paused.
               runbook_url: docs/reference/alerts.md#shard-paused
 
+  - name: a node that has lost writes fires at once
+    interval: 1m
+    input_series:
+      - series: holdfast_lost_writes{job="holdfast",instance="a"}
+        values: 0 0 1
+    alert_rule_test:
+      - {alertname: HoldfastNodeLostWrites, eval_time: 1m, exp_alerts: []}
+      - alertname: HoldfastNodeLostWrites
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: holdfast, instance: a}
+            exp_annotations:
+              summary: Node a runs on an old copy of its data, and must be replaced.
+              runbook_url: docs/reference/alerts.md#node-lost-writes
+
   - name: the best-connected node decides the tolerance
     interval: 1m
     input_series:

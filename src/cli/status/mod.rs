@@ -246,8 +246,8 @@ fn differing_settings(views: &[NodeView]) -> Option<StatusAlert> {
         }
     }
     let what = differing.into_values().collect::<Vec<_>>().join("; ");
-    let why = "a leader may still answer from memory while the others elect a new one, or nodes \
-               may disagree about whose clock is wrong";
+    let why = "the shortest timers decide when a shard pauses, and a leader of an older release \
+               may answer from stale memory; or nodes disagree about whose clock is wrong";
     let act = "give every node the same [raft] and [clock] and restart them one by one";
     (!what.is_empty()).then(|| warning(&what, why, act))
 }
@@ -331,7 +331,8 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
 /// Returns whether at least half of some shard's voters are silent.
 fn lacks_majority(cluster: &NodeView, views: &[NodeView]) -> bool {
     cluster.shards.iter().any(|Shard { voters, .. }| {
-        let silent = voters.iter().filter(|id| views.iter().all(|view| view.node != **id));
+        let votes = |id: u64| views.iter().any(|view| view.node == id && view.stopped.is_none());
+        let silent = voters.iter().filter(|id| !votes(**id));
         2 * silent.count() >= voters.len().max(1)
     })
 }

@@ -212,8 +212,8 @@ keys! {
         plain: PeerPlain = PeerPlain::Refuse, Rule::OneOf(PeerPlain::WORDS);
     }
 
-    /// Elections and the leader lease. Must be the same on every node, because the lease relies on
-    /// how long followers refuse to vote.
+    /// Elections and the leader lease. Give every node the same. While they differ, a leader
+    /// follows the shortest lease of the voters that it needs.
     raft: RaftSection {
         /// The interval between a leader's heartbeats.
         heartbeat_ms: u64 = 50, integer(5, 10_000);
@@ -221,7 +221,8 @@ keys! {
         /// election.
         election_min_ms: u64 = 200, integer(20, MINUTE_MS);
         /// The maximum election timeout, which is also the lease. A restarted follower waits this
-        /// long before it votes, so that any lease it granted has expired.
+        /// long before it votes, so that any lease it granted has expired. After this key was
+        /// lowered, the next start waits for the earlier value.
         election_max_ms: u64 = 400, integer(40, MINUTE_MS);
         /// The age of the last quorum acknowledgement at which a shard pauses and stops answering
         /// from memory. More than two heartbeats, and less than the lease.

@@ -62,6 +62,7 @@ impl Maintenance {
             () = watch.run() => {}
             () = group.request_held_appends() => {}
             () = group.succeed_stopped_leaders() => {}
+            () = group.keep_shorter_leases() => {}
         }
     }
 

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use holdfast_client::api::NodeTimers;
 use holdfast_ledger::SchemaVersion;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,6 +23,21 @@ pub(super) enum ReportRequest {
     Cluster,
     /// The `SalesHistory` of the member's own replicas.
     Sales { tenant: String, item: Option<String> },
+}
+
+/// Returns the request whose report [`lease_ms_in_report`] reads.
+pub(crate) fn cluster_report_request() -> Bytes {
+    response::to_json(&ReportRequest::Cluster).into()
+}
+
+/// Returns a member's lease, unless its release reports no timers.
+pub(crate) fn lease_ms_in_report(report: &[u8]) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct TimersInReport {
+        timers: NodeTimers,
+    }
+    let report: TimersInReport = serde_json::from_slice(report).ok()?;
+    Some(report.timers.election_max_ms).filter(|ms| *ms > 0)
 }
 
 impl HttpState {

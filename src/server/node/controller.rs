@@ -1,6 +1,7 @@
 //! The life cycle of a node: empty, adopted, running, stopped.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::health::full_disk::release_ballast_for_start;
 use super::health::log_status::log_status;
 use super::health::monitor;
 use super::health::supervision;
+use super::health::witness::Loss;
 use super::limits;
 use super::parts::Parts;
 use super::running::RunningNode;
@@ -50,11 +52,18 @@ pub(super) enum NodePhase {
 #[derive(Default)]
 pub(super) struct StoppedNode {
     pub(super) why: String,
-    /// Whether the node was removed from its cluster, which a restart does not undo.
-    pub(super) removed: bool,
+    /// Set if a restart does not bring the node back.
+    pub(super) departure: Option<Departure>,
     pub(super) identity: Option<Identity>,
     /// The log's last status.
     pub(super) log: LogStatus,
+}
+
+/// The reason why a node has left its cluster for good.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Departure {
+    Removed,
+    LostWrites,
 }
 
 impl StoppedNode {
@@ -171,7 +180,11 @@ impl NodeController {
             (Some(why), NodePhase::Adopted { identity, .. }) => {
                 crate::error!(%why, "this node takes no part in the cluster any more");
                 let identity = Some(identity);
-                let end = StoppedNode { why, removed: true, identity, ..StoppedNode::default() };
+                let departure = match files::LOST_WRITES.read(parts.disk.as_ref(), &dir) {
+                    Ok(None) => Some(Departure::Removed),
+                    Ok(Some(())) | Err(_) => Some(Departure::LostWrites),
+                };
+                let end = StoppedNode { why, departure, identity, ..StoppedNode::default() };
                 NodePhase::Stopped(Box::new(end))
             }
             (_, phase) => phase,
@@ -312,7 +325,7 @@ impl NodeController {
 
     /// Stops the node and asks the process to exit. Does nothing unless the node is running.
     pub(super) async fn fail(&self, why: String, is_fatal: bool) {
-        if self.halt(why.clone(), is_fatal, false).await {
+        if self.halt(why.clone(), is_fatal, None).await {
             self.failure.send_replace(Some(StopReason { why, is_fatal }));
         }
     }
@@ -320,11 +333,11 @@ impl NodeController {
     /// Stops serving because the node cannot continue safely. The process stays up and `/readyz`
     /// reports the reason. No acknowledged write is lost.
     pub(super) async fn end(&self, why: String) {
-        self.halt(why, false, false).await;
+        self.halt(why, false, None).await;
     }
 
     /// Stops the shards. Returns whether the node was running.
-    async fn halt(&self, why: String, is_fatal: bool, removed: bool) -> bool {
+    async fn halt(&self, why: String, is_fatal: bool, departure: Option<Departure>) -> bool {
         let running = {
             let mut phase = self.phase.lock();
             let NodePhase::Running(running) = &*phase else { return false };
@@ -332,7 +345,7 @@ impl NodeController {
             monitor::fence_shards(&running);
             *phase = NodePhase::Stopped(Box::new(StoppedNode {
                 why: why.clone(),
-                removed,
+                departure,
                 identity: Some(running.identity.clone()),
                 log: log_status(&running),
             }));
@@ -351,7 +364,32 @@ impl NodeController {
         if let Err(error) = self.store(files::REMOVAL, why.clone()).await {
             crate::error!(%error, "the removal could not be stored");
         }
-        self.halt(why, false, true).await;
+        self.halt(why, false, Some(Departure::Removed)).await;
+    }
+
+    /// Stops a node that has lost writes that it acknowledged, and keeps it from starting again.
+    pub(super) async fn bar(&self, loss: Loss) {
+        let Some(running) = self.running() else { return };
+        // It must not vote while it waits for its disk.
+        running.stopping.store(true, Ordering::Release);
+        monitor::fence_shards(&running);
+        running.listener.close();
+        let why = loss.message(running.identity.node);
+        drop(running);
+        let storing = async {
+            self.store(files::REMOVAL, why.clone()).await?;
+            self.store(files::LOST_WRITES, ()).await
+        };
+        if let Err(error) = storing.await {
+            crate::error!(%error, "the loss of writes could not be stored: do not restart this node");
+        }
+        self.halt(why, false, Some(Departure::LostWrites)).await;
+    }
+
+    /// Returns whether the node has stopped because it lost writes.
+    pub(super) fn has_lost_writes(&self) -> bool {
+        let phase = self.phase.lock();
+        matches!(&*phase, NodePhase::Stopped(end) if end.departure == Some(Departure::LostWrites))
     }
 
     /// Replaces a file of a running node. The main thread must not wait for the disk, because it

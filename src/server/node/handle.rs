@@ -119,7 +119,7 @@ impl NodeApi for NodeHandle {
             NodePhase::Adopted { identity, .. } => status.node = identity.node,
             NodePhase::Stopped(end) => {
                 status.stopped = Some(end.why.clone());
-                status.ended_for_good = end.removed;
+                status.ended_for_good = end.departure.is_some();
                 status.log = end.log.clone();
                 if let Some(identity) = &end.identity {
                     status.cluster_id = Some(uuid_hex(&identity.cluster_id));
@@ -317,7 +317,10 @@ impl NodeApi for NodeHandle {
     }
 
     fn progress(&self) -> NodeProgress {
-        let Some(running) = self.0.running() else { return NodeProgress::default() };
+        let Some(running) = self.0.running() else {
+            let has_lost_writes = self.0.has_lost_writes();
+            return NodeProgress { has_lost_writes, ..NodeProgress::default() };
+        };
         let shards = running.shards.iter().map(ShardProgress::of).collect();
         let unresolved = |member: MemberSpec| {
             let why = running.network.name_fault(&member.peer_addr)?;
@@ -329,6 +332,7 @@ impl NodeApi for NodeHandle {
             shards,
             links: running.fitness.survey(),
             unresolved: unresolved.collect(),
+            has_lost_writes: false,
             free_bytes_to_recover: SpaceLimits::of(&self.0.config)
                 .free_bytes_to_recover(holds_ballast),
         }

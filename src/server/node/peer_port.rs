@@ -7,8 +7,9 @@ use holdfast_ledger::planted::{Fault, planted};
 
 use super::health::clocks::{CLOCK_FRAME, Clocks};
 use super::health::links::{ECHO_FRAME, FITNESS_FRAME};
+use super::health::witness::{WITNESS_FRAME, Witness};
 use crate::peer::{
-    AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, ReplyTo, Spawner,
+    AcceptedConnection, ConnectionHandler, Conversation, Hello, Lane, PeerId, ReplyTo, Spawner,
 };
 use crate::raft::{Group, PeerDirectory, RaftConversation, SnapshotConversation};
 use crate::routing::HistoryConversation;
@@ -26,17 +27,21 @@ pub(super) struct PeerService {
     pub(super) page_worker: PageWorker,
     pub(super) clocks: Arc<Clocks>,
     pub(super) fitness: Fitness,
+    pub(super) witness: Arc<Witness>,
 }
 
 impl ConnectionHandler for PeerService {
     fn open(&self, hello: &Hello) -> Result<AcceptedConnection, String> {
+        if let Some(loss) = self.witness.loss() {
+            return Err(loss.message(hello.to));
+        }
         if !self.directory.knows(&hello.from) && !planted(Fault::ForeignLog) {
             // Until it becomes a member, an unknown peer stays in the lobby.
             if hello.lane != Lane::Forward {
                 return Err(self.service.coordinator.rejection_message(&hello.from));
             }
             let (directory, inside, peer) =
-                (self.directory.clone(), self.node_conversation(), hello.from);
+                (self.directory.clone(), self.node_conversation(hello.from), hello.from);
             let let_in = move || directory.knows(&peer).then(|| inside.clone().boxed());
             let conversation = Box::new(Lobby::new(Arc::clone(&self.service), peer, let_in));
             return Ok(AcceptedConnection { conversation, spawner: Arc::clone(&self.main_thread) });
@@ -44,7 +49,7 @@ impl ConnectionHandler for PeerService {
         let shard = hello.shard.map(|shard| usize::from(shard.0));
         match (hello.lane, shard) {
             (Lane::Forward, None) => Ok(AcceptedConnection {
-                conversation: self.node_conversation().boxed(),
+                conversation: self.node_conversation(hello.from).boxed(),
                 spawner: Arc::clone(&self.main_thread),
             }),
             (Lane::Vote | Lane::Append | Lane::Snapshot, Some(shard)) => {
@@ -71,8 +76,10 @@ impl ConnectionHandler for PeerService {
 }
 
 impl PeerService {
-    fn node_conversation(&self) -> NodeConversation {
+    fn node_conversation(&self, peer: PeerId) -> NodeConversation {
         NodeConversation {
+            peer,
+            witness: Arc::clone(&self.witness),
             clocks: Arc::clone(&self.clocks),
             fitness: self.fitness.clone(),
             forward: ForwardConversation::new(Arc::clone(&self.service)),
@@ -83,6 +90,8 @@ impl PeerService {
 /// Serves the lane that belongs to no shard: the members' polls, and forwarded requests.
 #[derive(Clone)]
 struct NodeConversation {
+    peer: PeerId,
+    witness: Arc<Witness>,
     clocks: Arc<Clocks>,
     fitness: Fitness,
     forward: ForwardConversation,
@@ -100,6 +109,7 @@ impl Conversation for NodeConversation {
             CLOCK_FRAME => respond(reply, &self.clocks.report()),
             FITNESS_FRAME => respond(reply, &self.fitness.report()),
             ECHO_FRAME => reply.send(body),
+            WITNESS_FRAME => self.witness.answer(self.peer, &body, reply),
             _ => self.forward.frame(kind, body, reply),
         }
     }

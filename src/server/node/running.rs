@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::health::clocks::Clocks;
+use super::health::witness::Witness;
 use crate::backup::BackupSource;
 use crate::feed::EventFeed;
 use crate::peer::{Listener, Network, Spawner};
@@ -32,6 +33,7 @@ pub(crate) struct RunningNode {
     pub(super) log: NodeLog,
     pub(super) clocks: Arc<Clocks>,
     pub(super) fitness: Fitness,
+    pub(super) witness: Arc<Witness>,
     pub(super) ballast: Arc<Ballast>,
     pub(super) page_worker: PageWorker,
     /// Whether the disk is full and placements are shed.

@@ -15,7 +15,8 @@ use super::cluster::duplicate;
 use super::controller::NodeController;
 use super::files;
 use super::health::clocks::Clocks;
-use super::health::full_disk;
+use super::health::witness::{START_TIMEOUT, Witness};
+use super::health::{full_disk, leases};
 use super::limits::{self, ms};
 use super::peer_port::PeerService;
 use super::running::{RunningNode, member_of, run_on};
@@ -111,20 +112,24 @@ impl NodeStartup<'_> {
                 spawner(task);
             }
         }
+        let groups = Vec::from_iter(shards.iter().map(|shard| shard.group().clone()));
+        let witness = Arc::new(Witness::new(network.clone(), groups.clone()));
+        leases::change_lease(self.controller, self.is_new).await;
         let vacated_addr = if self.takes_part_at_once() {
             None
         } else {
-            self.consult_members(&network, &service).await?
+            self.consult_members(&network, &service, &witness).await?
         };
         let peers = PeerService {
             directory: directory.clone(),
-            groups: shards.iter().map(|shard| shard.group().clone()).collect(),
+            groups,
             spawners: spawners.clone(),
             service: Arc::clone(&service),
             main_thread: main_thread.clone(),
             page_worker: parts.desk.clone(),
             clocks: Arc::clone(&clocks),
             fitness: fitness.clone(),
+            witness: Arc::clone(&witness),
         };
         let addr = config.peer.listen.to_string();
         let listener = network
@@ -134,7 +139,7 @@ impl NodeStartup<'_> {
         for shard in &shards {
             // The health watch ends this, unless the node is at an address that nobody knows.
             shard.group().candidacy.defer(true);
-            shard.stand(FenceCause::Node, true);
+            shard.stand(FenceCause::Node, witness.loss().is_none());
         }
         Ok(RunningNode {
             ballast: Arc::new(full_disk::ballast(config, &parts.disk)),
@@ -146,6 +151,7 @@ impl NodeStartup<'_> {
             log,
             clocks,
             fitness,
+            witness,
             page_worker: parts.desk.clone(),
             disk_full: AtomicBool::new(false),
             ballast_released: AtomicBool::new(false),
@@ -212,19 +218,23 @@ impl NodeStartup<'_> {
         free_bytes_min.saturating_add(free_bytes_min / 2)
     }
 
-    /// Learns what changed while the node was down, and checks for a duplicate. Only then may the
-    /// node open its peer port and stand for election. Returns its old address if it has moved.
+    /// Learns what changed while the node was down, and checks for a duplicate and for lost writes.
+    /// Only then may the node open its peer port and stand for election. Returns its old address if
+    /// it has moved.
     async fn consult_members(
         &self,
         network: &Network,
         service: &Arc<Service>,
+        witness: &Arc<Witness>,
     ) -> Result<Option<String>, NodeError> {
         let (node, config) = (self.identity.node, &self.controller.config);
         // The cluster may have required or revoked tokens while this node was down.
         let survey = Box::pin(service.survey_access(false, runtime::now() + SURVEY_TIMEOUT));
+        let hearing =
+            Box::pin(Arc::clone(witness).exchange(service.router.others(), START_TIMEOUT));
         // Prefer the peers' roster: the local member list may predate the node's last move.
-        let (reported, _) =
-            futures_util::future::join(service.coordinator.poll_roster(), survey).await;
+        let (reported, ..) =
+            futures_util::future::join3(service.coordinator.poll_roster(), survey, hearing).await;
         self.controller.access.await_known_revision();
         let reported =
             reported.and_then(|mut roster| roster.nodes.remove(&node)).map(|seat| seat.peer_addr);

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use super::NetworkShared;
 use super::call::{Call, PeerError, Pending};
 use super::counters::add;
+use super::greeting::Greeting;
 use super::handshake::{self, DialError};
 use super::hello::{Address, Lane};
 use super::outbound::OutboundConnection;
@@ -67,6 +68,7 @@ pub(super) struct LinkShared {
     pub(super) shard: Option<ShardId>,
     pub(super) lane: Lane,
     dialling: Dialling,
+    pub(super) greeting: Option<Arc<dyn Greeting>>,
     queue: Mutex<CallQueue>,
     pub(super) waker: AtomicWaker,
 }
@@ -91,9 +93,11 @@ impl Link {
         shard: Option<ShardId>,
         lane: Lane,
         dialling: Dialling,
+        greeting: Option<Arc<dyn Greeting>>,
     ) -> Link {
-        let (queue, waker) = (Mutex::default(), AtomicWaker::new());
-        let shared = LinkShared { network, to, shard, lane, dialling, queue, waker };
+        let queue = Mutex::default();
+        let waker = AtomicWaker::new();
+        let shared = LinkShared { network, to, shard, lane, dialling, greeting, queue, waker };
         Link { handle: Arc::new(LinkHandle { shared: Arc::new(shared) }) }
     }
 

@@ -14,6 +14,7 @@ mod addresses;
 mod call;
 mod counters;
 mod frame;
+mod greeting;
 mod handshake;
 mod hello;
 mod inbound;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 
 pub use call::{PeerError, Pending};
 pub use counters::PeerCounters;
+pub(crate) use greeting::Greeting;
 pub(crate) use handshake::MEMBER_NEEDS_TLS;
 pub use hello::{Address, HELLO_VERSION, Hello, Lane, LocalIdentity, PeerId};
 pub(crate) use limits::transmission_time;
@@ -126,12 +128,24 @@ impl Network {
     ///
     /// `shard` is `None` on the forward lane only.
     pub fn link(&self, to: Address, shard: Option<ShardId>, lane: Lane) -> Link {
-        Link::new(Arc::clone(&self.inner), to, shard, lane, Dialling::FollowsMember)
+        Link::new(Arc::clone(&self.inner), to, shard, lane, Dialling::FollowsMember, None)
+    }
+
+    /// Like [`Network::link`], but each connection begins with `greeting`.
+    pub(crate) fn greeting_link(
+        &self,
+        to: Address,
+        shard: ShardId,
+        lane: Lane,
+        greeting: Arc<dyn Greeting>,
+    ) -> Link {
+        let network = Arc::clone(&self.inner);
+        Link::new(network, to, Some(shard), lane, Dialling::FollowsMember, Some(greeting))
     }
 
     /// Returns a link on the forward lane that dials exactly this address, to see who is there.
     pub(crate) fn probe_link(&self, to: Address) -> Link {
-        Link::new(Arc::clone(&self.inner), to, None, Lane::Forward, Dialling::Exact)
+        Link::new(Arc::clone(&self.inner), to, None, Lane::Forward, Dialling::Exact, None)
     }
 
     /// Returns the addresses at which the other links dial the members.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use tokio::sync::oneshot;
 use super::call::{Call, CallResult, PeerError};
 use super::counters::add;
 use super::frame::{Frame, FrameError, FrameReader, FrameRole};
+use super::greeting::GREETING_CORRELATION;
 use super::hello::reason_text;
 use super::link::LinkShared;
 use super::outbox::Outbox;
@@ -50,6 +52,8 @@ pub(super) struct OutboundConnection<'a> {
     outdated_since: Option<Instant>,
     /// The error text for calls that are outstanding when the connection ends.
     close_reason: String,
+    /// Tells the link's greeting when this connection has ended.
+    alive: Arc<()>,
 }
 
 /// A call that awaits its answer.
@@ -78,11 +82,20 @@ impl<'a> OutboundConnection<'a> {
     /// Wraps a socket that has completed the handshake.
     pub(super) fn new(link: &'a LinkShared, socket: Socket) -> OutboundConnection<'a> {
         let limit = link.network.taken_bytes_max.of(link.lane);
+        let mut outbox = Outbox::default();
+        if let Some(greeting) = &link.greeting {
+            outbox.push(Frame {
+                role: FrameRole::Call,
+                kind: greeting.kind(),
+                correlation: GREETING_CORRELATION,
+                body: Bytes::new(),
+            });
+        }
         OutboundConnection {
             link,
             socket,
             reader: FrameReader::new(limit),
-            outbox: Outbox::default(),
+            outbox,
             in_flight: BTreeMap::new(),
             next_correlation: 1,
             timer: DeadlineTimer::default(),
@@ -93,6 +106,7 @@ impl<'a> OutboundConnection<'a> {
             answered: false,
             outdated_since: None,
             close_reason: "the link's runtime has ended".to_owned(),
+            alive: Arc::new(()),
         }
     }
 
@@ -212,6 +226,13 @@ impl<'a> OutboundConnection<'a> {
         let mut frames = 0;
         while let Some(frame) = self.reader.next_frame()? {
             let Frame { role, kind: _, correlation, body } = frame;
+            if correlation == GREETING_CORRELATION
+                && let Some(greeting) = &self.link.greeting
+            {
+                let answer = (role == FrameRole::Answer).then_some(body);
+                greeting.note_answer(self.link.to.node, answer, Arc::downgrade(&self.alive));
+                continue;
+            }
             frames += 1;
             let outcome = match role {
                 FrameRole::Part => {

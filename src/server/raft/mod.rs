@@ -3,6 +3,7 @@
 //! Higher layers see a shard's Raft group as a [`Group`], which takes proposals, reports its
 //! leadership and creates checkpoints. Below it are the write-ahead log and the page databases.
 
+mod acknowledged;
 mod checkpoint;
 mod entry;
 #[cfg(test)]
@@ -20,6 +21,7 @@ pub use holdfast_ledger::format::payload::{
     EntryBuilder, PackedCommand, PackedPlace, PackedPlaces, Packer, Payload, packed,
 };
 
+pub(crate) use acknowledged::{Acknowledged, LostWrite};
 pub(crate) use checkpoint::throttle::LogPin;
 pub use entry::{Applied, Member};
 pub use group::membership::{MemberChange, Membership};

@@ -15,6 +15,8 @@ pub struct NodeProgress {
     pub(crate) shards: Vec<ShardProgress>,
     pub(crate) links: FitnessSurvey,
     pub(crate) unresolved: Vec<UnresolvedName>,
+    /// Whether the node has stopped for good, because it lacks writes that it acknowledged.
+    pub(crate) has_lost_writes: bool,
     /// The free bytes that end a shortage of disk space.
     pub(crate) free_bytes_to_recover: u64,
 }

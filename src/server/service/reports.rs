@@ -12,7 +12,7 @@ use crate::routing::Router;
 use crate::runtime::Instant;
 
 /// The frame kind of a request for a report. Builds before schema version 6 refuse it.
-pub(super) const REPORT_FRAME: u16 = 61;
+pub(crate) const REPORT_FRAME: u16 = 61;
 
 /// Answers a member's request. Returns `None` for one that it does not know.
 pub type ReportWriter = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;

@@ -122,13 +122,9 @@ async fn old_copy_of_a_moved_node_is_not_confirmed() {
     move_old_copy(&mut fleet, moved, &copy).await;
 
     let (url, address) = (fleet.url(leader), format!("{moved}={}", fleet.peer(moved)));
-    wait_for("the refusal", SOON, async || {
-        let refused =
-            holdfast(&["node", "moved", &address, "--old-process-is-gone", "--url", &url]);
-        assert_eq!(refused.code, Some(1), "{refused:?}");
-        if refused.stderr.contains("old copy") { Ok(()) } else { Err(refused.output()) }
-    })
-    .await;
+    assert!(fleet.says_why(moved).await.contains("old copy"));
+    let refused = holdfast(&["node", "moved", &address, "--old-process-is-gone", "--url", &url]);
+    assert_eq!(refused.code, Some(1), "{refused:?}");
 }
 
 /// The majority recorded the address, and the copy then never caught up with that leader.

@@ -106,6 +106,12 @@ async fn both_builds_lead_hand_over_and_send_checkpoints_in_an_upgrade_under_loa
     Box::pin(rolling::upgrade_under_load()).await;
 }
 
+#[tokio::test]
+#[ignore = "needs the last released binary: run `make test-released`"]
+async fn leader_with_longer_timers_follows_the_lease_of_released_voters() {
+    Box::pin(crate::timers::raise_on_the_leader(Build::Released.binary())).await;
+}
+
 /// Forgetting is part of the digest, so a new rule for it must wait for the upgrade.
 #[tokio::test]
 #[ignore = "needs the last released binary: run `make test-released`"]

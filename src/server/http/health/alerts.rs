@@ -81,7 +81,17 @@ pub(crate) fn alerts(
 ) -> Vec<NodeAlert> {
     let mut found = Vec::new();
     let own = status.node;
-    if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
+    if let Some(why) = status.stopped.as_ref().filter(|_| progress.has_lost_writes) {
+        found.push(broken(
+            format!("node {own} takes no part, for good: {why}"),
+            "with its vote, a unit could sell twice; every shard has one replica fewer",
+            format!(
+                "if the directory on which it last ran still exists, start it on that one. \
+                 Otherwise bring back the other nodes, and then: holdfast node replace {own}. If \
+                 they are no majority: holdfast recover --help"
+            ),
+        ));
+    } else if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
         found.push(broken(
             format!("node {own} takes no part, for good: {why}"),
             "the node serves no requests; the cluster continues without it, so use another node",

@@ -169,6 +169,8 @@ fn node_metrics(m: &mut Scrape, status: &NodeStatus, progress: &NodeProgress) {
     m.gauge("failures_tolerated", help, failures_tolerated(status));
     m.millis("uptime_seconds", "Time since the node started", status.uptime_ms);
     m.flag("stopped", "Whether the node has stopped serving its cluster", status.stopped.is_some());
+    let help = "Whether the node has stopped because it lacks writes that it acknowledged";
+    m.flag("lost_writes", help, progress.has_lost_writes);
     m.flag("abstains", "Whether the node declines to be elected", status.abstains.is_some());
     let clocks = &status.clocks;
     m.flag("clock_agrees", "Whether the clock agrees with a majority", clocks.agrees);

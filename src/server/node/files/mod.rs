@@ -16,7 +16,7 @@ use crate::storage::{Disk, read_if_exists, write_durably};
 
 /// The members to contact, and to fetch a checkpoint from, before any membership entry is applied.
 pub(crate) const MEMBERS: RecordFile<Vec<MemberSpec>> = RecordFile::new("members", 0x0401, 1 << 20);
-/// The reason the node was removed from its cluster.
+/// The reason why the node has left its cluster for good. No release starts a node that has it.
 pub(crate) const REMOVAL: RecordFile<String> = RecordFile::new("removed", 0x0402, 64 << 10);
 /// The log uuid of a join in progress.
 pub(super) const JOINING: RecordFile<[u8; 16]> = RecordFile::new("joining", 0x0403, 1 << 10);
@@ -26,6 +26,10 @@ pub(super) const SCHEMA: RecordFile<SchemaVersion> = RecordFile::new("schema", 0
 /// The newest committed roster that the node has seen. After a restart, its replica of shard 0 has
 /// an older one until a leader commits, and that leader may need a node of this one.
 pub(super) const ROSTER: RecordFile<Roster> = RecordFile::new("roster", 0x0405, 1 << 20);
+/// Marks a [`REMOVAL`] whose cause is that the node has lost writes that it acknowledged.
+pub(super) const LOST_WRITES: RecordFile<()> = RecordFile::new("lost-writes", 0x0406, 1 << 10);
+/// The lease of the last process, in ms. Without the file, it was the default.
+pub(super) const LEASE: RecordFile<u64> = RecordFile::new("lease", 0x0407, 1 << 10);
 /// The newest known access mode and revision. It keeps the node closed while its replica of shard 0
 /// is empty or behind.
 pub(crate) const ACCESS: RecordFile<AccessMark> = RecordFile::new("access", 0x0410, 1 << 10);

@@ -2,8 +2,10 @@
 
 pub(super) mod clocks;
 pub(super) mod full_disk;
+pub(super) mod leases;
 pub(super) mod links;
 pub(super) mod log_status;
 pub(super) mod monitor;
 pub(super) mod overload;
 pub(super) mod supervision;
+pub(super) mod witness;

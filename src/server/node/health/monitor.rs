@@ -15,7 +15,9 @@ use std::time::Duration;
 
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, watch_space};
+use super::leases::watch_older_leases;
 use super::links::watch_links;
+use super::witness::watch_witnesses;
 use crate::config::NodeConfig;
 use crate::node::controller::{NodeController, StopReason};
 use crate::node::limits::ms;
@@ -109,16 +111,21 @@ impl DiskWatch {
     }
 }
 
-/// Starts the health, disk, link and clock tasks, which end when the node stops.
+/// Starts the tasks of this folder, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     let (main_thread, config, live) =
         (&running.main_thread, &controller.config, Arc::downgrade(running));
+    let witness = Arc::clone(&running.witness);
+    let witnesses = watch_witnesses(Arc::downgrade(controller), live.clone(), witness);
+    main_thread(Box::pin(vital::task("the witness watch", witnesses)));
     let health = watch_health(Arc::downgrade(controller), live.clone(), config.clone());
     main_thread(Box::pin(vital::task("the health watch", health)));
     let space = SpaceLimits::of(config);
     main_thread(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
     let links = watch_links(live.clone(), ms(config.raft.lease_ms()));
     main_thread(Box::pin(vital::task("the link watch", links)));
+    let leases = watch_older_leases(live.clone(), ms(config.raft.lease_ms()));
+    main_thread(Box::pin(vital::task("the lease watch", leases)));
     main_thread(Box::pin(vital::task("the clock watch", watch_clocks(live))));
 }
 

@@ -111,8 +111,8 @@ impl DescriptorBudget {
 
     fn reserve(&self) -> usize {
         let files = FIXED + self.threads * PER_THREAD + self.shards * PER_SHARD + self.segments;
-        // Each thread and both polls have a forwarding connection, in both directions.
-        let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 2);
+        // Each thread and the three polls have a forwarding connection, in both directions.
+        let per_peer = self.shards * PER_SHARD_AND_PEER + 2 * (self.threads + 3);
         let unadmitted = PeerLimits::default().handshakes_max + SURPLUS_MAX;
         files + (self.peers + JOINING_PEERS) * per_peer + unadmitted + self.webhooks * PER_WEBHOOK
     }

@@ -80,10 +80,9 @@ impl DirectoryScan<'_> {
         }
         if let Some(why) = &self.removed {
             findings.push(Severity::Broken.finding(
-                format!("the node was removed from its cluster: {why}"),
-                "the removal is permanent; the cluster continues without this node",
-                "to add this machine again under a new id: empty the directory, and run `holdfast \
-                 node add` on a node of the cluster",
+                format!("the node was removed from its cluster, or barred: {why}"),
+                "that is permanent; the cluster continues without this node",
+                "follow the advice above, which brings this machine back under a new id",
             ));
         }
         findings

@@ -29,15 +29,17 @@ use serde::{Deserialize, Serialize};
 use self::candidacy::Candidacy;
 use self::start::StartOptions;
 use super::Payload;
+use super::acknowledged::Acknowledgements;
 use super::checkpoint::throttle::Throttle;
 use super::checkpoint::{CheckpointPace, make_checkpoint};
 use super::entry::{Applied, Member, TypeConfig, index_of, leader_of, raft_leader};
+use super::network::leases::MemberLeases;
 use super::network::pacing::Pacing;
 use super::network::silence::Silence;
 use super::replica::Replica;
 use super::replica::state_machine::StateMachine;
 use crate::peer::{Link, Network};
-use crate::runtime::{self, Instant};
+use crate::runtime::{self, Instant, suspend};
 use crate::storage::{Checkpoints, LogPosition, PageWorker, ShardLog};
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -54,6 +56,8 @@ pub struct Group {
     pub(crate) pacing: Pacing,
     pub(crate) candidacy: Candidacy,
     pub(super) silence: Silence,
+    pub(crate) acknowledgements: Acknowledgements,
+    pub(crate) leases: Arc<MemberLeases>,
     /// Serialises membership changes and leadership transfers.
     pub(super) membership_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -75,7 +79,8 @@ pub(super) struct GroupContext {
 pub struct Leadership {
     /// Term and node.
     pub id: LeaderId,
-    /// The send time of the last messages that a quorum acknowledged.
+    /// The send time of the last messages that a quorum acknowledged. It is earlier if that quorum
+    /// needs a voter whose lease is shorter than this node's.
     pub acked: Option<Instant>,
 }
 
@@ -203,7 +208,17 @@ impl Group {
         // A sole voter is its own quorum and receives no acknowledgements.
         let voters = metrics.membership_config.membership().get_joint_config();
         let is_alone = voters.iter().all(|some| some.len() == 1 && some.contains(&metrics.id));
-        let acked = metrics.last_quorum_acked.map(|at| at.into_inner());
+        let mut acked = metrics.last_quorum_acked.map(|at| at.into_inner());
+        if self.leases.may_differ() {
+            let now = suspend::now();
+            let acked_by = |voter| {
+                if voter == metrics.id {
+                    return Some(now);
+                }
+                metrics.heartbeat.as_ref()?.get(&voter)?.map(|at| at.into_inner())
+            };
+            acked = acked.min(self.leases.acked_by_quorum(voters, acked_by, now));
+        }
         Some(Leadership {
             id: leader_of(id),
             acked: if is_alone { Some(runtime::now()) } else { acked },

@@ -2,6 +2,7 @@
 
 pub(super) mod client;
 pub(super) mod directory;
+pub(super) mod leases;
 pub(super) mod pacing;
 pub(super) mod server;
 pub(super) mod silence;
@@ -36,4 +37,5 @@ pub(crate) mod kind {
     pub(crate) const ACCUSE: u16 = 11;
     pub(crate) const FETCH_ENTRIES: u16 = 12;
     pub(crate) const RELEASE: u16 = 13;
+    pub(crate) const LEASE: u16 = 14;
 }

@@ -230,6 +230,14 @@ impl SimDisk {
         SimDisk::with_state(self.shared.state.lock().clone())
     }
 
+    /// Replaces everything by a [`SimDisk::fork`], like a restored snapshot. Open handles become
+    /// invalid.
+    pub fn put_back(&self, copy: &SimDisk) {
+        let copied = copy.shared.state.lock().clone();
+        let mut state = self.shared.state.lock();
+        *state = SimDiskState { epoch: state.epoch + 1, ..copied };
+    }
+
     /// Lets `count` more modifying operations succeed, then fails all later ones.
     pub fn power_off_after(&self, count: u64) {
         let mut state = self.shared.state.lock();

@@ -37,6 +37,10 @@ use crate::storage::{
     CheckpointError, CheckpointHeader, Checkpoints, LogPosition, PageWorker, ShardLog, is_full,
 };
 
+/// The oldest acknowledgement that spares a heartbeat. It suits the default timers, because a
+/// leader with longer ones may have such followers.
+const HEARTBEAT_SPARED_MAX: Duration = Duration::from_millis(25);
+
 /// Options for [`start_group`].
 #[derive(Debug, Clone)]
 // Released: its public shape is fixed.
@@ -196,9 +200,12 @@ pub(crate) async fn start_group_with(
         Arc::clone(&replica),
         throttle.clone(),
         candidacy.clone(),
+        options.election_max,
     );
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
     let (pacing, silence) = (peers.pacing.clone(), peers.silence.clone());
+    let acknowledgements = peers.acknowledgements.clone();
+    let leases = Arc::clone(&peers.leases);
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine);
     let raft =
         Box::pin(raft).await.map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
@@ -213,6 +220,8 @@ pub(crate) async fn start_group_with(
         pacing,
         candidacy,
         silence,
+        acknowledgements,
+        leases,
         membership_lock,
     };
     group.set_electable(options.electable);
@@ -224,7 +233,7 @@ fn config(options: &StartOptions) -> Result<Config, String> {
     let config = Config {
         cluster_name: format!("holdfast-{}", options.shard),
         heartbeat_interval: ms(options.heartbeat),
-        heartbeat_min_interval: Some(ms(options.heartbeat) / 2),
+        heartbeat_min_interval: Some(ms(HEARTBEAT_SPARED_MAX.min(options.heartbeat / 2))),
         election_timeout_min: ms(options.election_min),
         election_timeout_max: ms(options.election_max),
         install_snapshot_timeout: ms(options.chunk_timeout),

@@ -8,17 +8,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use holdfast_ledger::LeaderId;
 use openraft::errors::RPCError;
 use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 
 use super::{
     APPEND_ENTRIES_MAX, APPEND_TIMEOUT_MIN, RaftClient, RpcResult, decode, encode, rpc_error,
     withheld,
 };
 use crate::peer::{Link, PeerError, Pending, transmission_time};
+use crate::raft::acknowledged::{Acknowledged, Acknowledgements};
 use crate::raft::checkpoint::throttle::{CatchUpProgress, Throttle, ThrottledStep};
-use crate::raft::entry::{TypeConfig, leader_of};
+use crate::raft::entry::{TypeConfig, leader_of, position_of};
 use crate::raft::log::end::LogEnd;
 use crate::raft::network::kind;
 use crate::raft::network::pacing::StreamPacer;
@@ -26,6 +28,7 @@ use crate::raft::network::silence::Silence;
 use crate::raft::network::wire::WireAppendResult;
 use crate::raft::replica::Replica;
 use crate::runtime;
+use crate::storage::LogPosition;
 
 /// An append of this size, or of [`APPEND_ENTRIES_MAX`], shows that the peer is catching up.
 const FULL_BYTES: usize = 512 << 10;
@@ -47,6 +50,13 @@ pub(super) struct AppendStream<S> {
     throttle: Throttle,
     pacer: StreamPacer,
     silence: Silence,
+    acknowledgements: Acknowledgements,
+    /// What the peer acknowledged before this stream, or in it. An acknowledgement over another
+    /// connection may be later than a conflict that is still under way.
+    acknowledged: Acknowledged,
+    /// The leadership of the requests, and the last entry that they have called committed.
+    leadership: LeaderId,
+    committed: Option<LogPosition>,
     /// The last index of the latest request.
     last_sent: u64,
     /// The full request in flight to a learner, and its last index.
@@ -89,6 +99,10 @@ impl<S> AppendStream<S> {
             throttle: client.throttle.clone(),
             pacer: client.pacing.stream(client.appends.to().node.0),
             silence: client.silence.clone(),
+            acknowledgements: client.acknowledgements.clone(),
+            acknowledged: client.acknowledgements.of(client.appends.to().node).unwrap_or_default(),
+            leadership: LeaderId::default(),
+            committed: None,
             last_sent: 0,
             step: None,
             catch_up: CatchUpProgress::default(),
@@ -101,7 +115,9 @@ impl<S> AppendStream<S> {
     }
 
     fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
-        if self.silence.covers(leader_of(request.vote.leader_id())) {
+        self.leadership = leader_of(request.vote.leader_id());
+        self.committed = request.leader_commit.as_ref().map(position_of);
+        if self.silence.covers(self.leadership) {
             return Err(withheld("this leader is silent"));
         }
         let body = encode(request)?;
@@ -121,6 +137,32 @@ impl<S> AppendStream<S> {
         self.pacer.sent(self.pacer.followers_needed(&self.replica).filter(|_| may_wait));
         self.sent.push_back(SentAppend { bytes, answer });
         Ok(())
+    }
+
+    /// Records an acknowledgement, and keeps a later denial of it from openraft. That would fail an
+    /// assertion there, or count as a heartbeat of a voter that must be barred.
+    fn witness(&mut self, result: AppendResult<TypeConfig>) -> RpcResult<AppendResult<TypeConfig>> {
+        let peer = self.link.to().node;
+        match &result {
+            Ok(matching) => {
+                let matched = matching.as_ref().map(position_of);
+                let committed = self.committed.min(matched);
+                self.acknowledged.merge(Acknowledged {
+                    leadership: self.leadership,
+                    matched,
+                    committed,
+                });
+                self.acknowledgements.note(peer, self.acknowledged);
+            }
+            Err(AppendError::Conflict { log_id, .. })
+                if self.acknowledged.covers(self.leadership, position_of(log_id)) =>
+            {
+                self.acknowledgements.note_denial(self.replica.shard(), peer);
+                return Err(withheld("the peer has lost entries that it acknowledged"));
+            }
+            Err(AppendError::Conflict { .. } | AppendError::HigherVote(_)) => {}
+        }
+        Ok(result)
     }
 
     fn bytes_in_flight(&self) -> usize {
@@ -195,6 +237,7 @@ where
             return if this.input.is_none() { Poll::Ready(None) } else { Poll::Pending };
         }
         let Poll::Ready(result) = poll_sent(&mut this.sent, cx) else { return Poll::Pending };
+        let result = result.and_then(|result| this.witness(result));
         if let Ok(Ok(Some(matching))) = &result {
             this.pacer.acknowledged(matching.index());
         }

@@ -26,11 +26,13 @@ use serde::de::DeserializeOwned;
 
 use self::appends::AppendStream;
 use super::directory::address;
+use super::leases::MemberLeases;
 use super::pacing::Pacing;
 use super::silence::Silence;
 use super::wire::{WireAppendResult, WireVoteRequest, WireVoteResponse};
 use super::{kind, probe};
 use crate::peer::{Address, Lane, Link, Network, PeerError, transmission_time};
+use crate::raft::acknowledged::{Acknowledged, Acknowledgements};
 use crate::raft::checkpoint::snapshot::{
     DATABASE_TIMEOUT, Snapshot, SnapshotHandle, WirePage, chunk_bytes, to_wire,
 };
@@ -72,6 +74,8 @@ pub(crate) struct RaftClientFactory {
     candidacy: Candidacy,
     pub(crate) pacing: Pacing,
     pub(crate) silence: Silence,
+    pub(crate) acknowledgements: Acknowledgements,
+    pub(crate) leases: Arc<MemberLeases>,
     /// Recent vote links, each with the end of its reuse.
     vote_links: Arc<Mutex<Vec<(Link, runtime::Instant)>>>,
 }
@@ -83,6 +87,7 @@ impl RaftClientFactory {
         replica: Arc<Replica>,
         throttle: Throttle,
         candidacy: Candidacy,
+        lease: Duration,
     ) -> RaftClientFactory {
         RaftClientFactory {
             network,
@@ -93,44 +98,51 @@ impl RaftClientFactory {
             candidacy,
             pacing: Pacing::default(),
             silence: Silence::default(),
+            acknowledgements: Acknowledgements::default(),
+            leases: Arc::new(MemberLeases::new(lease)),
             vote_links: Arc::default(),
         }
+    }
+
+    /// Returns a link whose acknowledgements may renew this node's lease.
+    fn lease_link(&self, to: Address, lane: Lane) -> Link {
+        self.network.greeting_link(to, self.shard, lane, self.leases.clone())
     }
 
     /// openraft makes a client for each vote and drops it at the vote's timeout. If that cancelled
     /// a slow TLS handshake, no election would succeed, so such a link outlives its client.
     fn vote_link(&self, to: Address) -> Link {
         if !self.network.has_tls() {
-            return self.network.link(to, Some(self.shard), Lane::Vote);
+            return self.lease_link(to, Lane::Vote);
         }
         let (now, mut links) = (runtime::now(), self.vote_links.lock());
         links.retain(|(_, until)| now < *until);
         if let Some((link, _)) = links.iter().find(|(link, _)| *link.to() == to) {
             return link.clone();
         }
-        let link = self.network.link(to, Some(self.shard), Lane::Vote);
+        let link = self.lease_link(to, Lane::Vote);
         links.push((link.clone(), now + VOTE_LINK_REUSE));
         link
     }
 
     fn client(&self, target: u64, member: &Member, appends: Lane) -> RaftClient {
-        let votes = self.vote_link(address(NodeId(target), member));
-        let link =
-            |lane| self.network.link(address(NodeId(target), member), Some(self.shard), lane);
+        let to = address(NodeId(target), member);
+        let votes = self.vote_link(to.clone());
         RaftClient {
             // A new leader's first heartbeat must not wait for another handshake.
             appends: if appends == Lane::Vote && self.network.has_tls() {
                 votes.clone()
             } else {
-                link(appends)
+                self.lease_link(to.clone(), appends)
             },
             votes,
-            snapshots: link(Lane::Snapshot),
+            snapshots: self.network.link(to, Some(self.shard), Lane::Snapshot),
             chunk_bytes: chunk_bytes(self.network.limits()),
             in_flight: None,
             candidacy: self.candidacy.clone(),
             pacing: self.pacing.clone(),
             silence: self.silence.clone(),
+            acknowledgements: self.acknowledgements.clone(),
             appended: self.appended.clone(),
             replica: Arc::clone(&self.replica),
             throttle: self.throttle.clone(),
@@ -165,6 +177,7 @@ pub(crate) struct RaftClient {
     candidacy: Candidacy,
     pacing: Pacing,
     silence: Silence,
+    acknowledgements: Acknowledgements,
     appended: LogEnd,
     replica: Arc<Replica>,
     throttle: Throttle,
@@ -252,7 +265,12 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        self.request_vote(kind::VOTE, rpc, option.hard_ttl()).await
+        let candidate = leader_of(rpc.vote.leader_id());
+        let response = self.request_vote(kind::VOTE, rpc, option.hard_ttl()).await?;
+        if response.vote_granted {
+            self.acknowledgements.note(self.votes.to().node, Acknowledged::vote(candidate));
+        }
+        Ok(response)
     }
 
     async fn pre_vote(
@@ -349,9 +367,17 @@ impl RaftClient {
             pages = pinned.read_chunk(after, self.chunk_bytes).await.map_err(unread)?;
         }
         // Only the last message renews the receiver's lease.
-        self.silence.end_of(leader_of(vote.leader_id())).await;
+        let leadership = leader_of(vote.leader_id());
+        self.silence.end_of(leadership).await;
         // The receiver loads, closes and installs the checkpoint before it responds.
-        call(link, kind::SNAPSHOT_END, &(), long_limit).await.map_err(streaming)
+        let response: SnapshotResponse<TypeConfig> =
+            call(link, kind::SNAPSHOT_END, &(), long_limit).await.map_err(streaming)?;
+        if response.vote == vote {
+            let end = header.state.position;
+            let installed = Acknowledged { leadership, matched: end, committed: end };
+            self.acknowledgements.note(link.to().node, installed);
+        }
+        Ok(response)
     }
 }
 

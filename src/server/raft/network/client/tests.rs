@@ -122,6 +122,7 @@ mod over_the_wire {
             let mut left = None;
             match kind {
                 kind::APPEND => left = Some(reply),
+                kind::LEASE => return reply.refuse("an older node"),
                 kind::SNAPSHOT_END => reply.refuse("not today"),
                 _ => reply.send(encode(&()).expect("nothing")),
             }
@@ -152,8 +153,14 @@ mod over_the_wire {
             let network = Network::tcp(LocalIdentity { cluster_id: CLUSTER, id }, limits);
             let throttle = Throttle::new(Arc::clone(&replica), opened.shard_log());
             let candidacy = Candidacy::new(Arc::clone(&replica), TTL);
-            let peers =
-                RaftClientFactory::new(network, LogEnd::default(), replica, throttle, candidacy);
+            let peers = RaftClientFactory::new(
+                network,
+                LogEnd::default(),
+                replica,
+                throttle,
+                candidacy,
+                TTL,
+            );
             let (sender, seen) = mpsc::channel(1024);
             let other = fixtures::network(NodeId(2));
             let listening = other.listen("127.0.0.1:0", Arc::new(Recorder(sender)));
@@ -305,6 +312,39 @@ mod over_the_wire {
         reply.expect("a request").send(accepted(7).expect("a result"));
         let answer = answers.next().await;
         assert!(matches!(answer, Some(Ok(Ok(_)))), "{answer:?}");
+    }
+
+    /// Sends one heartbeat after entry 7, and gives it this answer.
+    async fn heartbeat_with(
+        pair: &mut TwoNodes,
+        answer: AppendResult<TypeConfig>,
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let mut client = pair.client();
+        let prev_log_id = request(0).last_log_id();
+        let heartbeat = AppendEntriesRequest { prev_log_id, entries: Vec::new(), ..request(0) };
+        let answers = client.stream_append(stream::iter([heartbeat]), RPCOption::new(TTL)).await;
+        let mut answers = answers.expect("a stream");
+        let answering = async {
+            let (_, reply) = pair.seen.recv().await.expect("the request comes");
+            let answer = encode(&WireAppendResult::from(answer)).expect("a result");
+            reply.expect("a request").send(answer);
+        };
+        tokio::join!(answers.next(), answering).0.expect("a result")
+    }
+
+    /// openraft would fail an assertion, and end the healthy leader of a debug build.
+    #[test]
+    fn conflict_at_an_acknowledged_entry_is_evidence_and_no_answer() {
+        run(async {
+            let mut pair = TwoNodes::start(fixtures::peer_limits()).await;
+            let log_id = request(0).last_log_id().expect("it has an entry");
+            let conflict = || Err(AppendError::Conflict { log_id, hint: None });
+            assert!(heartbeat_with(&mut pair, conflict()).await.is_ok(), "it only lags");
+            assert!(heartbeat_with(&mut pair, Ok(Some(log_id))).await.is_ok());
+            let denied = heartbeat_with(&mut pair, conflict()).await;
+            assert!(matches!(denied, Err(RPCError::Unreachable(_))), "{denied:?}");
+            fixtures::within(fixtures::PATIENCE, pair.peers.acknowledgements.denial()).await;
+        });
     }
 
     /// A distant leader would otherwise have no quorum, and a busy learner would be sent one

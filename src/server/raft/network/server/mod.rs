@@ -162,6 +162,10 @@ impl Conversation for RaftConversation {
             kind::ACCUSE => {
                 respond(reply, codec::decode(&body).map(|mismatch| group.replica.accuse(mismatch)));
             }
+            kind::LEASE => {
+                let lease_ms = group.context.options.election_max.as_millis();
+                respond(reply, u64::try_from(lease_ms));
+            }
             kind::RELEASE => {
                 respond(reply, codec::decode(&body).map(|NodeId(node)| group.pacing.release(node)));
             }
