@@ -8,6 +8,7 @@
 )]
 
 mod access;
+mod aliases;
 mod backup;
 mod between;
 mod bundles;

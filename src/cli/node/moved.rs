@@ -39,7 +39,7 @@ struct NodeMove {
 
 /// A node's answer to a confirmation.
 #[derive(Debug, Deserialize)]
-struct Confirmation {
+struct MoveAnswer {
     peer_addr: String,
     informed: Vec<u64>,
 }
@@ -67,15 +67,13 @@ impl MovedArgs {
             ));
         }
         let mut advertised = Vec::new();
-        for NodeMove { node, peer_addr } in self.moves {
+        for named in self.moves {
+            let node = named.node;
             let path = format!("/admin/v1/nodes/{node}/address");
-            let body = json!({"peer_addr": peer_addr, "old_process_is_gone": true});
-            let Confirmation { peer_addr, informed } =
-                decode(&send(client, Method::POST, &path, Some(&body)).await?)?;
-            let informed = listed(informed);
-            console
-                .message(&format!("node {node} is at {peer_addr}; these nodes know: {informed}"));
-            advertised.push(NodeMove { node, peer_addr });
+            let body = json!({"peer_addr": named.peer_addr, "old_process_is_gone": true});
+            let confirmation = decode(&send(client, Method::POST, &path, Some(&body)).await?)?;
+            console.message(&describe(&named, &confirmation));
+            advertised.push(NodeMove { node, peer_addr: confirmation.peer_addr });
         }
         let recorded = async {
             while !are_recorded(client, &advertised).await {
@@ -93,6 +91,27 @@ impl MovedArgs {
         console.object(&json!({"done": "the cluster has recorded the addresses"}));
         Ok(())
     }
+}
+
+/// Tells the operator what became of the address that they named.
+fn describe(named: &NodeMove, confirmation: &MoveAnswer) -> String {
+    let NodeMove { node, peer_addr: named } = named;
+    let MoveAnswer { peer_addr: advertised, informed } = confirmation;
+    if informed.is_empty() {
+        return format!(
+            "node {node} has not moved: it advertises {advertised}, and answers there. The cluster \
+             does not keep {named}. To move the node, change its `peer.advertise`"
+        );
+    }
+    let informed = listed(informed);
+    if named == advertised {
+        return format!("node {node} is at {advertised}; these nodes know: {informed}");
+    }
+    format!(
+        "node {node} answers at {named}, but advertises {advertised}. These nodes call {named} \
+         only until the advertised address takes over: {informed}. If that address is wrong, \
+         change the node's `peer.advertise`"
+    )
 }
 
 /// Returns whether the roster has every address. It cannot be read without a majority.

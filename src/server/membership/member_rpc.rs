@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::coordinator::{Coordinator, RunningProcess};
 use super::removal::{MemberStatus, removal_message};
 use super::report::{ClusterView, NodeReport, ReplicaReport};
-use crate::peer::Link;
+use crate::peer::{Confirmation, Link};
 use crate::routing::{MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::shard::ShardHandle;
@@ -48,6 +48,8 @@ pub(crate) enum MemberRequest {
     Process,
     /// Asks how far a node has acknowledged the shards that the receiver leads. Older nodes refuse.
     Acknowledged(NodeId),
+    /// Repeats `ConfirmedAddresses`, with what each node advertises. Older nodes refuse it.
+    Confirmations(BTreeMap<NodeId, Confirmation>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +87,10 @@ impl Coordinator {
             }
             MemberRequest::ConfirmedAddresses(confirmed) => {
                 self.adopt_addresses(confirmed);
+                MemberResponse::Done(Ok("confirmed".to_owned()))
+            }
+            MemberRequest::Confirmations(confirmations) => {
+                self.adopt_confirmations(confirmations);
                 MemberResponse::Done(Ok("confirmed".to_owned()))
             }
             MemberRequest::Process => MemberResponse::Process(self.process.get().cloned()),

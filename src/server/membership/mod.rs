@@ -4,6 +4,7 @@
 //! which shard 0 stores. The `reconciler` of each shard then makes its Raft group match the roster.
 
 mod admission;
+mod alias;
 mod cluster_change;
 mod coordinator;
 mod execution;

@@ -23,9 +23,16 @@ struct Sighting {
     process: Option<RunningProcess>,
 }
 
+/// The node of a move that has passed the checks.
+pub(super) struct CheckedMove {
+    /// The address that the node advertises.
+    pub(super) advertised: String,
+    /// Whether the same process answers at the recorded address.
+    pub(super) answers_at_recorded: bool,
+}
+
 impl Coordinator {
-    /// Checks a node's move from its `recorded` address `to` another. Returns the address as the
-    /// node spells it.
+    /// Checks a node's move from its `recorded` address `to` another.
     ///
     /// # Errors
     ///
@@ -35,7 +42,7 @@ impl Coordinator {
         &self,
         recorded: &Address,
         to: &str,
-    ) -> Result<String, ClusterChangeError> {
+    ) -> Result<CheckedMove, ClusterChangeError> {
         let (node, from) = (recorded.node, &recorded.addr);
         let moved = Address { addr: to.to_owned(), ..recorded.clone() };
         // The node may be replicating already, so its log is read last.
@@ -49,7 +56,8 @@ impl Coordinator {
             ClusterChangeError::rule("node-answers", message)
         })?;
         let is_same = |old: &Sighting| old.process.is_some() && old.process == new.process;
-        if from != to && at_old.is_ok_and(|old| !is_same(&old)) {
+        let answers_at_recorded = at_old.as_ref().is_ok_and(is_same);
+        if from != to && at_old.is_ok() && !answers_at_recorded {
             let message = format!(
                 "node {node} still answers at {from}, and two processes could sell a unit twice. \
                  Only the old one has all its data: stop both, and move its directory again"
@@ -58,7 +66,8 @@ impl Coordinator {
         }
         check_log(node, to, &new.report, &acknowledged)
             .map_err(|message| ClusterChangeError::rule("log-is-whole", message))?;
-        Ok(new.process.map_or_else(|| to.to_owned(), |process| process.peer_addr))
+        let advertised = new.process.map_or_else(|| to.to_owned(), |process| process.peer_addr);
+        Ok(CheckedMove { advertised, answers_at_recorded })
     }
 
     /// Checks that this node, which now runs at `peer_addr`, has every entry that it has
@@ -71,8 +80,13 @@ impl Coordinator {
 
     /// Returns whether this very process answers at an address.
     pub(super) async fn is_own_process(&self, at: Address) -> bool {
-        let seen = self.sight(at).await.ok().and_then(|sighting| sighting.process);
+        let seen = self.process_at(at).await;
         seen.is_some() && seen.as_ref() == self.process.get()
+    }
+
+    /// Returns the process that answers with this identity at exactly this address.
+    pub(super) async fn process_at(&self, at: Address) -> Option<RunningProcess> {
+        self.sight(at).await.ok()?.process
     }
 
     /// Returns how far `node` has acknowledged the log of each shard that this node leads.

@@ -6,6 +6,8 @@
 //! reason the node does not stand for election, which it could win by its own calls alone. An
 //! operator must confirm that the old process is gone. The members then dial the new address, shard
 //! 0 gets a leader, and the announcement commits as usual.
+//!
+//! A confirmation ends with the roster's next address for that node, or as `alias.rs` describes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,6 +17,8 @@ use holdfast_ledger::NodeId;
 use super::cluster_change::ClusterChangeError;
 use super::coordinator::{Announcement, Coordinator};
 use super::member_rpc::{MemberRequest, MemberResponse};
+use super::move_check::CheckedMove;
+use crate::peer::Confirmation;
 use crate::routing::{MemberSpec, address_of, uuid_hex};
 use crate::runtime;
 
@@ -41,7 +45,8 @@ pub struct UnrecordedMove {
 pub struct ConfirmedMove {
     /// The new peer address as the node spells it, which is how the roster will have it.
     pub peer_addr: String,
-    /// The members that call the new address from now on.
+    /// The members that call the new address from now on. Empty if that is only a second address
+    /// of a node that answers at its recorded one.
     pub informed: BTreeSet<NodeId>,
 }
 
@@ -51,13 +56,14 @@ impl Coordinator {
         let own = self.router.own();
         let is_here = |member: &MemberSpec| member.node == own && member.peer_addr == peer_addr;
         self.router.members().iter().any(is_here)
-            || self.router.network().addresses().confirmed().contains_key(&own)
+            || self.router.network().addresses().has_moved(own)
     }
 
     /// Confirms this node's address if the recorded one is only another name for it.
-    pub(crate) async fn confirm_alias(&self, recorded: &MemberSpec, peer_addr: &str) {
+    pub(crate) async fn confirm_own_address(&self, recorded: &MemberSpec, peer_addr: &str) {
         if self.is_own_process(address_of(recorded)).await {
-            self.router.network().addresses().confirm(address_of(recorded), peer_addr.to_owned());
+            let confirmation = Confirmation::at(peer_addr.to_owned());
+            self.router.network().addresses().confirm(address_of(recorded), confirmation);
         }
     }
 
@@ -129,24 +135,50 @@ impl Coordinator {
         let unknown = || format!("node {node} is no member: `holdfast status` lists the nodes");
         let member = member.ok_or_else(|| ClusterChangeError::rule("node-is-known", unknown()))?;
         let recorded = address_of(&member);
-        let advertised = self.check_move(&recorded, &peer_addr).await?;
-        let addresses = self.router.network().addresses();
-        if recorded.addr != peer_addr {
+        let CheckedMove { advertised, answers_at_recorded } =
+            self.check_move(&recorded, &peer_addr).await?;
+        let is_elsewhere = peer_addr != recorded.addr;
+        let is_needless = is_elsewhere && advertised == recorded.addr && answers_at_recorded;
+        if is_elsewhere && !is_needless {
             crate::warn!(%node, from = recorded.addr, to = peer_addr, "a move is confirmed");
         }
-        addresses.confirm(recorded, peer_addr);
+        let addr = if is_needless { recorded.addr.clone() } else { peer_addr };
+        let confirmation = Confirmation { addr, advertised: advertised.clone() };
+        let addresses = self.router.network().addresses();
+        addresses.confirm(recorded, confirmation.clone());
         // Earlier confirmations go along: a node that has moved too could not receive them.
-        let request = MemberRequest::ConfirmedAddresses(addresses.confirmed());
-        let informed = self.poll_all(self.router.others(), request, Some).await;
-        let informed = BTreeSet::from_iter(informed.into_keys().chain([self.router.own()]));
+        let mut confirmations = addresses.confirmed();
+        // The recorded address goes along too, because it ends the members' earlier confirmation.
+        confirmations.insert(node, confirmation);
+        let reached = self.pass_on(confirmations).await;
+        let informed = if is_needless { BTreeSet::new() } else { reached };
         Ok(ConfirmedMove { peer_addr: advertised, informed })
     }
 
-    /// Takes the addresses that an operator has confirmed to another member.
-    pub(super) fn adopt_addresses(&self, mut confirmed: BTreeMap<NodeId, String>) {
+    /// Sends confirmations to the other members. Returns the members that have them now.
+    async fn pass_on(&self, confirmations: BTreeMap<NodeId, Confirmation>) -> BTreeSet<NodeId> {
+        // Older nodes take only the bare addresses.
+        let addresses = confirmations.iter().map(|(node, it)| (*node, it.addr.clone()));
+        let request = MemberRequest::ConfirmedAddresses(addresses.collect());
+        let reached = self.poll_all(self.router.others(), request, Some).await;
+        let mut members = self.router.others();
+        members.retain(|member| reached.contains_key(&member.node));
+        self.poll_all(members, MemberRequest::Confirmations(confirmations), Some).await;
+        BTreeSet::from_iter(reached.into_keys().chain([self.router.own()]))
+    }
+
+    /// Takes the bare addresses that an operator has confirmed to another member. Each counts as a
+    /// move, which is the safe reading.
+    pub(super) fn adopt_addresses(&self, confirmed: BTreeMap<NodeId, String>) {
+        let moves = confirmed.into_iter().map(|(node, addr)| (node, Confirmation::at(addr)));
+        self.adopt_confirmations(moves.collect());
+    }
+
+    /// Takes the confirmations that an operator has given to another member.
+    pub(super) fn adopt_confirmations(&self, mut confirmations: BTreeMap<NodeId, Confirmation>) {
         for member in self.router.members() {
-            if let Some(peer_addr) = confirmed.remove(&member.node) {
-                self.router.network().addresses().confirm(address_of(&member), peer_addr);
+            if let Some(confirmation) = confirmations.remove(&member.node) {
+                self.router.network().addresses().confirm(address_of(&member), confirmation);
             }
         }
     }

@@ -38,6 +38,7 @@ use tcp as transport;
 use std::io;
 use std::sync::Arc;
 
+pub(crate) use addresses::{Alias, Confirmation};
 pub use call::{PeerError, Pending};
 pub use counters::PeerCounters;
 pub(crate) use greeting::Greeting;

@@ -18,6 +18,7 @@ mod plan;
 #[path = "../../../src/cli/local_cluster/process.rs"]
 mod process;
 mod records;
+mod relay;
 mod shop;
 mod sluice;
 pub(crate) mod tls;
@@ -38,6 +39,7 @@ pub(crate) use fleet::{Fleet, try_again};
 pub(crate) use metrics::Metrics;
 pub(crate) use plan::Plan;
 pub(crate) use records::{BuyerRecords, Buying, Ended, Kept, all_holds};
+pub(crate) use relay::Relay;
 pub(crate) use shop::{hold_path, place_line, place_path, verb_path};
 pub(crate) use sluice::{LinkFault, Sluices};
 pub(crate) use view::{NodeView, ShardView};

@@ -31,6 +31,7 @@ struct AddressInUse {
     /// The address as the node advertises it. `GET /admin/v1/nodes` shows it once it is recorded.
     peer_addr: String,
     /// The nodes that were reached, and call the new address from now on.
+    /// Empty if the node has not moved, and answers at its recorded address too.
     informed: Vec<u64>,
 }
 

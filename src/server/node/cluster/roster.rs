@@ -82,6 +82,8 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
 /// Only a process with this node's identity can change its address. A recorded address that is
 /// neither ours nor the one found vacant at startup therefore points to a duplicate. If the
 /// duplicate responds, this node stops.
+///
+/// The task also ends the confirmed aliases of members that answer at their recorded addresses.
 async fn publish_addresses(controller: Weak<NodeController>, running: Weak<RunningNode>) {
     let mut vacated_addr = running.upgrade().and_then(|live| live.vacated_addr.clone());
     let mut has_warned = false;
@@ -105,7 +107,7 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
                 vacated_addr = None;
             }
             if !live.service.coordinator.is_known_at(&peer_addr) {
-                live.service.coordinator.confirm_alias(&own, &peer_addr).await;
+                live.service.coordinator.confirm_own_address(&own, &peer_addr).await;
             }
             if !is_here || own.http_addr != http_addr {
                 let moved = MemberSpec { peer_addr, http_addr, ..own };
@@ -120,6 +122,7 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
                 }
             }
         }
+        live.service.coordinator.review_aliases().await;
         drop((controller, live));
         runtime::tick(QUERY_INTERVAL).await;
     }
