@@ -341,4 +341,42 @@ mod tests {
             assert_eq!(refused.expect_err("it is taken").name, "address-is-free");
         }
     }
+
+    /// Returns the roster after node 4 has joined.
+    fn after_joining() -> Roster {
+        let admitted = admit((&roster(), FIRST), &claim(4, "d"), (2, PRINT), UnixMs(10));
+        let (_, change) = admitted.expect("its token is valid");
+        let (after, _) = change.expect("a change");
+        after
+    }
+
+    #[test]
+    fn node_that_is_being_removed_cannot_use_its_token_again() {
+        for role in [RosterRole::Leaving, RosterRole::Removed] {
+            let mut roster = after_joining();
+            roster.nodes.get_mut(&NodeId(4)).expect("it has joined").role = role;
+            let refused = admit((&roster, FIRST), &claim(4, "d"), (2, PRINT), UnixMs(11));
+            assert_eq!(refused.expect_err("it has left").name, "token-is-new", "{role:?}");
+        }
+    }
+
+    #[test]
+    fn token_that_expires_after_its_use_ends_nothing() {
+        let mut roster = after_joining();
+        assert!(!expire_invitations(&mut roster, UnixMs(1_000)));
+        assert_eq!(roster, after_joining());
+    }
+
+    /// As an addition, the operation would end without removing the replaced node.
+    #[test]
+    fn replacement_that_has_taken_the_old_vote_stays_a_replacement() {
+        let mut roster = after_joining();
+        let operation = roster.operations.get_mut(&2).expect("it runs");
+        operation.kind = OperationKind::Replace;
+        operation.replaces = Some(NodeId(1));
+        enter_step(&mut roster, 2, OperationStep::Promote, "", UnixMs(11));
+        let before = roster.clone();
+        drop_stale_replacement(&mut roster, 2);
+        assert_eq!(roster, before);
+    }
 }

@@ -1,4 +1,4 @@
-//! Three nodes with one shard, for the tests that change members. Node 1 leads.
+//! Nodes for the tests that change members: three with one shard, of which node 1 leads, or one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,12 +9,15 @@ use holdfast_ledger::{LogIndex, NodeId, Roster, RosterRole, UnixMs};
 use parking_lot::Mutex;
 
 use super::operation::first_roster;
-use super::{Coordinator, MemberRequest, MemberResponse, member_spec};
-use crate::peer::{Conversation, ReplyTo};
-use crate::raft::fixtures::{PATIENCE, Three, until, uuid};
+use super::{Coordinator, MemberRequest, MemberResponse, RunningProcess, member_spec};
+use crate::peer::{
+    AcceptedConnection, ConnectionHandler, Conversation, Hello, Listener, ReplyTo, Spawner,
+};
+use crate::raft::fixtures::{Alone, PATIENCE, Three, define, item, network, until, uuid};
 use crate::routing::{MemberSpec, Router, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::shard::{ShardHandle, ShardLimits, open_shard};
+use crate::storage::SimDisk;
 
 /// How a node answers the requests of other members. Raft replicates to the node regardless.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +53,33 @@ impl Conversation for MemberConversation {
             }
             reply_to.send_in_parts(codec::encode(&response).expect("it encodes"));
         });
+    }
+}
+
+impl ConnectionHandler for MemberConversation {
+    fn open(&self, _: &Hello) -> Result<AcceptedConnection, String> {
+        let spawner: Spawner = Arc::new(|work| drop(runtime::spawn(work)));
+        Ok(AcceptedConnection { conversation: Box::new(self.clone()), spawner })
+    }
+}
+
+impl MemberConversation {
+    /// Returns another process of this node, on the same replicas.
+    pub(super) fn other_process(&self, answering: Answering) -> MemberConversation {
+        let coordinator = Arc::new(Coordinator::new(Arc::clone(&self.coordinator.router)));
+        MemberConversation { coordinator, answering: Arc::new(answering.into()) }
+    }
+
+    /// Names the process. Without a name it answers like an older release.
+    pub(super) fn advertise(&self, id: u8, peer_addr: &str) {
+        let process = RunningProcess { id: [id; 16], peer_addr: peer_addr.to_owned() };
+        self.coordinator.process.set(process).expect("a process has one name");
+    }
+
+    /// Answers at a further port, until the listener is dropped.
+    pub(super) async fn listen(&self) -> Listener {
+        let network = self.coordinator.router.network();
+        network.listen("127.0.0.1:0", Arc::new(self.clone())).await.expect("a free port")
     }
 }
 
@@ -132,6 +162,28 @@ impl Cluster {
     pub(super) async fn store(&self, roster: Roster) {
         assert_eq!(self.coordinator().set_roster(roster, None, deadline()).await, Ok(true));
     }
+}
+
+/// Returns the coordinator of a node without replicas, which can neither read nor write a roster.
+pub(super) fn without_shards(node: NodeId, members: Vec<MemberSpec>) -> Coordinator {
+    Coordinator::new(Arc::new(Router::new(node, Vec::new(), members, network(node))))
+}
+
+/// Returns node 1 of three, with a volume of history that it has stored but not indexed. The other
+/// members have no address.
+pub(super) async fn with_volume() -> (Alone, Arc<Router>) {
+    let alone = Alone::start().await;
+    alone.apply(&[define(item(1), 9)]).await;
+    let (_, archive) = alone.sell_until_due(&SimDisk::new()).await;
+    alone.apply(&[archive]).await;
+    alone.group.checkpoint().await.expect("it stores the volume");
+    let clock = Arc::new(|| Some(UnixMs(1)));
+    let shard =
+        open_shard(alone.group.clone(), ShardLimits::for_tests(), clock, Default::default());
+    until("a leader that grants", || shard.leads()).await;
+    let members = [1, 2, 3].map(|id| MemberSpec { node: NodeId(id), ..MemberSpec::default() });
+    let router = Router::new(NodeId(1), vec![shard], members.into(), network(NodeId(1)));
+    (alone, Arc::new(router))
 }
 
 pub(super) fn deadline() -> Instant {

@@ -182,9 +182,15 @@ pub(super) fn last_copy_warning(
     })
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(feature = "sim")))]
 mod tests {
+    use holdfast_ledger::{OperationKind, OperationState, UnixMs};
+
     use super::*;
+    use crate::membership::fixtures::with_volume;
+    use crate::membership::operation::first_roster;
+    use crate::raft::fixtures::{eventually, run};
+    use crate::routing::MemberSpec;
     use crate::storage::history::IndexCoverage;
 
     fn name(number: u32) -> VolumeName {
@@ -242,5 +248,71 @@ mod tests {
         assert_eq!(lack([None, Some(short()), Some(short())]), "node 1 has not listed its volumes");
         assert_eq!(lack([None, Some(whole()), Some(whole())]), "");
         assert_eq!(lack([short(), short(), short()].map(Some)), "");
+    }
+
+    /// Returns a view of three voters, of which these answer.
+    fn view(alive: &[u64]) -> ClusterView {
+        let members = [1, 2, 3].map(|id| MemberSpec { node: NodeId(id), ..MemberSpec::default() });
+        let told = alive.iter().map(|node| (NodeId(*node), Default::default())).collect();
+        ClusterView { roster: first_roster(&members, UnixMs(1)), told, ..ClusterView::default() }
+    }
+
+    fn operation(kind: OperationKind, step: OperationStep, node: u64) -> NodeOperation {
+        NodeOperation {
+            kind,
+            node: NodeId(node),
+            replaces: None,
+            state: OperationState::Running,
+            step,
+            note: String::new(),
+            ticket: None,
+            begun_at: UnixMs(1),
+            changed_at: UnixMs(1),
+        }
+    }
+
+    #[test]
+    fn replacement_needs_the_volumes_on_its_learner_and_on_the_voters_that_stay() {
+        let mut replace = operation(OperationKind::Replace, OperationStep::CatchUp, 4);
+        replace.replaces = Some(NodeId(3));
+        let need = VolumeNeed::of(&replace, &view(&[])).expect("it waits");
+        assert_eq!(need.learner, Some(NodeId(4)));
+        assert_eq!(need.staying, Some([1, 2, 4].map(NodeId).into()));
+    }
+
+    #[test]
+    fn learner_must_index_the_volumes_that_are_listed_when_the_wait_begins() {
+        run(async {
+            let (_alone, router) = with_volume().await;
+            let add = operation(OperationKind::Add, OperationStep::CatchUp, 1);
+            eventually("its list of files", async || {
+                let lack = HistoryWait::default().obstacle(&router, (1, &add), &view(&[1])).await;
+                lack.expect("it waits").contains("stored 1 and indexed 0 of 1").then_some(())
+            })
+            .await;
+        });
+    }
+
+    #[test]
+    fn stopped_leaver_gets_time_to_return_if_this_leader_or_an_earlier_one_has_seen_it() {
+        run(async {
+            let (_alone, router) = with_volume().await;
+            let mut remove = operation(OperationKind::Remove, OperationStep::HandOver, 1);
+            let is_awaited = |lack: Option<String>| lack.is_some_and(|it| it.contains("Start it"));
+            let mut wait = HistoryWait::default();
+            assert_eq!(wait.obstacle(&router, (1, &remove), &view(&[])).await, None);
+
+            let need = VolumeNeed::of(&remove, &view(&[])).expect("it removes a node");
+            wait.check(&router, &need, &view(&[1])).await;
+            assert!(is_awaited(wait.check(&router, &need, &view(&[])).await));
+
+            remove.note = "an earlier leader has waited".to_owned();
+            assert!(is_awaited(wait.obstacle(&router, (2, &remove), &view(&[])).await));
+        });
+    }
+
+    #[test]
+    fn learner_that_cannot_list_its_volumes_is_awaited() {
+        assert_eq!(lack([Some(whole()), Some(whole()), None]), "node 3 has not listed its volumes");
     }
 }

@@ -213,4 +213,18 @@ mod tests {
         assert_eq!(due(&moved, &alone), Some(MemberChange::Addresses(addresses)));
         assert_eq!(due(&at_new_address([2; 16]), &alone), None);
     }
+
+    #[test]
+    fn joint_membership_ends_first_and_makes_no_stranger_a_voter() {
+        let wanted = roster(&[1, 2, 4, 5].map(|node| (node, RosterRole::Voter)));
+        let joint = group(&[&[1, 2, 3], &[1, 2, 4]], &[1, 2, 3, 4]);
+        assert_eq!(due(&wanted, &joint), Some(MemberChange::Voters(set(&[1, 2, 4]))));
+    }
+
+    #[test]
+    fn no_change_leaves_a_group_without_voters() {
+        let learners = roster(&[(1, RosterRole::Learner), (2, RosterRole::Learner)]);
+        assert_eq!(due(&learners, &group(&[&[1]], &[1, 2])), None);
+        assert_eq!(due(&learners, &group(&[&[1], &[2]], &[1, 2])), None);
+    }
 }

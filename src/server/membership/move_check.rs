@@ -139,3 +139,66 @@ fn check_log(
         None => Ok(()),
     }
 }
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use super::*;
+    use crate::membership::fixtures::{Answering, Cluster, MemberConversation};
+    use crate::raft::fixtures::{eventually, run};
+    use crate::routing::address_of;
+
+    const THIRD: NodeId = NodeId(3);
+
+    /// Lets node 2, a follower, check the move of node 3 to a new port, at which `process` answers.
+    /// Waits for the `expected` result, because a process that a stall delays counts as gone.
+    async fn expect_of_move(
+        cluster: &Cluster,
+        process: &MemberConversation,
+        expected: Result<(), &'static str>,
+    ) {
+        let listener = process.listen().await;
+        let recorded = address_of(&cluster.member(THIRD));
+        let follower = &cluster.node(NodeId(2)).coordinator;
+        eventually(&format!("{expected:?}"), async || {
+            let checked = match follower.check_move(&recorded, listener.local_addr()).await {
+                Ok(_) => Ok(()),
+                Err(ClusterChangeError::Rule(rule)) => Err(rule.name),
+                Err(error) => panic!("{error}"),
+            };
+            (checked == expected).then_some(())
+        })
+        .await;
+    }
+
+    #[test]
+    fn node_moves_only_with_its_whole_log_and_after_its_old_process_has_gone() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let old = cluster.node(THIRD);
+            old.advertise(1, "");
+            let new = |answering| {
+                let process = old.other_process(answering);
+                process.advertise(2, "");
+                process
+            };
+            // One process may answer at two addresses.
+            expect_of_move(&cluster, old, Ok(())).await;
+            expect_of_move(&cluster, &new(Answering::Truly), Err("old-process-is-gone")).await;
+            cluster.let_answer(THIRD, Answering::Never);
+            expect_of_move(&cluster, &new(Answering::Never), Err("node-answers")).await;
+            expect_of_move(&cluster, &new(Answering::WithEmptyLog), Err("log-is-whole")).await;
+            expect_of_move(&cluster, &new(Answering::Truly), Ok(())).await;
+        });
+    }
+
+    #[test]
+    fn processes_of_an_older_release_are_never_taken_for_one() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let old = cluster.node(THIRD);
+            assert!(!old.coordinator.is_own_process(address_of(&cluster.member(THIRD))).await);
+            let copy = old.other_process(Answering::Truly);
+            expect_of_move(&cluster, &copy, Err("old-process-is-gone")).await;
+        });
+    }
+}

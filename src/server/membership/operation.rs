@@ -145,3 +145,39 @@ pub(crate) fn cancel(roster: &mut Roster, id: u64, now: UnixMs) -> Result<(), Cl
     roster.forget_old();
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: UnixMs = UnixMs(1);
+
+    /// Returns a roster of three voters, in which operation 1 has begun to remove the live node 3.
+    fn removal() -> Roster {
+        let members = [1, 2, 3].map(|id| MemberSpec { node: NodeId(id), ..MemberSpec::default() });
+        let mut roster = first_roster(&members, NOW);
+        let told = [(NodeId(3), Default::default())].into();
+        let view = ClusterView { roster: roster.clone(), told, ..ClusterView::default() };
+        let remove = ClusterChange::Remove { node: NodeId(3), fewer: true };
+        begin(&mut roster, &remove, &view, NOW, &[0; 16], &[0; 16]);
+        roster
+    }
+
+    #[test]
+    fn removed_voter_keeps_its_vote_until_it_has_handed_over() {
+        let roster = removal();
+        assert_eq!(roster.operations[&1].step, OperationStep::HandOver);
+        assert_eq!(roster.nodes[&NodeId(3)].role, RosterRole::Voter);
+    }
+
+    /// A cancelled operation would leave its change half done, and let the next one begin.
+    #[test]
+    fn operation_that_has_begun_cannot_be_cancelled() {
+        for state in [OperationState::Queued, OperationState::Running, OperationState::Done] {
+            let mut roster = removal();
+            roster.operations.get_mut(&1).expect("the removal").state = state;
+            cancel(&mut roster, 1, NOW).expect_err("it waits for no machine");
+            assert_eq!(roster.operations[&1].state, state);
+        }
+    }
+}

@@ -336,6 +336,7 @@ mod tests {
             ((Kind::Remove, Step::Forget, 3, None), remove(7, true), false),
             ((Kind::Remove, Step::Tell, 3, None), remove(2, true), false),
             ((Kind::Replace, Step::CatchUp, 4, Some(3)), remove(2, true), false),
+            ((Kind::Replace, Step::Forget, 4, Some(3)), remove(4, true), false),
         ] {
             let seen = view(&REMOVAL, runs, &[&[1, 2, 3]], &[1, 3]);
             let running = &seen.roster.operations[&RUNNING];
@@ -351,5 +352,24 @@ mod tests {
         let after = take(&remove(2, true), &seen);
         assert_eq!(role(&after, 3), (RosterRole::Learner, false));
         assert_eq!(after.operations[&RUNNING].state, OperationState::Cancelled);
+    }
+
+    /// The other voters are a quorum, but shard 1 promotes node 4 only after it has caught up.
+    #[test]
+    fn removal_is_blocked_by_a_dead_voter_that_some_shard_still_lacks() {
+        let seats = [REMOVAL.as_slice(), &[(4, RosterRole::Voter)]].concat();
+        let runs = (OperationKind::Remove, OperationStep::Forget, 3, None);
+        let seen = view(&seats, runs, &[&[1, 2, 3, 4], &[1, 2, 3]], &[1, 2, 3]);
+        assert!(remove(4, false).supersedes(&seen.roster.operations[&RUNNING], &seen));
+    }
+
+    #[test]
+    fn live_node_whose_addition_is_ended_hands_over_before_it_leaves() {
+        let seats = [1, 2, 3, 4].map(|node| (node, RosterRole::Voter));
+        let runs = (OperationKind::Add, OperationStep::Promote, 4, None);
+        let seen = view(&seats, runs, &[&[1, 2, 3, 4]], &[1, 2, 3, 4]);
+        let mut roster = seen.roster.clone();
+        let id = begin(&mut roster, &remove(4, false), &seen, UnixMs(9), &[0; 16], &[0; 16]);
+        assert_eq!(roster.operations[&id].step, OperationStep::HandOver);
     }
 }

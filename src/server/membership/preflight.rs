@@ -540,4 +540,41 @@ mod tests {
         assert_eq!(judge(drain(3), &drained), Err("somebody-may-lead"));
         assert_eq!(judge(drain(2), &drained), Err("node-leads"));
     }
+
+    #[test]
+    fn change_is_refused_for_a_node_in_the_wrong_role() {
+        let valid = Duration::from_secs(60);
+        let node = NodeId(6);
+        for (role, change, rule) in [
+            (RosterRole::Invited, ClusterChange::Promote { node }, "node-learns"),
+            (RosterRole::Leaving, ClusterChange::Promote { node }, "node-learns"),
+            (RosterRole::Leaving, ClusterChange::Demote { node, fewer: true }, "node-votes"),
+            (RosterRole::Removed, ClusterChange::Replace { node, valid }, "node-votes"),
+            (RosterRole::Removed, remove(6), "node-is-there"),
+        ] {
+            let seats = [&VOTERS[..3], &[(6, role)]].concat();
+            let refused = plan(&change, &view(&seats, &[1, 2, 3, 6])).map_err(|it| it.name);
+            assert_eq!(refused, Err(rule), "{change:?} as {role:?}");
+        }
+    }
+
+    #[test]
+    fn demotion_leaves_a_live_quorum_and_a_drain_one_that_stands() {
+        let mut seen = view(&VOTERS[..3], &[1, 2]);
+        let demote = ClusterChange::Demote { node: NodeId(2), fewer: true };
+        assert_eq!(plan(&demote, &seen).map_err(|it| it.name), Err("quorum"));
+        seen.told.insert(NodeId(3), NodeReport { stands: false, shards: Vec::new() });
+        let drain = ClusterChange::Drain { node: NodeId(2) };
+        assert_eq!(plan(&drain, &seen).map_err(|it| it.name), Err("somebody-may-lead"));
+    }
+
+    #[test]
+    fn invitation_names_a_region_only_if_every_node_enforces_it() {
+        let region = Some("eu".to_owned());
+        let add = ClusterChange::Add { learner: false, valid: Duration::from_secs(60), region };
+        let mut seen = view(&VOTERS[..3], &[1, 2, 3]);
+        assert_eq!(plan(&add, &seen).map_err(|it| it.name), Err("schema-version"));
+        seen.schema = SchemaVersion::REGION_INVITED;
+        assert!(plan(&add, &seen).is_ok());
+    }
 }

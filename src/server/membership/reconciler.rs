@@ -326,11 +326,13 @@ impl Reconciler {
 
 #[cfg(all(test, not(feature = "sim")))]
 mod tests {
-    use holdfast_ledger::{NodeOperation, OperationKind, RosterRole, Ticket};
+    use holdfast_ledger::{NodeOperation, OperationKind, PauseReason, RosterRole, Ticket};
 
     use super::*;
-    use crate::membership::fixtures::{Answering, Cluster};
-    use crate::raft::fixtures::{eventually, run};
+    use crate::membership::fixtures::{Answering, Cluster, with_volume};
+    use crate::membership::operation::first_roster;
+    use crate::raft::fixtures::{eventually, run, until};
+    use crate::shard::FenceCause;
 
     const THIRD: NodeId = NodeId(3);
     const NOW: UnixMs = UnixMs(1);
@@ -473,13 +475,18 @@ mod tests {
 
     #[test]
     fn leader_that_is_being_removed_hands_over_to_a_voter_that_stays() {
-        run(async {
-            let cluster = Cluster::start().await;
-            let (task, membership) = (reconciler(&cluster), cluster.shard().group().membership());
-            let forget = MemberChange::Forget([1, 2].map(NodeId).into());
-            let leave = async || task.leave(&forget, &membership).await.ok();
-            assert_eq!(eventually("the handover", leave).await, THIRD);
-        });
+        let forget = MemberChange::Forget([1, 2].map(NodeId).into());
+        for change in [forget, MemberChange::Voters([THIRD].into())] {
+            run(async {
+                let cluster = Cluster::start().await;
+                let task = reconciler(&cluster);
+                let membership = cluster.shard().group().membership();
+                until("another successor", || cluster.shard().could_lead(NodeId(1), NodeId(2)))
+                    .await;
+                let leave = async || task.leave(&change, &membership).await.ok();
+                assert_eq!(eventually("the handover", leave).await, THIRD);
+            });
+        }
     }
 
     #[test]
@@ -507,6 +514,37 @@ mod tests {
             roster.operations.insert(1, add);
             let next = reconciler(&cluster).next(roster, NOW).await.expect("a change");
             assert_eq!(next.operations[&1].state, OperationState::Cancelled);
+        });
+    }
+
+    /// The local roster may be old, and demand a change that a newer one has taken back.
+    #[test]
+    fn members_change_only_by_a_roster_that_its_leader_has_just_confirmed() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let mut task = reconciler(&cluster);
+            cluster.store(cluster.roster_with(THIRD, RosterRole::Learner)).await;
+            cluster.shard().bar(FenceCause::Node, Some(PauseReason::QuorumLost));
+            task.reconcile().await;
+            assert!(task.last_logged.contains("cannot be read"), "{}", task.last_logged);
+            assert_eq!(cluster.voters(), [1, 2, 3].into());
+        });
+    }
+
+    /// Only node 1 runs, and has the volume. Nodes 1 and 2 would stay.
+    #[test]
+    fn removal_waits_until_a_majority_of_the_other_voters_has_the_history() {
+        run(async {
+            let (_alone, router) = with_volume().await;
+            let mut roster = first_roster(&router.members(), NOW);
+            roster.operations.insert(1, operation(OperationKind::Remove, OperationStep::HandOver));
+            let shard = router.shards()[0].clone();
+            let coordinator = Arc::new(Coordinator::new(router));
+            let mut task = Reconciler::for_shard(shard, coordinator, watch::channel(false).1);
+
+            let waiting = advanced(&mut task, &roster).await;
+            assert_eq!(waiting.step, OperationStep::HandOver);
+            assert!(waiting.note.starts_with("history of shard 0"), "{waiting:?}");
         });
     }
 }

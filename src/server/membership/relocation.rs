@@ -183,3 +183,203 @@ impl Coordinator {
         }
     }
 }
+
+#[cfg(all(test, not(feature = "sim")))]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::membership::fixtures::{Answering, Cluster, MemberConversation, without_shards};
+    use crate::raft::fixtures::{eventually, run};
+
+    const THIRD: NodeId = NodeId(3);
+    const ELSEWHERE: &str = "127.0.0.1:1";
+
+    fn moved(cluster: &Cluster) -> MemberSpec {
+        MemberSpec { peer_addr: ELSEWHERE.to_owned(), ..cluster.member(THIRD) }
+    }
+
+    fn confirmed_at(coordinator: &Coordinator) -> Option<String> {
+        coordinator.router.network().addresses().confirmed().remove(&THIRD).map(|it| it.addr)
+    }
+
+    /// Returns the coordinators of the nodes that call node 3.
+    fn callers(cluster: &Cluster) -> [&Coordinator; 2] {
+        [1, 2].map(|node| &*cluster.node(NodeId(node)).coordinator)
+    }
+
+    /// Confirms an address to node 1, until both callers of node 3 have the `expected` one.
+    async fn confirm(cluster: &Cluster, addr: &str, expected: Option<Confirmation>) {
+        eventually("the confirmation", async || {
+            cluster.coordinator().confirm_address(THIRD, addr.to_owned()).await.ok()?;
+            let books = callers(cluster).map(|it| it.router.network().addresses().confirmed());
+            books.iter().all(|book| book.get(&THIRD) == expected.as_ref()).then_some(())
+        })
+        .await;
+    }
+
+    /// Returns the confirmed addresses of node 3 after a review by both of its callers.
+    async fn after_review(cluster: &Cluster) -> [Option<String>; 2] {
+        join_all(callers(cluster).map(Coordinator::review_aliases)).await;
+        callers(cluster).map(confirmed_at)
+    }
+
+    /// A wiped node would take the address of the node whose id it has.
+    #[test]
+    fn address_is_recorded_only_for_the_log_on_record() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let before = cluster.member(THIRD);
+            let wiped = MemberSpec { log_uuid: uuid_hex(&[9; 16]), ..moved(&cluster) };
+            let update = async |member| cluster.coordinator().update_addresses(member).await;
+            eventually("the refusal", async || {
+                let refused = update(wiped.clone()).await.expect_err("it has another log");
+                refused.contains("another log").then_some(())
+            })
+            .await;
+            assert_eq!(cluster.member(THIRD), before);
+            eventually("the move", async || update(moved(&cluster)).await.ok()).await;
+            assert_eq!(cluster.member(THIRD).peer_addr, ELSEWHERE);
+        });
+    }
+
+    #[test]
+    fn announcement_that_cannot_commit_changes_no_address() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let paused = without_shards(NodeId(1), cluster.coordinator().router.members());
+            paused.update_addresses(moved(&cluster)).await.expect_err("shard 0 is missing");
+            assert_eq!(confirmed_at(&paused), None);
+            assert_eq!(paused.announcements.lock()[&THIRD].peer_addr, ELSEWHERE);
+        });
+    }
+
+    #[test]
+    fn node_that_lacks_acknowledged_entries_does_not_announce_its_address() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let copy = without_shards(THIRD, cluster.coordinator().router.members());
+            // A stall can hide the leader's answer.
+            let refusal = async || {
+                copy.announce_move(moved(&cluster)).await.err().filter(|it| it.contains("old copy"))
+            };
+            eventually("the refusal", refusal).await;
+        });
+    }
+
+    /// A node stands for election only at an address at which it is known.
+    #[test]
+    fn node_is_known_at_a_new_address_only_if_the_recorded_one_reaches_the_same_process() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let recorded = cluster.member(THIRD);
+            let original = cluster.node(THIRD);
+            original.advertise(1, ELSEWHERE);
+            let copy = original.other_process(Answering::Truly);
+            copy.advertise(2, ELSEWHERE);
+            assert!(copy.coordinator.is_known_at(&recorded.peer_addr));
+            assert!(!copy.coordinator.is_known_at(&cluster.member(NodeId(2)).peer_addr));
+
+            let advertised = recorded.peer_addr.clone();
+            let alias = Confirmation { addr: ELSEWHERE.to_owned(), advertised };
+            copy.coordinator.adopt_confirmations([(THIRD, alias)].into());
+            copy.coordinator.confirm_own_address(&recorded, ELSEWHERE).await;
+            assert!(!copy.coordinator.is_known_at(ELSEWHERE));
+            eventually("its own confirmation", async || {
+                original.coordinator.confirm_own_address(&recorded, ELSEWHERE).await;
+                original.coordinator.is_known_at(ELSEWHERE).then_some(())
+            })
+            .await;
+        });
+    }
+
+    #[test]
+    fn refused_confirmation_changes_no_address() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let silent = cluster.node(THIRD).other_process(Answering::Never).listen().await;
+            let addr = silent.local_addr().to_owned();
+            cluster.coordinator().confirm_address(THIRD, addr).await.expect_err("nobody answers");
+            assert_eq!(callers(&cluster).map(confirmed_at), [None, None]);
+        });
+    }
+
+    #[test]
+    fn members_return_to_the_old_address_of_a_moved_node_only_on_an_operators_word() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let recorded = cluster.member(THIRD).peer_addr;
+            let old = cluster.node(THIRD);
+            old.advertise(1, &recorded);
+            let new = old.other_process(Answering::Truly);
+            let listener = new.listen().await;
+            let addr = listener.local_addr().to_owned();
+            new.advertise(2, &addr);
+            cluster.let_answer(THIRD, Answering::Never);
+            confirm(&cluster, &addr, Some(Confirmation::at(addr.clone()))).await;
+
+            *new.answering.lock() = Answering::Never;
+            cluster.let_answer(THIRD, Answering::Truly);
+            assert_eq!(after_review(&cluster).await, [Some(addr.clone()), Some(addr)]);
+            confirm(&cluster, &recorded, None).await;
+        });
+    }
+
+    #[test]
+    fn alias_is_kept_only_while_the_recorded_address_fails() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let recorded = cluster.member(THIRD).peer_addr;
+            let node = cluster.node(THIRD);
+            node.advertise(1, &recorded);
+            let answering = Arc::new(Answering::Truly.into());
+            let second = MemberConversation { answering, ..node.clone() }.listen().await;
+            let addr = second.local_addr().to_owned();
+            confirm(&cluster, &addr, None).await;
+
+            cluster.let_answer(THIRD, Answering::Never);
+            let alias = Confirmation { addr: addr.clone(), advertised: recorded };
+            confirm(&cluster, &addr, Some(alias)).await;
+            assert_eq!(after_review(&cluster).await, [Some(addr.clone()), Some(addr)]);
+            drop(second);
+            cluster.let_answer(THIRD, Answering::Truly);
+            let has_ended = async || (after_review(&cluster).await == [None, None]).then_some(());
+            eventually("the end of the alias", has_ended).await;
+        });
+    }
+
+    #[test]
+    fn new_address_is_kept_although_the_recorded_one_still_reaches_the_node() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let listener = cluster.node(THIRD).listen().await;
+            let addr = listener.local_addr();
+            cluster.node(THIRD).advertise(1, addr);
+            confirm(&cluster, addr, Some(Confirmation::at(addr.to_owned()))).await;
+        });
+    }
+
+    #[test]
+    fn alias_becomes_a_move_when_another_process_answers_at_the_recorded_address() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let recorded = cluster.member(THIRD).peer_addr;
+            cluster.node(THIRD).advertise(1, &recorded);
+            let new = cluster.node(THIRD).other_process(Answering::Truly);
+            new.advertise(2, &recorded);
+            let listener = new.listen().await;
+            let alias =
+                Confirmation { addr: listener.local_addr().to_owned(), advertised: recorded };
+            let own = cluster.coordinator();
+            // A stall can hide one of the two processes.
+            eventually("the move", async || {
+                own.adopt_confirmations([(THIRD, alias.clone())].into());
+                own.review_aliases().await;
+                own.router.network().addresses().has_moved(THIRD).then_some(())
+            })
+            .await;
+        });
+    }
+}

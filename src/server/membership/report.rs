@@ -124,3 +124,21 @@ impl NodeReport {
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The reports are taken at different moments, so a deposed leader's may be among them.
+    #[test]
+    fn newest_leadership_counts() {
+        let report = |node, term| {
+            let leads = Some(LeaderId { term, node: NodeId(node) });
+            let shards = vec![ReplicaReport { leads, ..ReplicaReport::default() }];
+            (NodeId(node), NodeReport { stands: true, shards })
+        };
+        let told = [report(1, 4), report(2, 5), report(3, 3)].into();
+        let view = ClusterView { told, ..ClusterView::default() };
+        assert_eq!(view.leader(ShardId(0)).map(|(node, _)| node), Some(NodeId(2)));
+    }
+}

@@ -75,11 +75,27 @@ impl Coordinator {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(feature = "sim")))]
 mod tests {
     use holdfast_ledger::{NodeId, RosterNode, RosterRole};
 
     use super::*;
+    use crate::membership::fixtures::{Cluster, without_shards};
+    use crate::raft::fixtures::{eventually, run, uuid};
+
+    /// Returns a roster of voters, each with the log that the fixtures give it.
+    fn roster(revision: u64, nodes: &[u64]) -> Roster {
+        let seat = |node| {
+            let log_uuid = uuid(node);
+            (node, RosterNode { role: RosterRole::Voter, log_uuid, ..RosterNode::default() })
+        };
+        let nodes = nodes.iter().copied().map(NodeId).map(seat).collect();
+        Roster { revision, nodes, ..Roster::default() }
+    }
+
+    fn newest_revision(coordinator: &Coordinator) -> u64 {
+        coordinator.with_newest_roster(|roster| roster.revision)
+    }
 
     #[test]
     fn roster_vouches_only_for_a_present_node_with_the_recorded_log() {
@@ -94,5 +110,40 @@ mod tests {
         assert!(!lists(&with(4, RosterRole::Removed, [4; 16]), caller));
         assert!(!lists(&with(4, RosterRole::Invited, [4; 16]), caller));
         assert!(!lists(&with(5, RosterRole::Voter, [4; 16]), caller));
+    }
+
+    #[test]
+    fn offer_counts_only_if_it_is_newer_and_lists_both_nodes() {
+        let own = without_shards(NodeId(1), Vec::new());
+        own.learn_roster(roster(5, &[1, 2]));
+        let caller = PeerId { node: NodeId(4), log_uuid: uuid(NodeId(4)) };
+        for (why, offer) in [
+            ("it is no newer", roster(5, &[1, 4])),
+            ("it lacks the caller", roster(6, &[1, 2])),
+            ("it lacks this node", roster(6, &[2, 4])),
+        ] {
+            assert!(!own.accept_offer(caller, offer), "{why}");
+            assert_eq!(newest_revision(&own), 5, "{why}");
+        }
+        assert!(own.accept_offer(caller, roster(6, &[1, 4])));
+        assert_eq!(newest_revision(&own), 6);
+    }
+
+    /// An older roster would let a removed node in again.
+    #[test]
+    fn newest_roster_counts_whatever_its_source() {
+        run(async {
+            let cluster = Cluster::start().await;
+            let own = cluster.coordinator();
+            own.learn_roster(roster(1, &[1, 2, 3]));
+            cluster.store(cluster.roster()).await;
+            cluster.store(cluster.roster()).await;
+            assert_eq!(newest_revision(own), 2);
+            cluster.node(NodeId(2)).coordinator.learn_roster(roster(7, &[1, 2]));
+            eventually("the poll", async || own.poll_roster().await.filter(|it| it.revision == 7))
+                .await;
+            own.learn_roster(roster(6, &[1, 2, 3]));
+            assert_eq!(newest_revision(own), 7);
+        });
     }
 }

@@ -3,17 +3,18 @@
 use std::sync::Arc;
 
 use futures_util::future::join;
-use holdfast_ledger::{NodeId, OperationState, PauseReason, ROSTER_SHARD, RosterRole};
+use holdfast_ledger::{
+    HomeRule, NodeId, OperationState, PauseReason, ROSTER_SHARD, Roster, RosterRole, SchemaRange,
+};
 use tokio::sync::watch;
 
-use super::fixtures::{Answering, Cluster, MemberConversation, deadline};
+use super::fixtures::{Answering, Cluster, deadline, without_shards};
 use super::{
     ClusterChange, ClusterChangeError, ClusterChangeOutcome, Coordinator, JoinClaim, Reconciler,
-    RunningProcess,
 };
-use crate::peer::{AcceptedConnection, ConnectionHandler, Hello, Spawner};
-use crate::raft::fixtures::{PATIENCE, eventually, run, until};
-use crate::routing::address_of;
+use crate::raft::MemberChange;
+use crate::raft::fixtures::{PATIENCE, eventually, member, run, until};
+use crate::routing::Router;
 use crate::runtime;
 use crate::shard::FenceCause;
 
@@ -39,6 +40,21 @@ async fn order(
 fn operation_of(outcome: Result<ClusterChangeOutcome, &str>) -> u64 {
     let Ok(ClusterChangeOutcome::Begun(started)) = outcome else { panic!("{outcome:?}") };
     started.id
+}
+
+/// Orders the replacement of a node, and returns the claim of the new machine.
+async fn claim_to_replace(cluster: &Cluster, replaced: u8) -> JoinClaim {
+    let invite = ClusterChange::Replace { node: NodeId(replaced.into()), valid: 10 * PATIENCE };
+    let outcome = order(cluster, &invite, false).await;
+    let Ok(ClusterChangeOutcome::Begun(started)) = outcome else { panic!("{outcome:?}") };
+    JoinClaim {
+        token: started.token.expect("an invitation has a token"),
+        log_uuid: [100 + replaced; 16],
+        peer_addr: format!("127.0.0.1:{replaced}"),
+        http_addr: format!("127.0.0.1:1{replaced}"),
+        region: String::new(),
+        reads: cluster.coordinator().supported_schemas(),
+    }
 }
 
 #[test]
@@ -101,21 +117,8 @@ fn two_machines_that_join_at_once_both_get_their_seats() {
     run(async {
         let cluster = Cluster::start().await;
         let coordinator = cluster.coordinator();
-        let claim_for = async |replaced: u8| {
-            let node = NodeId(replaced.into());
-            let invite = ClusterChange::Replace { node, valid: 10 * PATIENCE };
-            let outcome = order(&cluster, &invite, false).await;
-            let Ok(ClusterChangeOutcome::Begun(started)) = outcome else { panic!("{outcome:?}") };
-            JoinClaim {
-                token: started.token.expect("an invitation has a token"),
-                log_uuid: [100 + replaced; 16],
-                peer_addr: format!("127.0.0.1:{replaced}"),
-                http_addr: format!("127.0.0.1:1{replaced}"),
-                region: String::new(),
-                reads: coordinator.supported_schemas(),
-            }
-        };
-        let (first, second) = (claim_for(2).await, claim_for(3).await);
+        let first = claim_to_replace(&cluster, 2).await;
+        let second = claim_to_replace(&cluster, 3).await;
         let admit = |claim| coordinator.admit(claim, deadline());
         let (first, second) = join(admit(first), admit(second)).await;
         for admission in [first, second] {
@@ -177,54 +180,100 @@ fn leadership_is_not_transferred_to_a_drained_node() {
     });
 }
 
-impl ConnectionHandler for MemberConversation {
-    fn open(&self, _: &Hello) -> Result<AcceptedConnection, String> {
-        let spawner: Spawner = Arc::new(|work| drop(runtime::spawn(work)));
-        Ok(AcceptedConnection { conversation: Box::new(self.clone()), spawner })
-    }
+/// A step of an operation is complete, and a learner may vote, on the word of such reports.
+#[test]
+fn report_counts_no_entry_that_a_majority_lacks() {
+    run(async {
+        let mut cluster = Cluster::start().await;
+        for seat in cluster.three.seats.split_off(1) {
+            seat.stop().await;
+        }
+        let group = cluster.shard().group().clone();
+        let leader = group.leadership().expect("node 1 leads").id;
+        let at = group.membership().at;
+        let learner = member(NodeId(4), &cluster.member(THIRD).peer_addr);
+        let change = MemberChange::Learners([(NodeId(4), learner)].into());
+        runtime::spawn(async move { group.change_members(change, leader, at, PATIENCE).await });
+        let report = || cluster.coordinator().report().shards.remove(0);
+        until("the new member", || report().members.contains(&NodeId(4))).await;
+        assert!(!report().settled);
+        assert!(report().applied < report().last_log, "{:?}", report());
+    });
 }
 
-/// Checks the move of node 3 to a new port, at which `process` answers. Waits for the `expected`
-/// result, because a process that a stall delays counts as gone.
-async fn expect_of_move(
-    cluster: &Cluster,
-    process: MemberConversation,
-    expected: Result<(), &'static str>,
-) {
-    let network = &cluster.three.seats[2].network;
-    let listener = network.listen("127.0.0.1:0", Arc::new(process)).await.expect("a free port");
-    let recorded = address_of(&cluster.member(THIRD));
-    eventually(&format!("{expected:?}"), async || {
-        let checked = match cluster.coordinator().check_move(&recorded, listener.local_addr()).await
-        {
-            Ok(_) => Ok(()),
-            Err(ClusterChangeError::Rule(rule)) => Err(rule.name),
-            Err(error) => panic!("{error}"),
-        };
-        (checked == expected).then_some(())
-    })
-    .await;
-    listener.close();
+/// The schema version decides which builds may join, and a lagging replica has an old one.
+#[test]
+fn node_without_shard_0_writes_no_roster_and_names_no_schema_version() {
+    run(async {
+        let lagging = without_shards(NodeId(1), Vec::new());
+        let roster = Roster { revision: 1, ..Roster::default() };
+        lagging.schema_of(&roster, runtime::now()).await.expect_err("it lacks that revision");
+        lagging.set_roster(roster, None, deadline()).await.expect_err("nothing has committed");
+    });
 }
 
 #[test]
-fn node_moves_only_with_its_whole_log_and_after_its_old_process_has_gone() {
+fn node_that_is_told_of_its_removal_takes_notice() {
     run(async {
         let cluster = Cluster::start().await;
-        let process = |id| RunningProcess { id: [id; 16], peer_addr: String::new() };
-        let old = cluster.node(THIRD);
-        old.coordinator.process.get_or_init(|| process(1));
-        let new = |answering: Answering| {
-            let coordinator = Arc::new(Coordinator::new(Arc::clone(&old.coordinator.router)));
-            coordinator.process.get_or_init(|| process(2));
-            MemberConversation { coordinator, answering: Arc::new(answering.into()) }
+        let member = cluster.member(THIRD);
+        let notify = async || cluster.coordinator().notify_removed(&member).await.ok();
+        eventually("the notice", notify).await;
+        assert!(cluster.node(THIRD).coordinator.dismissed().borrow().is_some());
+    });
+}
+
+#[test]
+fn dry_run_of_an_upgrade_leaves_the_schema_as_it_is() {
+    run(async {
+        let cluster = Cluster::start().await;
+        let before = cluster.coordinator().local_schema();
+        eventually("the plan", async || order(&cluster, &ClusterChange::Upgrade, true).await.ok())
+            .await;
+        assert_eq!(cluster.coordinator().local_schema(), before);
+    });
+}
+
+#[test]
+fn two_changes_that_are_ordered_at_once_are_both_recorded() {
+    run(async {
+        let cluster = Cluster::start().await;
+        join(claim_to_replace(&cluster, 2), claim_to_replace(&cluster, 3)).await;
+        assert_eq!(cluster.roster().operations.len(), 2);
+    });
+}
+
+#[test]
+fn machine_joins_only_if_it_reads_the_schema_and_knows_the_rule_of_homes() {
+    run(async {
+        let cluster = Cluster::start().await;
+        let own = cluster.coordinator();
+        let reads = SchemaRange::up_to(own.local_schema().0);
+        let claim = JoinClaim { reads, ..claim_to_replace(&cluster, 3).await };
+        let refusal = async |by: &Coordinator| {
+            let admitted = by.admit(claim.clone(), deadline()).await;
+            let Err(ClusterChangeError::Rule(rule)) = admitted else { panic!("{admitted:?}") };
+            rule.name
         };
-        // One process may answer at two addresses.
-        expect_of_move(&cluster, old.clone(), Ok(())).await;
-        expect_of_move(&cluster, new(Answering::Truly), Err("old-process-is-gone")).await;
-        cluster.let_answer(THIRD, Answering::Never);
-        expect_of_move(&cluster, new(Answering::Never), Err("node-answers")).await;
-        expect_of_move(&cluster, new(Answering::WithEmptyLog), Err("log-is-whole")).await;
-        expect_of_move(&cluster, new(Answering::Truly), Ok(())).await;
+        let shards = own.router.shards().to_vec();
+        let network = own.router.network().clone();
+        let mut by_tenant = Router::new(NodeId(1), shards, own.router.members(), network);
+        by_tenant.homes.rule = HomeRule::Tenant;
+        assert_eq!(refusal(&Coordinator::new(Arc::new(by_tenant))).await, "schema-version");
+
+        let upgrade = async || order(&cluster, &ClusterChange::Upgrade, false).await.ok();
+        eventually("the upgrade", upgrade).await;
+        assert_eq!(refusal(own).await, "schema-version");
+    });
+}
+
+/// A drain counts on the nodes that stand.
+#[test]
+fn node_that_abstains_reports_it() {
+    run(async {
+        let cluster = Cluster::start().await;
+        assert!(cluster.coordinator().report().stands);
+        cluster.shard().stand(FenceCause::Node, false);
+        assert!(!cluster.coordinator().report().stands);
     });
 }

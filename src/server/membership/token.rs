@@ -25,3 +25,16 @@ pub(crate) fn read_token(token: &str) -> Option<(u64, [u8; 16])> {
     let (operation, secret) = token.trim().strip_prefix("hfj-")?.split_once('-')?;
     Some((operation.parse().ok()?, uuid_bytes(secret)?))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fingerprint_depends_on_the_cluster_the_operation_and_the_token() {
+        let known = token_fingerprint(&[1; 16], 2, &[3; 16]);
+        assert_ne!(token_fingerprint(&[9; 16], 2, &[3; 16]), known);
+        assert_ne!(token_fingerprint(&[1; 16], 9, &[3; 16]), known);
+        assert_ne!(token_fingerprint(&[1; 16], 2, &[9; 16]), known);
+    }
+}
