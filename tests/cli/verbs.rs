@@ -424,6 +424,20 @@ fn an_audit_of_all_items_passes_over_one_that_is_deleted_meanwhile() {
 }
 
 #[test]
+fn long_audit_is_one_line_of_json_with_its_verdict_first() {
+    let list = json(200, r#"{"items":[{"item":"a"},{"item":"b"},{"item":"c"}]}"#);
+    // Together they are too long to wait in memory.
+    let sums = [true, true, false]
+        .map(|conserved| format!(r#"{{"conserved":{conserved},"x":"{}"}}"#, "x".repeat(200_000)));
+    let answers = sums.iter().map(|sums| json(200, sums));
+    let server = Scripted::start(std::iter::once(list).chain(answers).collect());
+    let output = holdfast(&server.url(), &["audit", "--json"]);
+    assert_eq!(code(&output), 1, "{}", stderr(&output));
+    let expected = format!("{{\"conserved\":false,\"items\":[{}]}}\n", sums.join(","));
+    assert!(stdout(&output) == expected, "another output");
+}
+
+#[test]
 fn an_audit_reads_every_page() {
     let sums = r#"{"item":"x","conserved":true,"total":3,"held":1,"sold":2}"#;
     let server = Scripted::start(vec![

@@ -5,8 +5,10 @@
 pub(super) mod advice;
 pub(super) mod commands;
 pub(super) mod format;
+pub(super) mod long_table;
 pub(super) mod progress;
 pub(super) mod prompt;
+pub(super) mod spool;
 pub(super) mod stderr;
 pub(super) mod stdout;
 pub(super) mod width;
@@ -104,6 +106,12 @@ impl Console {
     pub(super) fn line(self, text: &str) {
         HAS_PRINTED.store(true, Ordering::Relaxed);
         note_written(writeln!(std::io::stdout().lock(), "{text}"));
+    }
+
+    /// Prints text on stdout, which [`Console::line`] later ends.
+    pub(super) fn part_of_line(self, text: &str) {
+        HAS_PRINTED.store(true, Ordering::Relaxed);
+        note_written(write!(std::io::stdout().lock(), "{text}"));
     }
 
     /// Prints a message on stderr, and completes the commands that it advises.

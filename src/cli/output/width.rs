@@ -1,6 +1,6 @@
 //! Fits tables and text to a terminal's width. Never breaks a word, so ids can be copied whole.
 
-use comfy_table::{ColumnConstraint, Table, Width};
+use comfy_table::{ColumnConstraint, Row, Table, Width};
 
 use super::{WIDTH_MAX, escape_controls, table};
 
@@ -15,22 +15,88 @@ pub(crate) fn of_terminal() -> Option<usize> {
     given.or_else(|| Table::new().width()).filter(|width| *width > 0).map(usize::from)
 }
 
-/// One column of a table, its header first.
-struct TextColumn {
-    cells: Vec<String>,
-    width_min: usize,
-    width_max: usize,
+/// The cells of a row, without control characters.
+pub(super) type TextRow = Vec<String>;
+
+/// The widest cell and the widest word of a column.
+#[derive(Debug, Clone, Copy, Default)]
+struct ColumnWidth {
+    cell: usize,
+    word: usize,
 }
 
-impl TextColumn {
-    fn of(whole: &Table, index: usize) -> TextColumn {
-        let rows = whole.header().into_iter().chain(whole.row_iter());
-        let cells =
-            rows.map(|row| row.cell_iter().nth(index).map(|cell| escape_controls(&cell.content())));
-        let cells: Vec<String> = cells.map(Option::unwrap_or_default).collect();
-        let width_max = widest(cells.iter().map(String::as_str));
-        let word = widest(cells.iter().flat_map(|cell| cell.split(' ')));
-        TextColumn { cells, width_min: word.max(UNWRAPPED_MAX).min(width_max), width_max }
+impl ColumnWidth {
+    fn least(self) -> usize {
+        self.word.max(UNWRAPPED_MAX).min(self.cell)
+    }
+}
+
+/// The widths of a table's columns, and their arrangement on a terminal.
+#[derive(Debug)]
+pub(super) struct TableLayout {
+    columns: Vec<ColumnWidth>,
+    terminal: Option<usize>,
+}
+
+impl TableLayout {
+    pub(super) fn new(columns: usize, terminal: Option<usize>) -> TableLayout {
+        TableLayout { columns: vec![ColumnWidth::default(); columns], terminal }
+    }
+
+    /// Widens the columns for these rows.
+    pub(super) fn measure(&mut self, rows: &[TextRow]) {
+        for (index, column) in self.columns.iter_mut().enumerate() {
+            let cells = rows.iter().map(|row| row[index].as_str());
+            column.cell = column.cell.max(widest(cells.clone()));
+            column.word = column.word.max(widest(cells.flat_map(|cell| cell.split(' '))));
+        }
+    }
+
+    /// Returns the columns of each table. Columns that do not fit the terminal continue in
+    /// another table, which repeats the first column.
+    pub(super) fn parts(&self) -> Vec<Vec<usize>> {
+        let mut parts = Vec::new();
+        let mut part = vec![0];
+        for index in 1..self.columns.len() {
+            part.push(index);
+            if part.len() > 2 && self.terminal.is_some_and(|width| self.needed(&part) > width) {
+                part.pop();
+                parts.push(part);
+                part = vec![0, index];
+            }
+        }
+        parts.push(part);
+        parts
+    }
+
+    /// Renders the columns `part` of rows that have been measured.
+    pub(super) fn render(
+        &self,
+        part: &[usize],
+        header: Option<&TextRow>,
+        rows: &[TextRow],
+    ) -> String {
+        let cells = |row: &TextRow| Row::from(part.iter().map(|index| &row[*index]));
+        let mut table = table(&[]);
+        if let Some(header) = header {
+            table.set_header(cells(header));
+        }
+        table.add_rows(rows.iter().map(cells));
+        let width = self.terminal.unwrap_or(usize::MAX).min(usize::from(WIDTH_MAX));
+        let mut spare = width.saturating_sub(self.needed(part));
+        table.set_constraints(part.iter().map(|index| {
+            let column = self.columns[*index];
+            let extra = spare.min(column.cell - column.least());
+            spare -= extra;
+            let width = u16::try_from(column.least() + extra + PADDING).unwrap_or(u16::MAX);
+            ColumnConstraint::Absolute(Width::Fixed(width))
+        }));
+        table.to_string()
+    }
+
+    /// Returns the least width of a table of these columns, borders included.
+    fn needed(&self, part: &[usize]) -> usize {
+        1 + part.iter().map(|index| self.columns[*index].least() + PADDING + 1).sum::<usize>()
     }
 }
 
@@ -41,50 +107,23 @@ fn widest<'a>(texts: impl Iterator<Item = &'a str>) -> usize {
     ruler.column_max_content_widths().first().map_or(1, |width| usize::from(*width))
 }
 
-/// Returns the least width of a table of these columns, borders included.
-fn needed(columns: &[&TextColumn]) -> usize {
-    1 + columns.iter().map(|column| column.width_min + PADDING + 1).sum::<usize>()
-}
-
-/// Renders a table. Columns that do not fit the terminal continue in another table below, which
-/// repeats the first column.
+/// Renders a table. Columns that do not fit the terminal continue in another table below.
 pub(crate) fn fit(mut whole: Table, terminal: Option<usize>) -> String {
     let count = whole.column_count();
-    let columns: Vec<TextColumn> = (0..count).map(|index| TextColumn::of(&whole, index)).collect();
-    let Some((key, rest)) = columns.split_first() else { return whole.to_string() };
-    let width = terminal.unwrap_or(usize::MAX).min(usize::from(WIDTH_MAX));
-    let has_header = whole.header().is_some();
-    let (mut parts, mut part) = (Vec::new(), vec![key]);
-    for column in rest {
-        part.push(column);
-        if part.len() > 2 && terminal.is_some_and(|terminal| needed(&part) > terminal) {
-            part.pop();
-            parts.push(render(&part, has_header, width));
-            part = vec![key, column];
-        }
+    if count == 0 {
+        return whole.to_string();
     }
-    parts.push(render(&part, has_header, width));
-    parts.join("\n")
-}
-
-fn render(columns: &[&TextColumn], has_header: bool, width: usize) -> String {
-    let mut table = table(&[]);
-    for row in 0..columns[0].cells.len() {
-        let cells = columns.iter().map(|column| &column.cells[row]);
-        if has_header && row == 0 {
-            table.set_header(cells);
-        } else {
-            table.add_row(cells);
-        }
-    }
-    let mut spare = width.saturating_sub(needed(columns));
-    table.set_constraints(columns.iter().map(|column| {
-        let extra = spare.min(column.width_max - column.width_min);
-        spare -= extra;
-        let width = u16::try_from(column.width_min + extra + PADDING).unwrap_or(u16::MAX);
-        ColumnConstraint::Absolute(Width::Fixed(width))
-    }));
-    table.to_string()
+    let text_of = |row: &Row| {
+        let cells = row.cell_iter().map(|cell| escape_controls(&cell.content()));
+        TextRow::from_iter(cells.chain(std::iter::repeat(String::new())).take(count))
+    };
+    let header = whole.header().map(text_of);
+    let rows = Vec::from_iter(whole.row_iter().map(text_of));
+    let mut layout = TableLayout::new(count, terminal);
+    layout.measure(header.as_slice());
+    layout.measure(&rows);
+    let render = |part: &Vec<usize>| layout.render(part, header.as_ref(), &rows);
+    Vec::from_iter(layout.parts().iter().map(render)).join("\n")
 }
 
 /// Wraps each line at spaces, and indents its continuation by `indent` columns.

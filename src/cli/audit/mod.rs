@@ -1,11 +1,13 @@
 //! `holdfast audit`: checks that every unit is accounted for.
 
+mod report;
+
 use clap::Args;
-use comfy_table::Table;
 use holdfast_client::Client;
 use holdfast_client::api::BucketAudit;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use self::report::AuditReport;
 use super::item::outline::ListedName;
 use super::output::format::{counted, listed};
 use super::output::{Console, list_in, members, rows, table};
@@ -54,13 +56,15 @@ pub(super) async fn show_item(
     let audit = read(client, item).await?;
     let text = render(&audit)?;
     console.report(&audit, || text);
-    explain_written_off(&[&audit], console);
-    verdict(&[(item.to_owned(), is_conserved(&audit))])
+    if sum(&audit, "written_off") > 0 {
+        explain_written_off(console);
+    }
+    verdict(item, &audit)
 }
 
 /// Keeps the reader of a table from taking every removal for a loss.
-fn explain_written_off(audits: &[&Value], console: Console) {
-    if !console.is_json() && audits.iter().any(|audit| sum(audit, "written_off") > 0) {
+fn explain_written_off(console: Console) {
+    if !console.is_json() {
         console.message(
             "note: `written off` includes units that were moved to another item or cluster. \
              `holdfast item movements ITEM` shows the cause of each removal",
@@ -133,31 +137,28 @@ fn by_region(buckets: &[Value]) -> Result<Vec<(String, usize, [u64; 4])>, CliErr
 }
 
 async fn show_all(client: &Client, global: &GlobalArgs) -> Result<(), CliError> {
-    let (console, mut audits) = (global.console(), Vec::new());
+    let console = global.console();
+    let mut report = AuditReport::new(console);
     let visit = async |item: &Value| {
         let ListedName { item } = decode(item)?;
         // An item may have been deleted since it was listed.
         if let Some(audit) = client.find(&item_path(&item, "/audit")).await? {
-            audits.push((item, audit));
+            report.add(&item, &audit)?;
         }
         Ok(())
     };
     for_each_listed(client, &format!("/v1/items?limit={PAGE_SIZE}"), visit).await?;
-    let verdicts: Vec<_> =
-        audits.iter().map(|(name, audit)| (name.clone(), is_conserved(audit))).collect();
-    let result = verdict(&verdicts);
-    let items: Vec<_> = audits.iter().map(|(_, audit)| audit).collect();
-    if console.is_json() || !audits.is_empty() {
-        let report = json!({"conserved": result.is_ok(), "items": items});
-        console.data(&report, || audits_table(&audits));
+    let tally = report.print()?;
+    let result = tally.verdict();
+    if tally.has_written_off {
+        explain_written_off(console);
     }
-    explain_written_off(&items, console);
     let own = tenant::describe_own(global).await;
-    if audits.is_empty() {
+    if tally.items == 0 {
         let advice = other_tenants(client).await;
         console.message(&format!("warning: nothing was audited: {own} has no items. {advice}"));
     } else if result.is_ok() {
-        let items = counted(audits.len(), "item");
+        let items = counted(tally.items, "item");
         console.message(&format!("{own}: {items}, every unit accounted for"));
     }
     result
@@ -182,7 +183,7 @@ pub(super) async fn read(client: &Client, item: &str) -> Result<Value, CliError>
 /// Fails if an item exists and its units do not add up.
 pub(super) async fn require_conserved(client: &Client, item: &str) -> Result<(), CliError> {
     let audit = client.find(&item_path(item, "/audit")).await?;
-    verdict(&[(item.to_owned(), audit.as_ref().is_none_or(is_conserved))])
+    audit.map_or(Ok(()), |audit| verdict(item, &audit))
 }
 
 /// Returns whether the audit confirms every equation. A missing verdict counts as a failure.
@@ -209,31 +210,18 @@ pub(super) fn violations(audit: &Value, total: u64) -> Vec<String> {
     faults
 }
 
-fn audits_table(audits: &[(String, Value)]) -> Table {
-    let is_used = |column: &&str| audits.iter().any(|(_, audit)| sum(audit, column) > 0);
-    let shelf: Vec<&str> = SHELF.into_iter().filter(is_used).collect();
-    let header = ["item", ADDS_UP, "total", "available", "held", "sold", "written off"];
-    let mut table = table(&[&header[..], &shelf].concat());
-    for (name, audit) in audits {
-        let adds_up = yes_or_no(is_conserved(audit));
-        let columns = ["total", "available", "held", "sold", "written_off"];
-        let sums = columns.iter().chain(&shelf).map(|column| sum(audit, column).to_string());
-        table.add_row([name.clone(), adds_up.to_owned()].into_iter().chain(sums));
-    }
-    table
+fn verdict(item: &str, audit: &Value) -> Result<(), CliError> {
+    if is_conserved(audit) { Ok(()) } else { Err(not_conserved(item)) }
 }
 
-fn verdict(verdicts: &[(String, bool)]) -> Result<(), CliError> {
-    let broken = verdicts.iter().filter(|(_, is_conserved)| !is_conserved);
-    let broken: Vec<_> = broken.map(|(name, _)| name.as_str()).collect();
-    if broken.is_empty() {
-        return Ok(());
-    }
-    Err(CliError::Broken(format!("UNITS DO NOT ADD UP for {}", broken.join(", "))))
+fn not_conserved(items: &str) -> CliError {
+    CliError::Broken(format!("UNITS DO NOT ADD UP for {items}"))
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -242,7 +230,7 @@ mod tests {
         assert!(!is_conserved(&json!({"conserved": false})));
         assert!(!is_conserved(&json!({"conserved": "true"})));
         assert!(!is_conserved(&json!({})));
-        let failure = verdict(&[("x".into(), false), ("y".into(), true)]).expect_err("broken");
+        let failure = verdict("x", &json!({})).expect_err("broken");
         assert_eq!(failure.exit_code(), 1);
         assert!(failure.to_string().ends_with("for x"), "{failure}");
     }
