@@ -113,9 +113,10 @@ spec:
             - {name: https, containerPort: 7101}
             - {name: peer, containerPort: 7201}
           # A rolling update goes on only when every shard runs on the new pod. The threshold is
-          # weeks, because a restart does not help a pod that waits for its cluster.
+          # weeks, because a restart does not help a pod that waits for its cluster. A pod whose disk
+          # runs short must start, because it still confirms paid orders.
           startupProbe:
-            httpGet: {path: /readyz, port: 7101, scheme: HTTPS}
+            httpGet: {path: "/readyz?exclude=disk-space", port: 7101, scheme: HTTPS}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 1000000

@@ -748,6 +748,24 @@ async fn readyz_for_any_shard_needs_a_sound_node_and_one_ready_shard() {
     assert!(wrong.status.is_client_error() && wrong.text.contains("all or any"), "{}", wrong.text);
 }
 
+#[tokio::test]
+async fn readyz_without_disk_space_still_needs_every_shard_and_a_log_with_room() {
+    let shop = Shop::new();
+    let probe = async || shop.get("/readyz?exclude=disk-space").await.status.as_u16();
+    shop.backend.set_status(|status| status.log.disk_full = true);
+    assert_eq!(probe().await, 200);
+    shop.backend.set_status(|status| status.log.waits_for_room_ms = Some(1));
+    assert_eq!(probe().await, 503);
+    shop.backend.set_status(|status| {
+        status.log.waits_for_room_ms = None;
+        status.shards = vec![status.shards[0].clone(); 2];
+        status.shards[0].paused = Some(PauseReason::QuorumLost);
+    });
+    assert_eq!(probe().await, 503);
+    let wrong = shop.get("/readyz?exclude=clock").await;
+    assert!(wrong.status.is_client_error() && wrong.text.contains("disk-space"), "{}", wrong.text);
+}
+
 /// Nodes of schema version 1 would stop at the log entry of a manual transfer.
 #[tokio::test]
 async fn move_by_hand_waits_for_the_schema_version_that_has_it() {

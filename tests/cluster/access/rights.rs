@@ -65,6 +65,7 @@ async fn every_route_admits_exactly_the_documented_scopes_and_tenants() {
         }
     }
     call("", "GET /readyz?shards=any").gets(200, &fleet, 1).await;
+    call("", "GET /readyz?exclude=disk-space").gets(200, &fleet, 1).await;
     for alias in [
         "POST /v1/holds%3Abatch",
         "POST /v1/adjustments%3Abatch",
@@ -72,6 +73,7 @@ async fn every_route_admits_exactly_the_documented_scopes_and_tenants() {
         "GET /readyz?verbose",
         "GET /readyz?%76erbose",
         "GET /readyz?shards=any&verbose",
+        "GET /readyz?exclude=disk-space&verbose",
     ] {
         let refused = call("", alias).gets(401, &fleet, 1).await;
         assert_eq!(refused.header("www-authenticate"), Some("Bearer realm=\"holdfast\""));

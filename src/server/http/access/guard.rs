@@ -62,7 +62,7 @@ impl HttpState {
         call.clearance = Clearance { generation, ..Clearance::default() };
         refuse_token_in_url(&call.parts.uri)?;
         // The verbose answer lists log positions, which count all tenants' sales.
-        let is_verbose = route == Route::Readyz && call.query(&["shards"]).is_err();
+        let is_verbose = route == Route::Readyz && call.query(&["shards", "exclude"]).is_err();
         let needs = if is_verbose { Permission::Cluster(Scopes::READ) } else { route.permission() };
         call.clearance.principal = match self.authenticate(call, route.needs_current_tokens()) {
             Err(_) if needs == Permission::Public => Principal::Anonymous,

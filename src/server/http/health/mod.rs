@@ -57,6 +57,9 @@ pub(crate) fn node_label(status: &NodeStatus) -> String {
 /// The header by which `/readyz` reveals a build with planted faults.
 const HEADER_PLANTED: HeaderName = HeaderName::from_static("holdfast-planted-fault");
 
+/// The check that `/readyz?exclude=` can leave out.
+const DISK_SPACE: &str = "disk-space";
+
 /// The most unapplied log entries that a ready replica may have.
 pub(super) const BEHIND_ENTRIES_MAX: u64 = 10_000;
 
@@ -72,11 +75,16 @@ pub(crate) fn livez_doc() -> RouteDoc {
 
 /// `GET /readyz`
 pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let query = call.query(&["verbose", "shards"])?;
+    let query = call.query(&["verbose", "shards", "exclude"])?;
     let needs_all = match query.text("shards") {
         None | Some("all") => true,
         Some("any") => false,
         Some(other) => return Err(explain::wrong("shards", "all or any", other.as_bytes())),
+    };
+    let needs_space = match query.text("exclude") {
+        None => true,
+        Some(DISK_SPACE) => false,
+        Some(other) => return Err(explain::wrong("exclude", DISK_SPACE, other.as_bytes())),
     };
     let verbose = match query.text("verbose") {
         None | Some("false") => false,
@@ -88,8 +96,13 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
     };
     let (status, progress) = (state.node.status(), state.node.progress());
     let mut reasons = reasons(&status, &progress);
-    let mut is_ready =
-        if needs_all { reasons.is_empty() } else { serves_any_shard(&status, &progress) };
+    let mut is_ready = if !needs_all {
+        serves_any_shard(&status, &progress)
+    } else if needs_space {
+        reasons.is_empty()
+    } else {
+        serves_all_shards(&status, &progress)
+    };
     if is_ready && state.is_unfounded() {
         is_ready = false;
         reasons.push(UNFOUNDED.to_owned());
@@ -135,8 +148,11 @@ pub(crate) fn readyz_doc() -> RouteDoc {
     let verbose = "Adds a table of the shards. Needs the same token as /metrics.";
     let shards = "With `any`, one ready shard is enough; the response still lists the others. Use \
                   `any` for load balancers, and the default, `all`, between rolling restarts.";
+    let exclude = "With `disk-space`, a node passes although it lacks the space for new holds, as \
+                   long as it can confirm. Use it for a startup probe.";
     RouteDoc::new("node", "Checks that every shard has a leader, is not paused, and runs here")
         .with(query("shards", one_of(&["all", "any"]), shards))
+        .with(query("exclude", one_of(&[DISK_SPACE]), exclude))
         .with(query("verbose", text(), verbose))
         .returns_text(200, "Ready.")
         .returns_text(503, "Not ready, with the reasons.")
@@ -158,6 +174,13 @@ pub(crate) fn reasons(status: &NodeStatus, progress: &NodeProgress) -> Vec<Strin
 fn serves_any_shard(status: &NodeStatus, progress: &NodeProgress) -> bool {
     node_reasons(status).is_empty()
         && status.shards.iter().any(|shard| shard_reasons(shard, progress).is_empty())
+}
+
+/// Returns whether the node can confirm an order on every shard, and has caught up.
+fn serves_all_shards(status: &NodeStatus, progress: &NodeProgress) -> bool {
+    node_reasons(status).is_empty()
+        && status.shards.iter().all(|shard| shard_reasons(shard, progress).is_empty())
+        && progress::reasons(progress).next().is_none()
 }
 
 /// Returns the reasons that stop every call at the node.
