@@ -105,6 +105,8 @@ spec:
             - {name: HOLDFAST_HTTP__ADVERTISE, value: "$(POD_HOST):7101"}
             - {name: HOLDFAST_PEER__ADVERTISE, value: "$(POD_HOST):7201"}
             - {name: HOLDFAST_STOP_DELAY_MS, value: "6000"}
+            # Refuse new orders before the kernel kills the pod at its memory limit.
+            - {name: HOLDFAST_MEMORY__USED_PERCENT_MAX, value: "85"}
             # For commands run by `kubectl exec`.
             - {name: HOLDFAST_URL, value: "https://$(POD_HOST):7101"}
             - {name: HOLDFAST_CA, value: /run/holdfast/tls/ca.crt}

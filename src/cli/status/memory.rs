@@ -1,5 +1,7 @@
 //! The line and the notes of `holdfast status` about memory.
 
+use holdfast_server::http::AlertKind;
+
 use super::alert::{StatusAlert, as_note, warning};
 use super::view::NodeView;
 use crate::output::format::size;
@@ -40,7 +42,8 @@ pub(super) fn fullest(views: &[NodeView]) -> Option<String> {
 }
 
 /// Returns a note for each node that is near its limit. It fails no check, because the remedy is a
-/// restart, and a rolling restart waits for `status`.
+/// restart, and a rolling restart waits for `status`. A node that refuses orders reports that
+/// itself.
 pub(super) fn notes(views: &[NodeView]) -> Vec<StatusAlert> {
     let note = |memory: NodeMemory<'_>| {
         as_note(warning(
@@ -49,7 +52,8 @@ pub(super) fn notes(views: &[NodeView]) -> Vec<StatusAlert> {
             "raise the limit, and restart one node at a time: docs/operating/sizing.md",
         ))
     };
-    let all = views.iter().filter_map(NodeMemory::of);
+    let selling = views.iter().filter(|view| !view.reports(AlertKind::ShortMemory));
+    let all = selling.filter_map(NodeMemory::of);
     all.filter(|memory| memory.percent >= PERCENT_MAX).map(note).collect()
 }
 

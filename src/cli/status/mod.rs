@@ -17,6 +17,7 @@ mod restore;
 mod retention;
 mod schema;
 pub(super) mod shops;
+mod shortage;
 mod tables;
 pub(super) mod unknown_nodes;
 pub(super) mod view;
@@ -49,8 +50,8 @@ use view::{NodeView, UnknownNode};
   holdfast status --data-dir /var/lib/holdfast
   watch -n 2 holdfast status
 
-Exits 3 if a shard has no leader, is paused, commits nothing or lacks the disk space for new orders,
-or if no node of --url is serving.
+Exits 3 if a shard has no leader, is paused, commits nothing or lacks the disk space or memory for
+new orders, or if no node of --url is serving.
 Exits 4 if all shards are serving but something needs attention, such as a node that is catching up,
 a suspended or expiring token, or a tenant whose items are all paused. A finding marked · may be
 intended, and exits 0.
@@ -135,7 +136,7 @@ impl Status {
         if outage.is_empty() {
             let stalls = alerts.iter().filter(|one| one.kind == Some(AlertKind::NoCommit));
             outage.extend(stalls.map(|one| one.what.clone()));
-            outage.extend(shards_without_space(&cluster, &views));
+            outage.extend(shortage::stopped_shards(&cluster, &views));
         }
         if !outage.is_empty() {
             return Err(CliError::Unavailable(format!("not serving: {}", outage.join(", "))));
@@ -151,14 +152,6 @@ impl Status {
             more => Err(CliError::Attention(format!("{more} problems need attention"))),
         }
     }
-}
-
-/// Describes each shard whose leader takes no new order, because its disk runs short.
-fn shards_without_space(cluster: &NodeView, views: &[NodeView]) -> Vec<String> {
-    let is_short =
-        |node| views.iter().any(|it| it.node == node && it.reports(AlertKind::ShortDisk));
-    let shedding = cluster.shards.iter().filter(|shard| shard.leader.is_some_and(is_short));
-    shedding.map(|shard| format!("shard {} (its leader's disk is full)", shard.shard)).collect()
 }
 
 /// Merges the alerts of all nodes, without duplicates and worst first. Adds one for each member

@@ -309,8 +309,12 @@ keys! {
         cut_pages: usize = 32, integer(1, 65_536);
     }
 
-    /// Memory preallocation.
+    /// The use of memory.
     memory: MemorySection {
+        /// The share of its memory limit from which a leader refuses new orders, before the kernel
+        /// would kill it. Earlier orders can still be paid. The limit is the control group's or the
+        /// machine's, and page cache does not count. 0 disables this; the packages set 85.
+        used_percent_max: u64 = 0, integer(0, 100);
         /// Memory to touch at startup, since a first page fault costs 2–12 µs in a virtual machine.
         /// 0 disables this. Any other value also stops the process from returning memory to the
         /// system.

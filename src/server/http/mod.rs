@@ -49,6 +49,7 @@ pub(crate) use events::bodies::encode_event;
 pub use health::alerts::AlertKind;
 pub use health::history::HistoryReport;
 pub(crate) use health::lifecycle::ServiceStage;
+pub(crate) use health::memory::MemoryUse;
 pub(crate) use health::reasons as unready;
 pub use health::tenants::TENANTS_SHOWN_MAX;
 pub use items::links::OTHER_STOCK;

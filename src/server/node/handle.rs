@@ -13,8 +13,8 @@ use holdfast_ledger::{
 };
 
 use super::controller::{NodeController, NodePhase};
-use super::health::full_disk::SpaceLimits;
-use super::health::full_disk::free_bytes_min;
+use super::health::full_disk::{SpaceLimits, free_bytes_min};
+use super::health::full_memory::current_shortage;
 use super::health::log_status::{log_status, sync_seconds};
 use super::limits;
 use super::running::run_on;
@@ -335,6 +335,7 @@ impl NodeApi for NodeHandle {
             has_lost_writes: false,
             free_bytes_to_recover: SpaceLimits::of(&self.0.config)
                 .free_bytes_to_recover(holds_ballast),
+            memory_shortage: current_shortage(&running, &self.0.config),
         }
     }
 

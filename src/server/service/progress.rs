@@ -19,6 +19,16 @@ pub struct NodeProgress {
     pub(crate) has_lost_writes: bool,
     /// The free bytes that end a shortage of disk space.
     pub(crate) free_bytes_to_recover: u64,
+    pub(crate) memory_shortage: Option<MemoryShortage>,
+}
+
+/// The figures of a node that refuses new orders for lack of memory.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct MemoryShortage {
+    pub(crate) used_bytes: u64,
+    pub(crate) limit_bytes: u64,
+    /// The used memory below which the shortage ends.
+    pub(crate) ends_below_bytes: u64,
 }
 
 /// A member's address that the resolver cannot look up.

@@ -27,6 +27,7 @@ use super::in_flight::{FlightKey, InFlightClaim, InFlightFilter, InFlightTable};
 use super::limits::ShardLimits;
 use super::meter::Meter;
 use super::request::{Consistency, Outcome, Reply, Statement};
+use super::shortage::Shortages;
 use super::tenant_limits::{HoldEstimates, LeaderLimits, change_of};
 use super::unit_claims::{NamedUnits, UnitClaims};
 use crate::raft::{AppliedState, Group, PackedCommand, Replica};
@@ -94,6 +95,7 @@ pub(crate) struct Gate {
     pub(crate) filter: Arc<InFlightFilter>,
     pub(crate) tenant_limits: LeaderLimits,
     pub(crate) admission: Arc<GateAdmission>,
+    pub(crate) shortages: Arc<Shortages>,
     holds: HoldEstimates,
     pub(crate) in_flight: InFlightTable,
     named: UnitClaims,
@@ -131,6 +133,7 @@ impl Gate {
             filter: Arc::default(),
             tenant_limits: LeaderLimits::default(),
             admission: Arc::new(GateAdmission::new(group.shard())),
+            shortages: Arc::default(),
             holds: HoldEstimates::default(),
             in_flight: InFlightTable::default(),
             named: UnitClaims::default(),
@@ -218,6 +221,13 @@ impl Gate {
         let too_new = self.veto_schema(command.since());
         if too_new.is_some() {
             return too_new;
+        }
+        if let Some(outcome) = self.shortages.refuse(command, &state.ledger) {
+            // `Meter::count_failure` counts only the outcome of a full disk as shed.
+            if outcome != Outcome::Overloaded {
+                self.meter.count_shed();
+            }
+            return Some(Reply::bare(outcome));
         }
         let leader = state.applied.map(|at| at.leader);
         self.holds.throttle(self.tenant_limits.active()?, command, &state.ledger, leader)

@@ -20,6 +20,7 @@ use super::leadership::Fitness;
 use super::limits::ShardLimits;
 use super::meter::{LaneLimits, Meter};
 use super::pending_calls::ShardSender;
+use super::shortage::Shortages;
 use super::status::{DigestStatus, ShardStatus};
 use super::tenant_limits::LeaderLimits;
 use crate::raft::{Group, Replica};
@@ -39,6 +40,7 @@ pub struct ShardHandle {
     pub(crate) filter: Arc<InFlightFilter>,
     pub(crate) tenant_limits: LeaderLimits,
     pub(crate) admission: Arc<GateAdmission>,
+    pub(crate) shortages: Arc<Shortages>,
     pub(crate) sender: ShardSender,
     pub(crate) abstaining: Abstaining,
     /// The node's figures. A shard that is opened on its own has none.
@@ -95,6 +97,7 @@ pub(super) fn assemble(
         filter: Arc::clone(&gate.filter),
         tenant_limits: gate.tenant_limits.clone(),
         admission: Arc::clone(&gate.admission),
+        shortages: Arc::clone(&gate.shortages),
         sender: ShardSender {
             shard: gate.shard,
             deliveries,
@@ -148,9 +151,9 @@ impl ShardHandle {
         self.fence.stand(cause, stands);
     }
 
-    /// Starts or stops shedding new placements.
+    /// Starts or stops shedding new placements for lack of disk space.
     pub fn shed_places(&self, sheds: bool) {
-        self.meter.shed_places(sheds);
+        self.shortages.set_disk(sheds);
     }
 
     /// Returns whether this node is the leader, with or without a fresh quorum or an open gate.

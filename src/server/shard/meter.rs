@@ -1,6 +1,6 @@
 //! Metrics and queue accounting of one shard, updated by many threads.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::{Answer, Refusal};
@@ -120,8 +120,6 @@ const GRANTS_IN_ROW_MIN: u64 = 64;
 /// One shard's meter.
 #[derive(Debug, Default)]
 pub(crate) struct Meter {
-    /// Whether new placements are shed because the disk is full.
-    sheds_places: AtomicBool,
     granted: AtomicU64,
     /// Holds with facts that were granted since the last refusal or answer from memory.
     grants_in_row: AtomicU64,
@@ -158,29 +156,18 @@ impl Meter {
     /// may fill only their share; other statements may use all remaining room.
     pub(crate) fn enter(&self, lane: GateLane, count: u64, limits: LaneLimits) -> u64 {
         let (all, kept) = (limits.all_max as u64, limits.kept_for_finishes as u64);
-        let (max, is_open) = match lane {
-            GateLane::Place => {
-                (all.saturating_sub(kept), !self.sheds_places.load(Ordering::Relaxed))
-            }
+        let max = match lane {
+            GateLane::Place => all.saturating_sub(kept),
             GateLane::Finish => {
-                (all.saturating_sub(self.queued_places.load(Ordering::Acquire)).max(kept), true)
+                all.saturating_sub(self.queued_places.load(Ordering::Acquire)).max(kept)
             }
         };
-        let entered = if is_open {
-            let queued = self.queued(lane);
-            let before = queued.fetch_add(count, Ordering::AcqRel);
-            let entered = count.min(max.saturating_sub(before));
-            queued.fetch_sub(count - entered, Ordering::AcqRel);
-            entered
-        } else {
-            0
-        };
+        let queued = self.queued(lane);
+        let before = queued.fetch_add(count, Ordering::AcqRel);
+        let entered = count.min(max.saturating_sub(before));
+        queued.fetch_sub(count - entered, Ordering::AcqRel);
         self.shed.fetch_add(count - entered, Ordering::Relaxed);
         entered
-    }
-
-    pub(crate) fn shed_places(&self, sheds: bool) {
-        self.sheds_places.store(sheds, Ordering::Relaxed);
     }
 
     /// Releases room in a lane.
@@ -200,6 +187,10 @@ impl Meter {
             | Outcome::NotServing(_)
             | Outcome::Unsupported => 0,
         };
+    }
+
+    pub(crate) fn count_shed(&self) {
+        self.shed.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts an answer from memory or from an applied entry.
@@ -318,16 +309,6 @@ mod tests {
         meter.leave(GateLane::Place, 3);
         assert_eq!(meter.enter(GateLane::Place, 20, LIMITS), 3, "of many at once, as many as fit");
         assert_eq!(entered(&meter, GateLane::Place), 0);
-    }
-
-    #[test]
-    fn a_full_disk_sheds_placements_and_nothing_else() {
-        let meter = Meter::default();
-        meter.shed_places(true);
-        assert_eq!(entered(&meter, GateLane::Place), 0);
-        assert_eq!(entered(&meter, GateLane::Finish), 8);
-        meter.shed_places(false);
-        assert_eq!(entered(&meter, GateLane::Place), 5);
-        assert_eq!(meter.traffic().shed, 20 + 12 + 15);
+        assert_eq!(meter.traffic().shed, 15 + 17 + 19 + 17 + 20);
     }
 }

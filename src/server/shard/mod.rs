@@ -24,6 +24,7 @@ mod limits;
 mod meter;
 mod pending_calls;
 mod request;
+mod shortage;
 mod status;
 mod tenant_limits;
 mod unit_claims;

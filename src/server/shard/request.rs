@@ -150,7 +150,8 @@ pub enum Outcome {
         /// The node's HTTP address, `host:port`.
         http: String,
     },
-    /// This node has no cluster yet, or has stopped. The message gives the remedy.
+    /// This node has no cluster yet, has stopped, or cannot take the command now. The request had
+    /// no effect, and the message gives the remedy.
     NotServing(String),
     /// The node is a program's own `NodeApi`, whose released types cannot express the request.
     Unsupported,

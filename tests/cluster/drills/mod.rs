@@ -31,6 +31,7 @@ mod loading;
 mod long_lists;
 mod majority;
 mod membership;
+mod memory_limit;
 mod orders;
 mod overload;
 mod payments;

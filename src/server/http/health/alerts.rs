@@ -12,7 +12,7 @@ use super::{BEHIND_ENTRIES_MAX, progress};
 use crate::http::health;
 use crate::membership::UnrecordedMove;
 use crate::routing::MemberSpec;
-use crate::service::{Abstention, NodeProgress, NodeStatus};
+use crate::service::{Abstention, MemoryShortage, NodeProgress, NodeStatus};
 use crate::shard::{Role, ShardStatus};
 use crate::webhook::WebhookState;
 
@@ -33,7 +33,7 @@ pub(crate) struct NodeAlert {
     /// The remedy, with a command where possible.
     pub act: String,
     /// `no-quorum`, `no-commit`, `silent-node`, `behind`, `moved`, `history`, `distant-learner`,
-    /// `short-disk` or `other`. Older nodes omit it; kinds may be added.
+    /// `short-disk`, `short-memory` or `other`. Older nodes omit it; kinds may be added.
     #[schema(value_type = String, required = false)]
     pub kind: AlertKind,
     /// With `silent-node`: the member that does not answer.
@@ -60,6 +60,8 @@ pub enum AlertKind {
     DistantLearner,
     /// The reporting node sheds new holds on the shards that it leads.
     ShortDisk,
+    /// The same, for lack of memory.
+    ShortMemory,
     #[serde(other)]
     Other,
 }
@@ -114,6 +116,7 @@ pub(crate) fn alerts(
         ));
     }
     found.extend(disk_alerts(status, progress));
+    found.extend(progress.memory_shortage.map(|shortage| memory_alert(status, shortage)));
     found.extend(clock_alerts(status));
     found.extend(abstention.and_then(|it| abstention_alert(status, progress, it)));
     found.extend(progress::alerts(status, progress));
@@ -200,6 +203,21 @@ fn disk_alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
         ));
     }
     found
+}
+
+fn memory_alert(status: &NodeStatus, shortage: MemoryShortage) -> NodeAlert {
+    let MemoryShortage { used_bytes, limit_bytes, ends_below_bytes } = shortage;
+    let [used, limit, enough] = [used_bytes, limit_bytes, ends_below_bytes].map(|it| it >> 20);
+    let alert = broken(
+        format!("node {}: its memory is nearly full ({used} of {limit} MiB)", status.node),
+        format!(
+            "the shards that it leads refuse new orders until it uses less than {enough} MiB \
+             (memory.used_percent_max); earlier orders can still be paid. All nodes fill alike"
+        ),
+        "raise the limit of every node. Restart one at a time, the next once `holdfast ready` \
+         passes. Or keep fewer sales in memory: holdfast cluster limits --sold-retention TIME",
+    );
+    NodeAlert { kind: AlertKind::ShortMemory, ..alert }
 }
 
 fn clock_alerts(status: &NodeStatus) -> Vec<NodeAlert> {

@@ -14,6 +14,8 @@ const LIMIT_FILES: [(&str, &str, &str); 3] = [
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct MemoryUse {
     pub(crate) resident_bytes: u64,
+    /// The resident memory without the pages of files, which the kernel can take back.
+    pub(crate) used_bytes: u64,
     /// The least of the machine's memory and the limits of the process's control groups.
     pub(crate) limit_bytes: u64,
 }
@@ -27,11 +29,13 @@ impl MemoryUse {
 
     fn read_below(root: &Path) -> Option<MemoryUse> {
         let text = |file| fs::read_to_string(root.join(file)).ok();
-        let resident_bytes = bytes_in(&text("proc/self/status")?, "VmRSS:")?;
+        let status = text("proc/self/status")?;
+        let resident_bytes = bytes_in(&status, "VmRSS:")?;
+        let used_bytes = resident_bytes.saturating_sub(bytes_in(&status, "RssFile:").unwrap_or(0));
         let machine = text("proc/meminfo").and_then(|it| bytes_in(&it, "MemTotal:"));
         let groups = text("proc/self/cgroup").unwrap_or_default();
         let limits = groups.lines().filter_map(|line| limit_of_group(root, line));
-        Some(MemoryUse { resident_bytes, limit_bytes: limits.chain(machine).min()? })
+        Some(MemoryUse { resident_bytes, used_bytes, limit_bytes: limits.chain(machine).min()? })
     }
 }
 
@@ -65,12 +69,13 @@ mod tests {
             fs::create_dir_all(path.parent().expect("a parent")).expect("directories");
             fs::write(path, format!("{text}\n")).expect("a file");
         };
-        write("proc/self/status", "VmHWM:\t  3 kB\nVmRSS:\t  2 kB");
+        write("proc/self/status", "VmHWM:\t  3 kB\nVmRSS:\t  2 kB\nRssFile:\t  1 kB");
         write("proc/meminfo", "MemTotal:  8 kB\nMemFree:  1 kB");
         write("proc/self/cgroup", groups);
         limits.iter().for_each(|(file, text)| write(&format!("sys/fs/cgroup/{file}"), text));
         let found = MemoryUse::read_below(root.path()).expect("both figures");
         assert_eq!(found.resident_bytes, 2_048);
+        assert_eq!(found.used_bytes, 1_024, "page cache is no used memory");
         found.limit_bytes
     }
 

@@ -165,6 +165,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn shortage_begins_at_192_mib_and_ends_at_368_by_default() {
+        let limits = SpaceLimits::of(&NodeConfig::default());
+        assert_eq!(limits.free_bytes_min, 192 << 20);
+        assert_eq!(limits.free_bytes_to_recover(false), 368 << 20);
+    }
+
+    #[test]
     fn a_full_disk_sheds_until_there_is_room_for_the_ballast_and_a_quarter_more() {
         let limits = SpaceLimits { free_bytes_min: 100, ballast_bytes: 50 };
         for (free, full, held, expected) in [

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use super::clocks::{QUERY_INTERVAL, RETRY_INTERVAL};
 use super::full_disk::{SpaceLimits, watch_space};
+use super::full_memory::{MemoryThreshold, watch_memory};
 use super::leases::watch_older_leases;
 use super::links::watch_links;
 use super::witness::watch_witnesses;
@@ -122,6 +123,10 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
     main_thread(Box::pin(vital::task("the health watch", health)));
     let space = SpaceLimits::of(config);
     main_thread(Box::pin(vital::task("the disk watch", watch_space(live.clone(), space))));
+    if let Some(threshold) = MemoryThreshold::of(config) {
+        let memory = watch_memory(live.clone(), threshold);
+        main_thread(Box::pin(vital::task("the memory watch", memory)));
+    }
     let links = watch_links(live.clone(), ms(config.raft.lease_ms()));
     main_thread(Box::pin(vital::task("the link watch", links)));
     let leases = watch_older_leases(live.clone(), ms(config.raft.lease_ms()));

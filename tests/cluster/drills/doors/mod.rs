@@ -4,7 +4,8 @@
 //! `guard_table.rs` and `limit_table.rs` have one row for each rule, and every row is tried at
 //! every door. A row lists the doors that differ, each with its reason. A rule gives a
 //! replacement two answers, so `successors.rs` has a table of its own. `sales.rs` has that of paid
-//! sales, and `orders.rs` those of `from` and of joint adjustments.
+//! sales, and `orders.rs` those of `from` and of joint adjustments. `shortage.rs` tries a node
+//! whose memory is nearly full.
 //!
 //! The tables run with `--shop`, where a spread line can lie on another shard. The ledger's rules
 //! are also tried on one shard.
@@ -18,6 +19,7 @@ mod orders;
 mod rates;
 mod sales;
 mod shop;
+mod shortage;
 mod successors;
 
 use serde_json::{Value, json};
