@@ -36,6 +36,13 @@ impl SmallDisk {
         file.set_len(size.saturating_sub(left as u64)).expect("shorter");
     }
 
+    /// Gives back `bytes` of those that [`SmallDisk::fill`] took.
+    pub(super) fn free_more(&self, bytes: u64) {
+        let file = fs::File::options().write(true).open(self.0.join("fill")).expect("a file");
+        let size = file.metadata().expect("a file").len();
+        file.set_len(size - bytes).expect("shorter");
+    }
+
     pub(super) fn free(&self) {
         fs::remove_file(self.0.join("fill")).expect("it is there");
     }

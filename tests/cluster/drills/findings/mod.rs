@@ -1,13 +1,15 @@
 //! Each fault beside which a cluster once looked healthy, with what the probes and `status` say.
 
 mod faults;
+mod shortages;
 
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
 
 use self::faults::{Fault, STALL};
-use crate::harness::{Finished, Fleet, Plan, SOON, Sluices, holdfast, wait_for};
+use crate::harness::{Finished, Fleet, LinkFault, Plan, SOON, Sluices, holdfast, wait_for};
 use crate::skip::skip;
 
 /// The exit codes of `status`.
@@ -124,6 +126,19 @@ async fn probes_and_status_name_a_leader_that_reaches_one_follower_of_four() {
     drill(Plan::new(5, 1), OF_FIVE_NODES).await;
 }
 
+/// An upgrade waits for `status`, and no commit waits for a learner.
+#[tokio::test]
+async fn distant_learner_is_only_a_note() {
+    let plan = Plan::new(4, 1).brisk().set("raft.heartbeat_ms", 50).undisturbed();
+    let (fleet, sluices) = Sluices::start(plan).await;
+    sluices.impair(4, LinkFault::Delay(Duration::from_millis(35)));
+    until_status(&fleet, NEEDS_ATTENTION, &["! node 4: its network"]).await;
+    let (operation, _) = fleet.begin("POST", "/admin/v1/nodes/4/demote").await;
+    fleet.done(operation).await;
+    until_status(&fleet, HEALTHY, &["· node 4: its network", "no commit waits for a learner"])
+        .await;
+}
+
 /// Inflicts each fault in turn, and checks that its findings end with it.
 async fn drill(plan: Plan, rows: impl IntoIterator<Item = Row>) {
     let (mut fleet, sluices) = Sluices::start(plan.brisk().undisturbed()).await;
@@ -155,6 +170,17 @@ async fn drill(plan: Plan, rows: impl IntoIterator<Item = Row>) {
 fn status(fleet: &Fleet) -> Finished {
     let urls = Vec::from_iter(fleet.running().into_iter().map(|id| fleet.url(id)));
     holdfast(&["status", "--url", &urls.join(",")])
+}
+
+/// Waits until `status` has this exit code, and prints all `findings`.
+async fn until_status(fleet: &Fleet, exit_code: i32, findings: &[&str]) {
+    wait_for(&format!("exit code {exit_code} with {findings:?}"), SOON, async || {
+        let status = status(fleet);
+        let words = Vec::from_iter(status.output().split_whitespace()).join(" ");
+        let are_named = findings.iter().all(|finding| words.contains(finding));
+        if status.code == Some(exit_code) && are_named { Ok(()) } else { Err(status.output()) }
+    })
+    .await;
 }
 
 impl Row {
