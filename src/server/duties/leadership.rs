@@ -182,7 +182,7 @@ impl LeadershipWatch {
             tenure.rests_since = runtime::now();
             result.iter().for_each(|()| self.shard.count_homecoming());
         } else if cause.is_fault() && !self.shard.still_leads(tenure.id) {
-            self.shard.fitness.note_giving_way();
+            self.shard.fitness.note_giving_way(cause);
         } else if cause == HandoverCause::FullDisk && is_repeated {
             tenure.retry_at = runtime::now() + RETRY_DELAY_WHEN_FULL;
         } else if cause != HandoverCause::NoQuorum {
@@ -197,7 +197,7 @@ impl LeadershipWatch {
             crate::warn!(%shard, %cause, "this leader falls silent, to let others elect one");
         }
         // The node may hear of its successor only much later.
-        self.shard.fitness.note_giving_way();
+        self.shard.fitness.note_giving_way(cause);
         let leases = if is_first { FIRST_SILENCE_LEASES } else { LATER_SILENCE_LEASES };
         self.shard.fall_silent(cause, self.shard.limits.lease * leases).await;
         // If nobody was elected, this node may be the only one that can lead.

@@ -26,7 +26,7 @@ use crate::node::running::RunningNode;
 use crate::runtime::{self, Instant, Stopwatch, vital};
 use crate::service::Abstention;
 use crate::shard::FenceCause;
-use crate::shard::leadership::{HandoverCause, LeadVerdict, verdict};
+use crate::shard::leadership::{HandoverCause, LeadVerdict, is_outdone, verdict};
 use crate::storage::LogHealth;
 
 /// Time between health checks.
@@ -238,7 +238,9 @@ fn publish_condition(live: &RunningNode, disk_fault: Option<HandoverCause>, conf
 /// The shards have the same voters, except for moments of a change.
 fn judge(live: &RunningNode) -> bool {
     let Some(shard) = live.shards.first() else { return false };
-    let is_worse = match verdict(&shard.situation(live.identity.node, None)) {
+    let situation = shard.situation(live.identity.node, None);
+    live.fitness.note_comparison(is_outdone(&situation));
+    let is_worse = match verdict(&situation) {
         LeadVerdict::GiveWay(way_out) => way_out.cause.is_fault() && !way_out.successors.is_empty(),
         LeadVerdict::Lead => false,
     };

@@ -18,6 +18,8 @@ pub(crate) enum HandoverCause {
     NoCommit,
     Unreached,
     Slow,
+    /// The process keeps standing still briefly, as under a CPU quota.
+    Throttled,
     Preferred,
 }
 
@@ -37,13 +39,14 @@ impl HandoverCause {
             | HandoverCause::Stopping
             | HandoverCause::Diverged
             | HandoverCause::WrongClock
+            | HandoverCause::Throttled
             | HandoverCause::Preferred => false,
         }
     }
 
     /// Returns whether the cause is a fault of the node, which may come back.
     pub(crate) fn is_fault(self) -> bool {
-        self.hurts_sales() || self == HandoverCause::WrongClock
+        self.hurts_sales() || matches!(self, HandoverCause::WrongClock | HandoverCause::Throttled)
     }
 }
 
@@ -63,6 +66,7 @@ impl fmt::Display for HandoverCause {
             }
             HandoverCause::Unreached => "a voter and this node cannot call each other",
             HandoverCause::Slow => "another voter reaches a majority much sooner",
+            HandoverCause::Throttled => "this process keeps waiting for a processor",
             HandoverCause::Preferred => "the preferred leader is ready",
         })
     }

@@ -13,12 +13,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::cause::HandoverCause;
+use super::link_history::LinkHistory;
 use super::probation::Probation;
 use super::survey::{FitnessSurvey, STANDSTILL_MAX, SurveyedLink};
 use crate::runtime::{self, Instant};
 
 /// The samples that count, one for each poll.
-const SAMPLES_KEPT: usize = 3;
+pub(super) const SAMPLES_KEPT: usize = 3;
 /// The failed calls in a row after which a node tells a member that it cannot call it.
 const FAILURES_TO_COMPLAIN: usize = 2;
 /// Long standstills are usual if the last ones lie within this time. Rarer ones are hiccups, or so
@@ -80,6 +81,8 @@ pub(crate) struct LinkSample {
 pub(crate) struct PeerFigures {
     /// Whether the calls of one direction keep failing.
     pub(super) is_cut: bool,
+    /// Whether slow answers keep coming and going.
+    pub(super) is_erratic: bool,
     /// The shortest recent round trip, with this node's own stalls.
     pub(super) round_trip: Option<Duration>,
     pub(super) report: PeerReport,
@@ -92,6 +95,10 @@ pub(crate) struct FitnessView {
     pub(super) unfit: Option<HandoverCause>,
     /// The members that have been polled.
     pub(super) peers: BTreeMap<NodeId, PeerFigures>,
+    /// The stall that was added to each round trip, if it is too short to count as starvation.
+    pub(super) brief_stall: Duration,
+    /// The time for which another voter has looked better in every comparison.
+    pub(super) outdone_for: Duration,
 }
 
 /// One node's figures, shared by its shards.
@@ -116,6 +123,7 @@ struct Measurements {
     /// The last standstills of at least [`STANDSTILL_MAX`], the oldest first.
     standstills: VecDeque<Standstill>,
     links: BTreeMap<NodeId, LinkHistory>,
+    outdone_since: Option<Instant>,
     probation: Probation,
 }
 
@@ -133,29 +141,7 @@ struct Standstill {
     ended_at: Instant,
 }
 
-#[derive(Debug, Default)]
-struct LinkHistory {
-    round_trips: VecDeque<Option<Duration>>,
-    report: PeerReport,
-}
-
-impl LinkHistory {
-    fn has_failed(&self, times: usize) -> bool {
-        self.round_trips.iter().rev().take_while(|sample| sample.is_none()).count() >= times
-    }
-
-    /// Returns the longest round trip, if every call succeeded.
-    fn worst(&self) -> Option<Duration> {
-        self.round_trips.iter().try_fold(Duration::ZERO, |worst, it| Some(worst.max((*it)?)))
-    }
-
-    /// Returns whether the member reports that it cannot call `node`.
-    fn complains_of(&self, node: NodeId) -> bool {
-        self.report.given().is_some_and(|report| report.failed_calls.contains(&node))
-    }
-}
-
-fn keep<T>(samples: &mut VecDeque<T>, sample: T) {
+pub(super) fn keep<T>(samples: &mut VecDeque<T>, sample: T) {
     if samples.len() == SAMPLES_KEPT {
         samples.pop_front();
     }
@@ -178,6 +164,7 @@ impl Fitness {
             delays: VecDeque::new(),
             standstills: VecDeque::new(),
             links: BTreeMap::new(),
+            outdone_since: None,
             probation: Probation::new(runtime::now()),
         })))
     }
@@ -221,9 +208,14 @@ impl Fitness {
     pub(crate) fn note_sample(&self, node: NodeId, sample: LinkSample) {
         let mut all = self.0.lock();
         all.revision += 1;
-        let link = all.links.entry(node).or_default();
-        keep(&mut link.round_trips, sample.round_trip);
-        link.report = sample.report;
+        let round_trip_max = all.round_trip_max;
+        all.links.entry(node).or_default().note_sample(sample, round_trip_max);
+    }
+
+    /// Records whether another voter looks better at this moment.
+    pub(crate) fn note_comparison(&self, is_outdone: bool) {
+        let mut all = self.0.lock();
+        all.outdone_since = is_outdone.then(|| all.outdone_since.unwrap_or_else(runtime::now));
     }
 
     /// Records that this node would give way if it led.
@@ -232,8 +224,13 @@ impl Fitness {
     }
 
     /// Records that this node gives up a leadership for a fault.
-    pub(crate) fn note_giving_way(&self) {
-        self.0.lock().probation.note_giving_way(runtime::now());
+    pub(crate) fn note_giving_way(&self, cause: HandoverCause) {
+        let probation = &mut self.0.lock().probation;
+        probation.note_giving_way(runtime::now());
+        // A quota that all nodes share throttles only the leader, so being well proves nothing.
+        if cause == HandoverCause::Throttled {
+            probation.prolong(runtime::now());
+        }
     }
 
     pub(crate) fn has_just_given_way(&self) -> bool {
@@ -279,11 +276,19 @@ impl Fitness {
         let all = self.0.lock();
         let figures = |link: &LinkHistory| PeerFigures {
             is_cut: all.is_cut(link),
+            is_erratic: link.is_erratic(),
             round_trip: all.best_round_trip(link),
             report: link.report.clone(),
         };
         let peers = all.links.iter().map(|(node, link)| (*node, figures(link))).collect_tree();
-        FitnessView { unfit: all.unfit, peers }
+        let stall = all.usual_stall();
+        let is_brief = stall < STANDSTILL_MAX && !all.is_overloaded;
+        FitnessView {
+            unfit: all.unfit,
+            peers,
+            brief_stall: if is_brief { stall } else { Duration::ZERO },
+            outdone_for: all.outdone_since.map_or(Duration::ZERO, |since| runtime::now() - since),
+        }
     }
 
     /// Returns the figures for operators. A link appears once it has all its samples.
@@ -293,20 +298,19 @@ impl Fitness {
             let report = link.report.given();
             SurveyedLink {
                 peer: *peer,
-                round_trip: link.round_trips.iter().flatten().min().copied(),
+                round_trip: link.best(),
                 loses_calls: report.is_some() && all.is_cut(link),
                 best_of_peer: report.and_then(|report| report.good_links.values().min().copied()),
             }
         };
-        let sampled = all.links.iter().filter(|(_, link)| link.round_trips.len() == SAMPLES_KEPT);
+        let sampled = all.links.iter().filter(|(_, link)| link.has_all_samples());
         FitnessSurvey { stands_still: all.usual_stall(), links: sampled.map(surveyed).collect() }
     }
 
     /// Returns the figures for the members.
     pub(crate) fn report(&self) -> FitnessReport {
         let all = self.0.lock();
-        let stalls = all.delays.iter().chain([&all.delay]).map(|delay| delay.stood_still);
-        let stall = stalls.max().unwrap_or_default();
+        let stall = all.worst_stall();
         let good = |(node, link): (&NodeId, &LinkHistory)| {
             let is_near = all.best_round_trip(link)? <= all.round_trip_max;
             let worst = link.worst()? + stall;
@@ -325,7 +329,7 @@ impl Fitness {
 
 impl Measurements {
     fn best_round_trip(&self, link: &LinkHistory) -> Option<Duration> {
-        let best = *link.round_trips.iter().flatten().min()?;
+        let best = link.best()?;
         let stall = self.usual_stall();
         // The scheduler lets a busy thread wait longest, so in a rush the leader would always look
         // worst. Then only a standstill counts that pauses the shards.
@@ -343,6 +347,14 @@ impl Measurements {
         let shortest = self.standstills.iter().map(|standstill| standstill.lasted).min();
         let repeated = shortest.filter(|_| self.standstills.len() == SAMPLES_KEPT);
         before_each_poll.max(repeated).unwrap_or_default()
+    }
+
+    /// Returns the longest recent standstill. Repeated long ones count for as long as they do in
+    /// [`Self::usual_stall`], or a member with the same rhythm would look better between them.
+    fn worst_stall(&self) -> Duration {
+        let recent = self.delays.iter().chain([&self.delay]).map(|delay| delay.stood_still).max();
+        let longest = self.standstills.iter().map(|standstill| standstill.lasted).max();
+        recent.max(longest.filter(|_| self.standstills.len() > 1)).unwrap_or_default()
     }
 
     /// A complaint does not count if this node's own load can explain the failed calls.
@@ -454,6 +466,30 @@ mod tests {
             fitness.0.lock().standstills[0].ended_at -= STANDSTILLS_WITHIN + ms(1);
             poll(&fitness, Some(1), &PeerReport::Missing);
             assert_eq!(fitness.round_trip(PEER), ms(1));
+        });
+    }
+
+    #[test]
+    fn repeated_standstills_stay_in_the_report_and_a_single_one_does_not() {
+        run(async {
+            let fitness = Fitness::new(OWN, ms(300));
+            for reported in [1, 601] {
+                fitness.note_timer(ms(600), Duration::ZERO);
+                (0..=SAMPLES_KEPT).for_each(|_| poll(&fitness, Some(1), &PeerReport::Missing));
+                assert_eq!(fitness.0.lock().worst_stall() + ms(1), ms(reported));
+            }
+        });
+    }
+
+    #[test]
+    fn one_comparison_without_a_better_voter_ends_the_difference() {
+        run(async {
+            let fitness = Fitness::new(OWN, ms(300));
+            fitness.0.lock().outdone_since = Some(runtime::now() - ms(3_000));
+            fitness.note_comparison(true);
+            assert!(fitness.view().outdone_for >= ms(3_000));
+            fitness.note_comparison(false);
+            assert_eq!(fitness.view().outdone_for, Duration::ZERO);
         });
     }
 

@@ -11,6 +11,7 @@
 
 mod cause;
 mod fitness;
+mod link_history;
 mod probation;
 mod reach;
 mod survey;
@@ -19,4 +20,6 @@ mod verdict;
 pub(crate) use cause::HandoverCause;
 pub(crate) use fitness::{Fitness, LinkSample, PeerReport};
 pub(crate) use survey::{FitnessSurvey, SurveyedLink};
-pub(crate) use verdict::{LeadVerdict, Situation, Stall, StallKind, WayOut, successors, verdict};
+pub(crate) use verdict::{
+    LeadVerdict, Situation, Stall, StallKind, WayOut, is_outdone, successors, verdict,
+};

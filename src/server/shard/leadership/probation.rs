@@ -45,7 +45,7 @@ impl Probation {
         if !self.lasts(now) {
             self.gave_way_at = None;
         }
-        self.until = now + self.length();
+        self.until = self.until.max(now + self.length());
     }
 
     /// Records that the node gives way for a fault. The shards of one fault count once.
@@ -54,7 +54,12 @@ impl Probation {
         if self.gave_way_at.replace(now).is_none() {
             self.episodes = self.episodes.saturating_add(1);
         }
-        self.until = now + self.length();
+        self.until = self.until.max(now + self.length());
+    }
+
+    /// Begins the longest probation, for a fault that may show only while the node leads.
+    pub(super) fn prolong(&mut self, now: Instant) {
+        self.until = now + PROBATION_MAX;
     }
 
     fn length(&self) -> Duration {
@@ -83,6 +88,17 @@ mod tests {
             let lengths = [(); 9].map(|()| relapse(probation, Duration::from_secs(1)));
             assert_eq!(lengths, [5, 10, 20, 40, 80, 160, 320, 600, 600]);
             assert_eq!(relapse(probation, FORGIVEN_AFTER), 5);
+        });
+    }
+
+    #[test]
+    fn later_fault_does_not_shorten_a_prolonged_probation() {
+        run(async {
+            let begin = runtime::now();
+            let mut probation = Probation::new(begin);
+            probation.prolong(begin);
+            probation.note_giving_way(begin + Duration::from_secs(1));
+            assert_eq!(probation.until, begin + PROBATION_MAX);
         });
     }
 

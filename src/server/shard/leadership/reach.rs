@@ -52,18 +52,36 @@ impl<'a> Reach<'a> {
     }
 
     /// Returns the time in which a majority answers `node`; `None` if none does, or if the node
-    /// has given no figures.
+    /// has given no figures. A voter that needs this node has the same link and the same stalls to
+    /// wait for, whatever it has measured.
     pub(super) fn majority_round_trip(&self, node: NodeId) -> Option<Duration> {
         let round_trip = |to: NodeId| {
             if to == node {
                 Some(Duration::ZERO)
             } else if node == self.own {
                 self.peers.get(&to).filter(|peer| !peer.is_cut)?.round_trip
+            } else if to == self.own {
+                Some(self.reported(node, to)?).max(self.peers.get(&node)?.round_trip)
             } else {
-                self.report(node)?.good_links.get(&to).copied()
+                self.reported(node, to)
             }
         };
         self.time_of_majority(round_trip)
+    }
+
+    /// Returns whether `node`'s advantage over this node may be chance, because a voter that this
+    /// node misses loses packets on all its links. Round trips up to `round_trip_max` show no loss.
+    pub(super) fn may_be_lucky(&self, node: NodeId, round_trip_max: Duration) -> bool {
+        let is_erratic = |voter: &NodeId| self.peers.get(voter).is_some_and(|peer| peer.is_erratic);
+        let is_steady = |voter: &NodeId| self.are_linked(self.own, *voter) && !is_erratic(voter);
+        // Otherwise it is this node that loses packets.
+        let has_steady_majority =
+            self.is_majority(&self.voters.iter().copied().filter(is_steady).collect_tree());
+        let mut missed = self.voters.iter().filter(|voter| !self.are_linked(self.own, **voter));
+        missed.any(|voter| {
+            let Some(theirs) = self.reported(node, *voter) else { return false };
+            theirs > round_trip_max || (is_erratic(voter) && has_steady_majority)
+        })
     }
 
     /// Returns how long the disks delay a commit: the slowest one of the quickest majority without
@@ -72,6 +90,11 @@ impl<'a> Reach<'a> {
         let delay = |node| self.report(node).map(FitnessReport::disk_delay);
         let slowest = || self.voters.iter().copied().filter_map(delay).max();
         self.time_of_majority(delay).or_else(slowest).unwrap_or_default()
+    }
+
+    /// Returns the longest recent round trip of a link that `from` reports as good.
+    fn reported(&self, from: NodeId, to: NodeId) -> Option<Duration> {
+        self.report(from)?.good_links.get(&to).copied()
     }
 
     /// Returns the time after which the voters that need `time_of` are a majority.

@@ -3,6 +3,9 @@
 //! A fault of the node itself gives the shard to any electable voter. Every other cause needs a
 //! voter that would do clearly better, so nobody moves if all nodes are slow. Load is no cause:
 //! the figures leave out the time that a node computes.
+//!
+//! A difference that chance or the leader's own load may explain must last. Otherwise it soon
+//! returns at the successor, and the shards go round.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -24,6 +27,11 @@ const DISK_ALLOWANCE_MAX: Duration = Duration::from_secs(2);
 const SLOWER_TIMES: u32 = 3;
 /// That margin is `pause_after` divided by this. Timers for distant nodes therefore widen it.
 const MARGIN_PART: u32 = 10;
+/// The time for which a voter must reach more nodes, if packet loss may explain that. Each link of
+/// such a node fails some call in this time.
+const LUCK_LASTS_MAX: Duration = Duration::from_secs(3);
+/// The time for which brief stalls must set this node apart. They only slow the sales down.
+const THROTTLED_FOR: Duration = Duration::from_secs(10);
 
 /// A leader's lack of progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,65 +97,145 @@ struct Contender {
     is_independent: bool,
 }
 
+/// This node beside the other voters.
+struct Comparison<'a> {
+    situation: &'a Situation,
+    reach: Reach<'a>,
+    /// The best first.
+    contenders: Vec<Contender>,
+    /// This node's own figures, as in [`Contender`].
+    serves: usize,
+    round_trip: Option<Duration>,
+}
+
 /// Decides whether this node should lead.
 pub(crate) fn verdict(situation: &Situation) -> LeadVerdict {
-    let Situation { own, voter_sets, figures, pause_after, .. } = situation;
-    let reach = Reach::new(*own, voter_sets, &figures.peers);
-    let entitled = reach.entitled();
-    let contenders = contenders(situation, &reach, &entitled);
-    let way_out = |cause: HandoverCause, is_fit: &dyn Fn(&Contender) -> bool| {
-        let fit = || contenders.iter().filter(|contender| is_fit(contender));
-        let may_fall_silent = cause.hurts_sales() && fit().any(|it| it.is_independent);
-        WayOut { cause, successors: fit().map(|it| it.node).collect(), may_fall_silent }
-    };
-    let stall = long_stall(situation, reach.disk_delay());
+    let figures = &situation.figures;
+    let comparison = Comparison::of(situation);
+    let stall = long_stall(situation, comparison.reach.disk_delay());
 
-    // A leader without a quorum may have no figures either, and its silence costs no sale.
-    if stall == Some(StallKind::Quorum) {
-        let way_out = way_out(HandoverCause::NoQuorum, &|it| it.round_trip.is_some());
+    if stall == Some(StallKind::Quorum) && comparison.may_another_have_a_quorum() {
+        let way_out = comparison
+            .way_out(HandoverCause::NoQuorum, |it| comparison.promises_a_quorum(it.round_trip));
+        // A leader without a quorum may have no figures either.
         return LeadVerdict::GiveWay(WayOut { may_fall_silent: true, ..way_out });
     }
-    let stuck = way_out(HandoverCause::NoCommit, &|it| it.is_independent);
+    let stuck = comparison.way_out(HandoverCause::NoCommit, |it| it.is_independent);
     if stall == Some(StallKind::Commit) && !stuck.successors.is_empty() {
         return LeadVerdict::GiveWay(stuck);
     }
     if let Some(cause) = figures.unfit
         && cause.hurts_sales()
     {
-        return LeadVerdict::GiveWay(way_out(cause, &|_| true));
+        return LeadVerdict::GiveWay(comparison.way_out(cause, |_| true));
     }
-
-    let serves = reach.served(*own, &entitled);
-    let round_trip = reach.majority_round_trip(*own);
-    let is_too_slow_to_sell = round_trip.is_some_and(|own| own > *pause_after / 2);
-    let is_clearly_quicker = |contender: &Contender| {
-        let Some((own, theirs)) = round_trip.zip(contender.round_trip) else { return false };
-        let loses_nothing = contender.is_settled && contender.serves >= serves;
-        own > theirs * SLOWER_TIMES + *pause_after / MARGIN_PART
-            && (loses_nothing || is_too_slow_to_sell)
-    };
-    let serves_more = |it: &Contender| it.serves > serves && it.round_trip.is_some();
-    let slow = way_out(HandoverCause::Slow, &is_clearly_quicker);
-    let unreached = way_out(HandoverCause::Unreached, &serves_more);
-    if let Some(better) = [slow, unreached].into_iter().find(|it| !it.successors.is_empty()) {
+    if let Some(better) = comparison.better_voters(figures.outdone_for) {
         return LeadVerdict::GiveWay(better);
     }
-
     if let Some(cause) = figures.unfit {
-        return LeadVerdict::GiveWay(way_out(cause, &|_| true));
+        return LeadVerdict::GiveWay(comparison.way_out(cause, |_| true));
     }
-    let is_preferred = |it: &Contender| Some(it.node) == situation.preferred && it.is_settled;
-    let home = way_out(HandoverCause::Preferred, &is_preferred);
+    let home = comparison.way_out(HandoverCause::Preferred, |it| comparison.is_home(it));
     if situation.is_return_due && !home.successors.is_empty() {
         return LeadVerdict::GiveWay(home);
     }
     LeadVerdict::Lead
 }
 
+/// Returns whether another voter looks better at this moment, however briefly.
+pub(crate) fn is_outdone(situation: &Situation) -> bool {
+    Comparison::of(situation).better_voters(Duration::MAX).is_some()
+}
+
 /// Returns every voter that could succeed this node, the best first.
 pub(crate) fn successors(situation: &Situation) -> Vec<NodeId> {
-    let reach = Reach::new(situation.own, &situation.voter_sets, &situation.figures.peers);
-    contenders(situation, &reach, &reach.entitled()).iter().map(|it| it.node).collect()
+    Comparison::of(situation).contenders.iter().map(|it| it.node).collect()
+}
+
+impl<'a> Comparison<'a> {
+    fn of(situation: &'a Situation) -> Comparison<'a> {
+        let reach = Reach::new(situation.own, &situation.voter_sets, &situation.figures.peers);
+        let entitled = reach.entitled();
+        Comparison {
+            situation,
+            contenders: contenders(situation, &reach, &entitled),
+            serves: reach.served(situation.own, &entitled),
+            round_trip: reach.majority_round_trip(situation.own),
+            reach,
+        }
+    }
+
+    fn way_out(&self, cause: HandoverCause, is_fit: impl Fn(&Contender) -> bool) -> WayOut {
+        let fit = || self.contenders.iter().filter(|contender| is_fit(contender));
+        let may_fall_silent = cause.hurts_sales() && fit().any(|it| it.is_independent);
+        WayOut { cause, successors: fit().map(|it| it.node).collect(), may_fall_silent }
+    }
+
+    /// Returns the way to the voters that do better, if this node has been outdone for so long.
+    fn better_voters(&self, outdone_for: Duration) -> Option<WayOut> {
+        // A brief stall was added to the round trip, and may also lie within it.
+        let stalls = 2 * self.situation.figures.brief_stall;
+        let unthrottled = self.round_trip.map(|own| own.saturating_sub(stalls));
+        let is_too_slow_to_sell = unthrottled.is_some_and(|own| own > self.round_trip_max());
+        let loses_nothing = |it: &Contender| it.is_settled && it.serves >= self.serves;
+        let slow = self.way_out(HandoverCause::Slow, |it| {
+            self.is_clearly_quicker(it, unthrottled) && (loses_nothing(it) || is_too_slow_to_sell)
+        });
+        let unreached = self.way_out(HandoverCause::Unreached, |it| {
+            let is_certain = outdone_for >= LUCK_LASTS_MAX
+                || !self.reach.may_be_lucky(it.node, self.round_trip_max());
+            it.serves > self.serves && it.round_trip.is_some() && is_certain
+        });
+        let throttled = self.way_out(HandoverCause::Throttled, |it| {
+            outdone_for >= THROTTLED_FOR
+                && self.is_clearly_quicker(it, self.round_trip)
+                && loses_nothing(it)
+        });
+        [slow, unreached, throttled].into_iter().find(|it| !it.successors.is_empty())
+    }
+
+    fn is_clearly_quicker(&self, contender: &Contender, own: Option<Duration>) -> bool {
+        let Some((own, theirs)) = own.zip(contender.round_trip) else { return false };
+        own > theirs * SLOWER_TIMES + self.situation.pause_after / MARGIN_PART
+    }
+
+    /// Returns whether an election could help a leader without a quorum. It cannot if the reports
+    /// show the same slow majority for everybody, and a silence then only loses that one's sales.
+    /// A voter that abstains counts too, because it stands as a last resort.
+    fn may_another_have_a_quorum(&self) -> bool {
+        let Situation { own, voter_sets, figures, .. } = self.situation;
+        let mut others = voter_sets.iter().flatten().filter(|voter| *voter != own);
+        others.any(|voter| match figures.peers.get(voter).map(|peer| &peer.report) {
+            Some(PeerReport::Given(_)) => {
+                self.promises_a_quorum(self.reach.majority_round_trip(*voter))
+            }
+            Some(PeerReport::Missing) => self.reach.has_majority_without_own(*voter),
+            Some(PeerReport::Unsupported) | None => true,
+        })
+    }
+
+    /// Returns whether a voter whose majority answers in `round_trip` is quicker than this node, or
+    /// has so much time to spare that the links cannot explain a stall.
+    fn promises_a_quorum(&self, round_trip: Option<Duration>) -> bool {
+        let Some(theirs) = round_trip else { return false };
+        theirs <= self.round_trip_max() / 2 || self.round_trip.is_none_or(|own| theirs < own)
+    }
+
+    /// Returns whether the contender is the preferred leader, and would keep the shard.
+    fn is_home(&self, contender: &Contender) -> bool {
+        let peer = self.situation.figures.peers.get(&contender.node);
+        let has_figures = self.reach.report(contender.node).is_some();
+        let can_sell = contender.round_trip.is_some_and(|time| time <= self.round_trip_max());
+        Some(contender.node) == self.situation.preferred
+            && contender.is_settled
+            && !peer.is_some_and(|peer| peer.is_erratic)
+            && (can_sell || !has_figures)
+    }
+
+    /// Returns the longest round trip that keeps a quorum fresh, with one heartbeat in flight.
+    fn round_trip_max(&self) -> Duration {
+        self.situation.pause_after / 2
+    }
 }
 
 /// Returns the electable voters that keep their vote after a change, the best leader first.

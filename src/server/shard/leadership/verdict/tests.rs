@@ -2,7 +2,7 @@
 
 use super::super::fitness::{FitnessReport, PeerFigures};
 use super::*;
-use HandoverCause::{Drained, HungDisk, NoCommit, NoQuorum, Preferred, Slow, Unreached};
+use HandoverCause::{Drained, HungDisk, NoCommit, NoQuorum, Preferred, Slow, Throttled, Unreached};
 
 fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)
@@ -19,13 +19,14 @@ fn cluster(count: u64, link: impl Fn(u64, u64) -> Option<u64>) -> Situation {
         let report = PeerReport::Given(FitnessReport { good_links, ..FitnessReport::default() });
         let round_trip = round_trip(1, node);
         let report = if round_trip.is_some() { report } else { PeerReport::Missing };
-        (NodeId(node), PeerFigures { is_cut: round_trip.is_none(), round_trip, report })
+        let is_cut = round_trip.is_none();
+        (NodeId(node), PeerFigures { is_cut, is_erratic: false, round_trip, report })
     };
     Situation {
         own: NodeId(1),
         voter_sets: vec![(1..=count).map(NodeId).collect()],
         abstaining: BTreeSet::new(),
-        figures: FitnessView { unfit: None, peers: (2..=count).map(peer).collect() },
+        figures: FitnessView { peers: (2..=count).map(peer).collect(), ..FitnessView::default() },
         lease: ms(400),
         pause_after: ms(300),
         stall: None,
@@ -45,6 +46,15 @@ fn slow_leader(round_trip_ms: u64) -> Situation {
 
 fn without(count: u64, cuts: &[(u64, u64)]) -> Situation {
     cluster(count, |one, other| (!cuts.contains(&(one, other))).then_some(1))
+}
+
+/// Returns a cluster of three in which node 3 is down, and the other two are this far apart.
+fn only_majority(round_trip_ms: u64) -> Situation {
+    cluster(3, |_, other| (other == 2).then_some(round_trip_ms))
+}
+
+fn peer(situation: &mut Situation, node: u64) -> &mut PeerFigures {
+    situation.figures.peers.get_mut(&NodeId(node)).expect("a peer")
 }
 
 fn change_reports(situation: &mut Situation, change: impl Fn(&mut PeerReport)) {
@@ -118,7 +128,7 @@ fn leader_stays_if_the_other_end_of_its_cut_would_serve_no_more() {
     situation.abstaining.insert(NodeId(3));
     // Only large packets are lost, so the report of node 2 arrives.
     let report = FitnessReport { good_links: [(NodeId(3), ms(1))].into(), ..Default::default() };
-    situation.figures.peers.get_mut(&NodeId(2)).expect("a peer").report = PeerReport::Given(report);
+    peer(&mut situation, 2).report = PeerReport::Given(report);
     assert_leads(&situation);
 }
 
@@ -208,5 +218,85 @@ fn shard_returns_to_its_preferred_leader_only_after_the_probation() {
     situation.is_return_due = true;
     assert!(!gives_way(&situation, Preferred, &[3]));
     change_given(&mut situation, |report| report.is_on_probation = true);
+    assert_leads(&situation);
+}
+
+/// Beside a follower that lost a fifth of its packets, the others handed over 67 times in 200 s.
+#[test]
+fn cut_from_a_voter_that_loses_packets_must_last() {
+    let mut own_link_is_erratic = without(3, &[(1, 3)]);
+    peer(&mut own_link_is_erratic, 3).is_erratic = true;
+    let mut their_link_has_a_spike = without(3, &[(1, 3)]);
+    change_given(&mut their_link_has_a_spike, |report| {
+        report.good_links.insert(NodeId(3), ms(205));
+    });
+    for mut situation in [own_link_is_erratic, their_link_has_a_spike] {
+        situation.figures.outdone_for = ms(2_999);
+        assert!(is_outdone(&situation));
+        assert_leads(&situation);
+        situation.figures.outdone_for = ms(3_000);
+        gives_way(&situation, Unreached, &[2]);
+    }
+}
+
+#[test]
+fn leader_that_loses_packets_itself_gives_way_at_the_first_cut() {
+    let mut situation = without(3, &[(1, 3)]);
+    situation.figures.peers.values_mut().for_each(|peer| peer.is_erratic = true);
+    gives_way(&situation, Unreached, &[2]);
+}
+
+/// Under an equal CPU quota each leader in turn was throttled, because it had the most work.
+#[test]
+fn brief_stalls_must_last_and_move_no_shard_to_a_voter_on_probation() {
+    let mut situation = well(3);
+    situation.figures.brief_stall = ms(90);
+    situation.figures.peers.values_mut().for_each(|peer| peer.round_trip = Some(ms(180)));
+    situation.figures.outdone_for = ms(9_999);
+    assert_leads(&situation);
+    situation.figures.outdone_for = ms(10_000);
+    assert!(!gives_way(&situation, Throttled, &[2, 3]), "a throttled leader still sells");
+    change_given(&mut situation, |report| report.is_on_probation = true);
+    assert_leads(&situation);
+}
+
+/// Two starved nodes passed their shards back and forth after the third was killed.
+#[test]
+fn voter_that_needs_this_node_is_no_quicker_than_their_link() {
+    let mut situation = only_majority(1);
+    peer(&mut situation, 2).round_trip = Some(ms(450));
+    assert!(!is_outdone(&situation));
+    assert_leads(&stalled(situation, StallKind::Quorum, 5_000));
+}
+
+#[test]
+fn leader_without_a_quorum_stays_if_every_voter_has_the_same_slow_majority() {
+    let without_quorum = |situation| stalled(situation, StallKind::Quorum, 5_000);
+    for round_trip_ms in [140, 200] {
+        assert_leads(&without_quorum(only_majority(round_trip_ms)));
+        assert_leads(&without_quorum(cluster(3, |_, _| Some(round_trip_ms))));
+    }
+    let others_are_nearer = cluster(3, |one, _| Some(if one == 1 { 200 } else { 140 }));
+    assert!(gives_way(&without_quorum(others_are_nearer), NoQuorum, &[2, 3]));
+    // No link explains this stall.
+    assert!(gives_way(&without_quorum(only_majority(1)), NoQuorum, &[2]));
+}
+
+#[test]
+fn leader_without_a_quorum_falls_silent_for_an_older_or_a_drained_voter() {
+    let mut older = stalled(slow_leader(200), StallKind::Quorum, 800);
+    let mut drained = older.clone();
+    change_reports(&mut older, |report| *report = PeerReport::Unsupported);
+    drained.abstaining = [2, 3].map(NodeId).into();
+    assert!(gives_way(&older, NoQuorum, &[]) && gives_way(&drained, NoQuorum, &[]));
+}
+
+#[test]
+fn shard_does_not_return_to_a_preferred_leader_that_would_lose_it() {
+    let due =
+        |situation| Situation { preferred: Some(NodeId(2)), is_return_due: true, ..situation };
+    assert_leads(&due(only_majority(160)));
+    let mut situation = due(well(3));
+    peer(&mut situation, 2).is_erratic = true;
     assert_leads(&situation);
 }

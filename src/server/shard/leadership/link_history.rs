@@ -1,0 +1,103 @@
+//! The recent calls of one member, and its last report.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use holdfast_ledger::NodeId;
+
+use super::fitness::{LinkSample, PeerReport, SAMPLES_KEPT, keep};
+
+/// A link is erratic if this many spikes lie within the last [`SPIKES_WITHIN`] polls. The end of an
+/// outage can cause one, and so can a hiccup of a machine.
+const ERRATIC_SPIKES: usize = 3;
+/// Twenty seconds of polls. A link that loses a fifth of its packets has about eight spikes in it.
+const SPIKES_WITHIN: u64 = 40;
+
+/// This node's link to one member.
+#[derive(Debug, Default)]
+pub(super) struct LinkHistory {
+    /// The last samples. `None` is a failed call.
+    round_trips: VecDeque<Option<Duration>>,
+    polls: u64,
+    /// The last polls with a *spike*: a slow answer that does not follow another slow one.
+    spikes: VecDeque<u64>,
+    pub(super) report: PeerReport,
+}
+
+impl LinkHistory {
+    /// Records a poll. An answer is slow if it takes longer than `round_trip_max`.
+    pub(super) fn note_sample(&mut self, sample: LinkSample, round_trip_max: Duration) {
+        let is_slow = |time: Option<Duration>| time.is_some_and(|time| time > round_trip_max);
+        self.polls += 1;
+        if is_slow(sample.round_trip) && !is_slow(self.round_trips.back().copied().flatten()) {
+            self.spikes.push_back(self.polls);
+        }
+        self.spikes.retain(|poll| self.polls - poll < SPIKES_WITHIN);
+        keep(&mut self.round_trips, sample.round_trip);
+        self.report = sample.report;
+    }
+
+    pub(super) fn has_all_samples(&self) -> bool {
+        self.round_trips.len() == SAMPLES_KEPT
+    }
+
+    pub(super) fn has_failed(&self, times: usize) -> bool {
+        self.round_trips.iter().rev().take_while(|sample| sample.is_none()).count() >= times
+    }
+
+    /// Returns the shortest round trip, if any call succeeded.
+    pub(super) fn best(&self) -> Option<Duration> {
+        self.round_trips.iter().flatten().min().copied()
+    }
+
+    /// Returns the longest round trip, if every call succeeded.
+    pub(super) fn worst(&self) -> Option<Duration> {
+        self.round_trips.iter().try_fold(Duration::ZERO, |worst, it| Some(worst.max((*it)?)))
+    }
+
+    /// Returns whether slow answers keep coming and going, as on a link that loses packets. Such a
+    /// link also fails a few calls in a row now and then, without being cut.
+    pub(super) fn is_erratic(&self) -> bool {
+        self.spikes.len() >= ERRATIC_SPIKES
+    }
+
+    /// Returns whether the member reports that it cannot call `node`.
+    pub(super) fn complains_of(&self, node: NodeId) -> bool {
+        self.report.given().is_some_and(|report| report.failed_calls.contains(&node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FAILED: Option<u64> = None;
+
+    fn poll(link: &mut LinkHistory, round_trips_ms: &[Option<u64>]) {
+        for ms in round_trips_ms {
+            let round_trip = ms.map(Duration::from_millis);
+            let sample = LinkSample { round_trip, report: PeerReport::Missing };
+            link.note_sample(sample, Duration::from_millis(150));
+        }
+    }
+
+    #[test]
+    fn link_that_loses_packets_is_erratic_until_its_spikes_are_old() {
+        let link = &mut LinkHistory::default();
+        poll(link, &[Some(205), Some(1), Some(210), FAILED]);
+        assert!(!link.is_erratic());
+        poll(link, &[Some(205)]);
+        poll(link, &[Some(1); 35]);
+        assert!(link.is_erratic());
+        poll(link, &[Some(1)]);
+        assert!(!link.is_erratic());
+    }
+
+    #[test]
+    fn outages_and_a_steady_delay_are_not_erratic() {
+        let link = &mut LinkHistory::default();
+        poll(link, &[Some(1), FAILED, FAILED].repeat(5));
+        poll(link, &[Some(200); 10]);
+        assert!(!link.is_erratic());
+    }
+}
