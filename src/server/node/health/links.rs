@@ -5,20 +5,23 @@
 //!
 //! A firewall usually lets established connections live. If another link fails to dial a member
 //! that answers these calls, all members are dialled anew: a successor needs new connections too.
+//! A working connection stays until the new one has answered. Meanwhile its calls count as failed,
+//! unless the resolver is at fault, which a change of leader would not mend.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join;
+use futures_util::future::join3;
 use holdfast_client::collect::CollectTree;
 use holdfast_ledger::{NodeId, format::codec};
+use parking_lot::Mutex;
 
 use super::clocks::QUERY_INTERVAL;
 use crate::node::running::RunningNode;
 use crate::peer::{Lane, Link, PeerError};
-use crate::routing::address_of;
+use crate::routing::{MemberSpec, address_of};
 use crate::runtime::{self, Stopwatch};
 use crate::shard::leadership::{Fitness, LinkSample, PeerReport};
 
@@ -34,30 +37,58 @@ const PATIENCE_STEP: Duration = Duration::from_millis(100);
 /// A call's deadline is this many times its patience, as a step can last much longer.
 const DEADLINE_TIMES: u32 = 5;
 
+/// The connections that measure one member.
+#[derive(Debug, Clone)]
+struct EchoLinks {
+    present: Link,
+    /// A new connection that has not answered yet.
+    replacement: Option<Link>,
+}
+
+/// One poll of a member.
+struct LinkPoll {
+    /// The watch starts no other poll of the member while this clone exists.
+    echo_links: Arc<Mutex<EchoLinks>>,
+    report_link: Link,
+    fitness: Fitness,
+    patience: Duration,
+    /// Whether the member's name resolves.
+    resolves: bool,
+}
+
 /// Polls each member twice a second, until the node stops. A call fails after one `lease`.
 pub(super) async fn watch_links(running: Weak<RunningNode>, lease: Duration) {
-    // A poll in flight holds a clone of its member's entry.
-    let mut echo_links: BTreeMap<NodeId, Arc<Link>> = BTreeMap::new();
+    let mut echo_links: BTreeMap<NodeId, Arc<Mutex<EchoLinks>>> = BTreeMap::new();
     while let Some(live) = running.upgrade() {
         let members = live.service.router.others();
         let nodes: BTreeSet<NodeId> = members.iter().map(|member| member.node).collect_tree();
         echo_links.retain(|node, _| nodes.contains(node));
         live.fitness.begin_poll(&nodes);
-        for node in &nodes {
-            if live.network.addresses().take_failed_dial(*node)
-                && live.fitness.has_just_reached(*node)
-            {
-                echo_links.clear();
-            }
+        let resolves = |member: &MemberSpec| live.network.name_fault(&member.peer_addr).is_none();
+        let mut suspects_firewall = false;
+        for member in &members {
+            suspects_firewall |= live.network.addresses().take_failed_dial(member.node)
+                && live.fitness.has_just_reached(member.node)
+                && resolves(member);
         }
         for member in &members {
-            let dial = || Arc::new(live.network.link(address_of(member), None, Lane::Forward));
-            let echo_link = echo_links.entry(member.node).or_insert_with(dial);
-            if Arc::strong_count(echo_link) == 1
+            let dial = || live.network.link(address_of(member), None, Lane::Forward);
+            let first = || Arc::new(Mutex::new(EchoLinks { present: dial(), replacement: None }));
+            let links = echo_links.entry(member.node).or_insert_with(first);
+            if suspects_firewall {
+                links.lock().replacement.get_or_insert_with(dial);
+            }
+            if Arc::strong_count(links) == 1
                 && let Some(report_link) = live.clocks.link(member, &live.network)
             {
-                let (echo_link, fitness) = (Arc::clone(echo_link), live.fitness.clone());
-                runtime::spawn(poll(echo_link, report_link, fitness, lease));
+                let poll = LinkPoll {
+                    echo_links: Arc::clone(links),
+                    report_link,
+                    fitness: live.fitness.clone(),
+                    patience: lease,
+                    resolves: resolves(member),
+                };
+                runtime::spawn(poll.run());
             }
         }
         drop(live);
@@ -65,10 +96,27 @@ pub(super) async fn watch_links(running: Weak<RunningNode>, lease: Duration) {
     }
 }
 
-async fn poll(echo_link: Arc<Link>, report_link: Link, fitness: Fitness, patience: Duration) {
-    let (round_trip, report) =
-        join(round_trip(&echo_link, patience), fetch_report(&report_link, patience)).await;
-    fitness.note_sample(echo_link.to().node, LinkSample { round_trip, report });
+impl LinkPoll {
+    async fn run(self) {
+        let LinkPoll { echo_links, report_link, fitness, patience, resolves } = self;
+        let EchoLinks { present, replacement } = echo_links.lock().clone();
+        let of_replacement = async { round_trip(replacement.as_ref()?, patience).await };
+        let (of_present, of_replacement, report) = join3(
+            round_trip(&present, patience),
+            of_replacement,
+            fetch_report(&report_link, patience),
+        )
+        .await;
+        let round_trip = match replacement {
+            Some(present) if of_replacement.is_some() => {
+                *echo_links.lock() = EchoLinks { present, replacement: None };
+                of_present.or(of_replacement)
+            }
+            Some(_) if resolves => None,
+            Some(_) | None => of_present,
+        };
+        fitness.note_sample(present.to().node, LinkSample { round_trip, report });
+    }
 }
 
 async fn round_trip(link: &Link, patience: Duration) -> Option<Duration> {
