@@ -29,8 +29,8 @@ use crate::raft::AppliedIndex;
 use crate::routing::{HistoryReader, MemberSpec, uuid_hex};
 use crate::runtime::{self, Instant};
 use crate::service::{
-    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeProgress, NodeStatus, ReportWriter,
-    SchemaStatus, Service, ShardProgress, Timers, UnresolvedName, ask_members,
+    Abstention, Adopt, Adopted, JoinGrant, NodeApi, NodeProgress, NodeStatus, PeerTimeouts,
+    ReportWriter, SchemaStatus, Service, ShardProgress, Timers, UnresolvedName, ask_members,
 };
 use crate::shard::{Histogram, Reply, Request};
 
@@ -331,6 +331,7 @@ impl NodeApi for NodeHandle {
         NodeProgress {
             shards,
             links: running.fitness.survey(),
+            peer_timeouts: PeerTimeouts::of(&self.0.config),
             unresolved: unresolved.collect(),
             has_lost_writes: false,
             free_bytes_to_recover: SpaceLimits::of(&self.0.config)

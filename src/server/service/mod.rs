@@ -38,7 +38,7 @@ pub(crate) use node_api::{CANNOT_JOIN, NO_NODES};
 pub use peers::ForwardConversation;
 pub(crate) use peers::respond;
 pub use progress::NodeProgress;
-pub(crate) use progress::{MemoryShortage, ShardProgress, UnresolvedName};
+pub(crate) use progress::{MemoryShortage, PeerTimeouts, ShardProgress, UnresolvedName};
 pub(crate) use reads::cluster::ReplicaFigures;
 pub(crate) use reads::draws::DrawView;
 pub(crate) use reads::estimate::{StockEstimate, StockRequest};

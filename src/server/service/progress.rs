@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use holdfast_ledger::ShardId;
 
+use crate::config::NodeConfig;
 use crate::shard::ShardHandle;
 use crate::shard::leadership::FitnessSurvey;
 
@@ -14,6 +15,7 @@ use crate::shard::leadership::FitnessSurvey;
 pub struct NodeProgress {
     pub(crate) shards: Vec<ShardProgress>,
     pub(crate) links: FitnessSurvey,
+    pub(crate) peer_timeouts: PeerTimeouts,
     pub(crate) unresolved: Vec<UnresolvedName>,
     /// Whether the node has stopped for good, because it lacks writes that it acknowledged.
     pub(crate) has_lost_writes: bool,
@@ -29,6 +31,24 @@ pub(crate) struct MemoryShortage {
     pub(crate) limit_bytes: u64,
     /// The used memory below which the shortage ends.
     pub(crate) ends_below_bytes: u64,
+}
+
+/// The timeouts of `[peer]` that a slow link can exceed.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PeerTimeouts {
+    pub(crate) connect_ms: u64,
+    pub(crate) handshake_ms: u64,
+    pub(crate) tcp_user_ms: u64,
+}
+
+impl PeerTimeouts {
+    pub(crate) fn of(config: &NodeConfig) -> PeerTimeouts {
+        PeerTimeouts {
+            connect_ms: config.peer.connect_timeout_ms,
+            handshake_ms: config.peer.handshake_timeout_ms,
+            tcp_user_ms: config.peer.tcp_user_timeout_ms,
+        }
+    }
 }
 
 /// A member's address that the resolver cannot look up.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_ledger::NodeId;
 
 use super::alerts::{AlertKind, NodeAlert, broken, warning};
+use super::timers::TimerSettings;
 use crate::service::{NodeProgress, NodeStatus, ShardProgress, UnresolvedName};
 use crate::shard::leadership::SurveyedLink;
 
@@ -28,9 +29,14 @@ pub(super) fn alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAl
     if progress.links.is_starved() {
         found.push(starvation_alert(own, progress.links.stands_still));
     } else {
-        let heartbeat = Duration::from_millis(status.timers.heartbeat);
         let is_learner = |node| status.shards.iter().all(|shard| shard.learners.contains(&node));
-        found.extend(link_alerts(own, &progress.links.links, heartbeat, &is_learner));
+        let judge = LinkJudge {
+            own,
+            timers: TimerSettings { raft: status.timers, peer: progress.peer_timeouts },
+            is_learner: &is_learner,
+            is_paused: status.shards.iter().any(|it| it.leader.is_none() || it.paused.is_some()),
+        };
+        found.extend(judge.alerts(&progress.links.links));
     }
     found
 }
@@ -84,87 +90,116 @@ fn starvation_alert(own: NodeId, stands_still: Duration) -> NodeAlert {
 }
 
 /// The fault of a link. A round trip counts as slow if it outlasts a heartbeat's interval.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LinkFault {
     LosesCalls,
     Slow(Duration),
 }
 
-impl LinkFault {
-    fn of(link: &SurveyedLink, heartbeat: Duration) -> Option<LinkFault> {
+/// What the findings about one node's links depend on.
+struct LinkJudge<'a> {
+    own: NodeId,
+    timers: TimerSettings,
+    is_learner: &'a dyn Fn(NodeId) -> bool,
+    /// Whether this node knows of a shard that does not sell.
+    is_paused: bool,
+}
+
+impl LinkJudge<'_> {
+    /// Names this node if all its links are bad. Otherwise names each bad link whose other end has
+    /// a good one: without any, that member names itself. A member whose answers come too late
+    /// cannot say which holds, and is named only during a pause.
+    fn alerts(&self, links: &[SurveyedLink]) -> Vec<NodeAlert> {
+        let is_of_learner =
+            |link: &SurveyedLink| (self.is_learner)(self.own) || (self.is_learner)(link.peer);
+        let is_good = |link: &SurveyedLink| link.round_trip.is_some() && self.fault(link).is_none();
+        if !links.iter().any(is_good) {
+            // The timers must suit the slowest link.
+            let worst =
+                links.iter().filter_map(|link| self.fault(link)).max_by_key(|it| match it {
+                    LinkFault::LosesCalls => Duration::MAX,
+                    LinkFault::Slow(time) => *time,
+                });
+            let are_of_learners =
+                links.iter().filter(|link| self.fault(link).is_some()).all(is_of_learner);
+            let alert = |fault| self.alert(fault, "the other nodes", are_of_learners);
+            return Vec::from_iter(worst.map(alert));
+        }
+        let is_named = |link: &&SurveyedLink| {
+            link.best_of_peer.is_some_and(|it| it <= self.heartbeat())
+                || (self.is_paused && link.late_round_trip.is_some())
+        };
+        let alert = |link: &SurveyedLink| {
+            Some(self.alert(self.fault(link)?, &format!("node {}", link.peer), is_of_learner(link)))
+        };
+        links.iter().filter(is_named).filter_map(alert).collect()
+    }
+
+    fn fault(&self, link: &SurveyedLink) -> Option<LinkFault> {
         if link.loses_calls {
             return Some(LinkFault::LosesCalls);
         }
-        link.round_trip.filter(|time| *time > heartbeat).map(LinkFault::Slow)
+        let round_trip = link.round_trip.or(link.late_round_trip);
+        round_trip.filter(|time| *time > self.heartbeat()).map(LinkFault::Slow)
     }
 
-    fn alert(self, own: NodeId, peers: &str, is_of_learner: bool) -> NodeAlert {
-        match self {
-            LinkFault::Slow(time) if is_of_learner => {
-                let alert = warning(
-                    format!("node {own}: its network to {peers} is slow"),
-                    format!(
-                        "a round trip takes {} ms; no commit waits for a learner",
-                        time.as_millis()
-                    ),
-                    "raise the [raft] timers before you promote the learner",
-                );
-                NodeAlert { kind: AlertKind::DistantLearner, ..alert }
-            }
-            LinkFault::LosesCalls => warning(
+    fn alert(&self, fault: LinkFault, peers: &str, is_of_learner: bool) -> NodeAlert {
+        let own = self.own;
+        let LinkFault::Slow(time) = fault else {
+            return warning(
                 format!("node {own}: calls between it and {peers} fail"),
                 "one direction is blocked, or large messages are lost while small ones pass",
                 "on both machines, check a firewall on the peer port (nft list ruleset), the MTU \
                  (ping -M do -s 1472 PEER), and round trips above 400 ms",
-            ),
-            LinkFault::Slow(time) => warning(
-                format!("node {own}: its network to {peers} is slow"),
-                format!("a round trip takes {} ms, and so does a commit over it", time.as_millis()),
-                "check the route with ping and mtr. For a distant site, raise the [raft] timers",
-            ),
+            );
+        };
+        let what = format!("node {own}: its network to {peers} is slow");
+        let measured = format!("a round trip takes {} ms", time.as_millis());
+        let keys = self.timers.advice(time).into_iter().map(|(key, ms)| format!("{key}={ms}"));
+        let advice = format!(
+            "restart every node with {} (docs/operating/machines.md)",
+            Vec::from_iter(keys).join(" ")
+        );
+        if is_of_learner {
+            let why = format!("{measured}; no commit waits for a learner");
+            let alert = warning(what, why, format!("before you promote the learner, {advice}"));
+            return NodeAlert { kind: AlertKind::DistantLearner, ..alert };
         }
+        let why = format!("{measured}, and {}", self.timers.effect(time));
+        warning(
+            what,
+            why,
+            format!("check the route with ping and mtr. If the delay stays, {advice}"),
+        )
     }
-}
 
-/// Names this node if all its links are bad. Otherwise names each bad link whose other end has a
-/// good one: without any, that member names itself.
-fn link_alerts(
-    own: NodeId,
-    links: &[SurveyedLink],
-    heartbeat: Duration,
-    is_learner: &dyn Fn(NodeId) -> bool,
-) -> Vec<NodeAlert> {
-    let is_of_learner = |link: &SurveyedLink| is_learner(own) || is_learner(link.peer);
-    let fault = |link: &SurveyedLink| LinkFault::of(link, heartbeat);
-    let has_good_link = links.iter().any(|link| link.round_trip.is_some() && fault(link).is_none());
-    if !has_good_link {
-        let worst = links.iter().filter_map(fault).min();
-        let are_of_learners = links.iter().filter(|link| fault(link).is_some()).all(is_of_learner);
-        let alert = |fault: LinkFault| fault.alert(own, "the other nodes", are_of_learners);
-        return Vec::from_iter(worst.map(alert));
+    fn heartbeat(&self) -> Duration {
+        Duration::from_millis(self.timers.raft.heartbeat)
     }
-    let is_peer_well = |link: &&SurveyedLink| link.best_of_peer.is_some_and(|it| it <= heartbeat);
-    let alert = |link: &SurveyedLink| {
-        Some(fault(link)?.alert(own, &format!("node {}", link.peer), is_of_learner(link)))
-    };
-    links.iter().filter(is_peer_well).filter_map(alert).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::NodeConfig;
+
+    fn judge(is_learner: &dyn Fn(NodeId) -> bool) -> LinkJudge<'_> {
+        let timers = TimerSettings::of(&NodeConfig::default());
+        LinkJudge { own: NodeId(1), timers, is_learner, is_paused: false }
+    }
 
     fn link(peer: u64, round_trip_ms: Option<u64>, best_of_peer_ms: u64) -> SurveyedLink {
         SurveyedLink {
             peer: NodeId(peer),
             round_trip: round_trip_ms.map(Duration::from_millis),
+            late_round_trip: None,
             loses_calls: false,
             best_of_peer: Some(Duration::from_millis(best_of_peer_ms)),
         }
     }
 
     fn symptoms(links: &[SurveyedLink]) -> Vec<String> {
-        let found = link_alerts(NodeId(1), links, Duration::from_millis(50), &|_| false);
+        let found = judge(&|_| false).alerts(links);
         found.into_iter().map(|alert| alert.what).collect()
     }
 
@@ -182,7 +217,7 @@ mod tests {
     fn slow_link_has_its_own_kind_only_if_one_end_is_a_learner() {
         let kinds = |learner, links: &[SurveyedLink]| {
             let is_learner = |node| node == NodeId(learner);
-            let found = link_alerts(NodeId(1), links, Duration::from_millis(50), &is_learner);
+            let found = judge(&is_learner).alerts(links);
             Vec::from_iter(found.into_iter().map(|alert| alert.kind))
         };
         let all_slow = [link(2, Some(70), 1), link(3, Some(70), 1)];
@@ -191,6 +226,20 @@ mod tests {
         let one_slow = [link(2, Some(70), 1), link(3, Some(1), 1)];
         assert_eq!(kinds(2, &one_slow), [AlertKind::DistantLearner]);
         assert_eq!(kinds(3, &one_slow), [AlertKind::Other]);
+    }
+
+    /// Behind round trips of 600 ms, `status` advised only to look for a firewall.
+    #[test]
+    fn timers_are_named_for_the_slowest_link_even_if_its_answers_come_too_late() {
+        let late_round_trip = Some(Duration::from_millis(600));
+        let late = SurveyedLink { peer: NodeId(3), late_round_trip, ..SurveyedLink::default() };
+        let paused = LinkJudge { is_paused: true, ..judge(&|_| false) };
+        for other in [link(2, None, 1), link(2, Some(200), 200), link(2, Some(1), 1)] {
+            let [alert] = &paused.alerts(&[other, late])[..] else { panic!("one finding") };
+            assert!(alert.why.starts_with("a round trip takes 600 ms"), "{alert:?}");
+            assert!(alert.act.contains(" raft.heartbeat_ms=750 "), "{alert:?}");
+        }
+        assert!(symptoms(&[link(2, Some(1), 1), late]).is_empty());
     }
 
     #[test]

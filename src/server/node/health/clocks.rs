@@ -25,6 +25,7 @@ use crate::routing::{MemberSpec, uuid_bytes};
 use crate::runtime::{self, Instant, suspend};
 use crate::service::ClockStatus;
 use crate::shard::Abstaining;
+use crate::shard::leadership::Fitness;
 
 /// The frame kind of a time request. The body is empty.
 pub(crate) const CLOCK_FRAME: u16 = 33;
@@ -32,8 +33,10 @@ pub(crate) const CLOCK_FRAME: u16 = 33;
 pub(crate) const QUERY_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between polls while no majority agrees.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Timeout of a time request. Half of it bounds the offset's error, far below the tolerance.
+/// Timeout of a time request to a near member.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(400);
+/// The longest timeout. A poll waits for every member, and samples must not age meanwhile.
+const RESPONSE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 /// Samples kept per member. The one with the shortest round trip is used.
 const SAMPLES_KEPT: usize = 4;
 /// Consecutive missed responses after which a member is reported as silent.
@@ -218,12 +221,18 @@ impl Clocks {
     }
 
     /// Polls all other members concurrently and updates the skew flag.
-    pub(crate) async fn poll_members(&self, members: Vec<MemberSpec>, network: &Network) {
+    pub(crate) async fn poll_members(
+        &self,
+        members: Vec<MemberSpec>,
+        network: &Network,
+        fitness: &Fitness,
+    ) {
         self.follow(&members);
         let polls = members.iter().filter(|member| member.node != self.own).map(|member| async {
             let Some(link) = self.link(member, network) else { return };
+            let timeout = self.response_timeout(fitness.answer_time(member.node));
             let sent_at = runtime::now();
-            let answer = link.send(CLOCK_FRAME, Bytes::new(), sent_at + RESPONSE_TIMEOUT).await;
+            let answer = link.send(CLOCK_FRAME, Bytes::new(), sent_at + timeout).await;
             let now = runtime::now();
             let report = answer.map_err(|error| error.to_string()).and_then(|bytes| {
                 codec::decode::<ClockReport>(&bytes).map_err(|error| error.to_string())
@@ -238,6 +247,13 @@ impl Clocks {
         });
         futures_util::future::join_all(polls).await;
         self.update_skew();
+    }
+
+    /// Returns the timeout for a member at this distance. Half of it bounds the offset's error, so
+    /// it does not grow beyond the tolerance.
+    fn response_timeout(&self, round_trip: Duration) -> Duration {
+        let longest = Duration::from_millis(self.offset_ms_max).min(RESPONSE_TIMEOUT_MAX);
+        (RESPONSE_TIMEOUT + round_trip).min(longest).max(RESPONSE_TIMEOUT)
     }
 
     fn record_response(&self, member: &MemberSpec) {
@@ -437,6 +453,19 @@ mod tests {
         suspend::tests::suspend_for_an_hour();
         clocks.record_sample(NodeId(3), stale, sent_at, suspend::now());
         assert_eq!(clocks.status().offset_ms, []);
+    }
+
+    /// Behind round trips of 600 ms every member counted as silent, and no clock as agreed.
+    #[test]
+    fn distant_member_gets_more_time_within_the_tolerance() {
+        for (bound, round_trip, timeout) in
+            [(BOUND, 0, 400), (BOUND, 600, 1_000), (700, 600, 700), (100, 600, 400)]
+        {
+            let wall = WallClock::system();
+            let clocks = Clocks::new(NodeId(1), wall, bound, &members(3), Abstaining::default());
+            let given = clocks.response_timeout(Duration::from_millis(round_trip));
+            assert_eq!(given, Duration::from_millis(timeout));
+        }
     }
 
     #[test]

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use super::clocks::QUERY_INTERVAL;
 use crate::node::running::RunningNode;
-use crate::peer::{Lane, Link, PeerError};
+use crate::peer::{Lane, Link, PeerError, Pending};
 use crate::routing::{MemberSpec, address_of};
 use crate::runtime::{self, Stopwatch};
 use crate::shard::leadership::{Fitness, LinkSample, PeerReport};
@@ -34,7 +34,8 @@ pub(crate) const ECHO_FRAME: u16 = 38;
 static ECHO: [u8; 2_000] = [0; 2_000];
 /// A call is waited for in steps of this length, so that this node's own stalls do not fail it.
 const PATIENCE_STEP: Duration = Duration::from_millis(100);
-/// A call's deadline is this many times its patience, as a step can last much longer.
+/// A call's deadline is this many times its patience, as a step can last much longer. A late
+/// answer still tells an operator the round trip.
 const DEADLINE_TIMES: u32 = 5;
 
 /// The connections that measure one member.
@@ -100,13 +101,12 @@ impl LinkPoll {
     async fn run(self) {
         let LinkPoll { echo_links, report_link, fitness, patience, resolves } = self;
         let EchoLinks { present, replacement } = echo_links.lock().clone();
-        let of_replacement = async { round_trip(replacement.as_ref()?, patience).await };
-        let (of_present, of_replacement, report) = join3(
-            round_trip(&present, patience),
-            of_replacement,
-            fetch_report(&report_link, patience),
-        )
-        .await;
+        let mut echo = Echo::send(&present, patience);
+        let of_replacement =
+            async { Echo::send(replacement.as_ref()?, patience).round_trip(patience).await };
+        let (of_present, of_replacement, report) =
+            join3(echo.round_trip(patience), of_replacement, fetch_report(&report_link, patience))
+                .await;
         let round_trip = match replacement {
             Some(present) if of_replacement.is_some() => {
                 *echo_links.lock() = EchoLinks { present, replacement: None };
@@ -115,18 +115,41 @@ impl LinkPoll {
             Some(_) if resolves => None,
             Some(_) | None => of_present,
         };
-        fitness.note_sample(present.to().node, LinkSample { round_trip, report });
+        let node = present.to().node;
+        fitness.note_sample(node, LinkSample { round_trip, report });
+        drop(echo_links);
+        if of_present.is_none() {
+            fitness.note_late_answer(node, echo.round_trip(patience * DEADLINE_TIMES).await);
+        }
     }
 }
 
-async fn round_trip(link: &Link, patience: Duration) -> Option<Duration> {
-    let stopwatch = Stopwatch::start();
-    let answer = call(link, ECHO_FRAME, Bytes::from_static(&ECHO), patience).await?;
-    (answer.is_ok() || is_unsupported(link, &answer)).then(|| stopwatch.read().waited())
+/// A measured call.
+struct Echo<'a> {
+    link: &'a Link,
+    stopwatch: Stopwatch,
+    /// `None` once the call has ended.
+    pending: Option<Pending>,
+}
+
+impl Echo<'_> {
+    fn send(link: &Link, patience: Duration) -> Echo<'_> {
+        let stopwatch = Stopwatch::start();
+        let pending = Some(send(link, ECHO_FRAME, Bytes::from_static(&ECHO), patience));
+        Echo { link, stopwatch, pending }
+    }
+
+    /// Returns `None` if the call has failed, or is still unanswered after `patience`.
+    async fn round_trip(&mut self, patience: Duration) -> Option<Duration> {
+        let answer = wait_for(self.pending.as_mut()?, patience).await?;
+        self.pending = None;
+        let has_answered = answer.is_ok() || is_unsupported(self.link, &answer);
+        has_answered.then(|| self.stopwatch.read().waited())
+    }
 }
 
 async fn fetch_report(link: &Link, patience: Duration) -> PeerReport {
-    match call(link, FITNESS_FRAME, Bytes::new(), patience).await {
+    match wait_for(&mut send(link, FITNESS_FRAME, Bytes::new(), patience), patience).await {
         Some(Ok(body)) => codec::decode(&body).map_or(PeerReport::Unsupported, PeerReport::Given),
         Some(answer) if is_unsupported(link, &answer) => PeerReport::Unsupported,
         Some(Err(_)) | None => PeerReport::Missing,
@@ -138,17 +161,15 @@ fn is_unsupported(link: &Link, answer: &Result<Bytes, PeerError>) -> bool {
     matches!(answer, Err(PeerError::Refused(_))) && !link.is_down()
 }
 
+fn send(link: &Link, kind: u16, body: Bytes, patience: Duration) -> Pending {
+    link.send(kind, body, runtime::now() + patience * DEADLINE_TIMES)
+}
+
 /// Returns `None` if no answer comes while this node runs for `patience`.
-async fn call(
-    link: &Link,
-    kind: u16,
-    body: Bytes,
-    patience: Duration,
-) -> Option<Result<Bytes, PeerError>> {
-    let mut answer = link.send(kind, body, runtime::now() + patience * DEADLINE_TIMES);
+async fn wait_for(answer: &mut Pending, patience: Duration) -> Option<Result<Bytes, PeerError>> {
     for _ in 0..patience.as_millis().div_ceil(PATIENCE_STEP.as_millis()) {
         let step_end = runtime::next_tick(runtime::now(), PATIENCE_STEP);
-        if let Ok(answer) = runtime::timeout_at(step_end, &mut answer).await {
+        if let Ok(answer) = runtime::timeout_at(step_end, &mut *answer).await {
             return Some(answer);
         }
     }

@@ -138,8 +138,9 @@ async fn watch_clocks(running: Weak<RunningNode>) {
     while let Some(live) = running.upgrade() {
         let (clocks, network) = (Arc::clone(&live.clocks), live.network.clone());
         let members = live.service.router.members();
+        let fitness = live.fitness.clone();
         drop(live);
-        clocks.poll_members(members, &network).await;
+        clocks.poll_members(members, &network, &fitness).await;
         // After a full restart the first leaders wait for clock agreement, so poll faster until
         // then.
         let pause = if clocks.agreed().is_some() { QUERY_INTERVAL } else { RETRY_INTERVAL };

@@ -212,6 +212,11 @@ impl Fitness {
         all.links.entry(node).or_default().note_sample(sample, round_trip_max);
     }
 
+    /// Records the end of a failed call: its round trip, if it was answered after all.
+    pub(crate) fn note_late_answer(&self, node: NodeId, round_trip: Option<Duration>) {
+        self.0.lock().links.entry(node).and_modify(|link| link.note_late_answer(round_trip));
+    }
+
     /// Records whether another voter looks better at this moment.
     pub(crate) fn note_comparison(&self, is_outdone: bool) {
         let mut all = self.0.lock();
@@ -250,6 +255,13 @@ impl Fitness {
     pub(crate) fn round_trip(&self, node: NodeId) -> Duration {
         let all = self.0.lock();
         all.links.get(&node).and_then(|link| all.best_round_trip(link)).unwrap_or_default()
+    }
+
+    /// Returns the time in which a member answers, however late, or zero if it does not.
+    pub(crate) fn answer_time(&self, node: NodeId) -> Duration {
+        let all = self.0.lock();
+        let link = all.links.get(&node);
+        link.and_then(|link| link.best().or(link.late_round_trip())).unwrap_or_default()
     }
 
     /// Returns the quickest sync among the members that could lead in this node's place. A
@@ -299,6 +311,7 @@ impl Fitness {
             SurveyedLink {
                 peer: *peer,
                 round_trip: link.best(),
+                late_round_trip: link.late_round_trip(),
                 loses_calls: report.is_some() && all.is_cut(link),
                 best_of_peer: report.and_then(|report| report.good_links.values().min().copied()),
             }

@@ -18,6 +18,8 @@ const SPIKES_WITHIN: u64 = 40;
 pub(super) struct LinkHistory {
     /// The last samples. `None` is a failed call.
     round_trips: VecDeque<Option<Duration>>,
+    /// The round trips of the last failed calls since a success, if they were answered after all.
+    late_answers: VecDeque<Option<Duration>>,
     polls: u64,
     /// The last polls with a *spike*: a slow answer that does not follow another slow one.
     spikes: VecDeque<u64>,
@@ -34,7 +36,21 @@ impl LinkHistory {
         }
         self.spikes.retain(|poll| self.polls - poll < SPIKES_WITHIN);
         keep(&mut self.round_trips, sample.round_trip);
+        if sample.round_trip.is_some() {
+            self.late_answers.clear();
+        }
         self.report = sample.report;
+    }
+
+    pub(super) fn note_late_answer(&mut self, round_trip: Option<Duration>) {
+        keep(&mut self.late_answers, round_trip);
+    }
+
+    /// Returns the shortest round trip of a link that answers every call, but too late.
+    pub(super) fn late_round_trip(&self) -> Option<Duration> {
+        // `None` sorts first, so one call without an answer yields it.
+        let shortest = self.late_answers.iter().copied().min().flatten();
+        shortest.filter(|_| self.late_answers.len() == SAMPLES_KEPT)
     }
 
     pub(super) fn has_all_samples(&self) -> bool {
@@ -91,6 +107,19 @@ mod tests {
         assert!(link.is_erratic());
         poll(link, &[Some(1)]);
         assert!(!link.is_erratic());
+    }
+
+    #[test]
+    fn late_answers_give_a_round_trip_only_if_every_call_gets_one() {
+        let link = &mut LinkHistory::default();
+        let mut late = |ms: Option<u64>| {
+            link.note_late_answer(ms.map(Duration::from_millis));
+            link.late_round_trip().map(|time| time.as_millis())
+        };
+        let seen = [FAILED, Some(610), Some(600), Some(620)].map(&mut late);
+        assert_eq!(seen, [None, None, None, Some(600)]);
+        poll(link, &[Some(1)]);
+        assert_eq!(link.late_round_trip(), None);
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(crate) struct SurveyedLink {
     pub(crate) peer: NodeId,
     /// The shortest recent round trip. `None` if every call failed.
     pub(crate) round_trip: Option<Duration>,
+    /// The shortest round trip, if every call failed only because its answer came too late.
+    pub(crate) late_round_trip: Option<Duration>,
     /// Whether calls fail in one direction, although the member's reports arrive.
     pub(crate) loses_calls: bool,
     /// The round trip of the member's own best link, if it reports a good one.
