@@ -5,8 +5,8 @@
 //!
 //! A firewall usually lets established connections live. If another link fails to dial a member
 //! that answers these calls, all members are dialled anew: a successor needs new connections too.
-//! A working connection stays until the new one has answered. Meanwhile its calls count as failed,
-//! unless the resolver is at fault, which a change of leader would not mend.
+//! A working connection stays until the new one has answered. If that takes long, the member's
+//! calls count as failed, unless the resolver or lost packets can explain it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -37,6 +37,8 @@ const PATIENCE_STEP: Duration = Duration::from_millis(100);
 /// A call's deadline is this many times its patience, as a step can last much longer. A late
 /// answer still tells an operator the round trip.
 const DEADLINE_TIMES: u32 = 5;
+/// The polls that a new connection may leave unanswered. A lost packet delays a dial by a second.
+const DIAL_POLLS: u32 = 2;
 
 /// The connections that measure one member.
 #[derive(Debug, Clone)]
@@ -44,6 +46,14 @@ struct EchoLinks {
     present: Link,
     /// A new connection that has not answered yet.
     replacement: Option<Link>,
+    /// The polls that it has left unanswered.
+    unanswered: u32,
+}
+
+impl EchoLinks {
+    fn of(present: Link) -> EchoLinks {
+        EchoLinks { present, replacement: None, unanswered: 0 }
+    }
 }
 
 /// One poll of a member.
@@ -74,7 +84,7 @@ pub(super) async fn watch_links(running: Weak<RunningNode>, lease: Duration) {
         }
         for member in &members {
             let dial = || live.network.link(address_of(member), None, Lane::Forward);
-            let first = || Arc::new(Mutex::new(EchoLinks { present: dial(), replacement: None }));
+            let first = || Arc::new(Mutex::new(EchoLinks::of(dial())));
             let links = echo_links.entry(member.node).or_insert_with(first);
             if suspects_firewall {
                 links.lock().replacement.get_or_insert_with(dial);
@@ -100,21 +110,26 @@ pub(super) async fn watch_links(running: Weak<RunningNode>, lease: Duration) {
 impl LinkPoll {
     async fn run(self) {
         let LinkPoll { echo_links, report_link, fitness, patience, resolves } = self;
-        let EchoLinks { present, replacement } = echo_links.lock().clone();
+        let EchoLinks { present, replacement, unanswered } = echo_links.lock().clone();
         let mut echo = Echo::send(&present, patience);
         let of_replacement =
             async { Echo::send(replacement.as_ref()?, patience).round_trip(patience).await };
         let (of_present, of_replacement, report) =
             join3(echo.round_trip(patience), of_replacement, fetch_report(&report_link, patience))
                 .await;
-        let round_trip = match replacement {
-            Some(present) if of_replacement.is_some() => {
-                *echo_links.lock() = EchoLinks { present, replacement: None };
-                of_present.or(of_replacement)
+        let mut round_trip = of_present;
+        if let Some(replacement) = replacement {
+            // A firewall leaves the old connection flawless.
+            let is_flawless = of_present.is_some_and(|time| time <= patience / 2);
+            if of_replacement.is_some() {
+                *echo_links.lock() = EchoLinks::of(replacement);
+            } else if is_flawless && resolves {
+                echo_links.lock().unanswered = unanswered.saturating_add(1);
+                round_trip = of_present.filter(|_| unanswered < DIAL_POLLS);
+            } else {
+                *echo_links.lock() = EchoLinks::of(present.clone());
             }
-            Some(_) if resolves => None,
-            Some(_) | None => of_present,
-        };
+        }
         let node = present.to().node;
         fitness.note_sample(node, LinkSample { round_trip, report });
         drop(echo_links);

@@ -10,8 +10,8 @@ use super::fitness::{LinkSample, PeerReport, SAMPLES_KEPT, keep};
 /// A link is erratic if this many spikes lie within the last [`SPIKES_WITHIN`] polls. The end of an
 /// outage can cause one, and so can a hiccup of a machine.
 const ERRATIC_SPIKES: usize = 3;
-/// Twenty seconds of polls. A link that loses a fifth of its packets has about eight spikes in it.
-const SPIKES_WITHIN: u64 = 40;
+/// Half a minute of polls. With a fifth of the packets lost, about every seventh call is slow.
+const SPIKES_WITHIN: u64 = 60;
 
 /// This node's link to one member.
 #[derive(Debug, Default)]
@@ -21,7 +21,8 @@ pub(super) struct LinkHistory {
     /// The round trips of the last failed calls since a success, if they were answered after all.
     late_answers: VecDeque<Option<Duration>>,
     polls: u64,
-    /// The last polls with a *spike*: a slow answer that does not follow another slow one.
+    /// The last polls with a *spike*: a slow answer that does not follow another slow one, or the
+    /// member's report of one on any of its links.
     spikes: VecDeque<u64>,
     pub(super) report: PeerReport,
 }
@@ -30,8 +31,14 @@ impl LinkHistory {
     /// Records a poll. An answer is slow if it takes longer than `round_trip_max`.
     pub(super) fn note_sample(&mut self, sample: LinkSample, round_trip_max: Duration) {
         let is_slow = |time: Option<Duration>| time.is_some_and(|time| time > round_trip_max);
+        let last = self.round_trips.back().copied().flatten();
+        let reported = slowest_link(&sample.report);
+        let last_reported = slowest_link(&self.report);
+        let is_own_spike = is_slow(sample.round_trip) && !is_slow(last);
+        let is_reported_spike =
+            is_slow(reported) && last_reported.is_some() && !is_slow(last_reported);
         self.polls += 1;
-        if is_slow(sample.round_trip) && !is_slow(self.round_trips.back().copied().flatten()) {
+        if is_own_spike || is_reported_spike {
             self.spikes.push_back(self.polls);
         }
         self.spikes.retain(|poll| self.polls - poll < SPIKES_WITHIN);
@@ -83,8 +90,13 @@ impl LinkHistory {
     }
 }
 
+fn slowest_link(report: &PeerReport) -> Option<Duration> {
+    report.given()?.good_links.values().max().copied()
+}
+
 #[cfg(test)]
 mod tests {
+    use super::super::fitness::FitnessReport;
     use super::*;
 
     const FAILED: Option<u64> = None;
@@ -103,7 +115,7 @@ mod tests {
         poll(link, &[Some(205), Some(1), Some(210), FAILED]);
         assert!(!link.is_erratic());
         poll(link, &[Some(205)]);
-        poll(link, &[Some(1); 35]);
+        poll(link, &[Some(1); 55]);
         assert!(link.is_erratic());
         poll(link, &[Some(1)]);
         assert!(!link.is_erratic());
@@ -120,6 +132,18 @@ mod tests {
         assert_eq!(seen, [None, None, None, Some(600)]);
         poll(link, &[Some(1)]);
         assert_eq!(link.late_round_trip(), None);
+    }
+
+    #[test]
+    fn spikes_that_the_member_reports_count_too() {
+        let link = &mut LinkHistory::default();
+        for ms in [1, 205, 205, 1, 210, 1, 205] {
+            assert!(!link.is_erratic());
+            let good_links = [(NodeId(3), Duration::from_millis(ms))].into();
+            let report = PeerReport::Given(FitnessReport { good_links, ..Default::default() });
+            link.note_sample(LinkSample { round_trip: None, report }, Duration::from_millis(150));
+        }
+        assert!(link.is_erratic());
     }
 
     #[test]

@@ -17,6 +17,13 @@ pub(super) struct Reach<'a> {
     voters: BTreeSet<NodeId>,
 }
 
+/// Where a voter that this node misses, and another node reaches, seems to lose packets.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LossSigns {
+    pub(super) on_own_link: bool,
+    pub(super) on_their_link: bool,
+}
+
 impl<'a> Reach<'a> {
     pub(super) fn new(
         own: NodeId,
@@ -69,19 +76,21 @@ impl<'a> Reach<'a> {
         self.time_of_majority(round_trip)
     }
 
-    /// Returns whether `node`'s advantage over this node may be chance, because a voter that this
-    /// node misses loses packets on all its links. Round trips up to `round_trip_max` show no loss.
-    pub(super) fn may_be_lucky(&self, node: NodeId, round_trip_max: Duration) -> bool {
+    /// Returns the signs that `node` reaches more voters only by chance, because one that this node
+    /// misses loses packets. Round trips up to `round_trip_max` show no loss.
+    pub(super) fn signs_of_loss(&self, node: NodeId, round_trip_max: Duration) -> LossSigns {
         let is_erratic = |voter: &NodeId| self.peers.get(voter).is_some_and(|peer| peer.is_erratic);
         let is_steady = |voter: &NodeId| self.are_linked(self.own, *voter) && !is_erratic(voter);
         // Otherwise it is this node that loses packets.
         let has_steady_majority =
             self.is_majority(&self.voters.iter().copied().filter(is_steady).collect_tree());
-        let mut missed = self.voters.iter().filter(|voter| !self.are_linked(self.own, **voter));
-        missed.any(|voter| {
-            let Some(theirs) = self.reported(node, *voter) else { return false };
-            theirs > round_trip_max || (is_erratic(voter) && has_steady_majority)
-        })
+        let mut signs = LossSigns::default();
+        for missed in self.voters.iter().filter(|voter| !self.are_linked(self.own, **voter)) {
+            let Some(theirs) = self.reported(node, *missed) else { continue };
+            signs.on_own_link |= is_erratic(missed) && has_steady_majority;
+            signs.on_their_link |= theirs > round_trip_max;
+        }
+        signs
     }
 
     /// Returns how long the disks delay a commit: the slowest one of the quickest majority without

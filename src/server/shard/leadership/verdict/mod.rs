@@ -28,7 +28,7 @@ const SLOWER_TIMES: u32 = 3;
 /// That margin is `pause_after` divided by this. Timers for distant nodes therefore widen it.
 const MARGIN_PART: u32 = 10;
 /// The time for which a voter must reach more nodes, if packet loss may explain that. Each link of
-/// such a node fails some call in this time.
+/// such a node soon has a slow or failed call.
 const LUCK_LASTS_MAX: Duration = Duration::from_secs(3);
 /// The time for which brief stalls must set this node apart. They only slow the sales down.
 const THROTTLED_FOR: Duration = Duration::from_secs(10);
@@ -98,7 +98,7 @@ struct Contender {
 }
 
 /// This node beside the other voters.
-struct Comparison<'a> {
+struct Contest<'a> {
     situation: &'a Situation,
     reach: Reach<'a>,
     /// The best first.
@@ -111,31 +111,31 @@ struct Comparison<'a> {
 /// Decides whether this node should lead.
 pub(crate) fn verdict(situation: &Situation) -> LeadVerdict {
     let figures = &situation.figures;
-    let comparison = Comparison::of(situation);
-    let stall = long_stall(situation, comparison.reach.disk_delay());
+    let contest = Contest::of(situation);
+    let stall = long_stall(situation, contest.reach.disk_delay());
 
-    if stall == Some(StallKind::Quorum) && comparison.may_another_have_a_quorum() {
-        let way_out = comparison
-            .way_out(HandoverCause::NoQuorum, |it| comparison.promises_a_quorum(it.round_trip));
+    if stall == Some(StallKind::Quorum) && contest.may_another_have_a_quorum() {
+        let way_out =
+            contest.way_out(HandoverCause::NoQuorum, |it| contest.promises_a_quorum(it.round_trip));
         // A leader without a quorum may have no figures either.
         return LeadVerdict::GiveWay(WayOut { may_fall_silent: true, ..way_out });
     }
-    let stuck = comparison.way_out(HandoverCause::NoCommit, |it| it.is_independent);
+    let stuck = contest.way_out(HandoverCause::NoCommit, |it| it.is_independent);
     if stall == Some(StallKind::Commit) && !stuck.successors.is_empty() {
         return LeadVerdict::GiveWay(stuck);
     }
     if let Some(cause) = figures.unfit
         && cause.hurts_sales()
     {
-        return LeadVerdict::GiveWay(comparison.way_out(cause, |_| true));
+        return LeadVerdict::GiveWay(contest.way_out(cause, |_| true));
     }
-    if let Some(better) = comparison.better_voters(figures.outdone_for) {
+    if let Some(better) = contest.better_voters(figures.outdone_for) {
         return LeadVerdict::GiveWay(better);
     }
     if let Some(cause) = figures.unfit {
-        return LeadVerdict::GiveWay(comparison.way_out(cause, |_| true));
+        return LeadVerdict::GiveWay(contest.way_out(cause, |_| true));
     }
-    let home = comparison.way_out(HandoverCause::Preferred, |it| comparison.is_home(it));
+    let home = contest.way_out(HandoverCause::Preferred, |it| contest.is_home(it));
     if situation.is_return_due && !home.successors.is_empty() {
         return LeadVerdict::GiveWay(home);
     }
@@ -144,19 +144,19 @@ pub(crate) fn verdict(situation: &Situation) -> LeadVerdict {
 
 /// Returns whether another voter looks better at this moment, however briefly.
 pub(crate) fn is_outdone(situation: &Situation) -> bool {
-    Comparison::of(situation).better_voters(Duration::MAX).is_some()
+    Contest::of(situation).better_voters(Duration::MAX).is_some()
 }
 
 /// Returns every voter that could succeed this node, the best first.
 pub(crate) fn successors(situation: &Situation) -> Vec<NodeId> {
-    Comparison::of(situation).contenders.iter().map(|it| it.node).collect()
+    Contest::of(situation).contenders.iter().map(|it| it.node).collect()
 }
 
-impl<'a> Comparison<'a> {
-    fn of(situation: &'a Situation) -> Comparison<'a> {
+impl<'a> Contest<'a> {
+    fn of(situation: &'a Situation) -> Contest<'a> {
         let reach = Reach::new(situation.own, &situation.voter_sets, &situation.figures.peers);
         let entitled = reach.entitled();
-        Comparison {
+        Contest {
             situation,
             contenders: contenders(situation, &reach, &entitled),
             serves: reach.served(situation.own, &entitled),
@@ -182,8 +182,12 @@ impl<'a> Comparison<'a> {
             self.is_clearly_quicker(it, unthrottled) && (loses_nothing(it) || is_too_slow_to_sell)
         });
         let unreached = self.way_out(HandoverCause::Unreached, |it| {
-            let is_certain = outdone_for >= LUCK_LASTS_MAX
-                || !self.reach.may_be_lucky(it.node, self.round_trip_max());
+            let signs = self.reach.signs_of_loss(it.node, self.round_trip_max());
+            let is_certain = match (signs.on_own_link, signs.on_their_link) {
+                (false, false) => true,
+                (true, false) | (false, true) => outdone_for >= LUCK_LASTS_MAX,
+                (true, true) => false,
+            };
             it.serves > self.serves && it.round_trip.is_some() && is_certain
         });
         let throttled = self.way_out(HandoverCause::Throttled, |it| {

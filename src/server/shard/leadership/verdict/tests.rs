@@ -230,6 +230,9 @@ fn cut_from_a_voter_that_loses_packets_must_last() {
     change_given(&mut their_link_has_a_spike, |report| {
         report.good_links.insert(NodeId(3), ms(205));
     });
+    let mut both = their_link_has_a_spike.clone();
+    peer(&mut both, 3).is_erratic = true;
+    assert!(!is_outdone(&both));
     for mut situation in [own_link_is_erratic, their_link_has_a_spike] {
         situation.figures.outdone_for = ms(2_999);
         assert!(is_outdone(&situation));
