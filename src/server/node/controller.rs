@@ -381,7 +381,7 @@ impl NodeController {
             self.store(files::LOST_WRITES, ()).await
         };
         if let Err(error) = storing.await {
-            crate::error!(%error, "the loss of writes could not be stored: do not restart this node");
+            crate::error!(%error, "the lost writes are not on record: do not restart this node");
         }
         self.halt(why, false, Some(Departure::LostWrites)).await;
     }

@@ -105,13 +105,7 @@ impl NodeStartup<'_> {
             .map_err(|error| NodeError::io("the reader of events", error))?;
         let feed = Arc::clone(service.feed.get_or_init(|| feed));
         let backups = self.start_backups(&service, Arc::clone(&clocks))?;
-        let (stop, stopped) = watch::channel(false);
-        for (shard, spawner) in shards.iter().zip(&spawners) {
-            for task in service.background_tasks(shard, limits::maintenance(config, node), &stopped)
-            {
-                spawner(task);
-            }
-        }
+        let stop = self.start_duties(&service, &shards, &spawners);
         let groups = Vec::from_iter(shards.iter().map(|shard| shard.group().clone()));
         let witness = Arc::new(Witness::new(network.clone(), groups.clone()));
         leases::change_lease(self.controller, self.is_new).await;
@@ -166,6 +160,23 @@ impl NodeStartup<'_> {
             spawners,
             stop,
         })
+    }
+
+    /// Starts each shard's background work. Returns the switch that stops it.
+    fn start_duties(
+        &self,
+        service: &Service,
+        shards: &[ShardHandle],
+        spawners: &[Spawner],
+    ) -> watch::Sender<bool> {
+        let (stop, stopped) = watch::channel(false);
+        for (shard, spawner) in shards.iter().zip(spawners) {
+            let limits = limits::maintenance(&self.controller.config, self.identity.node);
+            for task in service.background_tasks(shard, limits, &stopped) {
+                spawner(task);
+            }
+        }
+        stop
     }
 
     /// Passes on the stored roster. A node can do without it, as one of an older release did.

@@ -1,8 +1,8 @@
-//! What a member has acknowledged in one shard, and the proof that it has lost some of it.
+//! A member's acknowledgements in one shard, and the proof that it has lost some of them.
 //!
-//! A log that was put back to an earlier snapshot is whole, so only another node can show that it is
-//! old. That *witness* remembers the member's acknowledgements, in memory only. The member compares
-//! them with its own state, and no node judges another (`node/health/witness.rs`).
+//! A log that was put back to an earlier snapshot is whole, so only another node can show that it
+//! is old. That *witness* remembers the member's acknowledgements, in memory only. The member
+//! compares them with its own state, and no node judges another (`node/health/witness.rs`).
 //!
 //! # A healthy node is never condemned
 //!
@@ -11,8 +11,8 @@
 //!
 //! 1. A vote only grows. The member's vote is at least the leadership that it acknowledged.
 //! 2. A leader never removes an entry that matches its own log. Only a later leader *truncates an
-//!    uncommitted tail*, and the member then has that leader's vote, or a checkpoint with its entry.
-//!    A member with neither still has every entry that it acknowledged under the leadership.
+//!    uncommitted tail*, and the member then has that leader's vote, or a checkpoint with its
+//!    entry. A member with neither still has every entry that it acknowledged under the leadership.
 //! 3. No later leader lacks a committed entry, and the member follows no earlier one. So it keeps
 //!    an acknowledged entry that was committed, in its log or in a checkpoint.
 //!

@@ -96,7 +96,7 @@ enum LinkFault {
     Slow(Duration),
 }
 
-/// What the findings about one node's links depend on.
+/// The facts on which the findings about one node's links depend.
 struct LinkJudge<'a> {
     own: NodeId,
     timers: TimerSettings,

@@ -44,7 +44,7 @@ struct Testimony {
     receiver: PeerId,
     /// The evidence: what the receiver has acknowledged.
     of_receiver: Vec<(ShardId, Acknowledged)>,
-    /// What the sender has synced, of which the receiver becomes a witness.
+    /// The sender's synced state, of which the receiver becomes a witness.
     of_sender: Vec<(ShardId, Acknowledged)>,
 }
 

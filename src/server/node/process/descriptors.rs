@@ -151,10 +151,10 @@ mod tests {
             segments: 0,
             webhooks: 0,
         };
-        assert_eq!(usual.clients(), 572);
-        assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 472);
+        assert_eq!(usual.clients(), 564);
+        assert_eq!(DescriptorBudget { segments: 100, ..usual }.clients(), 464);
         assert_eq!(DescriptorBudget { webhooks: 50, ..usual }.clients(), usual.clients() - 100);
-        assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 484);
+        assert_eq!(DescriptorBudget { peers: 4, ..usual }.clients(), 472);
         assert_eq!(DescriptorBudget { shards: 64, ..usual }.clients(), 128);
         assert_eq!(DescriptorBudget { limit: usize::MAX, ..usual }.clients(), 10_000);
     }

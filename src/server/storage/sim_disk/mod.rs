@@ -232,6 +232,7 @@ impl SimDisk {
 
     /// Replaces everything by a [`SimDisk::fork`], like a restored snapshot. Open handles become
     /// invalid.
+    #[doc(hidden)]
     pub fn put_back(&self, copy: &SimDisk) {
         let copied = copy.shared.state.lock().clone();
         let mut state = self.shared.state.lock();

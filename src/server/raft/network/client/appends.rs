@@ -51,7 +51,7 @@ pub(super) struct AppendStream<S> {
     pacer: StreamPacer,
     silence: Silence,
     acknowledgements: Acknowledgements,
-    /// What the peer acknowledged before this stream, or in it. An acknowledgement over another
+    /// The peer's acknowledgements before this stream, or in it. An acknowledgement over another
     /// connection may be later than a conflict that is still under way.
     acknowledged: Acknowledged,
     /// The leadership of the requests, and the last entry that they have called committed.
