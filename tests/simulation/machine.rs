@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast::server::clock::WallClock;
-use holdfast::server::config::NodeConfig;
+use holdfast::server::config::{NodeConfig, RaftSection};
 use holdfast::server::http::{self, HttpState};
 use holdfast::server::ledger::{Ledger, NodeId, Roster, ShardId, Turn};
 use holdfast::server::node::{NodeController, NodeError, NodeHandle, Parts};
@@ -17,7 +17,7 @@ use holdfast::server::runtime;
 use holdfast::server::runtime::life::{self, Life};
 use holdfast::server::service::{NodeApi as _, NodeStatus};
 use holdfast::server::shard::Role;
-use holdfast::server::storage::pages::sim_store::{SimDamage, SimPages};
+use holdfast::server::storage::pages::sim_store::{SimDamage, SimKept, SimPages};
 use holdfast::server::storage::{LogError, PageWorker, SimDisk};
 use parking_lot::Mutex;
 use rand::Rng as _;
@@ -42,6 +42,14 @@ pub(crate) struct Machine {
     pub(super) lost: AtomicBool,
     /// The token with which the empty machine joins under a new id.
     token: Mutex<Option<String>>,
+    /// Replaces the plan's timers from the next start on.
+    pub(super) timers: Mutex<Option<RaftSection>>,
+}
+
+/// A copy of a machine's disk and page databases at one moment.
+pub(super) struct MachineSnapshot {
+    disk: SimDisk,
+    pages: Vec<[SimKept; 2]>,
 }
 
 impl Machine {
@@ -61,6 +69,24 @@ impl Machine {
             node: Mutex::default(),
             lost: AtomicBool::new(is_spare),
             token: Mutex::default(),
+            timers: Mutex::default(),
+        }
+    }
+
+    /// Takes a snapshot. That of a running node has only some of its unsynced writes.
+    pub(super) fn snapshot(&self, seed: u64) -> MachineSnapshot {
+        let disk = self.disk.fork();
+        disk.power_cut(seed);
+        let keep = |pages: &SimPages| [Turn::A, Turn::B].map(|turn| pages.keep(turn));
+        MachineSnapshot { disk, pages: self.pages.iter().map(keep).collect() }
+    }
+
+    /// Puts a snapshot back while the node is down.
+    pub(super) fn put_back(&self, snapshot: &MachineSnapshot) {
+        self.disk.put_back(&snapshot.disk);
+        for (pages, [a, b]) in self.pages.iter().zip(&snapshot.pages) {
+            pages.put_back(Turn::A, a);
+            pages.put_back(Turn::B, b);
         }
     }
 
@@ -110,6 +136,9 @@ impl World {
         config.checkpoint.commands = self.plan.checkpoint_commands;
         config.checkpoint.interval_ms = self.plan.checkpoint_interval_ms;
         (self.plan.tune)(&mut config);
+        if let Some(timers) = machine.timers.lock().clone() {
+            config.raft = timers;
+        }
         config
     }
 

@@ -237,6 +237,16 @@ fn new_address_completes_a_majority_only_after_the_operators_step() {
 }
 
 #[test]
+fn node_on_an_old_copy_of_its_directory_sells_nothing_twice() {
+    play_seeds("old-copy", 24);
+}
+
+#[test]
+fn timers_change_node_by_node_without_a_stale_refusal() {
+    play_seeds("other-timers", 9);
+}
+
+#[test]
 fn sale_resumes_after_two_disks_were_full_for_30_seconds() {
     play_seeds("long-full-disk", 4);
 }

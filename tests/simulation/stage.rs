@@ -27,7 +27,7 @@ use super::world::World;
 pub(crate) type Scene = fn(u64, Trace) -> Verdict;
 
 /// Every scene by its name.
-pub(crate) const SCENES: [(&str, Scene); 49] = [
+pub(crate) const SCENES: [(&str, Scene); 51] = [
     ("retry-after-exhaustion", retry_after_exhaustion),
     ("stopped-leader", stopped_leader),
     ("attempt-after-its-void", attempt_after_its_void),
@@ -77,6 +77,8 @@ pub(crate) const SCENES: [(&str, Scene); 49] = [
     ("sleeper", super::majority::members::sleeper),
     ("stranger", super::majority::members::stranger),
     ("moved", super::majority::members::moved),
+    ("old-copy", super::old_copy::scene),
+    ("other-timers", super::timers::scene),
 ];
 
 /// Plays a scene by its name.
@@ -161,7 +163,7 @@ pub(super) fn place(key: &str, buyer: &str, deadline_ms: u64) -> Ask {
     Ask { deadline_ms, ..ask }
 }
 
-fn release(hold: &Hold) -> Ask {
+pub(super) fn release(hold: &Hold) -> Ask {
     Ask::post(format!("/v1/holds/{}/release", hold.id), &format!("r-{}", hold.id), json!({}))
 }
 
