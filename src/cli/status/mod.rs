@@ -191,8 +191,10 @@ fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Ve
         let alerts = view.troubles.iter().filter(move |one| !is_mistaken(one));
         alerts.map(|one| with_advice_for_a_cut(one, view, views))
     });
+    let is_stopped = |node: &&Node| view_of(views, node).is_some_and(|view| !view.takes_part());
+    down.extend(cluster.nodes.iter().filter(is_stopped));
     for one in reported {
-        // Skip "node 2 (…) does not answer node 1" if node 2 is already reported as down.
+        // Skip "node 2 (…) does not answer node 1" if node 2 is reported as down or stopped.
         let is_implied = down.iter().any(|node| one.is_silence_of(node));
         if !is_implied && !found.iter().any(|known| known.what == one.what) {
             found.push(one);

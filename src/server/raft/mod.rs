@@ -8,6 +8,7 @@ mod checkpoint;
 mod entry;
 #[cfg(test)]
 pub(crate) mod fixtures;
+mod fork;
 mod group;
 mod log;
 mod network;

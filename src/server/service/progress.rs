@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::ShardId;
+use holdfast_ledger::{NodeId, ShardId};
 
 use crate::config::NodeConfig;
 use crate::shard::ShardHandle;
@@ -67,11 +67,15 @@ pub(crate) struct ShardProgress {
     /// How long the oldest proposal of a leader has waited for its commit. Zero on a follower,
     /// and without a fresh quorum.
     pub(crate) commit_wait: Duration,
+    /// A node that has led without entries that this replica has applied.
+    pub(crate) forked_leader: Option<NodeId>,
 }
 
 impl ShardProgress {
     pub(crate) fn of(shard: &ShardHandle) -> ShardProgress {
-        let idle = ShardProgress { shard: shard.shard(), ..ShardProgress::default() };
+        let forked_leader = shard.group().fork.leadership().map(|leadership| leadership.node);
+        let idle =
+            ShardProgress { shard: shard.shard(), forked_leader, ..ShardProgress::default() };
         if shard.fence.is_stale() {
             // The others may have elected a leader that sells. If not, the pause is the finding.
             idle

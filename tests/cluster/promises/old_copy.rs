@@ -11,8 +11,8 @@ const LEADER: usize = 1;
 const COPIED: usize = 2;
 const LAGGING: usize = 3;
 
-/// Sells all five tickets without the lagging node, and puts the other follower back to before.
-async fn sell_out_and_put_back(fleet: &mut Fleet, is_copied_running: bool) {
+/// Copies a follower's directory, and then sells all five tickets without the lagging node.
+async fn sell_out_after_a_copy(fleet: &mut Fleet, is_copied_running: bool) {
     fleet.put_units("ticket", 5).await;
     fleet.make_leader(LEADER).await;
     fleet.settle().await;
@@ -28,11 +28,19 @@ async fn sell_out_and_put_back(fleet: &mut Fleet, is_copied_running: bool) {
     }
     fleet.kill(LAGGING);
     sell(fleet, LEADER, 5).await;
+}
 
+fn put_back(fleet: &mut Fleet) {
+    let copy = fleet.dir().join("snapshot");
     fleet.kill(COPIED);
     fs::remove_dir_all(fleet.data_dir(COPIED)).expect("the volume goes");
     fs::rename(&copy, fleet.data_dir(COPIED)).expect("the snapshot takes its place");
     fleet.start_node(COPIED);
+}
+
+async fn sell_out_and_put_back(fleet: &mut Fleet, is_copied_running: bool) {
+    sell_out_after_a_copy(fleet, is_copied_running).await;
+    put_back(fleet);
     let why = fleet.says_why(COPIED).await;
     assert!(why.contains("has lost writes that it acknowledged"), "{why}");
 }
@@ -85,4 +93,38 @@ async fn snapshot_of_a_running_node_is_replaced_and_every_sale_stays() {
     })
     .await;
     assert_eq!(fleet.audit("ticket").await.number_of("held"), 5);
+}
+
+/// The returning witness exited, and `status` advised to replace the only record of five sales.
+#[tokio::test]
+async fn witness_that_returns_too_late_keeps_its_sales_and_says_so() {
+    let witness = LEADER;
+    let mut fleet = Fleet::start(Plan::new(3, 1).patient()).await;
+    sell_out_after_a_copy(&mut fleet, false).await;
+    fleet.freeze(witness);
+    put_back(&mut fleet);
+    fleet.start_node(LAGGING);
+    fleet.wait_up(LAGGING).await;
+    let second = json!({"quantity": 1, "buyer": "second"});
+    wait_for("the copy sells", SOON, async || {
+        let answer = fleet.place(LAGGING, "ticket", "second", &second).await;
+        if answer.status < 300 { Ok(()) } else { Err(answer.status.to_string()) }
+    })
+    .await;
+
+    fleet.thaw(witness);
+    fleet.says_why(COPIED).await;
+    wait_for("status names the lost sales", SOON, async || {
+        let status = holdfast(&["status", "--url", &fleet.url(witness)]);
+        let text = Vec::from_iter(status.stdout.split_whitespace()).join(" ");
+        let is_named = text.contains("node 1 has sales that its leader");
+        if is_named && status.code == Some(3) { Ok(()) } else { Err(status.output()) }
+    })
+    .await;
+
+    fleet.kill_all(&[witness, COPIED, LAGGING]);
+    let other_side = fleet.data_dir(LAGGING).display().to_string();
+    let new = fleet.dir().join("recovered").display().to_string();
+    let recovered = fleet.recover(&[&other_side, "--to", &new, "--accept-loss"]);
+    assert_eq!(recovered.code, Some(0), "{}", recovered.output());
 }

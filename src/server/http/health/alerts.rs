@@ -89,8 +89,9 @@ pub(crate) fn alerts(
             "with its vote, a unit could sell twice; every shard has one replica fewer",
             format!(
                 "if the directory on which it last ran still exists, start it on that one. \
-                 Otherwise bring back the other nodes, and then: holdfast node replace {own}. If \
-                 they are no majority: holdfast recover --help"
+                 Otherwise bring back the other nodes, restart this one on an empty directory, \
+                 and run: holdfast node replace {own} --machine URL. If the others are no \
+                 majority: holdfast recover --help"
             ),
         ));
     } else if let Some(why) = status.stopped.as_ref().filter(|_| status.ended_for_good) {
@@ -214,8 +215,9 @@ fn memory_alert(status: &NodeStatus, shortage: MemoryShortage) -> NodeAlert {
             "the shards that it leads refuse new orders until it uses less than {enough} MiB \
              (memory.used_percent_max); earlier orders can still be paid. All nodes fill alike"
         ),
-        "raise the limit of every node. Restart one at a time, the next once `holdfast ready` \
-         passes. Or keep fewer sales in memory: holdfast cluster limits --sold-retention TIME",
+        "give every node more memory, or raise that setting. Restart one at a time, the next once \
+         `holdfast ready` passes. Or keep fewer sales in memory: holdfast cluster limits \
+         --sold-retention TIME",
     );
     NodeAlert { kind: AlertKind::ShortMemory, ..alert }
 }

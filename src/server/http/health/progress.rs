@@ -1,5 +1,5 @@
-//! Findings about a node that runs, but does not keep pace: a replica that is behind, a leader
-//! whose entries do not commit, a starved process, slow links, and a failing resolver.
+//! Findings about a node that runs, but does not keep pace: a replica that is behind or has forked,
+//! a leader whose entries do not commit, a starved process, slow links, and a failing resolver.
 
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ pub(super) fn reasons(progress: &NodeProgress) -> impl Iterator<Item = String> {
 pub(super) fn alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
     let own = status.node;
     let mut found = Vec::from_iter(progress.shards.iter().filter_map(|it| stall_alert(own, it)));
+    found.extend(progress.shards.iter().filter_map(|it| fork_alert(own, it)));
     found.extend(lag_alert(own, &progress.shards));
     found.extend(resolver_alert(own, &progress.unresolved));
     if progress.links.is_starved() {
@@ -52,6 +53,20 @@ fn stall_alert(own: NodeId, progress: &ShardProgress) -> Option<NodeAlert> {
         "check the other nodes' disks, and the MTU and bandwidth between the peer ports",
     );
     Some(NodeAlert { kind: AlertKind::NoCommit, ..alert })
+}
+
+fn fork_alert(own: NodeId, progress: &ShardProgress) -> Option<NodeAlert> {
+    let shard = progress.shard;
+    let leader = progress.forked_leader?;
+    Some(broken(
+        format!("shard {shard}: node {own} has sales that its leader, node {leader}, lacks"),
+        "a node on an old copy elected that leader while this node was away, so units may have \
+         sold twice. This replica no longer follows",
+        format!(
+            "do not restart or replace node {own}. Stop all nodes, keep every directory, and \
+             recover as in docs/operating/failures.md#a-node-runs-on-an-old-copy"
+        ),
+    ))
 }
 
 fn lag_alert(own: NodeId, shards: &[ShardProgress]) -> Option<NodeAlert> {

@@ -33,6 +33,7 @@ use super::acknowledged::Acknowledgements;
 use super::checkpoint::throttle::Throttle;
 use super::checkpoint::{CheckpointPace, make_checkpoint};
 use super::entry::{Applied, Member, TypeConfig, index_of, leader_of, raft_leader};
+use super::fork::Fork;
 use super::network::leases::MemberLeases;
 use super::network::pacing::Pacing;
 use super::network::silence::Silence;
@@ -57,6 +58,7 @@ pub struct Group {
     pub(crate) candidacy: Candidacy,
     pub(super) silence: Silence,
     pub(crate) acknowledgements: Acknowledgements,
+    pub(crate) fork: Fork,
     pub(crate) leases: Arc<MemberLeases>,
     /// Serialises membership changes and leadership transfers.
     pub(super) membership_lock: Arc<tokio::sync::Mutex<()>>,

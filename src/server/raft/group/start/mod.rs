@@ -26,6 +26,7 @@ use crate::raft::checkpoint::make_checkpoint;
 use crate::raft::checkpoint::snapshot::membership_of;
 use crate::raft::checkpoint::throttle::Throttle;
 use crate::raft::entry::TypeConfig;
+use crate::raft::fork::Fork;
 use crate::raft::log::store::LogStore;
 use crate::raft::network::client::{APPEND_ENTRIES_MAX, RaftClientFactory};
 use crate::raft::network::directory::PeerDirectory;
@@ -221,6 +222,7 @@ pub(crate) async fn start_group_with(
         candidacy,
         silence,
         acknowledgements,
+        fork: Fork::default(),
         leases,
         membership_lock,
     };

@@ -104,6 +104,9 @@ async fn append(
     request: AppendEntriesRequest<TypeConfig>,
     arrived_at: runtime::Instant,
 ) -> Result<WireAppendResult, String> {
+    if group.is_forked_from(&request).await {
+        return Err("it has applied entries that this leader lacks".to_owned());
+    }
     let (last, committed) = (request.last_log_id(), request.leader_commit);
     let is_heartbeat = request.entries.is_empty();
     let response = group.raft.append_entries(request).await.map_err(|error| error.to_string())?;
