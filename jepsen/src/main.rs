@@ -27,6 +27,7 @@ mod group;
 mod hall;
 mod history;
 mod model;
+mod names;
 mod nemesis;
 mod net;
 mod observer;

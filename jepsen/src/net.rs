@@ -17,6 +17,8 @@ pub(crate) const HTTP_PORT: u16 = 7101;
 pub(crate) const PEER_PORT: u16 = 7201;
 /// The peer port of a node that has moved.
 pub(crate) const SPARE_PEER_PORT: u16 = 7202;
+/// The address of the bridge, where the suite and its clients are.
+pub(crate) const SUITE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 /// The connection timeout of a probe.
 const PROBE: Duration = Duration::from_millis(350);
 /// An unused MAC address.
@@ -75,9 +77,11 @@ impl Net {
     pub(crate) async fn create(nodes: u64) -> Result<Net, String> {
         tool::run("mkdir", &["-p", "/run/netns"]).await?;
         tool::run("mount", &["-t", "tmpfs", "tmpfs", "/run/netns"]).await?;
-        let text = "link set lo up\nlink add hfbr type bridge\nlink set hfbr up\n\
-             addr add 10.77.0.254/24 dev hfbr\n";
-        tool::run_with_input("ip", &["-batch", "-"], text).await?;
+        let text = format!(
+            "link set lo up\nlink add hfbr type bridge\nlink set hfbr up\n\
+             addr add {SUITE_ADDRESS}/24 dev hfbr\n"
+        );
+        tool::run_with_input("ip", &["-batch", "-"], &text).await?;
         let mut net = Net { nodes: BTreeSet::new(), cutter: Cutter::Neighbour };
         for node in 1..=nodes {
             net.connect(node).await?;

@@ -1,6 +1,6 @@
-//! The observer polls every node and records leaders and digests.
+//! The observer polls every node and records leaders, digests and nodes that have lost writes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,10 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between polls of the digests.
 const DIGEST_POLL_INTERVAL: Duration = Duration::from_millis(800);
 
+/// The path at which a node gives its reasons, and its words for an old copy of its directory.
+pub(crate) const VERBOSE_READINESS: &str = "/readyz?verbose";
+pub(crate) const LOST_WRITES: &str = "has lost writes that it acknowledged";
+
 /// The observer.
 #[derive(Debug)]
 pub(crate) struct Observer {
@@ -23,11 +27,18 @@ pub(crate) struct Observer {
     recorder: Arc<Recorder>,
     /// The last recorded term and leader of each shard.
     leaders: BTreeMap<u64, (u64, u64)>,
+    /// The nodes that have reported lost writes.
+    barred: BTreeSet<u64>,
 }
 
 impl Observer {
     pub(crate) fn new(roster: &Roster, recorder: Arc<Recorder>) -> Observer {
-        Observer { http: HttpClient::new(roster), recorder, leaders: BTreeMap::new() }
+        Observer {
+            http: HttpClient::new(roster),
+            recorder,
+            leaders: BTreeMap::new(),
+            barred: BTreeSet::new(),
+        }
     }
 
     /// Polls until the future is dropped.
@@ -40,6 +51,7 @@ impl Observer {
             if digests.elapsed() > DIGEST_POLL_INTERVAL {
                 digests = Instant::now();
                 self.digests().await;
+                self.poll_bars().await;
             }
             tokio::time::sleep(LEADER_POLL_INTERVAL).await;
         }
@@ -69,6 +81,20 @@ impl Observer {
                 ..Value::default()
             };
             self.note(Action::Leader, node, value);
+        }
+    }
+
+    async fn poll_bars(&mut self) {
+        let request = Request::get(VERBOSE_READINESS);
+        for node in self.http.roster().members() {
+            if let Ok(answer) = self.http.send(node, &request, Timeouts::of_ms(150)).await
+                && answer.text.contains("takes no part")
+                && answer.text.contains(LOST_WRITES)
+                && self.barred.insert(node)
+            {
+                let value = Value { proof: Some(answer.text), ..Value::default() };
+                self.note(Action::Barred, node, value);
+            }
         }
     }
 

@@ -67,8 +67,10 @@ impl Schedule {
             let wanted = if named {
                 run_plan.faults.contains(&fault)
             } else {
-                // An older build may not know how to sell through a gray fault or a crowd.
-                let needs_new_build = fault.is_gray() || fault == Fault::Crowd;
+                // An older build may not know how to sell through a gray fault or a crowd, and
+                // does not notice an old copy.
+                let needs_new_build =
+                    fault.is_gray() || fault == Fault::Crowd || fault.puts_back_a_copy();
                 fits(fault, run_plan.profile.faults_for)
                     && fault.misfit(&cluster.plan).is_none()
                     && !(needs_new_build && run_plan.binaries.len() > 1)
@@ -328,7 +330,7 @@ mod tests {
 
     #[test]
     fn seed_draws_the_gray_faults_of_fast_and_full_has_all() {
-        for (name, drawn, wanted, kinds) in [("fast", 4, 2, 11), ("full", 12, 12, 12)] {
+        for (name, drawn, wanted, kinds) in [("fast", 4, 2, 17), ("full", 18, 18, 18)] {
             let length = crate::profile::named(name).expect("a profile").faults_for;
             let faults = Vec::from_iter(Fault::ALL.iter().copied().filter(|it| fits(*it, length)));
             let mut seen = std::collections::BTreeSet::new();

@@ -19,6 +19,7 @@ mod pauses;
 mod property;
 mod replay;
 mod replicas;
+mod restraint;
 pub(crate) mod search;
 mod seats;
 mod shedding;
@@ -161,6 +162,7 @@ pub(crate) fn judge(history: &History) -> Report {
     members::check(&indexed, &mut report);
     pauses::check(&indexed, &mut report);
     majority::check(&indexed, &mut report);
+    restraint::check(&indexed, &mut report);
     search::check(&indexed, &times, &mut report);
     report.unread.extend(indexed.unread());
     report.unresolved = indexed.unresolved();

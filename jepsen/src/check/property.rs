@@ -46,7 +46,8 @@ properties! {
     ReplicasAgree: "all replicas list the same holds at the end";
     Recovers: "every shard commits within 10 s of healing, every node comes back";
     StaysUp: "no node exits without a signal or a disk fault";
-    DamageStaysOut: "a node whose log is cut or gone takes no part";
+    DamageStaysOut: "a node whose log is cut, gone or put back takes no part";
+    OnlyOldCopyIsBarred: "only a node on an old copy reports lost writes";
     OperationsEnd: "a membership operation finishes in 30 s, or a join in 1 s more per minute run";
     MembersAgree: "all nodes list the same voters after a membership operation";
     DrainedLeadsNothing: "a drained node leads nothing";
@@ -94,6 +95,7 @@ properties! {
     ShardPausesAlone: "a shard pauses only its own tenants and buckets";
     HealthyMajoritySells: "each node of a healthy majority sells on every shard every 10 s";
     SlowVoterCatchesUp: "a voter catches up over 2 Mbit/s within 30 s";
+    LeadersStay: "no shard moves twice during a fault that no other leader would mend";
     FloorIsKept: "no other region takes a floor that has arrived";
     FloorIsFilled: "at rest, no floor lacks units that another region can spare";
     ClosedRegionRefuses: "a closed region grants nothing once every shard knows";
@@ -104,7 +106,9 @@ properties! {
 
 impl Property {
     /// Properties that only certain faults exercise.
-    pub(crate) const OF_FAULTS: [Property; 8] = [
+    pub(crate) const OF_FAULTS: [Property; 10] = [
+        Property::LeadersStay,
+        Property::OnlyOldCopyIsBarred,
         Property::HealthyMajoritySells,
         Property::SlowVoterCatchesUp,
         Property::ShardPausesAlone,

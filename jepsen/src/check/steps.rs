@@ -150,6 +150,7 @@ fn step(action: Action, ask: Placement, op: &Op<'_>) -> Option<Step> {
         | Action::Members
         | Action::Drained
         | Action::Removed
+        | Action::Barred
         | Action::Delete
         | Action::Pause
         | Action::Resume
@@ -260,6 +261,7 @@ impl<'a> FinalState<'a> {
             | Action::Members
             | Action::Drained
             | Action::Removed
+            | Action::Barred
             | Action::Delete
             | Action::Pause
             | Action::Resume

@@ -28,7 +28,8 @@ impl Cluster {
         };
         let roster = Roster::default();
         let (nodes, http) = (BTreeMap::new(), HttpClient::new(&roster));
-        let mut cluster = Cluster { plan, nodes, roster, net: None, faketime: None, http };
+        let mut cluster =
+            Cluster { plan, nodes, roster, net: None, names: None, faketime: None, http };
         for (id, program) in (1..).zip(programs) {
             cluster.provision(id, None).await.expect("a directory can be made");
             cluster.roster.add_member(id);

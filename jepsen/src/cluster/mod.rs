@@ -7,6 +7,7 @@ mod fake;
 mod past;
 mod readiness;
 mod settings;
+mod shards;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,6 +22,7 @@ use tokio::process::{Child, Command};
 pub(crate) use self::settings::CHECKPOINT_MS;
 use crate::client::{HttpClient, Request, Timeouts};
 use crate::disk::{Disk, DiskKind};
+use crate::names::{self, Names};
 use crate::net::{self, HTTP_PORT, Net, PEER_PORT};
 use crate::roster::Roster;
 use crate::security::Security;
@@ -71,6 +73,10 @@ pub(crate) struct Node {
     pub(crate) id: u64,
     pub(crate) http: SocketAddr,
     pub(crate) peer: SocketAddr,
+    /// The name or address by which the other nodes know it.
+    host: String,
+    /// The keys that a fault sets at the next start, as `section.key=value`.
+    pub(crate) other_settings: &'static [&'static str],
     pub(crate) disk: Disk,
     /// The index in [`ClusterPlan::binaries`] of the build that the node starts with.
     pub(crate) build: usize,
@@ -94,6 +100,8 @@ pub(crate) struct Cluster {
     /// The membership as clients see it.
     pub(crate) roster: Roster,
     pub(crate) net: Option<Net>,
+    /// `None` if the nodes know each other by their addresses.
+    pub(crate) names: Option<Names>,
     /// The path of libfaketime, if it is installed.
     faketime: Option<PathBuf>,
     pub(crate) http: HttpClient,
@@ -124,6 +132,7 @@ impl Cluster {
             Isolation::Namespaces => Some(Net::create(plan.nodes).await?),
             Isolation::Loopback => None,
         };
+        let names = if net.is_some() { Names::create(&plan.scratch).await.ok() } else { None };
         let mut security = None;
         if plan.secure {
             let clock = past::variables(faketime().as_deref(), plan.past_ms);
@@ -131,7 +140,7 @@ impl Cluster {
         }
         let roster = Roster::new(security);
         let (nodes, http, faketime) = (BTreeMap::new(), HttpClient::new(&roster), faketime());
-        let mut cluster = Cluster { plan, nodes, roster, net, faketime, http };
+        let mut cluster = Cluster { plan, nodes, roster, net, names, faketime, http };
         for id in 1..=cluster.plan.nodes {
             cluster.provision(id, None).await?;
             cluster.roster.add_member(id);
@@ -168,6 +177,8 @@ impl Cluster {
             id,
             http,
             peer,
+            host: if self.names.is_some() { names::host(id) } else { http.ip().to_string() },
+            other_settings: &[],
             disk,
             build,
             config,
@@ -290,6 +301,7 @@ impl Cluster {
             Isolation::Loopback => Command::new(&binary),
         };
         command.arg("serve").arg("--config").arg(&node.config).args(flags.unwrap_or_default());
+        command.args(node.other_settings.iter().map(|setting| format!("--set={setting}")));
         if let Some((urls, token)) = &node.join {
             command.args(["--join", urls, "--token", token]);
         }
@@ -512,10 +524,11 @@ impl Clock {
 fn configuration(node: &Node, checkpoint_ms: u64) -> String {
     let (Node { id, http, peer, .. }, data) = (node, node.disk.data());
     let data = data.display();
+    let advertised = node.advertised();
     format!(
         "[node]\nname = \"n{id}\"\ndata_dir = \"{data}\"\n\n\
          [http]\nlisten = \"{http}\"\n\n\
-         [peer]\nlisten = \"{peer}\"\n\n\
+         [peer]\nlisten = \"{peer}\"\nadvertise = \"{advertised}\"\n\n\
          [log]\nsegment_bytes = 4194304\nballast_bytes = 8388608\nqueue_max = 16\n\n\
          [checkpoint]\ninterval_ms = {checkpoint_ms}\n"
     )

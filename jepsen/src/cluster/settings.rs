@@ -9,6 +9,11 @@ use crate::net::{PEER_PORT, SPARE_PEER_PORT};
 pub(crate) const CHECKPOINT_MS: u64 = 4_000;
 
 impl Node {
+    /// Returns the address at which the other nodes call this one.
+    pub(crate) fn advertised(&self) -> String {
+        format!("{}:{}", self.host, self.peer.port())
+    }
+
     /// Configures the node's other peer port. Its HTTP address stays, so clients still find it.
     ///
     /// # Errors

@@ -119,6 +119,8 @@ pub(crate) enum Action {
     Drained,
     /// A removed node reported its status.
     Removed,
+    /// A node reported that it has lost writes, and takes no part.
+    Barred,
     /// A measurement of how long this machine makes the suite wait.
     Machine,
     /// A remark for readers, or the marker of the final reads.
@@ -179,6 +181,7 @@ impl Action {
             | Action::Members
             | Action::Drained
             | Action::Removed
+            | Action::Barred
             | Action::Machine
             | Action::Note => false,
         }

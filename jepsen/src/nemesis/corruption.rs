@@ -127,7 +127,7 @@ pub(super) async fn repair(
 }
 
 /// Syncs the disk, so that a later power cut cannot undo the suite's own changes.
-async fn sync(path: &Path) -> Result<(), String> {
+pub(super) async fn sync(path: &Path) -> Result<(), String> {
     tool::run("sync", &["-f", &path.to_string_lossy()]).await.map(drop)
 }
 

@@ -84,6 +84,8 @@ faults! {
     FlipLog "flip-log" Corruption "a bit of a stopped node's log is flipped: it must not vote";
     CutLog "cut-log" Corruption "a stopped node's log is cut short: it must not vote";
     Wipe "wipe" Corruption "a stopped node's directory is empty: it must stay out";
+    OldCopy "old-copy" Corruption "a node is put back to a copy from a stop: it must stay out";
+    OldCopyRunning "old-copy-running" Corruption "the same, with a copy of the running node";
     Drain "drain" Members "a node, usually the leader, is drained and undrained";
     Demote "demote" Members "a voter becomes a learner, and gets its vote back";
     Resize "resize" Members "the cluster grows by one or two nodes, then random nodes leave";
@@ -110,6 +112,12 @@ faults! {
     SlowSuccessor "slow-successor" Disk "a follower syncs in 300 ms, and the leader is killed";
     SlowDisks "slow-disks" Disk "every node syncs in 250 ms";
     Sleeper "sleeper" Members "a voter sleeps through a replacement, then needs the new node";
+    LossyFollower "lossy-follower" Network "a follower loses 20 % of its packets: leaders stay";
+    EqualQuota "equal-quota" Process "every node runs for a third of each 100 ms: leaders stay";
+    SilentDns "silent-dns" Network "the name server is silent: leaders stay";
+    SilentDnsKill "silent-dns-kill" Network "the name server is silent, and the leader is killed";
+    OtherTimers "other-timers" Network "one node has other timers, and the leader is isolated";
+    OtherLimits "other-limits" Process "a needed voter catches up across other peer limits";
     Crowd "crowd" Load "one or all nodes get more placements than they can serve";
     Upgrade "upgrade" Process "one node restarts with the next --binary";
     Downgrade "downgrade" Process "one node restarts with the previous --binary";
@@ -126,7 +134,11 @@ impl Fault {
         let images = cluster.nodes.values().all(|node| node.disk.medium == DiskKind::Image);
         let plain = cluster.nodes.values().any(|node| node.disk.medium == DiskKind::Plain);
         match self {
-            Fault::Loss | Fault::PartShard | Fault::LargePackets | Fault::Firewall
+            Fault::Loss
+            | Fault::PartShard
+            | Fault::LargePackets
+            | Fault::Firewall
+            | Fault::LossyFollower
                 if cluster.net.as_ref().is_some_and(|n| n.cutter != Cutter::Nft) =>
             {
                 no("needs nft, which is missing")
@@ -147,6 +159,9 @@ impl Fault {
                 && cluster.plan.isolation == Isolation::Loopback =>
             {
                 no("needs network namespaces, which cannot be made here")
+            }
+            Fault::SilentDns | Fault::SilentDnsKill if cluster.names.is_none() => {
+                no("needs a hosts file and a resolv.conf of its own, which cannot be mounted here")
             }
             _ if self.is_slow_network() && !tool::is_installed("iptables") => {
                 no("needs iptables, which is missing")
@@ -210,13 +225,25 @@ impl Fault {
         self.is_quiet()
             || matches!(self, Fault::Firewall | Fault::OneFollower | Fault::Standstill)
             || matches!(self, Fault::NewAddress | Fault::Sleeper)
+            || matches!(self, Fault::SilentDnsKill | Fault::OtherTimers)
+            || self.keeps_leaders()
+    }
+
+    /// Returns whether no other leader would serve better, so that the leaders must stay.
+    pub(crate) fn keeps_leaders(self) -> bool {
+        matches!(self, Fault::LossyFollower | Fault::EqualQuota | Fault::SilentDns)
+    }
+
+    /// Returns whether the fault's first node loses writes that it has acknowledged.
+    pub(crate) fn puts_back_a_copy(self) -> bool {
+        matches!(self, Fault::OldCopy | Fault::OldCopyRunning)
     }
 
     /// Returns whether the workloads pause meanwhile. Steady writes would replace the heartbeats
     /// that a slow link loses, and on slow disks most of them would miss their deadline.
     pub(crate) fn is_quiet(self) -> bool {
         self.delays_round_trips()
-            || matches!(self, Fault::LargePackets | Fault::SlowCatchUp)
+            || matches!(self, Fault::LargePackets | Fault::SlowCatchUp | Fault::OtherLimits)
             || matches!(self, Fault::SlowSuccessor | Fault::SlowDisks)
     }
 
@@ -233,7 +260,7 @@ impl Fault {
         matches!(self, Fault::Upgrade | Fault::Downgrade)
     }
 
-    /// Returns whether leaders hand over voluntarily, and so before their lease ends.
+    /// Returns whether a leader may be replaced before its own lease ends, as by a handover.
     pub(crate) fn hands_over(self) -> bool {
         matches!(
             self,
@@ -242,6 +269,7 @@ impl Fault {
                 | Fault::Transfer
                 | Fault::Drain
                 | Fault::RollingRestart
+                | Fault::OtherTimers
         )
     }
 

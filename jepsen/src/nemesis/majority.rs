@@ -52,7 +52,7 @@ impl Health {
             Undo::Demoted(node) => self.voters.retain(|voter| voter != node),
             // A change of members is complete before its fault counts as injected.
             Undo::Grown(_) | Undo::Decommission(_) => {}
-            Undo::Cuts | Undo::Flaps(_) | Undo::Restart(_) => {}
+            Undo::Cuts | Undo::Flaps(_) | Undo::Restart(_) | Undo::Settings(_) | Undo::Names => {}
         }
     }
 

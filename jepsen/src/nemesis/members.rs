@@ -325,24 +325,29 @@ impl Nemesis {
         }
         moved(&kept, &log)?;
         let helps = message.contains("node replace");
-        let rest = without(&cluster.ids(), node);
-        cluster.roster.forget(node);
-        let brought = self.join_node(cluster, MemberChange::Replace(node), rest.len() > 2).await;
-        let (joined, summary) = match brought {
-            Ok(brought) => brought,
-            Err(why) => {
-                cluster.roster.add_member(node);
-                return Err(why);
-            }
-        };
-        let (listed, agreed) = self.await_voters(cluster, &cluster.ids()).await;
+        let replaced = self.replace_node(cluster, node).await?;
         let back = self.await_removal(cluster, node).await?;
         let message: String = message.chars().take(500).collect();
         let proof =
-            format!("without its log node {node} reports: {message}; {summary}; {listed}; {back}");
-        let undo = Undo::Decommission(vec![node]);
-        let injection = Injection::new(vec![node, joined], proof, helps && agreed, undo);
-        Ok(Injection { stayed_out: Some(out), ..injection })
+            format!("without its log node {node} reports: {message}; {}; {back}", replaced.proof);
+        let effective = helps && replaced.effective;
+        let began = Instant::now();
+        Ok(Injection { proof, effective, stayed_out: Some(out), began, ..replaced })
+    }
+
+    /// Replaces a node that takes no part by a fresh one.
+    pub(super) async fn replace_node(
+        &mut self,
+        cluster: &mut Cluster,
+        node: u64,
+    ) -> Result<Injection, String> {
+        let rest = without(&cluster.ids(), node);
+        cluster.roster.forget(node);
+        let brought = self.join_node(cluster, MemberChange::Replace(node), rest.len() > 2).await;
+        let (joined, summary) = brought.inspect_err(|_| cluster.roster.add_member(node))?;
+        let (listed, agreed) = self.await_voters(cluster, &cluster.ids()).await;
+        let proof = format!("{summary}; {listed}");
+        Ok(Injection::new(vec![node, joined], proof, agreed, Undo::Decommission(vec![node])))
     }
 
     /// Hands every shard's leadership to another voter.

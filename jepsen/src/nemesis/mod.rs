@@ -13,6 +13,7 @@ mod kinds;
 mod long;
 mod majority;
 mod members;
+mod old_copy;
 mod partition;
 mod process;
 mod shard;
@@ -31,6 +32,7 @@ pub(crate) use kinds::{Family, Fault};
 
 use crate::cluster::Cluster;
 use crate::history::{Action, Process, Value};
+use crate::names::Names;
 use crate::net::Link;
 use crate::prober::Prober;
 use crate::recorder::Recorder;
@@ -84,6 +86,10 @@ pub(crate) enum Undo {
     Throttle(u64),
     /// Restart these nodes in turn, which run well but with other settings.
     Restart(Vec<u64>),
+    /// Restart this node with the usual settings.
+    Settings(u64),
+    /// Let the nodes' names resolve again.
+    Names,
     /// Stop these callers.
     Crowd(crowd::Crowd),
     /// Undo the steps of one fault.
@@ -224,8 +230,7 @@ impl Nemesis {
         {
             return self.skip(Fault::Crowd, &why);
         }
-        let lasts =
-            if faults.contains(&Fault::Crowd) { lasts.max(crowd::LASTS_MIN) } else { lasts };
+        let lasts = faults.iter().map(|fault| lasts_min(*fault)).fold(lasts, Duration::max);
         let mut quiet = None;
         if let Some(fault) = faults.iter().find(|fault| fault.is_quiet()) {
             let pause = Arc::clone(&self.turns).write_owned();
@@ -402,6 +407,9 @@ impl Nemesis {
             Family::Process => self.process(cluster, fault).await,
             Family::Clock => self.clock(cluster, fault).await,
             Family::Disk => self.disk(cluster, fault).await,
+            Family::Corruption if fault.puts_back_a_copy() => {
+                Box::pin(self.put_back(cluster, fault)).await
+            }
             Family::Corruption => self.damage(cluster, fault).await,
             Family::Members => self.members(cluster, fault).await,
             Family::Load => self.crowd(cluster, id).await,
@@ -479,6 +487,10 @@ impl Nemesis {
             Undo::Restart(nodes) => {
                 process::rolling_restart(cluster, nodes).await.map(|_| String::new())
             }
+            Undo::Settings(node) => gray::restore_settings(cluster, node).await,
+            Undo::Names => {
+                cluster.names.iter().try_for_each(Names::restore).map(|()| String::new())
+            }
             Undo::Crowd(crowd) => Ok(crowd.stop().await),
             Undo::Several(steps) => {
                 let mut reports = Vec::new();
@@ -540,5 +552,16 @@ impl Nemesis {
             }
             self.recorder.record_info(Process::nemesis(), Action::Recovered, value);
         }
+    }
+}
+
+/// Returns the time that a fault needs to show its effect.
+fn lasts_min(fault: Fault) -> Duration {
+    if fault == Fault::Crowd {
+        crowd::LASTS_MIN
+    } else if fault.keeps_leaders() {
+        gray::LEADERS_STAY_FOR
+    } else {
+        Duration::ZERO
     }
 }

@@ -128,7 +128,7 @@ pub(super) async fn kill(cluster: &mut Cluster, nodes: Vec<u64>) -> Result<Injec
     Ok(Injection::new(nodes, proof, gone, undo))
 }
 
-async fn pause(cluster: &mut Cluster, node: u64) -> Result<Injection, String> {
+pub(super) async fn pause(cluster: &mut Cluster, node: u64) -> Result<Injection, String> {
     let target = cluster.node_mut(node);
     if !target.signal(Signal::STOP) {
         return Err(format!("node {node} does not run"));

@@ -78,7 +78,7 @@ fn script(rounds: &[(u64, &str)], end_s: u64) -> History {
     history
 }
 
-fn mark(history: &mut History, second: u64, action: Action, value: Value) {
+pub(super) fn mark(history: &mut History, second: u64, action: Action, value: Value) {
     push(history, action, Info, value);
     history.events.retain(|event| event.f != action || event.kind != Kind::Invoke);
     history.events.last_mut().expect("it was pushed").time = second * 1_000 * MS;

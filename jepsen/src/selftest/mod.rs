@@ -13,6 +13,7 @@ mod orders;
 mod output;
 mod pauses;
 mod regions;
+mod restraint;
 mod seats;
 mod shedding;
 mod spread;
@@ -52,6 +53,7 @@ fn valid_histories_are_accepted_and_put_every_property_to_the_test() {
             changes::history(),
             pauses::history(),
             majority::history(),
+            restraint::history(),
             regions::history(),
             floors::history(),
             collapse::history(),
@@ -176,6 +178,8 @@ mutation_tests! {
     pause_of_the_wrong_shard_is_found ShardPausesAlone;
     healthy_node_without_sales_is_found HealthyMajoritySells;
     voter_that_stays_behind_is_found SlowVoterCatchesUp;
+    needless_handover_is_found LeadersStay;
+    barred_healthy_node_is_found OnlyOldCopyIsBarred;
     lent_floor_is_found FloorIsKept;
     unfilled_floor_is_found FloorIsFilled;
     grant_of_a_closed_region_is_found ClosedRegionRefuses;

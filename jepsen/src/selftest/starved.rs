@@ -95,6 +95,7 @@ fn safety_violation_is_invalid_however_starved() {
         Property::Recovers,
         Property::HealthyMajoritySells,
         Property::SlowVoterCatchesUp,
+        Property::LeadersStay,
         Property::OperationsEnd,
         Property::MembersAgree,
         Property::DrainedLeadsNothing,

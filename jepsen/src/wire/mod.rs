@@ -141,6 +141,7 @@ fn route(action: Action, input: &Value) -> Request {
         | Action::Members
         | Action::Drained
         | Action::Removed
+        | Action::Barred
         | Action::Machine
         | Action::Note => unreachable!("{action:?} is not a client request"),
     }
@@ -430,6 +431,7 @@ fn read_output(action: Action, body: &Json, value: &mut Value) -> Result<(), Str
         | Action::Members
         | Action::Drained
         | Action::Removed
+        | Action::Barred
         | Action::Machine
         | Action::SetRetention
         | Action::Note => {}

@@ -3,7 +3,6 @@
 //! A step that fails leaves nodes stopped. The recovery after every round starts them.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -70,14 +69,14 @@ impl Nemesis {
     ) -> String {
         let (began, mut wanted) = (Instant::now(), BTreeMap::new());
         for node in cluster.ids() {
-            for (shard, index) in applied(cluster, node).await {
+            for (shard, index) in cluster.applied(node).await {
                 wanted.entry(shard).and_modify(|it| *it = index.max(*it)).or_insert(index);
             }
         }
         let mut is_level = false;
         while !is_level && began.elapsed() < CATCH_UP_TIMEOUT {
             tokio::time::sleep(10 * POLL_INTERVAL).await;
-            let own = applied(cluster, voter).await;
+            let own = cluster.applied(voter).await;
             is_level = !own.is_empty()
                 && wanted.iter().all(|(shard, index)| own.get(shard) >= Some(index));
         }
@@ -106,9 +105,10 @@ pub(super) async fn return_at_new_address(
     start_and_await(cluster, &[mover]).await?;
     let listens = |address| async move { tokio::net::TcpStream::connect(address).await.is_ok() };
     let has_moved = listens(new).await && !listens(old).await;
+    let advertised = cluster.node(mover).advertised();
     let (began, mut answers) = (Instant::now(), Vec::new());
     for node in cluster.ids().into_iter().filter(|node| !victims.contains(node)) {
-        answers.push(announce(&mut cluster.http, node, mover, new).await);
+        answers.push(announce(&mut cluster.http, node, mover, &advertised).await);
     }
     let verb = if has_moved { "listens" } else { "does not listen" };
     let proof = format!(
@@ -121,8 +121,8 @@ pub(super) async fn return_at_new_address(
 }
 
 /// Sends the request of `holdfast node moved` to one node. Returns its status or its failure.
-async fn announce(http: &mut HttpClient, via: u64, mover: u64, address: SocketAddr) -> String {
-    let body = Some(json!({"peer_addr": address.to_string(), "old_process_is_gone": true}));
+async fn announce(http: &mut HttpClient, via: u64, mover: u64, address: &str) -> String {
+    let body = Some(json!({"peer_addr": address, "old_process_is_gone": true}));
     let path = format!("/admin/v1/nodes/{mover}/address");
     let request = Request { method: "POST", path, body, ..Request::default() };
     let mut outcome = String::new();
@@ -181,17 +181,10 @@ async fn qdisc(verb: &str, node: u64, discipline: &str) -> Result<String, String
     tool::run("tc", &Vec::from_iter(line.split_whitespace())).await
 }
 
-async fn start_and_await(cluster: &mut Cluster, nodes: &[u64]) -> Result<(), String> {
+pub(super) async fn start_and_await(cluster: &mut Cluster, nodes: &[u64]) -> Result<(), String> {
     process::start(cluster, nodes)?;
     for node in nodes {
         cluster.wait_until(*node, "it answers", |view| view.is_some()).await?;
     }
     Ok(())
-}
-
-/// Returns a node's applied index for each shard, or nothing if the node does not answer.
-async fn applied(cluster: &mut Cluster, node: u64) -> BTreeMap<u64, u64> {
-    let view = cluster.view(node).await.unwrap_or_default();
-    let replicas = view["shards"].as_array().into_iter().flatten();
-    replicas.filter_map(|it| it["shard"].as_u64().zip(it["applied"].as_u64())).collect()
 }

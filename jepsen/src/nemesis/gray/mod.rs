@@ -5,11 +5,14 @@
 
 mod absence;
 mod links;
+mod settings;
+mod steady;
 mod syncs;
 
 use std::time::Duration;
 
 pub(super) use absence::unthrottle;
+pub(super) use settings::restore as restore_settings;
 
 use super::long::filler;
 use super::members::without;
@@ -21,6 +24,8 @@ use crate::cluster::Cluster;
 const STEADY_FOR: Duration = Duration::from_secs(4);
 /// The same on slow disks, where a leader can serve for several seconds before it fails.
 const SLOW_DISKS_STEADY_FOR: Duration = Duration::from_secs(10);
+/// How long a fault lasts during which the leaders must stay.
+pub(super) const LEADERS_STAY_FOR: Duration = Duration::from_secs(12);
 /// How long a leader's process stands still, and how long it then runs.
 const STANDSTILL: process::Rhythm = process::Rhythm { paused_ms: (450, 450), runs_ms: (50, 50) };
 
@@ -60,6 +65,12 @@ impl Nemesis {
             Fault::Sleeper => self.sleep_through_change(cluster, &roles).await,
             Fault::NewAddress => absence::return_at_new_address(cluster, &roles).await,
             Fault::SlowCatchUp => absence::return_over_slow_link(cluster, &roles).await,
+            Fault::LossyFollower => steady::lossy_follower(cluster, &roles).await,
+            Fault::EqualQuota => self.equal_quota(cluster, &roles).await,
+            Fault::SilentDns => steady::silent_names(cluster, &roles).await,
+            Fault::SilentDnsKill => steady::silent_names_and_kill(cluster, &roles).await,
+            Fault::OtherTimers => self.other_timers(cluster, &roles, id).await,
+            Fault::OtherLimits => Ok(settings::other_limits(cluster, &roles).await),
             other => Err(format!("{} is not a gray fault", other.name())),
         }
     }
@@ -85,7 +96,7 @@ pub(super) fn steady_for(fault: Fault) -> Duration {
 }
 
 /// Writes 4 KB through a node, once for each shard, and waits only briefly for the answers.
-async fn write_briefly(cluster: &mut Cluster, node: u64, unique: u128) {
+pub(super) async fn write_briefly(cluster: &mut Cluster, node: u64, unique: u128) {
     for shard in 0..cluster.plan.shards {
         let write = filler(cluster.roster.tenants.of_shard(shard), shard, unique);
         let _ = cluster.http.send(node, &write, Timeouts::of_ms(100)).await;

@@ -60,6 +60,7 @@ const OVERSELL_MUTATIONS: &[Mutation] = &[
 
 const OF_KEPT_FLOORS: [&[Mutation]; 3] =
     [regions::FLOOR_MUTATIONS, collapse::FLOOR_MUTATIONS, floors::FLOOR_MUTATIONS];
+const OF_REFUSALS: [&[Mutation]; 2] = [REFUSAL_MUTATIONS, super::shedding::SHED_MUTATIONS];
 const OF_VERDICTS: [&[Mutation]; 3] =
     [regions::VERDICT_MUTATIONS, collapse::VERDICT_MUTATIONS, floors::VERDICT_MUTATIONS];
 
@@ -67,9 +68,7 @@ const OF_VERDICTS: [&[Mutation]; 3] =
 pub(super) fn about(property: Property) -> Vec<Mutation> {
     match property {
         Property::OneKeyOneHold => [KEY_MUTATIONS, collapse::KEY_MUTATIONS].concat(),
-        Property::RefusedLeftNothing => {
-            [REFUSAL_MUTATIONS, super::shedding::SHED_MUTATIONS].concat()
-        }
+        Property::RefusedLeftNothing => OF_REFUSALS.concat(),
         Property::OneHolderPerSeat => super::seats::HOLDER_MUTATIONS.to_vec(),
         Property::SeatsAsAsked => super::seats::CHOICE_MUTATIONS.to_vec(),
         Property::MapMatchesHolds => super::seats::MAP_MUTATIONS.to_vec(),
@@ -108,6 +107,8 @@ pub(super) fn about(property: Property) -> Vec<Mutation> {
         Property::ShardPausesAlone => super::pauses::PAUSE_MUTATIONS.to_vec(),
         Property::HealthyMajoritySells => super::majority::SALE_MUTATIONS.to_vec(),
         Property::SlowVoterCatchesUp => super::majority::CATCH_UP_MUTATIONS.to_vec(),
+        Property::LeadersStay => super::restraint::LEADER_MUTATIONS.to_vec(),
+        Property::OnlyOldCopyIsBarred => super::restraint::BAR_MUTATIONS.to_vec(),
         Property::FloorIsKept => OF_KEPT_FLOORS.concat(),
         Property::ClosedRegionRefuses => regions::CLOSING_MUTATIONS.to_vec(),
         Property::TransitIsBounded => regions::TRANSIT_MUTATIONS.to_vec(),
