@@ -83,6 +83,8 @@ pub(crate) struct PeerFigures {
     pub(super) is_cut: bool,
     /// Whether slow answers keep coming and going.
     pub(super) is_erratic: bool,
+    /// The nodes to which the member's own link has lately been slow or missing.
+    pub(super) unsteady_links: BTreeSet<NodeId>,
     /// The shortest recent round trip, with this node's own stalls.
     pub(super) round_trip: Option<Duration>,
     pub(super) report: PeerReport,
@@ -289,6 +291,7 @@ impl Fitness {
         let figures = |link: &LinkHistory| PeerFigures {
             is_cut: all.is_cut(link),
             is_erratic: link.is_erratic(),
+            unsteady_links: link.unsteady_links(),
             round_trip: all.best_round_trip(link),
             report: link.report.clone(),
         };

@@ -1,8 +1,9 @@
 //! The recent calls of one member, and its last report.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use holdfast_client::collect::CollectTree;
 use holdfast_ledger::NodeId;
 
 use super::fitness::{LinkSample, PeerReport, SAMPLES_KEPT, keep};
@@ -12,6 +13,9 @@ use super::fitness::{LinkSample, PeerReport, SAMPLES_KEPT, keep};
 const ERRATIC_SPIKES: usize = 3;
 /// Half a minute of polls. With a fifth of the packets lost, about every seventh call is slow.
 const SPIKES_WITHIN: u64 = 60;
+/// The polls for which a member's link counts as unsteady after its report has shown a flaw. A link
+/// that loses a fifth of its packets is rarely flawless for so long.
+const UNSTEADY_POLLS: u64 = 20;
 
 /// This node's link to one member.
 #[derive(Debug, Default)]
@@ -25,6 +29,9 @@ pub(super) struct LinkHistory {
     /// member's report of one on any of its links.
     spikes: VecDeque<u64>,
     pub(super) report: PeerReport,
+    /// The links that the member has ever reported, each with the last poll in which it was slow or
+    /// missing.
+    flaws: BTreeMap<NodeId, Option<u64>>,
 }
 
 impl LinkHistory {
@@ -42,6 +49,9 @@ impl LinkHistory {
             self.spikes.push_back(self.polls);
         }
         self.spikes.retain(|poll| self.polls - poll < SPIKES_WITHIN);
+        if let Some(report) = sample.report.given() {
+            self.note_flaws(&report.good_links, round_trip_max);
+        }
         keep(&mut self.round_trips, sample.round_trip);
         if sample.round_trip.is_some() {
             self.late_answers.clear();
@@ -58,6 +68,24 @@ impl LinkHistory {
         // `None` sorts first, so one call without an answer yields it.
         let shortest = self.late_answers.iter().copied().min().flatten();
         shortest.filter(|_| self.late_answers.len() == SAMPLES_KEPT)
+    }
+
+    fn note_flaws(&mut self, good_links: &BTreeMap<NodeId, Duration>, round_trip_max: Duration) {
+        for node in good_links.keys() {
+            self.flaws.entry(*node).or_default();
+        }
+        for (node, flawed_at) in &mut self.flaws {
+            if good_links.get(node).is_none_or(|time| *time > round_trip_max) {
+                *flawed_at = Some(self.polls);
+            }
+        }
+    }
+
+    /// Returns the nodes to which the member's link has lately been slow or missing.
+    pub(super) fn unsteady_links(&self) -> BTreeSet<NodeId> {
+        let is_recent = |poll: u64| self.polls - poll < UNSTEADY_POLLS;
+        let unsteady = self.flaws.iter().filter(|(_, flawed_at)| flawed_at.is_some_and(is_recent));
+        unsteady.map(|(node, _)| *node).collect_tree()
     }
 
     pub(super) fn has_all_samples(&self) -> bool {
@@ -144,6 +172,27 @@ mod tests {
             link.note_sample(LinkSample { round_trip: None, report }, Duration::from_millis(150));
         }
         assert!(link.is_erratic());
+    }
+
+    /// Two leaders were cut from a lossy follower in turn, and passed the shards back and forth.
+    #[test]
+    fn link_that_a_member_has_lately_missed_is_unsteady() {
+        let link = &mut LinkHistory::default();
+        let mut report = |nodes: &[u64]| {
+            let good_links = nodes.iter().map(|node| (NodeId(*node), Duration::ZERO));
+            let report =
+                FitnessReport { good_links: good_links.collect_tree(), ..Default::default() };
+            let sample = LinkSample { round_trip: None, report: PeerReport::Given(report) };
+            link.note_sample(sample, Duration::from_millis(150));
+            Vec::from_iter(link.unsteady_links())
+        };
+        assert_eq!(report(&[1]), []);
+        assert_eq!(report(&[1, 3]), [], "a new link has no flaw");
+        assert_eq!(report(&[1]), [NodeId(3)]);
+        for _ in 1..UNSTEADY_POLLS {
+            assert_eq!(report(&[1, 3]), [NodeId(3)]);
+        }
+        assert_eq!(report(&[1, 3]), []);
     }
 
     #[test]

@@ -17,11 +17,15 @@ pub(super) struct Reach<'a> {
     voters: BTreeSet<NodeId>,
 }
 
-/// Where a voter that this node misses, and another node reaches, seems to lose packets.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct LossSigns {
-    pub(super) on_own_link: bool,
-    pub(super) on_their_link: bool,
+/// Whether another node reaches a voter that this node misses only by chance, because that voter
+/// loses packets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Luck {
+    Unlikely,
+    /// One of the two links has lately shown a loss.
+    Possible,
+    /// This node's link is erratic, and the other's is slow at this moment.
+    Likely,
 }
 
 impl<'a> Reach<'a> {
@@ -76,21 +80,24 @@ impl<'a> Reach<'a> {
         self.time_of_majority(round_trip)
     }
 
-    /// Returns the signs that `node` reaches more voters only by chance, because one that this node
-    /// misses loses packets. Round trips up to `round_trip_max` show no loss.
-    pub(super) fn signs_of_loss(&self, node: NodeId, round_trip_max: Duration) -> LossSigns {
+    /// Judges why `node` reaches more voters. Round trips up to `round_trip_max` show no loss.
+    pub(super) fn luck_of(&self, node: NodeId, round_trip_max: Duration) -> Luck {
         let is_erratic = |voter: &NodeId| self.peers.get(voter).is_some_and(|peer| peer.is_erratic);
         let is_steady = |voter: &NodeId| self.are_linked(self.own, *voter) && !is_erratic(voter);
         // Otherwise it is this node that loses packets.
         let has_steady_majority =
             self.is_majority(&self.voters.iter().copied().filter(is_steady).collect_tree());
-        let mut signs = LossSigns::default();
-        for missed in self.voters.iter().filter(|voter| !self.are_linked(self.own, **voter)) {
-            let Some(theirs) = self.reported(node, *missed) else { continue };
-            signs.on_own_link |= is_erratic(missed) && has_steady_majority;
-            signs.on_their_link |= theirs > round_trip_max;
-        }
-        signs
+        let luck_with = |missed: &NodeId| {
+            let is_theirs_slow = self.reported(node, *missed)? > round_trip_max;
+            let is_theirs_unsteady = self.peers.get(&node)?.unsteady_links.contains(missed);
+            let is_own_erratic = is_erratic(missed) && has_steady_majority;
+            if is_own_erratic && is_theirs_slow {
+                return Some(Luck::Likely);
+            }
+            (is_own_erratic || is_theirs_slow || is_theirs_unsteady).then_some(Luck::Possible)
+        };
+        let missed = self.voters.iter().filter(|voter| !self.are_linked(self.own, **voter));
+        missed.filter_map(luck_with).max().unwrap_or(Luck::Unlikely)
     }
 
     /// Returns how long the disks delay a commit: the slowest one of the quickest majority without

@@ -15,7 +15,7 @@ use holdfast_ledger::NodeId;
 
 use super::cause::HandoverCause;
 use super::fitness::{FitnessView, PeerReport};
-use super::reach::Reach;
+use super::reach::{Luck, Reach};
 
 /// The leases for which a stall must last. One lease would make every hiccup an election.
 const STALL_LEASES: u32 = 2;
@@ -182,11 +182,10 @@ impl<'a> Contest<'a> {
             self.is_clearly_quicker(it, unthrottled) && (loses_nothing(it) || is_too_slow_to_sell)
         });
         let unreached = self.way_out(HandoverCause::Unreached, |it| {
-            let signs = self.reach.signs_of_loss(it.node, self.round_trip_max());
-            let is_certain = match (signs.on_own_link, signs.on_their_link) {
-                (false, false) => true,
-                (true, false) | (false, true) => outdone_for >= LUCK_LASTS_MAX,
-                (true, true) => false,
+            let is_certain = match self.reach.luck_of(it.node, self.round_trip_max()) {
+                Luck::Unlikely => true,
+                Luck::Possible => outdone_for >= LUCK_LASTS_MAX,
+                Luck::Likely => false,
             };
             it.serves > self.serves && it.round_trip.is_some() && is_certain
         });

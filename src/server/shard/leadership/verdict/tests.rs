@@ -20,7 +20,7 @@ fn cluster(count: u64, link: impl Fn(u64, u64) -> Option<u64>) -> Situation {
         let round_trip = round_trip(1, node);
         let report = if round_trip.is_some() { report } else { PeerReport::Missing };
         let is_cut = round_trip.is_none();
-        (NodeId(node), PeerFigures { is_cut, is_erratic: false, round_trip, report })
+        (NodeId(node), PeerFigures { is_cut, round_trip, report, ..PeerFigures::default() })
     };
     Situation {
         own: NodeId(1),
@@ -233,7 +233,10 @@ fn cut_from_a_voter_that_loses_packets_must_last() {
     let mut both = their_link_has_a_spike.clone();
     peer(&mut both, 3).is_erratic = true;
     assert!(!is_outdone(&both));
-    for mut situation in [own_link_is_erratic, their_link_has_a_spike] {
+    let mut their_link_had_a_flaw = own_link_is_erratic.clone();
+    peer(&mut their_link_had_a_flaw, 3).is_erratic = false;
+    peer(&mut their_link_had_a_flaw, 2).unsteady_links.insert(NodeId(3));
+    for mut situation in [own_link_is_erratic, their_link_has_a_spike, their_link_had_a_flaw] {
         situation.figures.outdone_for = ms(2_999);
         assert!(is_outdone(&situation));
         assert_leads(&situation);
