@@ -215,7 +215,7 @@ fn memory_alert(status: &NodeStatus, shortage: MemoryShortage) -> NodeAlert {
             "the shards that it leads refuse new orders until it uses less than {enough} MiB \
              (memory.used_percent_max); earlier orders can still be paid. All nodes fill alike"
         ),
-        "give every node more memory, or raise that setting. Restart one at a time, the next once \
+        "raise the limit of every node, or that percentage. Restart one at a time, the next once \
          `holdfast ready` passes. Or keep fewer sales in memory: holdfast cluster limits \
          --sold-retention TIME",
     );
