@@ -62,8 +62,8 @@ pub(super) struct LedgerContext {
     pub(super) touched_buckets: Vec<BucketRef>,
     /// Items that this entry has changed.
     pub(super) touched_items: Vec<ItemKey>,
-    /// A copy of `Ledger::has_v8_rules`, for the buckets.
-    pub(super) has_v8_rules: bool,
+    /// Whether the ledger follows [`crate::Rule::SalesAreRetainedAlone`], for the buckets.
+    pub(super) retains_sales_alone: bool,
     /// Whether an emptied slot gives up its own watermark in this entry
     /// (`holds/bucket/watermarks.rs`).
     pub(super) shares_watermarks: bool,
@@ -118,7 +118,7 @@ impl LedgerContext {
             waiting: WaitLists::default(),
             touched_buckets: Vec::new(),
             touched_items: Vec::new(),
-            has_v8_rules: false,
+            retains_sales_alone: false,
             shares_watermarks: false,
             budget: EntryBudget::implied(0),
             sweeps_left: SWEPT_FOR_COMMANDS_MAX,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::shop::history::SHOP_HISTORY_MS;
 use crate::validate::{Checked, invalid};
-use crate::{Ledger, UnixMs};
+use crate::{Ledger, Rule, UnixMs};
 
 /// The maximum number of items of a shard until an operator changes it. Part of the log format.
 const ITEMS_MAX: u64 = 65_536;
@@ -78,7 +78,7 @@ impl Ledger {
         if self.counted_items() < most {
             return Ok(());
         }
-        let (limit, advice) = match self.has_v6_rules() {
+        let (limit, advice) = match self.follows(Rule::ItemLimitCanBeRaised) {
             true => ("reached its limit of ", "Raise it with `holdfast cluster limits`, or close"),
             false => ("", "Close"),
         };
@@ -106,7 +106,7 @@ impl Ledger {
 
     /// Returns whether old sales are filed instead of forgotten.
     pub(crate) fn has_history(&self) -> bool {
-        self.history_ms() > 0 && self.has_v8_rules()
+        self.history_ms() > 0 && self.follows(Rule::OldSalesAreFiled)
     }
 
     /// Begins the grace period if the switch to the rules of version 8 calls for one.
@@ -125,7 +125,7 @@ impl Ledger {
     /// `allows_history` says whether the cluster can then have a history without a regroup.
     pub fn grace_warning(&self, allows_history: bool) -> Option<String> {
         let verb = if allows_history { "cluster limits --history 3660d" } else { "regroup" };
-        (!self.has_v8_rules() && self.has_overdue_shipment()).then(|| {
+        (!self.follows(Rule::SalesAreRetainedAlone) && self.has_overdue_shipment()).then(|| {
             format!(
                 "Unshipped sales have kept the later sales of their items beyond the retention. \
                  Version 8 forgets those later sales after {GRACE_DAYS} days. To keep them, run \

@@ -76,7 +76,7 @@ impl Handler for AdjustMany {
         }
         let request = many.hash();
         let sum = many.changes.iter().map(|change| change.delta).fold(0, i64::saturating_add);
-        let is_move = sum == 0 && ledger.has_v8_rules();
+        let is_move = sum == 0 && ledger.follows(Rule::BalancedAdjustmentIsMove);
         let cause = if is_move { MovementKind::Move } else { MovementKind::Delta };
         for (adjust, plan) in plans {
             if let Some((key, _)) = ledger.change_stock(&adjust, plan, cause) {
@@ -130,7 +130,11 @@ impl AdjustMany {
         let rule =
             "must have one bucket: adjust a spread item by a call of its own, or collapse it";
         let is_sole = ledger.item_at_home(&name)?.1.is_whole();
-        require(is_sole || (*delta > 0 && ledger.has_v9_rules()), "item", rule)?;
+        require(
+            is_sole || (*delta > 0 && ledger.follows(Rule::JointAdjustmentMayRaiseSpreadItem)),
+            "item",
+            rule,
+        )?;
         let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
         let (key, reason) = (self.key.clone(), self.reason.clone());
         let adjust = Adjust { name, key, change, reason, only_free: *only_free, protect: None };

@@ -191,7 +191,10 @@ impl ChangeOrder {
     /// Returns whether a line is refused for units that another bucket may have.
     pub(crate) fn may_borrow(&self, answer: &Answer, ledger: &Ledger) -> bool {
         let Answer::Refused(why) = answer else { return false };
-        let Some(dry) = why.dry_line().filter(|_| ledger.has_v10_rules()) else { return false };
+        let Some(dry) = why.dry_line().filter(|_| ledger.follows(Rule::FinalChangeBorrowsFirst))
+        else {
+            return false;
+        };
         let item = ledger.named(NameRef { tenant: &self.tenant, item: &dry.item });
         item.is_some_and(|(_, item)| item.record.layout.len() > 1) && self.exhausted != Some(dry)
     }

@@ -129,7 +129,11 @@ impl Confirm {
                 if hold.item.is_dormant(hold.bucket.key) {
                     return refuse(Refusal::InsufficientStock { available: 0 });
                 }
-                let rules = if ledger.has_v4_rules() { *hold.item.rules } else { record.rules };
+                let rules = if ledger.follows(Rule::ReacquireUsesCurrentLimit) {
+                    *hold.item.rules
+                } else {
+                    record.rules
+                };
                 let parts = sell_units()?;
                 let (bucket, buyer) = (hold.bucket, record.buyer);
                 (parts, Some(ledger.grant(hold.location, bucket, buyer, rules.limit, units)?))

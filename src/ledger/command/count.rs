@@ -91,7 +91,7 @@ impl Handler for Count {
         let is_equal = bucket.has_shelf(change);
         if !is_equal {
             bucket.check_shelf(field, change)?;
-        } else if !ledger.has_v7_rules() {
+        } else if !ledger.follows(Rule::EqualCountHasReceipt) {
             return ledger.item_unchanged(key);
         }
         let delta = change.wanted.saturating_sub(bucket.wanted());

@@ -32,7 +32,7 @@ impl Handler for EraseCopy {
     fn apply(_: &Self, key: Self::Plan, ledger: &mut Ledger) -> Answer {
         let erase_after = ledger.now().0.saturating_add(ledger.sold_retention_ms());
         ledger.retire_item(key, UnixMs(erase_after));
-        if ledger.has_v9_rules() && ledger.keeps_tenants_whole() {
+        if ledger.follows(Rule::ErasedLineTellsOrder) && ledger.keeps_tenants_whole() {
             let unshipped = ledger.buckets_of(key).filter(|it| it.shipped() < it.stock.sold());
             for bucket in Vec::from_iter(unshipped.map(|it| it.key)) {
                 ledger.set_must_tell_orders(bucket, true);

@@ -31,7 +31,7 @@ impl Handler for Extend {
 
     fn check(extend: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let (hold, transition) = ledger.check_own_extension(extend)?;
-        if ledger.has_v6_rules() {
+        if ledger.follows(Rule::ExtensionChecksLines) {
             let mut items = ledger.items_of_local_lines(&hold.record);
             items.try_for_each(|item| ledger.check_not_paused(item))?;
         }

@@ -371,7 +371,7 @@ impl Ledger {
         plan: &PlacePlan,
         gathered: Option<(&OwnedParts, u64)>,
     ) -> Option<(u64, u64)> {
-        let fits_extensions = self.has_v6_rules();
+        let fits_extensions = self.follows(Rule::ExtensionsFitRecord);
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;
         let (bucket, item) = (buckets.get_mut(&location.bucket)?, items.get(&location.item)?);

@@ -149,7 +149,8 @@ impl ReturnLine {
     /// Returns the parts with which a distant bundle asks its lines again. Its order's parcel has
     /// brought back the units that they had kept.
     fn reopened(&self, hold: &HoldRef<'_>, ledger: &Ledger) -> Option<OwnedParts> {
-        let is_distant = hold.item.record.home.is_none() && ledger.has_v9_rules();
+        let is_distant =
+            hold.item.record.home.is_none() && ledger.follows(Rule::ParcelTakesBackPartsOfBundle);
         let debt: ReturnDebt = hold.record.parts.get().filter(|_| is_distant)?;
         (self.parcels.came_back.units() > 0 && debt.is_delivered && !debt.stayed_sold.is_empty())
             .then(|| hold.record.parts.with(&ReturnDebt { is_delivered: false, ..debt }))

@@ -59,7 +59,9 @@ impl Handler for SetMode {
     }
 
     fn apply(_: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        let reopens = plan.mode == Mode::Open && ledger.is_recovered() && ledger.has_v8_rules();
+        let reopens = plan.mode == Mode::Open
+            && ledger.is_recovered()
+            && ledger.follows(Rule::ReopeningIsRemembered);
         if let Some(item) = ledger.touch_item(plan.item) {
             item.record.is_reopened |= reopens;
             item.record.invariant_broken = plan.broken;

@@ -61,7 +61,8 @@ impl Handler for Ship {
         match hold.kind() {
             HoldKind::Order(order)
                 if ship.shipped.is_none()
-                    && (ledger.has_v9_rules() || order.acts_at_once(ledger))
+                    && (ledger.follows(Rule::DistantLinesActAtOnce)
+                        || order.acts_at_once(ledger))
                     && !(is_alone && order.has_distant_lines(ledger)) =>
             {
                 if !order.settles_first(ledger) {
@@ -118,7 +119,8 @@ impl Ledger {
     fn note_of_shipment(&self, hold: &HoldRef<'_>, shipped: u64) -> Option<NoteLines> {
         let HoldKind::Line(order) = hold.kind() else { return None };
         let is_distant = hold.item.record.home.is_none() && order.bucket == BucketId(0);
-        (is_distant && self.keeps_tenants_whole() && self.has_v9_rules()).then_some(())?;
+        (is_distant && self.keeps_tenants_whole() && self.follows(Rule::DistantShipmentTellsOrder))
+            .then_some(())?;
         let totals = LineTotals { shipped, ..hold.record.seen_totals() };
         let note = LineNote::Wants { line: line_number(hold.record.key)?.into(), totals };
         Some(NoteLines { order, tenant: hold.item.record.name.tenant.clone(), note })

@@ -18,7 +18,7 @@ use crate::planted::{Fault, planted};
 use crate::stock::shift;
 use crate::{
     Answer, BucketRef, Commands, Demand, HoldId, HoldTerms, Ledger, PREFETCH_MAX, PlaceRef, Placed,
-    Precheck, Prefetched, QUANTITY_MAX, UnixMs, validate,
+    Precheck, Prefetched, QUANTITY_MAX, Rule, UnixMs, validate,
 };
 
 const RUN_MAX: usize = 1_024;
@@ -297,7 +297,7 @@ impl Ledger {
         }
         let UnixMs(now) = self.context.now;
         let mut hold = new_hold(first, item, &self.context);
-        if self.has_v6_rules() {
+        if self.follows(Rule::ExtensionsFitRecord) {
             hold.fit_extensions();
         }
         let id = self.id_of(bucket, 0, 0, now);

@@ -5,7 +5,7 @@
 //! item, and so the items' share of the digest. That share is equal on all replicas, whether or not
 //! they record events.
 
-use crate::{Ledger, LogIndex};
+use crate::{Ledger, LogIndex, Rule};
 
 impl Ledger {
     /// Returns an index after which no applied entry had events, if the shard has stored one.
@@ -18,7 +18,7 @@ impl Ledger {
     /// entry of version 6 stands for all earlier ones.
     pub(super) fn note_change(&mut self, before: u128) {
         let has_changed = self.context.digest.of_items() != before || self.last_change().is_none();
-        if has_changed && self.has_v6_rules() {
+        if has_changed && self.follows(Rule::LastChangeIsStored) {
             let index = self.context.index;
             self.last_change.update(&mut self.context, |last| *last = index);
         }

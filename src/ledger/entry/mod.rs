@@ -1,6 +1,7 @@
 //! Applies one log entry: advances time, expires holds, runs the commands, checks the invariants.
 
 pub(super) mod batch_placement;
+pub(super) mod budget;
 pub(super) mod finish;
 mod last_change;
 pub(super) mod prefetch;

@@ -1,174 +1,206 @@
-//! The rules by which an entry is applied. They follow from the log, never from the build.
+//! The table of rules: every change of how an entry is applied, with its first schema version.
 //!
-//! From schema version 4 on, an entry carries its [`EntryBudget`]. The first such entry also
-//! switches its shard to the rules of version 4, for good. Earlier entries keep their rules:
+//! Every build must replay an old entry as it was first applied. So the rules follow from the log,
+//! never from the build. An entry names the version in which it was written, and a shard follows
+//! the rules of the greatest one that it has applied: a new leader that lags on shard 0 may write
+//! older entries again. Entries of versions 4 and 5 name none, and are known by their budget.
 //!
-//! | | versions 1 to 3 | version 4 |
-//! |---|---|---|
-//! | buyer limit of `reacquire` | the limit at placement | the item's current limit |
-//! | first revision of an item | 1 | above every earlier revision of the name |
-//! | a retry that spells out a default | `KeyReused` | a replay |
-//! | the keys `"k"` and `k` | two keys | one key |
-//! | text of a confirm or release | only hashed | stored with the hold |
-//! | expired receipt of an adjustment | removed | kept as history, without its key |
-//! | stock figure of a refusal | units that the entry can sweep | all free units |
-//!
-//! From version 6 on, an entry also names the version in which it was written. A shard keeps the
-//! greatest one on a page, because a new leader that lags on shard 0 may write older entries again.
-//!
-//! | | up to version 5 | version 6 |
-//! |---|---|---|
-//! | a new hold's budget of extensions | the item's | at most the receipts that fit its record |
-//! | extension of a cart | ignores its lines | refused while a line on this shard is paused |
-//! | a new draw | refused while any record is left | refused after any hold, even a forgotten one |
-//! | index of the last change of an item | not stored | stored (`last_change.rs`) |
-//!
-//! | | up to version 6 | version 7 |
-//! |---|---|---|
-//! | receipts of returns, and a returned hold | forgotten like all receipts | kept like a sale |
-//! | a sale that has just shipped or come back | forgotten on time | kept for a retry |
-//! | `returns` of a line or a cart | refused | an exchange |
-//! | a predecessor | does not know its successor | names the latest one |
-//! | lines on their cart's shard | follow it by later commands | follow it in the same entry |
-//!
-//! | | up to version 7 | version 8 |
-//! |---|---|---|
-//! | an unsold order, or the void of its key | forgotten with the receipts | kept like a sale |
-//! | the repeat of an expired order | refused, or a new order | can renew it |
-//! | a paid order and its lines | forgotten by their own items | forgotten by `Archive` |
-//! | the shipment of a local order | marks its head; the caller ships the lines | ships the lines |
-//! | its return | reaches parts only through their bundles | reaches every part |
-//! | a sale that must be kept | keeps the later sales of its item | is retained alone |
-//! | the watermarks of empty slots | one for each | one for the bucket |
-//! | the buyer of an edit | that of the old order | any |
-//! | `from` and the credit of a short item | takes it in its turn | takes it last |
-//!
-//! | | up to version 8 | version 9 |
-//! |---|---|---|
-//! | an exchange of a line | names its successor | also counts the units |
-//! | an unshipped line of a deleted item | is erased | also leaves a note in its order |
-//! | a bundle that never ships, in a parcel | leaves its shipped parts sold | takes them back |
-//! | a part that never ships, in a parcel | ships, and then comes back | only comes back |
-//!
-//! | | up to version 9 | version 10 |
-//! |---|---|---|
-//! | a line whose region's only bucket is at home | local in bucket 0, if it must be | local |
-//! | a final change at a dry bucket | stores its refusal | lets the node borrow first |
-//! | a change of quotas | is only stored | also asks for a new distribution |
-//! | a collapsed item's shelf | ignores its dormant buckets | has their unshipped units |
+//! Code asks [`Ledger::follows`] for a rule by its name. Today's rule is the straight line, and the
+//! earlier behaviour an early return or a function of its own.
 
-use serde::{Deserialize, Serialize};
+#[cfg(doc)]
+use crate::EntryBudget;
+use crate::{Ledger, SchemaVersion};
 
-use crate::holds::bucket::Bucket;
-use crate::holds::bucket::expiry::SWEPT_FOR_COMMANDS_MAX;
-use crate::{Commands, Ledger, SchemaVersion};
+macro_rules! rules {
+    ($(since $version:literal { $($(#[$doc:meta])+ $rule:ident,)+ })+) => {
+        /// A behaviour that a schema version has introduced.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Rule {
+            $($($(#[$doc])+ $rule,)+)+
+        }
 
-/// Upper bounds on the clean-up work of one log entry.
-///
-/// The leader chooses the bounds and writes them into the entry, so replicas of different builds
-/// forget and sweep the same records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct EntryBudget {
-    /// Records past their retention that the entry forgets.
-    pub forgotten_records: u32,
-    /// Receipts of adjustments past their retention that each new adjustment forgets.
-    pub forgotten_adjustments: u32,
-    /// Expired holds that the entry's commands sweep, in total, to get their units.
-    pub swept_holds: u32,
+        /// The versions that have introduced a rule, in ascending order.
+        const VERSIONS: &[SchemaVersion] = &[$(SchemaVersion($version),)+];
+
+        impl Rule {
+            /// Returns the first version with this rule.
+            #[inline]
+            pub const fn since(self) -> SchemaVersion {
+                match self {
+                    $($(Rule::$rule)|+ => SchemaVersion($version),)+
+                }
+            }
+        }
+    };
 }
 
-impl EntryBudget {
-    /// Returns the budget that this build proposes for an entry of `commands` commands.
-    ///
-    /// The values may change between builds without a new schema version.
-    pub fn proposed(commands: usize) -> EntryBudget {
-        // A sweep takes about a microsecond, so the entry stays far below an election timeout.
-        EntryBudget { swept_holds: 16_384, ..EntryBudget::implied(commands) }
+rules! {
+    since 4 {
+        /// Before, every entry had the budget that [`EntryBudget::implied`] returns.
+        EntryCarriesBudget,
+        /// Before, a `reacquire` kept the buyer's limit of the placement.
+        ReacquireUsesCurrentLimit,
+        /// Before, an item began at revision 1, even if its name had been used.
+        RevisionsOutliveDeletion,
+        /// Before, a retry that spelled out a default was refused as `KeyReused`.
+        ExplicitDefaultIsReplay,
+        /// Before, `"k"` and `k` were two keys.
+        QuotedKeyIsSameKey,
+        /// Before, the text of a confirm or release was only hashed.
+        NotesAreStored,
+        /// Before, an adjustment was removed with its receipt, and kept no earlier total.
+        AdjustmentsStayAsHistory,
+        /// Before, a refusal left out the expired holds that its entry could not sweep.
+        RefusalCountsAllFreeUnits,
     }
-
-    /// Returns the budget of an entry that carries none. These values are part of the log format
-    /// of versions 1 to 3 and must never change.
-    pub(crate) fn implied(commands: usize) -> EntryBudget {
-        let commands = u32::try_from(commands).unwrap_or(u32::MAX);
-        EntryBudget {
-            forgotten_records: commands.saturating_mul(2).max(512),
-            forgotten_adjustments: 4,
-            swept_holds: SWEPT_FOR_COMMANDS_MAX,
-        }
+    since 6 {
+        /// Before, a new hold got all extensions of its item, even if their receipts overfilled it.
+        ExtensionsFitRecord,
+        /// Before, a cart could be extended while one of its lines was paused.
+        ExtensionChecksLines,
+        /// Before, an item could get a draw once all its holds were forgotten.
+        DrawNeedsUnusedItem,
+        /// Before, a shard did not store the index of the last change of an item.
+        LastChangeIsStored,
+        /// Before, the refusal of a full shard did not advise to raise its limit.
+        ItemLimitCanBeRaised,
+        /// Before, a returned cart was forgotten like a receipt, even if it had sold lines.
+        CartWithSoldLinesIsKept,
+        /// Before, a leader proposed no entry only to forget old records.
+        QuietShardCleansUp,
+    }
+    since 7 {
+        /// Before, there were no orders, so a recovery opened no book.
+        TenantHasOrderBook,
+        /// Before, every cart was placed in steps.
+        LocalOrderIsOneCommand,
+        /// Before, lines on their cart's shard followed it by later commands.
+        LinesFollowInSameEntry,
+        /// Before, a returned hold and the receipts of returns were forgotten like all receipts.
+        ReturnsAreKeptLikeSales,
+        /// Before, a sale was forgotten on time, even just after a shipment or return.
+        ChangedSaleIsKeptForRetry,
+        /// Before, `returns` was refused for a cart or a line.
+        CartMayBeExchanged,
+        /// Before, a replaced hold did not know its successor.
+        PredecessorNamesSuccessor,
+        /// Before, the recorded sale of an exchange could return no shipped unit by itself.
+        PaidExchangeMayFollowShipment,
+        /// Before, only a counted item recorded a paid sale for which it lacked units.
+        UntrackedItemMayHaveDeficit,
+        /// Before, a lapsed hold could be released although another hold had its sale.
+        SubstitutedHoldRefusesRelease,
+        /// Before, a count that changed nothing left no receipt.
+        EqualCountHasReceipt,
+        /// Before, a count did not add the missing units to the item's losses.
+        CountRecordsLosses,
+        /// Before, an entry's events did not say why a bucket's stock had changed.
+        MovementsHaveCauses,
+    }
+    since 8 {
+        /// Before, old sales were forgotten, whatever the limit of the history.
+        OldSalesAreFiled,
+        /// Before, a sale that had to be kept also kept the later sales of its item.
+        SalesAreRetainedAlone,
+        /// Before, a paid order and its lines were forgotten by their own items, not by `Archive`.
+        OrdersLeaveWithTheirLines,
+        /// Before, an unsold order, or the void of its key, was forgotten with the receipts.
+        UnsoldOrderKeepsVerdict,
+        /// Before, the repeat of an expired order was refused, or became a new order.
+        ExpiredOrderCanBeRenewed,
+        /// Before, an edit needed the buyer of the old order.
+        EditMayChangeBuyer,
+        /// Before, a shipment only marked the order's head, and a return reached parts only through
+        /// their bundles.
+        LocalOrderActsAtOnce,
+        /// Before, `from` took the credit of a short item in its turn.
+        ShortItemIsChosenLast,
+        /// Before, each empty slot kept a watermark of its own.
+        SlotsShareWatermarks,
+        /// Before, a joint adjustment whose deltas cancel counted as deltas, not as a move.
+        BalancedAdjustmentIsMove,
+        /// Before, a second recovery took an operator's pause for that of the first.
+        ReopeningIsRemembered,
+        /// Before, a placement was refused if only a lost log knew the hold that it replaces.
+        LostPredecessorIsIgnored,
+        /// Before, the sale of a paid cart could be recorded after its shop had ended it.
+        EndOfPaidCartIsFinal,
+        /// Before, a substitute that was still held was not sold in its lapsed hold's place.
+        HeldSubstituteIsConfirmed,
+        /// Before, a recovery released an unpaid order that lacked a line, which ended its key.
+        RecoveryExpiresIncompleteOrder,
+        /// Before, an entry's events spelled out the facts of every order.
+        EventsOmitUsualFacts,
+    }
+    since 9 {
+        /// Before, an order with a line on another shard was shipped and returned line by line, and
+        /// could not be changed.
+        DistantLinesActAtOnce,
+        /// Before, an order did not learn that a line on another shard had shipped.
+        DistantShipmentTellsOrder,
+        /// Before, `hold_for_payment_ms` applied only if all lines were local.
+        DistantOrderHoldsForPayment,
+        /// Before, a line on another shard kept its order on the list to ship, even if it never
+        /// ships.
+        UnshippableDistantLineIsDone,
+        /// Before, history dropped a bundle whose order is on another shard.
+        DistantBundleIsFiledAlone,
+        /// Before, no line of an item with regions was local.
+        FirstBucketsRegionIsLocal,
+        /// Before, an exchanged line only named its successor.
+        ExchangeCountsUnits,
+        /// Before, the unshipped line of a deleted item left no note in its order.
+        ErasedLineTellsOrder,
+        /// Before, a parcel left the shipped parts of a bundle sold, if the bundle itself never
+        /// ships.
+        ParcelTakesBackPartsOfBundle,
+        /// Before, a part that never ships was shipped with a parcel, and then came back.
+        UnsentPartOnlyComesBack,
+        /// Before, a return on an item of several buckets had to restock.
+        SpreadItemMayWriteOff,
+        /// Before, a joint adjustment refused every item of several buckets.
+        JointAdjustmentMayRaiseSpreadItem,
+        /// Before, the quotas stayed as they were when the total fell.
+        LoweringFitsQuotas,
+    }
+    since 10 {
+        /// Before, a region's only bucket made a line local only if it was bucket 0, and if the
+        /// order could not take the steps.
+        HomeRegionsAreLocal,
+        /// Before, `from` ignored the units that a region could borrow.
+        ChoiceCountsBorrowableUnits,
+        /// Before, a final change at a dry bucket stored its refusal.
+        FinalChangeBorrowsFirst,
+        /// Before, a change of quotas was only stored.
+        MovedQuotasAskForDistribution,
+        /// Before, a collapsed item's shelf lacked the unshipped units of its dormant buckets.
+        ShelfCountsDormantBuckets,
     }
 }
 
 #[doc(hidden)]
 impl Ledger {
-    /// Returns whether this shard has switched to the rules of schema version 4.
-    pub fn has_v4_rules(&self) -> bool {
-        self.revisions.page().is_some()
-    }
-
-    /// Returns whether this shard has switched to the rules of schema version 6.
+    /// Returns whether this shard has switched to a rule. It never switches back.
     #[inline]
-    pub fn has_v6_rules(&self) -> bool {
-        *self.rules_version.get() >= SchemaVersion::SIXTH
+    pub fn follows(&self, rule: Rule) -> bool {
+        self.has_rules_of(rule.since())
     }
 
-    /// Returns whether this shard has switched to the rules of schema version 7.
+    /// Returns the first version that would change this shard's rules, if there is one.
     #[inline]
-    pub fn has_v7_rules(&self) -> bool {
-        *self.rules_version.get() >= SchemaVersion::SEVENTH
+    pub fn next_rules_version(&self) -> Option<SchemaVersion> {
+        let newest_first = VERSIONS.iter().rev().copied();
+        newest_first.take_while(|version| !self.has_rules_of(*version)).last()
     }
 
-    /// Returns whether this shard has switched to the rules of schema version 8.
     #[inline]
-    pub fn has_v8_rules(&self) -> bool {
-        *self.rules_version.get() >= SchemaVersion::EIGHTH
-    }
-
-    /// Returns whether this shard has switched to the rules of schema version 9.
-    pub fn has_v9_rules(&self) -> bool {
-        *self.rules_version.get() >= SchemaVersion::NINTH
-    }
-
-    /// Returns whether this shard has switched to the rules of schema version 10.
-    #[inline]
-    pub fn has_v10_rules(&self) -> bool {
-        *self.rules_version.get() >= SchemaVersion::TENTH
-    }
-
-    /// Sets the rules and the budget for the entry that is about to be applied.
-    pub(crate) fn begin_entry(&mut self, entry: &impl Commands) {
-        let carried = entry.budget();
-        if carried.is_some() && !self.has_v4_rules() {
-            self.start_tracking_revisions();
+    fn has_rules_of(&self, version: SchemaVersion) -> bool {
+        // The first entry with a budget creates this page.
+        if version == SchemaVersion::BUDGET_IN_ENTRY {
+            return self.revisions.page().is_some();
         }
-        if let Some(newer) = entry.written_in().filter(|it| it > self.rules_version.get()) {
-            self.rules_version.update(&mut self.context, |version| *version = newer);
-            if self.has_v8_rules() && !std::mem::replace(&mut self.context.has_v8_rules, true) {
-                self.begin_grace();
-            }
-            // An unshipped sale may have stopped the timer of its bucket.
-            let stopped = self.buckets.values().filter(|it| it.has_kept_sales()).map(|it| it.key);
-            Vec::from_iter(stopped).into_iter().for_each(|key| self.schedule_forgetting(key));
-        }
-        self.context.shares_watermarks = self.shares_watermarks();
-        self.context.budget = carried.unwrap_or_else(|| EntryBudget::implied(entry.count()));
-        self.context.sweeps_left = self.context.budget.swept_holds;
-        self.context.carts.begin_entry();
-        let may_omit = self.has_v8_rules() && self.context.takes_shortcuts();
-        if let Some(events) = &mut self.context.events {
-            events.omits_usual_facts = may_omit;
-        }
-    }
-
-    /// Sets the sweep budget that the gate assumes for the next entry.
-    pub(crate) fn expect_next_entry(&mut self) {
-        let next = if self.has_v4_rules() { EntryBudget::proposed } else { EntryBudget::implied };
-        self.context.sweeps_left = next(0).swept_holds;
-    }
-
-    /// Returns the stock figure for a refusal. `reachable` counts only the expired holds that the
-    /// entry's budget can sweep.
-    pub(crate) fn reported_stock(&self, bucket: &Bucket, reachable: u64) -> u64 {
-        if self.has_v4_rules() { bucket.sellable(self.context.now.0) } else { reachable }
+        *self.rules_version.get() >= version
     }
 }

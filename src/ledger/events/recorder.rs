@@ -18,7 +18,7 @@ use crate::holds::record::parts::PartTag;
 use crate::holds::record::{HoldOperation, HoldRecord, OperationReceipt, RecordStatus};
 use crate::shop::order::change::OrderChanges;
 use crate::shop::shelf::signed;
-use crate::{BucketRef, Ledger, ReturnOptions};
+use crate::{BucketRef, Ledger, ReturnOptions, Rule};
 
 /// Stands in for the idempotency key, without which a record does not decode.
 const NO_KEY: &str = "-";
@@ -242,7 +242,7 @@ impl Ledger {
 
     /// Appends the notes of the entry that was applied last, or nothing if it has no events.
     pub fn take_events(&mut self, out: &mut Vec<u8>) {
-        let has_causes = self.has_v7_rules();
+        let has_causes = self.follows(Rule::MovementsHaveCauses);
         let Some(events) = &mut self.context.events else { return };
         if std::mem::take(&mut events.has_events) {
             events.scratch.clear();
@@ -281,7 +281,7 @@ impl Ledger {
     /// Notes a touched bucket at the end of the entry, or before the bucket is erased.
     pub(crate) fn summarise_bucket(&mut self, key: BucketRef) {
         self.note_facts(key);
-        let has_causes = self.has_v7_rules();
+        let has_causes = self.follows(Rule::MovementsHaveCauses);
         let Some(events) = &mut self.context.events else { return };
         let at = events.buckets_before.iter().position(|(bucket, _)| *bucket == key);
         let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);

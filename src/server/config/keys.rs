@@ -9,7 +9,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use super::rule::{Rule, Setting, Value, keyword_enum, text_of};
+use super::rule::{Setting, Value, ValueRule, keyword_enum, text_of};
 
 /// A key's name, rule and accessors.
 pub(super) struct ConfigKey {
@@ -17,14 +17,14 @@ pub(super) struct ConfigKey {
     pub(super) name: &'static str,
     /// The lines of the key's doc comment.
     pub(super) docs: &'static [&'static str],
-    pub(super) rule: Rule,
+    pub(super) rule: ValueRule,
     /// Sets the field. Returns `false` if the value does not fit its type.
     pub(super) set: fn(&mut NodeConfig, &Value) -> bool,
     pub(super) get: fn(&NodeConfig) -> Value,
 }
 
-const fn integer(min: u64, max: u64) -> Rule {
-    Rule::Integer { min, max }
+const fn integer(min: u64, max: u64) -> ValueRule {
+    ValueRule::Integer { min, max }
 }
 
 const fn loopback(port: u16) -> SocketAddr {
@@ -102,7 +102,7 @@ keys! {
         shards: u16 = 4, integer(1, 64);
         /// With `tenant`, all items of a tenant share a shard, so its orders can be edited and
         /// exchanged; `--shop` chooses this. With `item`, each item's name chooses its shard.
-        homes: ItemHomes = ItemHomes::Item, Rule::OneOf(ItemHomes::WORDS);
+        homes: ItemHomes = ItemHomes::Item, ValueRule::OneOf(ItemHomes::WORDS);
         /// The number of partitions of a bucket's holds, which keep maps and pages small.
         slots: u16 = 256, integer(1, 1024);
         /// The most due holds that one log entry expires, beyond those that its commands need.
@@ -120,12 +120,12 @@ keys! {
     node: NodeSection {
         /// The directory for the log, the pages and the identity file. Each node needs its own, on
         /// a disk that honours fsync.
-        data_dir: PathBuf = PathBuf::from("data"), Rule::Path;
+        data_dir: PathBuf = PathBuf::from("data"), ValueRule::Path;
         /// This node's region. A region's new buckets go to shards that a node of that region leads
         /// at that moment. Elections and preferred leaders ignore it.
-        region: String = "default".to_owned(), Rule::Name;
+        region: String = "default".to_owned(), ValueRule::Name;
         /// This node's name in logs and tables. If empty, its id is used.
-        name: Option<String> = None, Rule::OptionalName;
+        name: Option<String> = None, ValueRule::OptionalName;
         /// The number of threads that run shards, each with its own event loop. Shards share
         /// threads if there are fewer threads than shards. 0 uses the number of cores; more threads
         /// only add context switches.
@@ -139,9 +139,9 @@ keys! {
     /// The listener for services and operators.
     http: HttpSection {
         /// The address to listen on.
-        listen: SocketAddr = loopback(7101), Rule::Listen;
+        listen: SocketAddr = loopback(7101), ValueRule::Listen;
         /// The address for clients, used in redirects and leader hints. If empty, `listen` is used.
-        advertise: Option<String> = None, Rule::OptionalAuthority;
+        advertise: Option<String> = None, ValueRule::OptionalAuthority;
         /// The number of HTTP threads, each with its own event loop. 0 uses half of the cores, at
         /// least 1, and leaves the rest to the shards.
         threads: u16 = 0, integer(0, 256);
@@ -161,22 +161,22 @@ keys! {
         /// How long a stopping node waits for requests in progress.
         drain_ms: u64 = 5_000, integer(0, 10 * MINUTE_MS);
         /// A PEM file with the API's certificate chain. If empty, the API has no TLS.
-        tls_cert: Option<PathBuf> = None, Rule::OptionalText;
+        tls_cert: Option<PathBuf> = None, ValueRule::OptionalText;
         /// A PEM file with the private key of `tls_cert`.
-        tls_key: Option<PathBuf> = None, Rule::OptionalText;
+        tls_key: Option<PathBuf> = None, ValueRule::OptionalText;
         /// The clients that may connect without TLS once the API has a certificate.
-        plain: HttpPlain = HttpPlain::Loopback, Rule::OneOf(HttpPlain::WORDS);
+        plain: HttpPlain = HttpPlain::Loopback, ValueRule::OneOf(HttpPlain::WORDS);
         /// Host names, separated by commas. If set, a node that requires no token answers only to
         /// these names, to `localhost` and to IP addresses, which stops DNS rebinding.
-        hosts: Option<String> = None, Rule::OptionalText;
+        hosts: Option<String> = None, ValueRule::OptionalText;
     }
 
     /// The listener for the other nodes, and the connections to them.
     peer: PeerSection {
         /// The address to listen on.
-        listen: SocketAddr = loopback(7201), Rule::Listen;
+        listen: SocketAddr = loopback(7201), ValueRule::Listen;
         /// The address for other nodes. If empty, `listen` is used.
-        advertise: Option<String> = None, Rule::OptionalAuthority;
+        advertise: Option<String> = None, ValueRule::OptionalAuthority;
         /// The largest frame in which this node forwards requests or answers them.
         frame_bytes_max: u64 = 4 * MIB, integer(64 * KIB, 64 * MIB);
         /// The most bytes of log entries in one append message. More than 4 MiB count as 4 MiB.
@@ -202,14 +202,14 @@ keys! {
         /// Without this limit a connection can hang for tens of seconds after a partition heals.
         tcp_user_timeout_ms: u64 = 2_000, integer(100, 10 * MINUTE_MS);
         /// A PEM file with this node's certificate for its peers. If empty, peers use no TLS.
-        tls_cert: Option<PathBuf> = None, Rule::OptionalText;
+        tls_cert: Option<PathBuf> = None, ValueRule::OptionalText;
         /// A PEM file with the private key of `tls_cert`.
-        tls_key: Option<PathBuf> = None, Rule::OptionalText;
+        tls_key: Option<PathBuf> = None, ValueRule::OptionalText;
         /// A PEM file with the authorities that sign this cluster's node certificates.
-        tls_ca: Option<PathBuf> = None, Rule::OptionalText;
+        tls_ca: Option<PathBuf> = None, ValueRule::OptionalText;
         /// Whether a node with a certificate still talks to peers without one. Use `allow` only
         /// while the nodes change over to TLS.
-        plain: PeerPlain = PeerPlain::Refuse, Rule::OneOf(PeerPlain::WORDS);
+        plain: PeerPlain = PeerPlain::Refuse, ValueRule::OneOf(PeerPlain::WORDS);
     }
 
     /// Elections and the leader lease. Give every node the same. While they differ, a leader
@@ -322,25 +322,25 @@ keys! {
         /// Whether to use transparent huge pages of 2 MiB on Linux. They take one page fault
         /// instead of 512 and cause fewer TLB misses. The process re-executes itself once to enable
         /// them.
-        huge_pages: Switch = Switch::On, Rule::OneOf(Switch::WORDS);
+        huge_pages: Switch = Switch::On, ValueRule::OneOf(Switch::WORDS);
     }
 
     /// Log messages on standard error.
     log_output: LogOutputSection {
         /// The least severe level to print.
-        level: LogLevel = LogLevel::Info, Rule::OneOf(LogLevel::WORDS);
+        level: LogLevel = LogLevel::Info, ValueRule::OneOf(LogLevel::WORDS);
         /// Plain text, or one JSON object per line.
-        format: LogFormat = LogFormat::Text, Rule::OneOf(LogFormat::WORDS);
+        format: LogFormat = LogFormat::Text, ValueRule::OneOf(LogFormat::WORDS);
     }
 
     /// Access control by bearer tokens.
     access: AccessSection {
         /// Whether a new cluster requires tokens. Set `required` in production. For an existing
         /// cluster, run `holdfast access require`.
-        mode: AccessMode = AccessMode::Open, Rule::OneOf(AccessMode::WORDS);
+        mode: AccessMode = AccessMode::Open, ValueRule::OneOf(AccessMode::WORDS);
         /// A file with a token that has full rights on this node. If empty, `operator-token` in the
         /// data directory. The node creates a missing file with mode 0600.
-        operator_token_file: Option<PathBuf> = None, Rule::OptionalText;
+        operator_token_file: Option<PathBuf> = None, ValueRule::OptionalText;
     }
 
     /// The record of changes that `GET /v1/events` serves.
@@ -353,17 +353,17 @@ keys! {
         readers_max: usize = 64, integer(1, 4_096);
         /// The origins that webhooks may post to, separated by commas, as in
         /// `https://shop.example.com`. Set the same on every node. If empty, none are sent.
-        webhook_origins: Option<String> = None, Rule::OptionalText;
+        webhook_origins: Option<String> = None, ValueRule::OptionalText;
         /// A PEM file with the authorities that webhooks trust, read for each new connection. If
         /// empty, those of the system.
-        webhook_ca: Option<PathBuf> = None, Rule::OptionalText;
+        webhook_ca: Option<PathBuf> = None, ValueRule::OptionalText;
     }
 
     /// OpenTelemetry traces of requests whose `traceparent` is marked as sampled.
     trace: TraceSection {
         /// The URL of an OTLP/HTTP collector, as in "http://127.0.0.1:4318". If empty, the node
         /// records no traces.
-        endpoint: Option<String> = None, Rule::OptionalText;
+        endpoint: Option<String> = None, ValueRule::OptionalText;
     }
 }
 

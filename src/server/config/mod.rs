@@ -26,7 +26,7 @@ pub use error::{ConfigError, ConfigFault, ConfigSource};
 pub use keys::*;
 use keys::{ConfigKey, KEYS, SECTIONS};
 pub(crate) use rule::is_authority;
-use rule::{Rule, Value};
+use rule::{Value, ValueRule};
 
 /// The prefix of Holdfast's environment variables.
 pub const ENV_PREFIX: &str = "HOLDFAST_";
@@ -227,7 +227,7 @@ impl ConfigKey {
     /// Returns the unit implied by the key's name, for display.
     fn unit(&self) -> &'static str {
         match () {
-            () if !matches!(self.rule, Rule::Integer { .. }) => "",
+            () if !matches!(self.rule, ValueRule::Integer { .. }) => "",
             () if self.name.ends_with("_ms") || self.name.contains("_ms_") => " ms",
             () if self.name.ends_with("_percent") => " %",
             () if self.name.contains("bytes") => " bytes",

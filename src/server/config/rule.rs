@@ -62,7 +62,7 @@ fn grouped(number: u64) -> String {
 
 /// The type and the bounds of one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rule {
+pub(super) enum ValueRule {
     /// An integer within inclusive bounds.
     Integer { min: u64, max: u64 },
     /// 1–128 bytes of printable ASCII without `/` and spaces.
@@ -81,11 +81,11 @@ pub(super) enum Rule {
     OneOf(&'static [&'static str]),
 }
 
-impl Rule {
+impl ValueRule {
     /// Parses an environment variable or flag. If the type is wrong, the error is the quoted text.
     pub(super) fn parse(&self, text: &str) -> Result<Value, String> {
         let as_text = Value::Text(text.to_owned());
-        if !matches!(self, Rule::Integer { .. }) {
+        if !matches!(self, ValueRule::Integer { .. }) {
             return Ok(as_text);
         }
         let text = text.trim();
@@ -99,17 +99,23 @@ impl Rule {
 
     pub(super) fn allows(&self, value: &Value) -> bool {
         match (self, value) {
-            (Rule::Integer { min, max }, Value::Integer(number)) => (min..=max).contains(&number),
-            (Rule::Name, Value::Text(text)) => is_name(text),
-            (Rule::OptionalName, Value::Text(text)) => text.is_empty() || is_name(text),
-            (Rule::Listen, Value::Text(text)) => text.parse::<SocketAddr>().is_ok(),
-            (Rule::OptionalAuthority, Value::Text(text)) => text.is_empty() || is_authority(text),
-            (Rule::Path, Value::Text(text)) => {
+            (ValueRule::Integer { min, max }, Value::Integer(number)) => {
+                (min..=max).contains(&number)
+            }
+            (ValueRule::Name, Value::Text(text)) => is_name(text),
+            (ValueRule::OptionalName, Value::Text(text)) => text.is_empty() || is_name(text),
+            (ValueRule::Listen, Value::Text(text)) => text.parse::<SocketAddr>().is_ok(),
+            (ValueRule::OptionalAuthority, Value::Text(text)) => {
+                text.is_empty() || is_authority(text)
+            }
+            (ValueRule::Path, Value::Text(text)) => {
                 !text.is_empty() && text.len() <= 1024 && !text.contains('\0')
             }
-            (Rule::OptionalText, Value::Text(text)) => text.len() <= 1024 && !text.contains('\0'),
-            (Rule::OneOf(words), Value::Text(text)) => words.contains(&text.as_str()),
-            (Rule::Integer { .. }, Value::Text(_)) | (_, Value::Integer(_)) => false,
+            (ValueRule::OptionalText, Value::Text(text)) => {
+                text.len() <= 1024 && !text.contains('\0')
+            }
+            (ValueRule::OneOf(words), Value::Text(text)) => words.contains(&text.as_str()),
+            (ValueRule::Integer { .. }, Value::Text(_)) | (_, Value::Integer(_)) => false,
         }
     }
 }
@@ -129,23 +135,25 @@ pub(crate) fn is_authority(text: &str) -> bool {
         })
 }
 
-impl fmt::Display for Rule {
+impl fmt::Display for ValueRule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Rule::Integer { min, max } => {
+            ValueRule::Integer { min, max } => {
                 write!(f, "a whole number, {} … {}", grouped(*min), grouped(*max))
             }
-            Rule::Name => f.write_str("1–128 printable ASCII characters without `/` and spaces"),
-            Rule::OptionalName => {
+            ValueRule::Name => {
+                f.write_str("1–128 printable ASCII characters without `/` and spaces")
+            }
+            ValueRule::OptionalName => {
                 f.write_str("1–128 printable ASCII characters without `/` and spaces, or empty")
             }
-            Rule::Listen => f.write_str("an IP address and a port, as in \"127.0.0.1:7101\""),
-            Rule::OptionalAuthority => {
+            ValueRule::Listen => f.write_str("an IP address and a port, as in \"127.0.0.1:7101\""),
+            ValueRule::OptionalAuthority => {
                 f.write_str("a host and a port, as in \"n1:7201\", or empty")
             }
-            Rule::Path => f.write_str("a path, 1–1024 bytes"),
-            Rule::OptionalText => f.write_str("up to 1024 bytes, or empty"),
-            Rule::OneOf(words) => write!(f, "one of {}", words.join(", ")),
+            ValueRule::Path => f.write_str("a path, 1–1024 bytes"),
+            ValueRule::OptionalText => f.write_str("up to 1024 bytes, or empty"),
+            ValueRule::OneOf(words) => write!(f, "one of {}", words.join(", ")),
         }
     }
 }

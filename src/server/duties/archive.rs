@@ -12,7 +12,7 @@ use std::time::Duration;
 use holdfast_ledger::shop::order::ArchiveCursor;
 use holdfast_ledger::{
     ARCHIVED_RECORDS_MAX, Answer, Archive, Command, LeaderId, Ledger, Precheck, RecordAddress,
-    ShardId, UnixMs,
+    Rule, ShardId, UnixMs,
 };
 use tokio::sync::watch;
 
@@ -74,12 +74,14 @@ impl Archiver {
     fn occasion(&self) -> Option<SearchOccasion> {
         let leader = self.shard.group().leadership().filter(|_| self.shard.leads())?.id;
         let ledger = &self.shard.replica().read().ledger;
-        (ledger.has_v8_rules() && !ledger.has_records_to_forget()).then(|| SearchOccasion {
-            leader,
-            period: ledger.now().0 / SEARCH_EVERY_MS,
-            sold_retention_ms: ledger.capacity().sold_retention_ms,
-            history_ms: ledger.capacity().history_ms,
-        })
+        (ledger.follows(Rule::OrdersLeaveWithTheirLines) && !ledger.has_records_to_forget()).then(
+            || SearchOccasion {
+                leader,
+                period: ledger.now().0 / SEARCH_EVERY_MS,
+                sold_retention_ms: ledger.capacity().sold_retention_ms,
+                history_ms: ledger.capacity().history_ms,
+            },
+        )
     }
 
     /// Searches the whole shard. Returns `None` if the search must be repeated.

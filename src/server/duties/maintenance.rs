@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::{Answer, Command, LeaderId};
+use holdfast_ledger::{Answer, Command, LeaderId, Rule};
 use tokio::sync::watch;
 
 use super::checkpoints::CheckpointSchedule;
@@ -93,7 +93,8 @@ impl Maintenance {
         let due = {
             let state = self.shard.replica().read();
             let (ledger, now) = (&state.ledger, runtime::now());
-            let has_leftovers = ledger.has_v6_rules() && ledger.has_records_to_forget();
+            let has_leftovers =
+                ledger.follows(Rule::QuietShardCleansUp) && ledger.has_records_to_forget();
             self.leftovers_since = has_leftovers.then(|| self.leftovers_since.unwrap_or(now));
             let is_overdue = self.leftovers_since.is_some_and(|at| now - at >= CLEAN_UP_AFTER);
             let clean_up = (is_overdue || ledger.is_erasing_unshipped()).then(|| ledger.now());
@@ -121,5 +122,5 @@ fn is_due_soon(state: &AppliedState) -> bool {
     let due = [state.ledger.next_due(), state.ledger.next_turn()].into_iter().flatten().min();
     let idle_ms = millis(IDLE_TICK);
     due.is_some_and(|due| state.time().is_none_or(|now| due.0 <= now.0.saturating_add(idle_ms)))
-        || (state.ledger.has_v6_rules() && state.ledger.has_records_to_forget())
+        || (state.ledger.follows(Rule::QuietShardCleansUp) && state.ledger.has_records_to_forget())
 }

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use holdfast_ledger::{
-    Answer, BucketId, ChangeOrder, Command, NameRef, Precheck, Refusal, ShardId,
+    Answer, BucketId, ChangeOrder, Command, NameRef, Precheck, Refusal, Rule, ShardId,
 };
 
 use super::exchange::StockExchange;
@@ -20,14 +20,16 @@ use crate::shard::{Addressed, Outcome, Reply, Statement, time_between};
 impl StockExchange {
     /// Replaces the refusal of a change whose line could not borrow in time by a retryable one.
     pub(super) fn unless_change(&self, addressed: &Addressed, refusal: Reply) -> Reply {
-        if change_in(&addressed.statement).is_none() || !self.has_v10_rules(addressed.shard) {
+        if change_in(&addressed.statement).is_none() || !self.borrows_first(addressed.shard) {
             return refusal;
         }
         Reply { outcome: Outcome::Answered(Answer::Refused(Refusal::StockMoving)), ..refusal }
     }
 
-    fn has_v10_rules(&self, shard: ShardId) -> bool {
-        self.router.shard(shard).is_some_and(|it| it.replica.read().ledger.has_v10_rules())
+    fn borrows_first(&self, shard: ShardId) -> bool {
+        self.router
+            .shard(shard)
+            .is_some_and(|it| it.replica.read().ledger.follows(Rule::FinalChangeBorrowsFirst))
     }
 
     /// Pulls the stock of final changes before they are submitted, under schema version 9.
@@ -42,7 +44,7 @@ impl StockExchange {
                 && change.is_final
                 && !self.router.directory.is_empty()
                 && self.router.leads(*shard)
-                && !self.has_v10_rules(*shard)
+                && !self.borrows_first(*shard)
             {
                 let arrived = *arrived.get_or_insert_with(runtime::now);
                 let most = self.waiters.limits.wait_max.min(time_between(arrived, deadline) / 2);

@@ -16,8 +16,8 @@ use crate::shop::seats::plan::SectionRecord;
 use crate::shop::shelf::Shelf;
 use crate::stock::{StockCounters, TransferCounters};
 use crate::{
-    BucketId, BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, SchemaVersion,
-    Settings, ShardId,
+    BucketId, BucketRef, Ledger, LedgerMeta, LoadError, PageKey, RegionOrdinal, Rule,
+    SchemaVersion, Settings, ShardId,
 };
 
 fn error<T>(what: impl Into<String>) -> Result<T, LoadError> {
@@ -291,7 +291,7 @@ impl PageLoader {
         ledger.context.now = meta.now;
         ledger.context.carts.owing.values_mut().for_each(|since| *since = meta.now);
         ledger.context.index = meta.index;
-        ledger.context.has_v8_rules = ledger.has_v8_rules();
+        ledger.context.retains_sales_alone = ledger.follows(Rule::SalesAreRetainedAlone);
         ledger.next_item = meta.next_item;
         let hash = ledger.context.hash(PageId::META, |out| value::encode(&meta, out));
         ledger.context.digest.replace_other(0, hash);

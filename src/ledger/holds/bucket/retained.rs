@@ -25,7 +25,7 @@ use crate::holds::key::hashes::KeyHashes;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::shop::cart::LinePart;
-use crate::{Ledger, OrderBook};
+use crate::{Ledger, OrderBook, Rule};
 
 /// The record part of a retained record.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ impl RetainRule {
 impl Ledger {
     /// Returns `None` if an item retains nothing: it is deleted, or the rules are too old.
     pub(super) fn retain_rule(&self, item: ItemKey) -> Option<RetainRule> {
-        let item = self.live_item(item).filter(|_| self.has_v8_rules())?;
+        let item = self.live_item(item).filter(|_| self.follows(Rule::SalesAreRetainedAlone))?;
         let book = self.named(OrderBook::of(&item.record.name.tenant)).map(|(key, _)| key);
         let book = book.filter(|_| self.keeps_tenants_whole());
         let keeps_all_sales = self.has_history() || self.is_in_grace();

@@ -21,7 +21,7 @@ use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::planted::{Fault, planted};
 use crate::shop::cart::index::CartShare;
 use crate::shop::order::payment::PayBy;
-use crate::{BucketRef, ItemName, Ledger, NameRef, RecordAddress, UnixMs};
+use crate::{BucketRef, ItemName, Ledger, NameRef, RecordAddress, Rule, UnixMs};
 
 /// How long an item's records are kept after the hour of their placement, in ms.
 #[derive(Debug, Clone, Copy)]
@@ -84,7 +84,8 @@ impl Ledger {
             };
             let retention = self.retention((key.home, key.item));
             let rule = self.retain_rule((key.home, key.item));
-            let erased_lines = (retention.retired && self.has_v9_rules()).then(Vec::new);
+            let erased_lines =
+                (retention.retired && self.follows(Rule::ErasedLineTellsOrder)).then(Vec::new);
             let Some(bucket) = self.buckets.get_mut(&key) else { return };
             self.context.erased_lines = erased_lines;
             let done = bucket.forget_some((retention, rule), budget, &mut self.context);
@@ -162,12 +163,15 @@ impl Ledger {
         let until = self.now().0.saturating_add(self.context.settings.receipt_retention_ms);
         let end = self.retention(hold.location.item).over(hold.record.placed_at / HOUR_MS, true);
         let until = hold.record.parts.get().map_or(until, |KeptUntil(known)| known.max(until));
-        (self.has_v7_rules() && end < until).then_some(KeptUntil(until))
+        (self.follows(Rule::ChangedSaleIsKeptForRetry) && end < until).then_some(KeptUntil(until))
     }
 
     /// Keeps a record whose key has just got its verdict for one retention of sales from now.
     pub(crate) fn keep_verdict(&mut self, at: RecordAddress) {
-        let Some(hold) = self.hold_at(at).filter(|_| self.has_v8_rules()) else { return };
+        let Some(hold) = self.hold_at(at).filter(|_| self.follows(Rule::UnsoldOrderKeepsVerdict))
+        else {
+            return;
+        };
         let (item, record) = (hold.location.item, &hold.record);
         let kept_ms =
             self.retention(item).keys_ms.saturating_sub(hold.item.record.lifetime_ms_ever);
@@ -262,8 +266,8 @@ impl Ledger {
             keys_ms,
             retired,
             erase_after,
-            keeps_carts: self.has_v6_rules(),
-            keeps_returns: self.has_v7_rules(),
+            keeps_carts: self.follows(Rule::CartWithSoldLinesIsKept),
+            keeps_returns: self.follows(Rule::ReturnsAreKeptLikeSales),
         }
     }
 
@@ -362,8 +366,8 @@ impl Bucket {
         retention: Retention,
         context: &LedgerContext,
     ) -> Option<u64> {
-        // From version 8 on, a sale that must be kept is retained, and keeps no other.
-        let is_by_hour = compacted && !context.has_v8_rules;
+        // A retained sale keeps no other.
+        let is_by_hour = compacted && !context.retains_sales_alone;
         if context.carts.keeps(self.key, hour) || (is_by_hour && self.keeps_sales_of(hour)) {
             return None;
         } else if !is_by_hour {

@@ -10,9 +10,9 @@
 
 use super::Bucket;
 use super::pages::{WATERMARKS_PER_PAGE, watermark_hash};
-use crate::Ledger;
 use crate::context::LedgerContext;
 use crate::format::page::{PageId, PageKind};
+use crate::{Ledger, Rule};
 
 /// The number under which the watermark of the empty slots is stored. No slot has it.
 pub(crate) const EMPTY_SLOTS: u16 = u16::MAX;
@@ -25,7 +25,7 @@ const OWN_WATERMARKS_MS: u64 = 30 * 86_400_000;
 impl Ledger {
     #[inline]
     pub(crate) fn shares_watermarks(&self) -> bool {
-        self.has_v8_rules()
+        self.follows(Rule::SlotsShareWatermarks)
             && self
                 .recovered_at()
                 .is_none_or(|at| at.0.saturating_add(OWN_WATERMARKS_MS) <= self.now().0)

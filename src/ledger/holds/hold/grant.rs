@@ -14,7 +14,7 @@ use crate::planted::{Fault, planted};
 use crate::validate::{Checked, refuse};
 use crate::{
     BucketRef, Demand, HoldTerms, Ledger, Mode, PauseReason, PlaceRef, Refusal, RegionOrdinal,
-    ScopeRef, UnixMs, validate,
+    Rule, ScopeRef, UnixMs, validate,
 };
 
 /// The bucket and slot that own a placement key.
@@ -214,7 +214,8 @@ impl Ledger {
         region: RegionOrdinal,
         expires_at: u64,
     ) -> Arc<HoldTerms> {
-        let room = if self.has_v6_rules() { EXTENSIONS_MAX as u32 } else { u32::MAX };
+        let room =
+            if self.follows(Rule::ExtensionsFitRecord) { EXTENSIONS_MAX as u32 } else { u32::MAX };
         Arc::new(HoldTerms {
             region: item.region_name(region),
             placed_at: self.context.now,

@@ -31,7 +31,7 @@ use crate::validate::{Checked, check_retry, infeasible, invalid, refuse, require
 use crate::{
     Answer, BucketRef, Confirm, Demand, HoldId, HoldView, HoldWait, KeyScope, Ledger, Mode,
     Obstacle, OrderBook, PauseReason, Place, PlaceOptions, PlacePlan, PlaceRef, QUANTITY_MAX,
-    RecordAddress, Refusal, ScopeRef, validate,
+    RecordAddress, Refusal, Rule, ScopeRef, validate,
 };
 
 /// The note of a recorded sale, and the key of the operations that record one. Stored data has it.
@@ -155,8 +155,8 @@ impl Ledger {
         }
         // A file of sales does not say whether the units had shipped.
         if let Some((returned, old)) = options.returns.as_mut().zip(old) {
-            returned.after_shipment |=
-                self.has_v7_rules() && returned.quantity > old.record.unshipped();
+            returned.after_shipment |= self.follows(Rule::PaidExchangeMayFollowShipment)
+                && returned.quantity > old.record.unshipped();
         }
         if let Some(sale) = known.filter(|it| it.record.is_recorded_sale()) {
             self.check_return_recorded(place.borrowed(), &[own.unwrap_or(sale), sale])?;
@@ -254,7 +254,7 @@ impl Ledger {
         item.record.home.as_ref().is_some_and(|home| home.lowering.is_none())
             && (item.has_only(bucket) || (item.is_collapsed() && !item.is_dormant(bucket.key)))
             && bucket.hall.is_none()
-            && (self.has_v7_rules() || bucket.is_tracked())
+            && (self.follows(Rule::UntrackedItemMayHaveDeficit) || bucket.is_tracked())
     }
 
     #[inline(never)]
@@ -280,7 +280,7 @@ impl Ledger {
             Some(self.hold_of_key(place.key_scope()).ok()??.sequence)
         });
         // Versions 1 to 3 store no notes.
-        let note = self.has_v4_rules().then_some(PAID_NOTE);
+        let note = self.follows(Rule::NotesAreStored).then_some(PAID_NOTE);
         let Some((found, sequence)) = self.buckets.get_mut(&bucket).zip(sequence) else {
             return Answer::Refused(Refusal::NotOwner);
         };
@@ -291,7 +291,7 @@ impl Ledger {
                 record.revision = revision;
             }
         });
-        if let Some(old) = lapsed.filter(|_| self.has_v7_rules()) {
+        if let Some(old) = lapsed.filter(|_| self.follows(Rule::PredecessorNamesSuccessor)) {
             let parts = self.buckets.get(&bucket).and_then(|found| {
                 let id = self.id_of(found, slot, sequence, self.now().0);
                 Some(self.hold_at(old)?.record.parts.with(&Successor(id)))
@@ -318,7 +318,7 @@ impl Ledger {
         let lines = order.whole_lines().iter();
         let scopes = lines.flat_map(|line| line.scopes(order.name.tenant, order.buyer));
         let sales = scopes.filter_map(|scope| {
-            let region = scope.region.filter(|_| self.has_v10_rules());
+            let region = scope.region.filter(|_| self.follows(Rule::HomeRegionsAreLocal));
             let scope = ScopeRef { key: order.key, region, ..scope };
             self.hold_of_key(scope).ok()?.filter(|sale| self.full_view(sale).is_separate_sale())
         });

@@ -10,7 +10,7 @@ use crate::holds::bucket::Bucket;
 use crate::holds::item::lookup::first_bucket;
 use crate::{
     Batch, BucketRef, HoldId, HoldView, ItemName, ItemRef, ItemSummary, Ledger, LogIndex,
-    PlaceOptions, SchemaVersion, UnixMs,
+    PlaceOptions, Rule, SchemaVersion, UnixMs,
 };
 
 /// The least that a recovery adds to item numbers and revisions.
@@ -104,7 +104,7 @@ impl Ledger {
             let near = slots.get(id.slot)?.records_from(id.sequence.saturating_sub(NEAR_RECORDS));
             Some(near.take_while(|(at, _)| *at <= id.sequence).any(|(_, it)| it.placed_at > end.0))
         };
-        self.has_v8_rules()
+        self.follows(Rule::LostPredecessorIsIgnored)
             && options.returns.is_none()
             && options.replaces.and_then(is_lost) == Some(true)
     }

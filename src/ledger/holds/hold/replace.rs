@@ -29,7 +29,7 @@ use crate::shop::seats::UnitIds;
 use crate::validate::{self, Checked, check_retry, infeasible, refuse, require};
 use crate::{
     Answer, Demand, HoldId, HoldRules, Ledger, Obstacle, PlaceOptions, PlacePlan, PlaceRef,
-    RecordAddress, Refusal, ReturnOptions,
+    RecordAddress, Refusal, ReturnOptions, Rule,
 };
 
 /// The sold units that a placement gives back.
@@ -284,7 +284,7 @@ impl Ledger {
         let is_in_cart = parts.has::<CartPart>() || parts.has::<LinePart>();
         let may_leave = place.options.returns.is_some()
             && old.record.confirmed > 0
-            && self.has_v7_rules()
+            && self.follows(Rule::CartMayBeExchanged)
             && !old.record.is_bundled();
         if (is_in_cart && !may_leave) || old.item.is_bundle() {
             return ReplaceObstacle::InCart.refuse(id);
@@ -335,7 +335,7 @@ impl Ledger {
         self.check_returnable(old, units, returned.options()).map_err(within_returns)?;
         let totals = ReturnTotals::of(units, returned.write_off);
         let mut parts = self.parts_after_return(old, seats, totals, returned.options());
-        let is_counted = self.has_v9_rules() && record.is_line();
+        let is_counted = self.follows(Rule::ExchangeCountsUnits) && record.is_line();
         if let Some(total) = record.exchanged_with(units).filter(|_| is_counted) {
             record.parts.amend(&mut parts, &total);
         }
@@ -392,7 +392,8 @@ impl Ledger {
 
     pub(crate) fn end_predecessor(&mut self, succession: &Succession, successor: HoldId) {
         let Succession { at: (key, slot, sequence), effect, parts, .. } = succession;
-        let (mut parts, names_successor) = (parts.clone(), self.has_v7_rules());
+        let (mut parts, names_successor) =
+            (parts.clone(), self.follows(Rule::PredecessorNamesSuccessor));
         let Ledger { buckets, context, .. } = self;
         let Some(bucket) = buckets.get_mut(key) else { return };
         if names_successor && let Some(record) = bucket.record(*slot, *sequence) {

@@ -15,7 +15,7 @@ use super::transitions::HoldRef;
 use crate::holds::record::{HoldOperation, HoldRecord, RecordStatus};
 use crate::shop::cart::{CartPart, RECOVERY_NOTE};
 use crate::validate::{Checked, refuse};
-use crate::{HoldId, Ledger, RecordAddress, Refusal, ScopeRef, unquoted};
+use crate::{HoldId, Ledger, RecordAddress, Refusal, Rule, ScopeRef, unquoted};
 
 /// The most substitutes of one key. An interrupted cart lapses, and uses up one of them.
 const SUBSTITUTES_MAX: usize = 8;
@@ -119,7 +119,7 @@ impl Ledger {
     /// Returns whether a cart's note would let a sale be recorded after its shop has ended it. A
     /// cart has that note from its paid placement on, and keeps it if a line is refused.
     pub(crate) fn outlasts_its_end(&self, record: &HoldRecord<'_>) -> bool {
-        self.has_v8_rules()
+        self.follows(Rule::EndOfPaidCartIsFinal)
             && record.note == Some(PAID_NOTE)
             && record.confirmed == 0
             && record.parts.get::<CartPart>().is_some_and(|cart| {
@@ -138,7 +138,8 @@ impl Ledger {
     }
 
     fn awaits_confirm(&self, substitute: &HoldRef<'_>) -> bool {
-        self.has_v8_rules() && substitute.record.status_at(self.now().0) == RecordStatus::Held
+        self.follows(Rule::HeldSubstituteIsConfirmed)
+            && substitute.record.status_at(self.now().0) == RecordStatus::Held
     }
 
     fn substitute_of(&self, hold: &HoldRef<'_>) -> Option<HoldRef<'_>> {
@@ -167,7 +168,9 @@ impl Ledger {
             | HoldOperation::Return { .. }
             | HoldOperation::Change { .. } => self.ended(&sale),
             // Only a release would change the hold, so only its refusal is a rule of the log.
-            HoldOperation::Release { .. } if self.has_v7_rules() => self.ended(&sale),
+            HoldOperation::Release { .. } if self.follows(Rule::SubstitutedHoldRefusesRelease) => {
+                self.ended(&sale)
+            }
             HoldOperation::Release { .. } => Ok(()),
         }
     }

@@ -6,7 +6,7 @@ use crate::holds::record::parts::OwnedParts;
 use crate::shop::cart::{PartSite, ReturnTotals};
 use crate::shop::shelf::shipments::{CameBack, Unsent};
 use crate::validate::{Checked, invalid, refuse};
-use crate::{Answer, HoldView, Ledger, RecordAddress, Refusal, ReturnOptions};
+use crate::{Answer, HoldView, Ledger, RecordAddress, Refusal, ReturnOptions, Rule};
 
 impl ReturnOptions {
     /// Refuses a return of more than the `most` units that these options can take from a hold.
@@ -71,7 +71,7 @@ impl Ledger {
 
     /// Returns whether a hold can have [`Unsent`] units.
     pub(crate) fn follows_parcels(&self, record: &HoldRecord<'_>) -> bool {
-        !record.ships() && record.is_bundled() && self.has_v9_rules()
+        !record.ships() && record.is_bundled() && self.follows(Rule::UnsentPartOnlyComesBack)
     }
 
     /// Refuses unless a sold hold can give back `units` in this way.

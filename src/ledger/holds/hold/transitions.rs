@@ -18,7 +18,7 @@ use crate::shop::cart::CartPart;
 use crate::shop::seats::UnitIds;
 use crate::validate::{Checked, answer_now, check_retry, invalid, refuse};
 use crate::{
-    Answer, BucketRef, Demand, HoldId, HoldView, Ledger, RecordAddress, Refusal, validate,
+    Answer, BucketRef, Demand, HoldId, HoldView, Ledger, RecordAddress, Refusal, Rule, validate,
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -233,7 +233,7 @@ impl Ledger {
         change: Transition,
         note: Option<&str>,
     ) -> Option<()> {
-        let note = note.filter(|_| self.has_v4_rules() && !change.replayed);
+        let note = note.filter(|_| self.follows(Rule::NotesAreStored) && !change.replayed);
         let Ledger { buckets, context, .. } = self;
         let Transition { at: (key, slot, sequence), operation, effect, .. } = change;
         let bucket = buckets.get_mut(&key)?;

@@ -16,7 +16,7 @@ use crate::format::page::varint::{put_bytes, put_u64};
 use crate::format::page::{PAGE_VERSION, PageId, PageKind, tagged, value};
 use crate::validate::{Checked, check_retry, refuse};
 use crate::{
-    Adjust, Change, ItemName, Ledger, NameRef, Refusal, RegionOrdinal, ShelfReport, UnixMs,
+    Adjust, Change, ItemName, Ledger, NameRef, Refusal, RegionOrdinal, Rule, ShelfReport, UnixMs,
 };
 
 /// Adjustments of an item that outlive their receipts. Part of the rules of schema version 4.
@@ -261,7 +261,8 @@ impl Ledger {
         total_before: Option<u64>,
     ) {
         let is_set = matches!(adjust.change, Change::Set { .. });
-        let total_before = total_before.filter(|_| is_set && self.has_v4_rules());
+        let total_before =
+            total_before.filter(|_| is_set && self.follows(Rule::AdjustmentsStayAsHistory));
         let change = if adjust.protect.is_some() {
             RecordedChange::Protected(adjust.change)
         } else if adjust.only_free {
@@ -384,7 +385,8 @@ impl Ledger {
         let budget = self.context.budget.forgotten_adjustments as usize;
         let retention_ms = self.context.settings.receipt_retention_ms;
         let keep_ms = item.record.lifetime_ms_ever.saturating_add(retention_ms);
-        let home = item.record.home.as_ref().filter(|_| self.has_v4_rules());
+        let home =
+            item.record.home.as_ref().filter(|_| self.follows(Rule::AdjustmentsStayAsHistory));
         let history_from = home.map_or(u64::MAX, |home| {
             let kept = if self.has_history() { u64::MAX } else { HISTORY_MAX };
             // The adjustment that is being applied counts too.

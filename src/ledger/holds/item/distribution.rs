@@ -7,7 +7,7 @@
 
 use super::ItemKey;
 use super::lookup::first_bucket;
-use crate::{BucketId, ItemRef, ItemView, Ledger};
+use crate::{BucketId, ItemRef, ItemView, Ledger, Rule};
 
 /// An item, with the work that its home shard has noted for its leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Ledger {
         let Some(item) = self.items.get(&key) else { return };
         let has_regions = item.record.regions.len() > 1 && !item.is_collapsed();
         if has_regions
-            && self.has_v10_rules()
+            && self.follows(Rule::MovedQuotasAskForDistribution)
             && let Some(item) = self.touch_item(key)
         {
             item.record.has_moved_quotas = true;

@@ -9,7 +9,7 @@ use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{ItemKey, StoredItem};
-use crate::{ItemName, Ledger, Mode, NameRef, UnixMs};
+use crate::{ItemName, Ledger, Mode, NameRef, Rule, UnixMs};
 
 /// The items at home that [`StoredItem::has_first_pause`], by tenant hash and age. Derived.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -40,7 +40,8 @@ impl Ledger {
         let is_operators = |StoredItem { record, .. }: &StoredItem| {
             let was_paused = record.mode == Mode::Paused && !has_paused(&record.name);
             let is_new = Some(record.created_at) > self.recovered_at() && record.home.is_some();
-            was_paused && (record.is_reopened || (is_new && self.has_v8_rules()))
+            was_paused
+                && (record.is_reopened || (is_new && self.follows(Rule::ReopeningIsRemembered)))
         };
         let wrong = self.items.iter().filter(|(_, it)| it.record.is_reopened != is_operators(it));
         for key in Vec::from_iter(wrong.map(|(key, _)| key)) {

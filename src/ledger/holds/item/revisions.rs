@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ItemKey, ItemRecord};
 use crate::holds::key::hashes::item_region_hash;
-use crate::{ItemName, Ledger};
+use crate::{ItemName, Ledger, Rule};
 
 /// Deleted names that are tracked one by one. At 18 bytes each they fit one page.
 const NAMES_MAX: usize = 512;
@@ -70,7 +70,7 @@ impl Ledger {
 
     /// Raises the last revision of every name, also of those that only a lost log has used.
     pub(crate) fn skip_deleted_revisions(&mut self, step: u64) {
-        if self.has_v4_rules() {
+        if self.follows(Rule::RevisionsOutliveDeletion) {
             self.revisions.update(&mut self.context, |DeletedRevisions { unlisted, by_name }| {
                 for last in by_name.values_mut().chain([unlisted]) {
                     *last = last.saturating_add(step);
@@ -85,7 +85,7 @@ impl Ledger {
 
     /// Records the revision of an item that is being deleted on its home shard.
     pub(crate) fn record_last_revision(&mut self, key: ItemKey) {
-        let is_tracked = self.has_v4_rules();
+        let is_tracked = self.follows(Rule::RevisionsOutliveDeletion);
         let Some(item) = self.items.get(&key).filter(|it| is_tracked && it.record.home.is_some())
         else {
             return;

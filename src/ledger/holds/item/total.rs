@@ -2,7 +2,7 @@
 
 use super::lookup::first_bucket;
 use super::{HomeRecord, ItemKey};
-use crate::Ledger;
+use crate::{Ledger, Rule};
 
 /// A checked change of an item's total.
 #[derive(Debug, Clone)]
@@ -40,7 +40,7 @@ impl Ledger {
         if let Some(home) = home {
             home.shift_total(delta);
         }
-        if lower > 0 && self.has_v9_rules() {
+        if lower > 0 && self.follows(Rule::LoweringFitsQuotas) {
             self.fit_quotas(key);
         }
         total_before

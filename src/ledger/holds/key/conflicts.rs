@@ -7,7 +7,7 @@
 use crate::holds::item::adjustments::RecordedChange;
 use crate::holds::item::{AdjustmentRecord, StoredItem};
 use crate::holds::record::{HoldOperation, HoldRecord, OperationReceipt};
-use crate::{Adjust, Change, Ledger, ReturnOptions};
+use crate::{Adjust, Change, Ledger, ReturnOptions, Rule};
 
 /// Receipts store an absent number as zero.
 fn or_default(value: u64, default: u64) -> u64 {
@@ -32,7 +32,8 @@ fn returnable_before(
 impl Ledger {
     /// Returns whether a repeated placement asks for the lifetime that the first one asked for.
     pub(crate) fn is_same_ttl(&self, ttl_ms: Option<u64>, record: &HoldRecord<'_>) -> bool {
-        let default = if self.has_v4_rules() { record.rules.hold.ttl_ms } else { 0 };
+        let default =
+            if self.follows(Rule::ExplicitDefaultIsReplay) { record.rules.hold.ttl_ms } else { 0 };
         ttl_ms.unwrap_or(default) == or_default(record.ttl_requested, default)
     }
 
@@ -43,7 +44,7 @@ impl Ledger {
         known: &OperationReceipt,
         record: &HoldRecord<'_>,
     ) -> Option<&'static str> {
-        if !self.has_v4_rules() {
+        if !self.follows(Rule::ExplicitDefaultIsReplay) {
             return operation_differs(arguments, known.arguments);
         }
         let explicit = |arguments: HoldOperation| match arguments {
@@ -55,7 +56,7 @@ impl Ledger {
                 HoldOperation::Confirm { quantity, reacquire, reference }
             }
             HoldOperation::Return { quantity, options } => {
-                let has_receipts = !record.compacted || self.has_v7_rules();
+                let has_receipts = !record.compacted || self.follows(Rule::ReturnsAreKeptLikeSales);
                 let all = if has_receipts { returnable_before(record, known, options) } else { 0 };
                 HoldOperation::Return { quantity: or_default(quantity, all), options }
             }
@@ -86,7 +87,9 @@ impl Ledger {
         let differs = adjust.only_free != was_only_free && item.record.layout.len() == 1;
         let was_protected = matches!(known.change, RecordedChange::Protected(_));
         let regions = &item.record.regions;
-        let only = regions.first().filter(|_| regions.len() == 1 && self.has_v4_rules());
+        let only = regions
+            .first()
+            .filter(|_| regions.len() == 1 && self.follows(Rule::ExplicitDefaultIsReplay));
         let explicit = |change| match (change, only) {
             (Change::Raise(units), Some(only)) => Change::RaiseIn { units, region: only.ordinal },
             (Change::Lower(units), Some(only)) => Change::LowerIn { units, region: only.ordinal },

@@ -8,7 +8,7 @@ use crate::context::LedgerContext;
 use crate::holds::bucket::Bucket;
 use crate::holds::item::{AdjustmentRecord, StoredItem};
 use crate::holds::record::{HoldRecord, OperationReceipt, RecordStatus};
-use crate::{Ledger, validate};
+use crate::{Ledger, Rule, validate};
 
 /// Returns the key within one pair of quotes; `None` unless there is exactly one pair around a key.
 pub fn unquoted(key: &str) -> Option<&str> {
@@ -62,7 +62,7 @@ impl Bucket {
 impl Ledger {
     /// Like [`respelled`], if the rules in force make both spellings one key.
     fn respelled(&self, key: &str) -> Option<String> {
-        if self.has_v4_rules() { respelled(key) } else { None }
+        if self.follows(Rule::QuotedKeyIsSameKey) { respelled(key) } else { None }
     }
 
     /// Finds the slot and sequence of a placement key in either spelling.
@@ -76,7 +76,7 @@ impl Ledger {
     ) -> Option<(u16, u64)> {
         let exact = bucket.find_key(hashes, buyer, key);
         let other = bucket.find_respelled(buyer, key, &self.context);
-        if other.is_none() || !self.has_v4_rules() {
+        if other.is_none() || !self.follows(Rule::QuotedKeyIsSameKey) {
             return exact;
         }
         // Older entries may have voided one spelling while the other made a hold.

@@ -17,7 +17,7 @@ use crate::holds::item::lookup::{bucket_ref, first_bucket};
 use crate::holds::item::{ItemKey, StoredItem};
 use crate::shop::seats::UnitChoice;
 use crate::validate::{Checked, refuse, require};
-use crate::{Answer, BucketId, BucketRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal};
+use crate::{Answer, BucketId, BucketRef, Ledger, NameRef, PlaceRef, Refusal, RegionOrdinal, Rule};
 
 /// The reason why an item keeps a cart from being local.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +38,7 @@ impl Distance {
             Distance::OpenWishes => "is in several lines, and not all name their `units`",
         };
         let or = if matches!(self, Distance::Spread) { ", or collapse the item" } else { "" };
-        let rule = if field == "from" && ledger.has_v10_rules() {
+        let rule = if field == "from" && ledger.follows(Rule::HomeRegionsAreLocal) {
             format!(
                 "cannot choose `{item}`, which {cause}. Name it with `item`, in a new order of its \
                  own{or}"
@@ -106,7 +106,7 @@ impl LocalItems<'_> {
     /// the default one, and the check of the line refuses it.
     fn takes_line(&self, item: &StoredItem, region: Option<&str>) -> bool {
         let region = item.region(region).map(|it| it.ordinal).unwrap_or_default();
-        let allows_regions = self.has_no_steps || self.ledger.has_v10_rules();
+        let allows_regions = self.has_no_steps || self.ledger.follows(Rule::HomeRegionsAreLocal);
         item.is_collapsed() || (allows_regions && self.ledger.sells_at_home(item, region))
     }
 
@@ -161,10 +161,10 @@ impl Ledger {
         }
         let mut buckets = item.record.layout.iter().filter(|bucket| bucket.region == region);
         let (Some(only), None) = (buckets.next(), buckets.next()) else { return false };
-        if self.has_v10_rules() {
+        if self.follows(Rule::HomeRegionsAreLocal) {
             return item.record.home.is_some() && only.shard == self.context.shard;
         }
-        self.has_v9_rules() && only.bucket == BucketId(0)
+        self.follows(Rule::FirstBucketsRegionIsLocal) && only.bucket == BucketId(0)
     }
 
     /// Returns whether this replica would take an expanded order by one command.
@@ -186,7 +186,7 @@ impl Ledger {
         // own seats, and one command would then be refused as another request with that key.
         let may_be_seated = !matches!(order.cart.options.choice, Some(UnitChoice::Named(_)))
             && order.contested_items().contains(&order.cart.name);
-        self.has_v7_rules()
+        self.follows(Rule::LocalOrderIsOneCommand)
             && !may_be_seated
             && (!order.cart.options.paid || order.cart.borrowed().order().is_some())
             && (1..=LINES_MAX).contains(&order.lines.len())

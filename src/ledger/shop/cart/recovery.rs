@@ -10,7 +10,7 @@ use crate::collect::CollectTree;
 use crate::shop::paid::cart_id;
 use crate::{
     Answer, Batch, BucketId, Command, Confirm, Gathered, HoldId, HoldState, HoldView, Ledger,
-    LogIndex, MoveLine, Precheck, RecordAddress, Release,
+    LogIndex, MoveLine, Precheck, RecordAddress, Release, Rule,
 };
 
 /// The key and the note of the operations that a recovery performs.
@@ -85,7 +85,10 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ca
     let are_held = lines.iter().all(|line| line.state == HoldState::Held);
     if are_held && is_gathered && is_complete {
         return None;
-    } else if are_held && own.head_at(at).is_some() && own.has_v8_rules() {
+    } else if are_held
+        && own.head_at(at).is_some()
+        && own.follows(Rule::RecoveryExpiresIncompleteOrder)
+    {
         return Some(CartEnding::Expiry);
     }
     let is_sold = |hold: &HoldView| matches!(hold.state, HoldState::Sold | HoldState::Returned);

@@ -9,7 +9,7 @@ use super::{CartPart, CartProgress, LineKeys, LineSite};
 use crate::holds::hold::transitions::Transition;
 use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::{HoldRecord, RecordStatus};
-use crate::{Answer, Ledger, RecordAddress};
+use crate::{Answer, Ledger, RecordAddress, Rule};
 
 /// The most lines that one entry settles, at a few microseconds each. Part of the log format.
 pub(super) const SETTLED_LINES_MAX: usize = 4_096;
@@ -37,7 +37,8 @@ impl Ledger {
         note: Option<&str>,
     ) -> Option<Answer> {
         let (at, now) = (confirm.at, self.now().0);
-        let is_next = self.has_v7_rules() && self.context.carts.newly_owing.is_empty();
+        let is_next =
+            self.follows(Rule::LinesFollowInSameEntry) && self.context.carts.newly_owing.is_empty();
         (is_next && confirm.parts.is_none() && self.context.takes_shortcuts()).then_some(())?;
         // The second write would drop the receipts of a nearly full record.
         let mut lines = self.open_lines(at, |cart| {
@@ -73,7 +74,8 @@ impl Ledger {
     /// Settles the holds that have begun to owe. Returns whether there were any.
     #[inline]
     pub(crate) fn settle_carts(&mut self) -> bool {
-        if self.context.carts.newly_owing.is_empty() || !self.has_v7_rules() {
+        if self.context.carts.newly_owing.is_empty() || !self.follows(Rule::LinesFollowInSameEntry)
+        {
             return false;
         }
         while let Some(at) = self.context.carts.newly_owing.pop_front() {

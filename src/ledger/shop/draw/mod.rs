@@ -19,7 +19,7 @@ use crate::holds::item::{ItemKey, StoredItem};
 use crate::holds::record::RecordStatus;
 use crate::holds::slot::HoldSlot;
 use crate::validate::{Checked, infeasible, require};
-use crate::{Definition, ItemRef, Ledger, Mode, NameRef, Obstacle, ShardId, UnixMs};
+use crate::{Definition, ItemRef, Ledger, Mode, NameRef, Obstacle, Rule, ShardId, UnixMs};
 
 /// The longest source and the longest value, in bytes.
 pub const DRAW_TEXT_BYTES_MAX: usize = 256;
@@ -226,10 +226,11 @@ impl Ledger {
         let rule = "must be in the future when a draw is added";
         require(is_ahead(definition.opens_at), "sale.opens_at", rule)?;
         let Some((key, StoredItem { record, .. })) = existing else { return Ok(()) };
-        let is_unused = self.buckets_of(key).all(|bucket| match self.has_v6_rules() {
-            true => bucket.earlier_use() != ItemUse::Holds,
-            false => bucket.is_forgotten() && bucket.stock.sold() == 0,
-        });
+        let is_unused =
+            self.buckets_of(key).all(|bucket| match self.follows(Rule::DrawNeedsUnusedItem) {
+                true => bucket.earlier_use() != ItemUse::Holds,
+                false => bucket.is_forgotten() && bucket.stock.sold() == 0,
+            });
         require(is_unused, "draw", "cannot be added to an item that has had holds")?;
         // The home shard does not know the holds of the other shards.
         let is_known = record.layout.len() <= 1 || is_ahead(record.definition.terms.opens_at);

@@ -11,7 +11,7 @@ use crate::holds::item::ItemKey;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::LinePart;
 use crate::shop::shelf::shipments::Shipped;
-use crate::{ARCHIVED_RECORDS_MAX, RecordAddress, UnixMs};
+use crate::{ARCHIVED_RECORDS_MAX, RecordAddress, Rule, UnixMs};
 
 /// The size of the largest row, in bytes. A recall carries it through the log.
 pub(super) const ROW_BYTES_MAX: usize = 128 << 10;
@@ -65,7 +65,8 @@ impl Ledger {
             && !head.names_substitute()
             && !head.has_returned_units();
         let was_here = |LinePart { cart, .. }| {
-            !self.has_v9_rules() || self.buckets.contains_key(&cart.address().0)
+            !self.follows(Rule::DistantBundleIsFiledAlone)
+                || self.buckets.contains_key(&cart.address().0)
         };
         let is_orphan = head.parts.get().is_some_and(was_here) && head.has_bundle_parts();
         !is_abandoned && !is_orphan && row.iter().any(is_kept)
@@ -74,7 +75,9 @@ impl Ledger {
     /// Returns whether a bundle has a row of its own, so that its absent parts may be filed.
     pub(crate) fn is_filed_alone(&self, bundle: &HoldRecord<'_>) -> bool {
         let is_distant = |LinePart { cart, .. }| !self.buckets.contains_key(&cart.address().0);
-        self.has_v9_rules() && self.has_history() && bundle.parts.get().is_some_and(is_distant)
+        self.follows(Rule::DistantBundleIsFiledAlone)
+            && self.has_history()
+            && bundle.parts.get().is_some_and(is_distant)
     }
 
     pub(crate) fn fits_row(row: &[HoldRef<'_>]) -> bool {

@@ -16,7 +16,7 @@ use crate::holds::record::{HoldRecord, RecordStatus, RuleSet};
 use crate::shop::cart::{ReturnTotals, UNPLACED_LINE_KEY};
 use crate::shop::shelf::shipments::{CameBack, NeverShips, Shipped, Unsent};
 use crate::validate::{Checked, refuse};
-use crate::{Command, HoldId, HoldRules, HoldView, Ledger, Refusal};
+use crate::{Command, HoldId, HoldRules, HoldView, Ledger, Refusal, Rule};
 
 /// The facts of other shards that a command brings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,7 +109,7 @@ impl OrderRef<'_> {
     /// Returns whether the order is paid, and its commands must carry some of its lines.
     pub(crate) fn has_distant_lines(self, ledger: &Ledger) -> bool {
         let record = &self.head.record;
-        ledger.has_v9_rules()
+        ledger.follows(Rule::DistantLinesActAtOnce)
             && record.confirmed > 0
             && record.parts.get().is_some_and(|cart| !ledger.has_all_lines(&cart))
     }

@@ -15,7 +15,7 @@ use crate::holds::record::parts::{PartTag, RecordPart};
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::{BundleLine, LinePart, LineSet, check_size, line_number};
 use crate::shop::shelf::shipments::Shipped;
-use crate::{BucketRef, Command, HoldId, HoldView, Ledger, LineNote, NoteLines};
+use crate::{BucketRef, Command, HoldId, HoldView, Ledger, LineNote, NoteLines, Rule};
 
 /// The record part of an order that has lost unshipped lines.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +72,7 @@ impl Ledger {
     /// Returns whether orders may wait for the notes of the next entries.
     #[doc(hidden)]
     pub fn is_erasing_unshipped(&self) -> bool {
-        if !self.has_v9_rules() {
+        if !self.follows(Rule::ErasedLineTellsOrder) {
             return false;
         }
         // The timers of deleted items come first.

@@ -24,7 +24,7 @@ use crate::shop::cart::line_check::BucketCredit;
 use crate::shop::cart::{BundleLine, LinePart, ReturnTotals};
 use crate::validate::{Checked, invalid, refuse, require};
 use crate::{
-    Answer, BucketRef, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, Refusal, ReturnedUnits,
+    Answer, BucketRef, HoldId, Ledger, NameRef, PlacePlan, PlaceRef, Refusal, ReturnedUnits, Rule,
 };
 
 const OF_AN_ORDER: &str = "must be the `id` of an order, not of a line, a cart or a single hold. \
@@ -164,7 +164,7 @@ impl Ledger {
         let record = &old.record;
         let now = self.now().0;
         let Some(edited) = old.order() else { return invalid("replaces", OF_AN_ORDER) };
-        if order.buyer != record.buyer && !self.has_v8_rules() {
+        if order.buyer != record.buyer && !self.follows(Rule::EditMayChangeBuyer) {
             return invalid("buyer", "must be that of the order in `replaces`");
         }
         if record.is_gathering(now) {

@@ -13,7 +13,7 @@
 use crate::shop::cart::WholeLine;
 use crate::shop::cart::line_check::BucketCredit;
 use crate::validate::{Checked, invalid, refuse, require};
-use crate::{Answer, BucketRef, Ledger, NameRef, PlacePlan, Refusal};
+use crate::{Answer, BucketRef, Ledger, NameRef, PlacePlan, Refusal, Rule};
 
 /// The most items of one `from`.
 pub const LOCATIONS_MAX: usize = 8;
@@ -76,7 +76,7 @@ impl Ledger {
             let bucket = stored.bucket_of_line(key, line.region.as_deref());
             let credit = order.credit_in(bucket);
             let needs_missing_units = |credit: &BucketCredit| {
-                self.has_v8_rules()
+                self.follows(Rule::ShortItemIsChosenLast)
                     && self.is_short(bucket)
                     && plan(name, bucket, Some(&without_units(credit))).is_err()
             };
@@ -144,7 +144,8 @@ impl Ledger {
             unused.min(bucket.stock.lendable(bucket.due(now)))
         });
         let needed = quantity.saturating_add(order.units_of(at));
-        self.has_v10_rules() && within_reach.fold(0, u64::saturating_add) >= needed
+        self.follows(Rule::ChoiceCountsBorrowableUnits)
+            && within_reach.fold(0, u64::saturating_add) >= needed
     }
 
     fn is_short(&self, key: BucketRef) -> bool {

@@ -11,7 +11,7 @@ use crate::holds::record::HoldRecord;
 use crate::holds::record::parts::{OwnedParts, PartTag, RecordPart};
 use crate::shop::cart::{CartPart, LinePart};
 use crate::validate::{Checked, require};
-use crate::{Answer, HoldState, HoldView, Ledger, PlaceRef, RecordAddress, UnixMs};
+use crate::{Answer, HoldState, HoldView, Ledger, PlaceRef, RecordAddress, Rule, UnixMs};
 
 /// The longest time for a payment, in ms: 60 days, the longest usual term of an invoice.
 pub const PAYMENT_MS_MAX: u64 = 60 * 86_400_000;
@@ -103,7 +103,8 @@ impl Ledger {
         let mut head = self.head_at(at)?;
         let allowed_ms = head.item.settings().hold_for_payment_ms?;
         head.record.parts = parts.borrowed();
-        let applies = self.has_v9_rules() || OrderRef { head: &head }.is_local(self);
+        let applies = self.follows(Rule::DistantOrderHoldsForPayment)
+            || OrderRef { head: &head }.is_local(self);
         applies.then_some(allowed_ms)
     }
 

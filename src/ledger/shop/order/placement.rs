@@ -12,7 +12,7 @@ use crate::holds::record::RecordStatus;
 use crate::shop::cart::{CartPart, CartRole, LINES_MAX};
 use crate::shop::order::typed::OrderRef;
 use crate::validate::{Checked, check_retry, refuse, require};
-use crate::{Ledger, NameRef, OrderBook, PlacePlan, PlaceRef, Refusal};
+use crate::{Ledger, NameRef, OrderBook, PlacePlan, PlaceRef, Refusal, Rule};
 
 /// The limits of a cart or an order, with the messages of their refusals.
 #[derive(Debug)]
@@ -166,7 +166,7 @@ impl Ledger {
 
         let is_undecided =
             matches!(head.record.status_at(now), RecordStatus::Held | RecordStatus::Expired);
-        if is_undecided && self.has_v8_rules() {
+        if is_undecided && self.follows(Rule::ExpiredOrderCanBeRenewed) {
             return self.plan_repeat(place, order, same_request);
         }
         same_request?;

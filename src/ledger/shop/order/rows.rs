@@ -27,7 +27,7 @@ use crate::holds::hold::transitions::HoldRef;
 use crate::shop::cart::{LinePart, LineRef};
 use crate::{
     ARCHIVED_RECORDS_MAX, Archive, BucketId, BucketRef, HoldId, ItemRef, Ledger, RecordAddress,
-    ShardId, UnixMs,
+    Rule, ShardId, UnixMs,
 };
 
 /// The buckets, slots and records that one step of a search reads, to keep the read lock short.
@@ -183,7 +183,7 @@ impl Ledger {
     /// Takes one step of the search for due rows. Returns the command that takes those found, and
     /// the position of the next step.
     pub fn due_sales(&self, cursor: ArchiveCursor) -> (Option<Archive>, Option<ArchiveCursor>) {
-        if !self.has_v8_rules() {
+        if !self.follows(Rule::OrdersLeaveWithTheirLines) {
             return (None, None);
         }
         let ArchiveCursor(from) = cursor;

@@ -9,7 +9,7 @@ use crate::holds::item::StoredItem;
 use crate::holds::record::HoldRecord;
 use crate::holds::record::summary::RecordSummary;
 use crate::shop::cart::{BundleLine, CartPart, LinePart, LineRef, line_key};
-use crate::{BucketRef, HoldId, Ledger, RecordAddress, UnixMs};
+use crate::{BucketRef, HoldId, Ledger, RecordAddress, Rule, UnixMs};
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum HoldKind<'a> {
@@ -185,10 +185,10 @@ impl OrderRef<'_> {
     /// Returns whether one command changes or returns all lines. Under schema version 8, a spread
     /// item prevents that unless the order was changed before.
     pub(crate) fn acts_at_once(self, ledger: &Ledger) -> bool {
-        if ledger.has_v9_rules() {
+        if ledger.follows(Rule::DistantLinesActAtOnce) {
             return ledger.keeps_tenants_whole();
         }
-        ledger.has_v8_rules()
+        ledger.follows(Rule::LocalOrderActsAtOnce)
             && (self.head.record.parts.has::<OrderChanges>() || self.is_local(ledger))
     }
 

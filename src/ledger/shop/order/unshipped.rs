@@ -18,7 +18,9 @@ use crate::holds::record::parts::OwnedParts;
 use crate::holds::record::summary::RecordSummary;
 use crate::holds::record::{HoldRecord, RecordStatus};
 use crate::shop::cart::{CartPart, LinePart, LineSet, LineSite};
-use crate::{BucketRef, Command, HoldState, HoldView, Ledger, LineNote, NoteLines, RecordAddress};
+use crate::{
+    BucketRef, Command, HoldState, HoldView, Ledger, LineNote, NoteLines, RecordAddress, Rule,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct ShippingIndex {
@@ -112,7 +114,10 @@ impl OrderRef<'_> {
                 lines.done.insert(number);
             }
         }
-        if !lines.done.is_empty() && ledger.has_v9_rules() && ledger.keeps_tenants_whole() {
+        if !lines.done.is_empty()
+            && ledger.follows(Rule::UnshippableDistantLineIsDone)
+            && ledger.keeps_tenants_whole()
+        {
             parts.set(&lines);
         }
     }

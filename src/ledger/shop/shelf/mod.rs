@@ -37,7 +37,7 @@ use crate::holds::item::ItemKey;
 use crate::holds::item::lookup::first_bucket;
 use crate::holds::item::total::TotalDelta;
 use crate::validate::{Checked, infeasible, require};
-use crate::{BucketId, Ledger, Obstacle, QUANTITY_MAX};
+use crate::{BucketId, Ledger, Obstacle, QUANTITY_MAX, Rule};
 
 /// The most units that count as lost. Any total can be added to it.
 const LOST_MAX: u64 = u64::MAX - QUANTITY_MAX;
@@ -251,7 +251,7 @@ impl Ledger {
         let bucket = self.tracked(item)?;
         let mut figures = bucket.shelf_figures(bucket.live(self.context.now.0))?;
         figures.shipped = figures.shipped.saturating_add(bucket.stock.units_elsewhere());
-        if !self.has_v10_rules() {
+        if !self.follows(Rule::ShelfCountsDormantBuckets) {
             return Some(figures);
         }
         let unshipped = self.dormant_buckets_of(item).map(Bucket::units_not_shipped);
@@ -262,7 +262,7 @@ impl Ledger {
     /// Due holds count as held here, so the change needs no sweep.
     pub(crate) fn set_shelf(&mut self, change: ShelfChange) {
         let ShelfChange { item, wanted, allowance } = change;
-        let counts_losses = self.has_v7_rules();
+        let counts_losses = self.follows(Rule::CountRecordsLosses);
         let Some(bucket) = self.buckets.get_mut(&first_bucket(item)) else { return };
         let old_total = bucket.stock.units();
         let promised = bucket.stock.held().saturating_add(bucket.stock.sold());

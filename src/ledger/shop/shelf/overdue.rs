@@ -6,7 +6,7 @@
 use crate::holds::bucket::{Bucket, HOUR_MS};
 use crate::holds::hold::transitions::HoldRef;
 use crate::shop::cart::LinePart;
-use crate::{BucketId, BucketRef, HoldId, ItemName, Ledger, RecordAddress, UnixMs};
+use crate::{BucketId, BucketRef, HoldId, ItemName, Ledger, RecordAddress, Rule, UnixMs};
 
 /// The longest notice, in ms: two weeks outlast a holiday.
 const NOTICE_MS_MAX: u64 = 14 * 24 * HOUR_MS;
@@ -108,7 +108,7 @@ impl Ledger {
     /// Returns whether a cart or order leaves memory only together with its lines, and is still
     /// kept at the time `at`.
     fn cart_keeps_its_lines(&self, cart: &HoldId, tenant: &str, at: UnixMs) -> bool {
-        if !self.has_v8_rules() || !self.keeps_tenants_whole() {
+        if !self.follows(Rule::OrdersLeaveWithTheirLines) || !self.keeps_tenants_whole() {
             return false;
         }
         let Ok(own_hold) = self.hold(cart, tenant) else { return false };

@@ -9,7 +9,7 @@ use crate::holds::item::StoredItem;
 use crate::planted::{Fault, planted};
 use crate::shop::seats::UnitShare;
 use crate::validate::{Checked, require};
-use crate::{Answer, BucketId, Ledger, RecordAddress};
+use crate::{Answer, BucketId, Ledger, RecordAddress, Rule};
 
 impl Bucket {
     /// Returns whether this bucket has write-offs that it must still report to the home shard.
@@ -24,7 +24,7 @@ impl Ledger {
     pub(crate) fn check_write_off(&self, item: &StoredItem) -> Checked<()> {
         let has_all_stock_here = item.record.home.is_some() && item.record.layout.len() == 1;
         let rule = "must be true on an item of several buckets: return, then adjust by `delta`";
-        require(has_all_stock_here || self.has_v9_rules(), "restock", rule)
+        require(has_all_stock_here || self.follows(Rule::SpreadItemMayWriteOff), "restock", rule)
     }
 
     /// Runs `give_back`, which returns sold units of the record at `at`, and takes those units off

@@ -1,5 +1,6 @@
 //! The rules of schema version 6, and the switch to them.
 
+use holdfast_ledger::Rule;
 use holdfast_ledger::compat::ledger::{Answer, Command, Extend, Refusal, SchemaVersion, UnixMs};
 use holdfast_ledger::compat::{EntryBuilder, packed};
 use holdfast_ledger::format::payload::Payload;
@@ -19,15 +20,15 @@ fn shard_keeps_the_rules_of_version_6_from_its_first_such_entry() {
     let mut log = Log::new(5);
     log.one(define("x", 10, limited(None)));
     restart(&mut log);
-    assert!(!log.ledger.has_v6_rules());
+    assert!(!log.ledger.follows(Rule::LastChangeIsStored));
     log.schema = SchemaVersion(6);
     log.append([]);
-    assert!(log.ledger.has_v6_rules());
+    assert!(log.ledger.follows(Rule::LastChangeIsStored));
     // A new leader that lags on shard 0 writes the older form.
     log.schema = SchemaVersion(5);
     log.hold(place("x", "k", 1));
     restart(&mut log);
-    assert!(log.ledger.has_v6_rules());
+    assert!(log.ledger.follows(Rule::LastChangeIsStored));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The rule `tenant`, and the states that a regroup could get wrong.
 
 use super::*;
+use crate::Rule;
 use crate::shop::cart::{CartDriver, CartOrder, CartSurvey, is_lost_line};
 use crate::shop::draw::DrawRules;
 use crate::shop::link::{LinkCounter, StockId};
@@ -181,7 +182,12 @@ fn added_shard_knows_the_ids_from_after_an_earlier_restore() {
     shop.grant(&name, Command::Define(creation(&name)));
     let (held, shop) = (shop.hold(&name, Command::Place(one_of(&name))), shop.regrouped());
     assert!(shop.home(&name).hold_view(&held.id, &name.tenant).is_some());
-    assert!(shop.0.iter().all(|it| it.has_v8_rules() && it.has_v4_rules()));
+    assert!(
+        shop.0
+            .iter()
+            .all(|it| it.follows(Rule::SalesAreRetainedAlone)
+                && it.follows(Rule::EntryCarriesBudget))
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use holdfast_client::collect::CollectTree;
 use holdfast_ledger::{
     Answer, Batch, Command, CopyAnswered, Delete, Destination, Duty, Found, Homes, ItemCursor,
     ItemName, ItemRef, ItemSummary, Ledger, LogIndex, Mode, OrderBook, Precheck, Query, Refusal,
-    SetMode, SetOrderBook, ShardId,
+    Rule, SetMode, SetOrderBook, ShardId,
 };
 
 use super::ItemWarning;
@@ -74,7 +74,7 @@ pub(super) fn pause_order_books(ledgers: &mut [Ledger], tenants: &BTreeSet<Strin
 /// that shard are older than orders.
 pub(super) fn open_book(ledgers: &mut [Ledger], tenant: &str) -> Option<ShardId> {
     let home = Homes::among(ledgers).of(OrderBook::of(tenant));
-    ledgers.get(usize::from(home.0)).filter(|it| it.has_v7_rules())?;
+    ledgers.get(usize::from(home.0)).filter(|it| it.follows(Rule::TenantHasOrderBook))?;
     apply_command(ledgers, home, Command::SetOrderBook(SetOrderBook::open(tenant)));
     Some(home)
 }

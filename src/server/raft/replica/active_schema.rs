@@ -40,21 +40,6 @@ impl ActiveSchema {
     /// Returns whether the next entry changes the ledger's rules. A refusal from memory would
     /// then follow outdated rules.
     pub(crate) fn is_ahead_of(&self, ledger: &Ledger) -> bool {
-        let switch = if ledger.has_v10_rules() {
-            return false;
-        } else if ledger.has_v9_rules() {
-            SchemaVersion::TENTH
-        } else if ledger.has_v8_rules() {
-            SchemaVersion::NINTH
-        } else if ledger.has_v7_rules() {
-            SchemaVersion::EIGHTH
-        } else if ledger.has_v6_rules() {
-            SchemaVersion::SEVENTH
-        } else if ledger.has_v4_rules() {
-            SchemaVersion::SIXTH
-        } else {
-            SchemaVersion::BUDGET_IN_ENTRY
-        };
-        self.version() >= switch
+        ledger.next_rules_version().is_some_and(|next| self.version() >= next)
     }
 }

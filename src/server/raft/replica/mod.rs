@@ -24,8 +24,8 @@ use std::time::Duration;
 use holdfast_ledger::format::payload::Unpacked;
 use holdfast_ledger::planted::{Fault, planted};
 use holdfast_ledger::{
-    Answer, Command, Commands, Ledger, LogIndex, SchemaRange, SchemaVersion, Settings, ShardId,
-    Turn, UnixMs,
+    Answer, Command, Commands, Ledger, LogIndex, Rule, SchemaRange, SchemaVersion, Settings,
+    ShardId, Turn, UnixMs,
 };
 use openraft::type_config::alias::StoredMembershipOf;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -229,7 +229,7 @@ impl Replica {
         state.is_behind()
             || self.schema.is_ahead_of(&state.ledger)
             || (answer.shows_waiting_order()
-                && state.ledger.has_v8_rules()
+                && state.ledger.follows(Rule::ExpiredOrderCanBeRenewed)
                 && state.time().is_none_or(is_old))
     }
 

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{
     BucketId, CountMismatch, Extend, HoldListing, HoldView, ItemNumber, KeyScope, KeyUse, Ledger,
-    NameRef, Recount, ScopeRef, ShardId,
+    NameRef, Recount, Rule, ScopeRef, ShardId,
 };
 
 use super::pace::ReadPace;
@@ -53,7 +53,7 @@ impl Gateway {
 
     /// Returns whether an item's ledger takes `"k"` and `k` for one key.
     pub(crate) fn matches_both_spellings(&self, name: NameRef<'_>) -> bool {
-        self.read_local(self.home_of(name), Ledger::has_v4_rules) == Some(true)
+        self.read_local(self.home_of(name), |it| it.follows(Rule::QuotedKeyIsSameKey)) == Some(true)
     }
 
     /// Returns whether this node's replicas have a record of a placing key.

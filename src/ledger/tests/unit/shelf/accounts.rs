@@ -1,6 +1,7 @@
 //! An accountant who reads only the events and the movements, and must arrive at the figures.
 
 use super::*;
+use crate::Rule;
 use crate::events::{
     EntryEvents, EventData, EventFilter, EventKind, EventKinds, MovementFinder, MovementKind,
     StockMovement,
@@ -44,7 +45,7 @@ impl ShelfAccounts {
             self.book(&notes);
         }
         assert_eq!(self.books.values().sum::<u64>(), figures.0.sold, "the sum of the books");
-        if !ledger.has_v7_rules() {
+        if !ledger.follows(Rule::CountRecordsLosses) {
             // Older movements lack their units, so the upgrade needs an opening balance.
             self.balance = ShelfBalance::of(figures);
         } else if !notes.is_empty() {

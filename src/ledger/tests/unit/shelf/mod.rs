@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use self::accounts::{ShelfAccounts, checked_audit};
 use super::*;
+use crate::Rule;
 use crate::events::MovementKind;
 
 const DAY_MS: u64 = 86_400_000;
@@ -130,7 +131,7 @@ impl Warehouse {
 
     /// Asserts that the oldest unclaimed movement reports this action of the warehouse.
     fn claim(&mut self, kind: MovementKind, units: i64) {
-        if self.ledger.has_v7_rules() {
+        if self.ledger.follows(Rule::CountRecordsLosses) {
             assert_eq!(self.accounts.unclaimed.first(), Some(&(kind, units)));
             self.accounts.unclaimed.remove(0);
         }

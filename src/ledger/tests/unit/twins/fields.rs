@@ -74,7 +74,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
         paused_items,
         window_events,
         sweeps_left,
-        has_v8_rules,
+        retains_sales_alone,
         // Counted since the load.
         pages: _,
         expired: _,
@@ -97,7 +97,7 @@ fn derived_of_shard(ledger: &Ledger) -> impl PartialEq + std::fmt::Debug {
     } = context;
     let carts =
         (references, names.order_books(), &carts.unfinished, Vec::from_iter(carts.owing.keys()));
-    let timers = (due, forget, window_events, sweeps_left, has_v8_rules);
+    let timers = (due, forget, window_events, sweeps_left, retains_sales_alone);
     let items = (Vec::from_iter(names.values()), items_with_duties, paused_items);
     (items, meta_digest_share, carts, timers, unsettled)
 }

@@ -1,6 +1,7 @@
 //! Random buyers and operators, who use every feature on three shards.
 
 use super::*;
+use crate::Rule;
 use crate::cluster::access::*;
 use crate::cluster::webhooks::{WebhookId, WebhookProgress};
 use crate::shop::cart::{CartDriver, CartOrder, CartSurvey};
@@ -259,8 +260,8 @@ impl Market {
     /// Places a hold, a run of holds, or a void. Some go to a shard that does not own them.
     fn place(&mut self, goods: Goods, item: &ItemView) {
         let mut place = self.wish(goods);
-        place.options.paid =
-            item.mode == Mode::Paused && self.ledger(item.home_shard()).has_v7_rules();
+        place.options.paid = item.mode == Mode::Paused
+            && self.ledger(item.home_shard()).follows(Rule::TenantHasOrderBook);
         let owner = item.owner(place.region.as_deref(), place.buyer.as_deref(), &place.key);
         let shard = owner.filter(|_| !self.chance(12)).map_or(self.any_shard(), |it| it.shard);
         let commands = match self.below(8) {

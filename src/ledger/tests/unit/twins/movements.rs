@@ -1,6 +1,7 @@
 //! Checks that the movements of each entry add up to the change of its buckets.
 
 use super::*;
+use crate::Rule;
 use crate::events::{MovementFinder, MovementKind};
 use crate::holds::bucket::Bucket;
 
@@ -19,7 +20,9 @@ pub(super) fn sums_of(ledger: &Ledger) -> BucketSums {
 /// Asserts that the notes of the last entry lead from `before` to the ledger's state.
 pub(super) fn assert_explained(before: &BucketSums, notes: &[u8], ledger: &Ledger) {
     use MovementKind::*;
-    for (key, after) in sums_of(ledger).into_iter().filter(|_| ledger.has_v7_rules()) {
+    for (key, after) in
+        sums_of(ledger).into_iter().filter(|_| ledger.follows(Rule::MovementsHaveCauses))
+    {
         let Some(item) = ledger.live_item((key.home, key.item)) else { continue };
         // The history corrupts a bucket between two entries.
         if item.record.invariant_broken {

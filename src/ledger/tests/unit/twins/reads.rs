@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use super::history::{BUYERS, operation_key};
 use super::*;
+use crate::Rule;
 use crate::holds::recent_sales::SalesRate;
 use crate::shop::draw::DrawRef;
 use crate::shop::seats::UnitWish;
@@ -69,7 +70,13 @@ impl Twins {
         self.compare_query(Query::Duties { after: None, limit: 100 });
         self.agree("position", |it| (it.now(), it.applied(), it.digest(), it.cluster_key()));
         self.agree("versions", |it| {
-            (it.schema(), it.has_v4_rules(), it.has_v6_rules(), it.has_v7_rules(), it.roster())
+            (
+                it.schema(),
+                it.follows(Rule::EntryCarriesBudget),
+                it.follows(Rule::LastChangeIsStored),
+                it.follows(Rule::MovementsHaveCauses),
+                it.roster(),
+            )
         });
         self.agree("limits", |it| (it.capacity(), it.sales_older_than(0, it.now())));
         self.agree("effects of a shorter retention", |it| {
@@ -78,14 +85,21 @@ impl Twins {
         });
         self.agree("sales due soon", |it| it.unshipped_due_soon(Default::default(), it.now()));
         self.agree("links and leftovers", |it| (it.linked_items(), it.has_records_to_forget()));
-        self.agree("erasures", |it| (it.has_v9_rules(), it.is_erasing_unshipped()));
+        self.agree("the next rules", |it| it.next_rules_version());
+        self.agree("erasures", |it| {
+            (it.follows(Rule::ErasedLineTellsOrder), it.is_erasing_unshipped())
+        });
         self.agree("deficits", |it| (Vec::from_iter(it.deficits()), it.tracked_items()));
         self.agree("opening balance", |it| {
             let sales = it.sales_by_bucket().map(|(key, gone, kept)| (key, gone, kept.count()));
             (it.rules_version(), Vec::from_iter(sales))
         });
         self.agree("rows", |it| {
-            (it.has_v8_rules(), it.retained_records(), it.due_sales(Default::default()))
+            (
+                it.follows(Rule::SalesAreRetainedAlone),
+                it.retained_records(),
+                it.due_sales(Default::default()),
+            )
         });
         self.agree("history", |it| (it.history().version(), it.history().figures()));
         self.agree("grace period", |it| it.grace_warning(it.keeps_tenants_whole()));
@@ -240,7 +254,9 @@ impl Twins {
             self.agree(name, |it| (it.referral_of(place.key_scope()), it.bucket_for(*place)));
         }
         let dry = Refusal::InsufficientStock { available: 0 };
-        self.agree(name, |it| (it.has_v10_rules(), it.lack_of_placement(places[0], &dry)));
+        self.agree(name, |it| {
+            (it.follows(Rule::HomeRegionsAreLocal), it.lack_of_placement(places[0], &dry))
+        });
         let line = places[0].owned();
         self.agree(name, |it| (it.site_of(&line), format!("{:?}", it.attainable(places[0], None))));
     }

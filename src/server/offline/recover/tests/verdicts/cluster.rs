@@ -8,7 +8,7 @@ use futures_util::future::{BoxFuture, poll_fn};
 use holdfast_ledger::shop::order::ArchiveCursor;
 use holdfast_ledger::{
     Answer, Command, CommitPoint, DutyCursor, Homes, KeyScope, LeaderId, Ledger, LimitChange,
-    LogIndex, NodeId, Precheck, Refusal, RestoredShard, SchemaVersion, SendStock, SetLimits,
+    LogIndex, NodeId, Precheck, Refusal, RestoredShard, Rule, SchemaVersion, SendStock, SetLimits,
     ShardId, UnixMs,
 };
 
@@ -100,7 +100,8 @@ impl ModelCluster {
     pub(super) fn archive(&self) -> BoxFuture<'static, ()> {
         let mut commands = Vec::new();
         for (shard, ledger) in (0..).map(ShardId).zip(&*self.ledgers()) {
-            let mut cursor = ledger.has_v8_rules().then(ArchiveCursor::default);
+            let mut cursor =
+                ledger.follows(Rule::OrdersLeaveWithTheirLines).then(ArchiveCursor::default);
             while let Some(from) = cursor {
                 let (due, next) = ledger.due_sales(from);
                 commands.extend(due.map(|it| (Some(shard), Command::Archive(it))));
