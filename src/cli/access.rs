@@ -93,7 +93,8 @@ struct ActionView {
 
 impl AccessVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         let (mode, done) = match self {
             AccessVerb::Status | AccessVerb::Require { dry_run: true } => {
                 let client = members::serving_only(&global).await.client()?;
@@ -136,7 +137,8 @@ fn show_status(console: Console, body: &Value) -> Result<(), CliError> {
         return Ok(());
     }
     let status: AccessView = decode(body)?;
-    let (nodes, callers) = (status.nodes, status.anonymous_callers);
+    let nodes = status.nodes;
+    let callers = status.anonymous_callers;
     let is_open = status.mode == "open";
     console.line(if is_open { "open: calls need no token" } else { "tokens are required" });
     let mut rows = table(&["node", "mode", "revision", "current", "api_tls", "peer_tls"]);
@@ -174,7 +176,8 @@ fn show_status(console: Console, body: &Value) -> Result<(), CliError> {
         console.line(&super::output::commands::complete(heading));
         let mut rows = table(&["node", "address", "tenant", "user_agent", "calls", "last_at"]);
         for AnonymousView { node, address, tenant, user_agent, calls, last_at } in callers {
-            let (node, calls) = (node.to_string(), calls.to_string());
+            let node = node.to_string();
+            let calls = calls.to_string();
             rows.add_row([node, or_blank(address), tenant, user_agent, calls, last_at]);
         }
         console.table(rows);

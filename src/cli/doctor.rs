@@ -172,7 +172,8 @@ fn log_line(log: &LogFacts) -> String {
     }
     let LogFacts { frames, synced, spares, .. } = log;
     let segments = counted(log.segments, "segment");
-    let (each, all) = (size(log.segment_bytes), size(log.bytes));
+    let each = size(log.segment_bytes);
+    let all = size(log.bytes);
     format!(
         "log       {verdict}: {frames} frames, synced up to {synced}, {segments} of {each} and \
          {spares} spare ({all})"

@@ -83,7 +83,9 @@ fn cursor(text: &str) -> Result<String, &'static str> {
 
 impl EventsArgs {
     pub(super) async fn run(mut self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console, start) = (global.client()?, global.console(), self.after.clone());
+        let client = global.client()?;
+        let console = global.console();
+        let start = self.after.clone();
         let wait_ms = if self.follow { WAIT_MS.min(global.timeout_ms / 2) } else { 0 };
         if self.follow {
             members::keep_current(&global, &client);

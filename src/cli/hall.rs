@@ -134,8 +134,8 @@ impl ChartRow {
     }
 
     pub(super) fn units(&self) -> impl Iterator<Item = (String, SeatState)> {
-        let (ChartRow { section, name, .. }, dot) =
-            (self, if self.name.is_empty() { "" } else { "." });
+        let ChartRow { section, name, .. } = self;
+        let dot = if self.name.is_empty() { "" } else { "." };
         self.places
             .iter()
             .map(move |(place, state)| (format!("{section}.{name}{dot}{place}"), *state))

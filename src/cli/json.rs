@@ -46,7 +46,8 @@ pub(super) fn read_bounded(file: &Path, bytes_max: usize) -> Result<Vec<u8>, Cli
     } else {
         Box::new(std::fs::File::open(file).map_err(|e| CliError::file(file, e))?)
     };
-    let (mut source, mut bytes) = (source.take(bytes_max as u64 + 1), Vec::new());
+    let mut source = source.take(bytes_max as u64 + 1);
+    let mut bytes = Vec::new();
     source.read_to_end(&mut bytes).map_err(|e| CliError::file(file, e))?;
     Ok(bytes)
 }

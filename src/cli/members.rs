@@ -45,7 +45,9 @@ pub(super) fn keep_current(global: &GlobalArgs, client: &Client) {
 
 /// Passes the URLs of the members beyond `global.url` to `learn`, until the process ends.
 pub(super) fn watch(global: &GlobalArgs, learn: impl Fn(&[String]) + Send + 'static) {
-    let (global, named, urls) = (global.clone(), Vec::new(), Vec::new());
+    let global = global.clone();
+    let named = Vec::new();
+    let urls = Vec::new();
     let mut members = KnownMembers { global, cluster_id: None, named, urls };
     drop(runtime::spawn(async move {
         let mut has_warned = false;

@@ -82,7 +82,8 @@ impl RegroupArgs {
         if !self.again {
             refuse_second_recovery(&left.given_up, &to)?;
         }
-        let (bar, doubts) = (progress::bar(0, "moving the items"), left.doubts.len());
+        let bar = progress::bar(0, "moving the items");
+        let doubts = left.doubts.len();
         let recovery = regroup.move_items(&|done, all| {
             bar.set_length(all as u64);
             bar.set_position(done as u64);

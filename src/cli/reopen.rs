@@ -51,7 +51,8 @@ pub(super) struct ReopenArgs {
 
 impl ReopenArgs {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (global, console) = (&global, global.console());
+        let console = global.console();
+        let global = &global;
         let items = self.from.as_ref().map(|file| ResumeFile::read(file, global)).transpose()?;
         let client = global.client()?;
         // Only the leader answers this, so the node has loaded its data afterwards.
@@ -93,7 +94,8 @@ impl ReopenArgs {
             self.webhooks && global.tenant.as_deref().is_none_or(|own| it.tenant == own)
         });
         for hook in &hooks {
-            let (tenant, name) = (hook.tenant.as_str(), hook.name.as_str());
+            let tenant = hook.tenant.as_str();
+            let name = hook.name.as_str();
             // The restart erases this fact, so it is printed first.
             undelivered(hook).inspect(|loss| console.message(loss));
             match webhook::restart(global, tenant, name).await {
@@ -136,7 +138,8 @@ impl ReopenArgs {
 
 /// Resumes the order book of `--tenant`, or else all paused ones. A view lists only the first few.
 async fn resume_order_books(global: &GlobalArgs) -> Result<(), CliError> {
-    let (client, mut resumed) = (global.client()?, BTreeSet::new());
+    let client = global.client()?;
+    let mut resumed = BTreeSet::new();
     loop {
         let mut tenants = match &global.tenant {
             Some(own) => vec![own.clone()],

@@ -103,7 +103,8 @@ pub(super) async fn edit_answered(
     let attempts = async {
         for _ in 0..EDIT_TRIES {
             let live = client.get(path).await?.body;
-            let (body, revision) = (change(&live)?, revision_of(&live)?);
+            let body = change(&live)?;
+            let revision = revision_of(&live)?;
             match client.put_if_match(path, &body, revision, client.deadline()).await {
                 Err(CallError::Refused(problem)) if problem.slug == "revision-mismatch" => {}
                 result => return Ok(result?),
@@ -198,7 +199,8 @@ impl PageArgs {
         member: &str,
         page_max: u32,
     ) -> Result<Value, CallError> {
-        let (mut entries, mut cursor) = (Vec::<Value>::new(), self.cursor);
+        let mut entries = Vec::<Value>::new();
+        let mut cursor = self.cursor;
         loop {
             let limit = page_max.min(self.limit - entries.len() as u32);
             let page = PageArgs { limit, cursor }.read(client, path).await?;
@@ -232,7 +234,8 @@ pub(super) async fn create_trial_item(
         "max_extends": 1,
         "max_lifetime_ms": 2 * ttl_ms,
     });
-    let (path, key) = (item_path(item, ""), client.fresh_key());
+    let path = item_path(item, "");
+    let key = client.fresh_key();
     let made = client.send(Method::PUT, &path, Some(&body), Some(&key), client.deadline()).await?;
     let home_shard = decode::<Layout>(&made.body["layout"])?.home_shard.into();
     Ok(TrialItem { home_shard, leader: made.commit.as_deref().and_then(leader_of_commit) })

@@ -132,7 +132,8 @@ impl RestoreArgs {
         if !self.closed && !self.yes {
             prompt::confirm(console, "Are all nodes of the old cluster gone for good?")?;
         }
-        let (doubts, unfit) = (recovery.left().doubts.len(), recovery.sales().unfit.len());
+        let doubts = recovery.left().doubts.len();
+        let unfit = recovery.sales().unfit.len();
         let missing = recovery.missing_volumes().clone();
         outcome::write(&global, report, recovery, (&to, overrides), kind).await?;
         if let Some(warning) = warning {

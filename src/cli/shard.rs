@@ -47,7 +47,8 @@ pub(super) enum ShardVerb {
 
 impl ShardVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         let (path, body, dry_run) = match self {
             ShardVerb::List => {
                 let response = client.get("/admin/v1/shards").await?.body;

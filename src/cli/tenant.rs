@@ -113,7 +113,8 @@ impl LimitArgs {
 
 impl TenantVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         match self {
             TenantVerb::List => {
                 let response = client.get(TENANTS).await?.body;

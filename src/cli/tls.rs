@@ -75,7 +75,8 @@ impl TlsVerb {
                 (dir.join(CA_CERT), dir.join(CA_KEY), validity)
             }
             TlsVerb::Node { ca_dir, mut host, to, days, renew } => {
-                let (cert, key) = (to.join(NODE_CERT), to.join(NODE_KEY));
+                let cert = to.join(NODE_CERT);
+                let key = to.join(NODE_KEY);
                 if host.is_empty() {
                     let local = || LOCAL_HOSTS.map(str::to_owned).into();
                     host = authority::hosts_in(&to).unwrap_or_else(local);

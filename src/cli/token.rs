@@ -105,7 +105,8 @@ pub(super) async fn resume_all(global: &GlobalArgs) -> Result<(), CliError> {
     let tokens: Vec<TokenView> = decode(&client.get(TOKENS).await?.body["tokens"])?;
     for token in tokens.iter().filter(is_chosen) {
         if token.state == "suspended" {
-            let (id, name) = (token.id.as_str(), token.name.as_str());
+            let id = token.id.as_str();
+            let name = token.name.as_str();
             let path = format!("{TOKENS}/{}/resume", path_segment(id));
             let change = send(&client, Method::POST, &path, None).await?;
             report_change(global.console(), &change, &format!("token {id} {name:?} is active"))?;
@@ -133,7 +134,8 @@ impl NewToken {
                            Callers that name no tenant use the tenant `default`";
             return Err(CliError::Usage(message.to_owned()));
         }
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         let body = json!({
             "name": self.name,
             "scopes": self.scope,

@@ -56,7 +56,8 @@ pub(super) struct BlockArgs {
 
 impl UnitVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         match self {
             UnitVerb::List { item, units, state, map } => {
                 let mut chart = HallChart::read(&client, &item).await?;

@@ -113,7 +113,9 @@ impl WebhookVerb {
 
 impl WebhookArgs {
     async fn set(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (client, console, path) = (global.client()?, global.console(), path_of(&self.name));
+        let client = global.client()?;
+        let console = global.console();
+        let path = path_of(&self.name);
         let old = match self.receiver {
             Some(url) => WebhookView { url, ..WebhookView::default() },
             None => decode(&client.get(&path).await?.body)?,
@@ -153,7 +155,8 @@ pub(super) async fn restart(global: &GlobalArgs, tenant: &str, name: &str) -> Re
 }
 
 async fn list(global: &GlobalArgs) -> Result<(), CliError> {
-    let (console, response) = (global.console(), global.client()?.get(WEBHOOKS).await?.body);
+    let console = global.console();
+    let response = global.client()?.get(WEBHOOKS).await?.body;
     let webhooks: Vec<WebhookView> = decode(&response["webhooks"])?;
     let columns =
         ["name", "url", "item", "type", "secret_version", "state", "lag_ms", "last_status"];

@@ -40,7 +40,8 @@ pub(super) struct AuditVerb {
 
 impl AuditVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         match self.item.or(self.item_named) {
             Some(item) => show_item(&client, console, &item).await,
             None => show_all(&client, &global).await,
@@ -83,7 +84,8 @@ fn render(audit: &Value) -> Result<String, CliError> {
         members.retain(|name, value| !SHELF.contains(&name.as_str()) || *value != 0);
     }
     let mut text = members(&summary).to_string();
-    let (buckets, transfers) = (list_in(&audit["buckets"]), list_in(&audit["transfers"]));
+    let buckets = list_in(&audit["buckets"]);
+    let transfers = list_in(&audit["transfers"]);
     let regions = by_region(buckets)?;
     if regions.len() > 1 {
         let mut table = table(&["region", "buckets", "available", "held", "sold", "written off"]);
@@ -203,7 +205,8 @@ pub(super) fn violations(audit: &Value, total: u64) -> Vec<String> {
     if !is_conserved(audit) {
         faults.push("UNITS DO NOT ADD UP in the audit".into());
     }
-    let (held, sold) = (sum(audit, "held"), sum(audit, "sold"));
+    let held = sum(audit, "held");
+    let sold = sum(audit, "sold");
     if held + sold > total {
         faults.push(format!("OVERSOLD: {held} held and {sold} sold of {total}"));
     }

@@ -81,7 +81,8 @@ impl BackupNodes {
 
     /// Tries the node of a stream last from now on.
     pub(super) fn avoid(&mut self, stream: &FrameStream) {
-        let (node, urls) = (&stream.download.node, self.urls());
+        let node = &stream.download.node;
+        let urls = self.urls();
         self.avoided.retain(|it| it != node && urls.iter().any(|url| is_same_node(url, it)));
         self.avoided.push(node.clone());
     }
@@ -145,8 +146,10 @@ impl BackupNodes {
         let client = |url: &String| self.global.client_for(std::slice::from_ref(url)).ok();
         let clients: Vec<Client> = self.urls().iter().filter_map(client).collect();
         async move {
-            let (path, deadline) = (Route::NoteBackup.path(), now() + ATTEMPT_MIN / 2);
-            let (body, paced) = (&body, &paced);
+            let path = Route::NoteBackup.path();
+            let deadline = now() + ATTEMPT_MIN / 2;
+            let body = &body;
+            let paced = &paced;
             let tell = |client: Client| async move {
                 let send = |body| client.send(Method::POST, path, Some(body), None, deadline);
                 match send(paced).await {

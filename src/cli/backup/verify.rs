@@ -112,7 +112,8 @@ impl VerifyArgs {
             faults.extend(self.judge_age(&store.path, mark, started));
             let held: u64 = ledgers.iter().map(|ledger| ledger.figures().units_held).sum();
             let sold: u64 = ledgers.iter().map(|ledger| ledger.figures().units_sold).sum();
-            let (id, from) = (uuid_hex(&head.cluster_id), mark.from.map(|from| Timestamp(from.0)));
+            let id = uuid_hex(&head.cluster_id);
+            let from = mark.from.map(|from| Timestamp(from.0));
             text += &format!(", of cluster {id}\nA restore has {}", coverage(mark));
             text.extend(age_ms.map(|ms| format!(" ({} ago)", span(ms))));
             text += &format!(": {} held, {sold} sold", counted(held as usize, "unit"));
@@ -137,8 +138,10 @@ impl VerifyArgs {
     }
 
     fn judge_age(&self, path: &Path, mark: &BackupMark, started: UnixMs) -> Option<String> {
-        let (max_ms, path) = (self.max_age?, path.display());
-        let (limit, now_ms) = (span(max_ms), WallClock::system().now().0);
+        let max_ms = self.max_age?;
+        let path = path.display();
+        let limit = span(max_ms);
+        let now_ms = WallClock::system().now().0;
         match mark.from {
             None => Some(format!("{path}: the backup's age is unknown: no mark had every leader")),
             Some(from) if started.0.saturating_sub(from.0) > max_ms => Some(format!(

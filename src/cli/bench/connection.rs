@@ -154,7 +154,8 @@ fn read_head(bytes: &[u8]) -> Result<Option<ResponseHead>, ExchangeError> {
     let parsed = parser.parse_response_with_uninit_headers(&mut response, bytes, &mut headers);
     let httparse::Status::Complete(end) = parsed.or(Err(Unanswered))? else { return Ok(None) };
     let status = response.code.filter(|status| *status >= 100 && response.version == Some(1));
-    let (status, body) = (status.ok_or(Unanswered)?, end..end);
+    let status = status.ok_or(Unanswered)?;
+    let body = end..end;
     let mut head = ResponseHead { status, body, location: None, leader: None, close: false };
     let mut length = matches!(status, 204 | 304).then_some(0);
     for header in response.headers.iter() {

@@ -37,7 +37,8 @@ struct EventPoller {
 impl EventPoller {
     /// Returns the next page, and whether it was empty and the last.
     async fn next(&mut self, wait_ms: u64) -> Result<(String, bool), CliError> {
-        let (item, after) = (path_segment(&self.item), &self.cursor);
+        let item = path_segment(&self.item);
+        let after = &self.cursor;
         let path = format!("/v1/events?item={item}&after={after}&limit=10000&wait_ms={wait_ms}");
         let page = self.client.get_text(&path).await?;
         let count = |text: &str| memmem::find_iter(page.as_bytes(), text).count() as u64;
@@ -50,7 +51,8 @@ impl EventPoller {
 
     /// Reads until the load is over. Returns the arrival of each marked placement's event.
     async fn follow(&mut self, is_over: &Cell<bool>) -> Result<BTreeMap<usize, Instant>, CliError> {
-        let (mut arrivals, marker) = (BTreeMap::new(), format!("\"buyer\":\"{PROBE}"));
+        let mut arrivals = BTreeMap::new();
+        let marker = format!("\"buyer\":\"{PROBE}");
         loop {
             let was_over = is_over.get();
             let (page, is_end) = self.next(1_000).await?;
@@ -72,7 +74,8 @@ fn texts_after<'a>(page: &'a str, marker: &'a str) -> impl Iterator<Item = &'a s
 /// Makes marked placements while the load is measured. Returns the time of each response.
 async fn probe(bench: &Bench, client: &Client, item: &str) -> Result<Vec<Instant>, CliError> {
     sleep(bench.warm_up).await;
-    let (mut answered, until) = (Vec::new(), now() + bench.duration);
+    let mut answered = Vec::new();
+    let until = now() + bench.duration;
     while now() < until {
         hold_one(client, item, &format!("{PROBE}{}", answered.len())).await?;
         answered.push(now());
@@ -86,10 +89,13 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let mut testbed = Testbed::open(bench, global).await?;
     // Ids count from 1, so this is the node after the leader.
     let at = testbed.leader.unwrap_or(0) % testbed.urls.len();
-    let (client, item) = (global.client_for(&testbed.urls[at..=at])?, testbed.item.clone());
+    let client = global.client_for(&testbed.urls[at..=at])?;
+    let item = testbed.item.clone();
     let mut live = EventPoller { client, item, cursor: "now".into(), events: 0, placements: 0 };
     live.next(0).await?;
-    let (mut late, plan, is_over) = (live.clone(), testbed.plan(), Cell::new(false));
+    let mut late = live.clone();
+    let plan = testbed.plan();
+    let is_over = Cell::new(false);
     let leader = testbed.leader.map_or(0, |id| id - 1);
     let seller = global.client_for(&testbed.urls[leader..=leader])?;
     let requests = plan.requests.clone();
@@ -105,7 +111,8 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let catch_up = now() - begun;
     let holds = sale.tally.placed + answered.len() as u64;
     if live.placements.min(late.placements) < holds || arrivals.len() != answered.len() {
-        let (live, late) = (live.placements, late.placements);
+        let live = live.placements;
+        let late = late.placements;
         let message = format!("{holds} holds were placed; the readers saw {live} and {late}");
         return Err(CliError::Broken(message));
     }

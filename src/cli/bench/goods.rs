@@ -83,7 +83,8 @@ impl Goods {
 /// Returns the seat of operation `number`. Consecutive operations get seats that lie far apart.
 pub(super) fn seat_id(number: u64, seats: u64) -> String {
     let seat = number % seats * STRIDE % seats;
-    let (section, within) = (seat / SECTION_SEATS, seat % SECTION_SEATS);
+    let section = seat / SECTION_SEATS;
+    let within = seat % SECTION_SEATS;
     format!("{section}.{}.{}", within / ROW_SEATS, within % ROW_SEATS + 1)
 }
 

@@ -68,7 +68,8 @@ pub(super) fn growth_each(before: &[u64], after: &[u64], count: u64) -> Vec<f64>
 pub(super) async fn at_rest(pids: &[u32]) -> Vec<u64> {
     let _spinner = spinner("waiting for the nodes to release unused memory");
     let until = now() + RESTING_TIMEOUT;
-    let (mut least, mut since) = (resident(pids), now());
+    let mut least = resident(pids);
+    let mut since = now();
     while now() < until && now() - since < RESTED {
         sleep(REST_STEP).await;
         let seen = resident(pids);
@@ -88,7 +89,8 @@ async fn restart_all(testbed: &mut Testbed<'_>) -> Result<Duration, CliError> {
     cluster.ids().try_for_each(|id| cluster.start_node(id))?;
     // The audit will also find the hold placed below.
     testbed.before += 1;
-    let (client, item) = (&testbed.client, &testbed.item);
+    let client = &testbed.client;
+    let item = &testbed.item;
     let _spinner = spinner("waiting until the cluster serves again");
     let path = availability_path(item);
     let until = begun + SERVING_TIMEOUT;

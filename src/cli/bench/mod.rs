@@ -310,7 +310,8 @@ impl Bench {
         use Workload::{
             Carts, Empty, Overload, Preload, Resize, Restart, Rolling, Rush, Seats, SoldOut, Tail,
         };
-        let (mode, is_remote) = (self.mode, self.cluster.is_none());
+        let mode = self.mode;
+        let is_remote = self.cluster.is_none();
         let takes_client =
             matches!(mode, Workload::Unary | SoldOut | Tail | Carts | Workload::Shop);
         let rule = if self.items > 1
@@ -388,7 +389,8 @@ impl Bench {
 fn on_thread<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> Result<Receiver<T>, CliError> {
-    let (runtime, (sender, receiver)) = (super::event_loop()?, tokio::sync::oneshot::channel());
+    let runtime = super::event_loop()?;
+    let (sender, receiver) = tokio::sync::oneshot::channel();
     // The receiver is gone if the run was interrupted.
     let thread = std::thread::Builder::new().name("load".into());
     thread.spawn(move || drop(sender.send(runtime.block_on(task))))?;

@@ -65,8 +65,11 @@ impl BenchReport {
     }
 
     pub(super) fn figures(&self) -> Readout {
-        let (tally, verdict, around) = (&self.tally, self.verdict.as_ref(), self.around.as_ref());
-        let (requests, empty) = (self.per_second(tally.requests), self.empty_per_second);
+        let tally = &self.tally;
+        let verdict = self.verdict.as_ref();
+        let around = self.around.as_ref();
+        let requests = self.per_second(tally.requests);
+        let empty = self.empty_per_second;
         let made = verdict.map(|verdict| verdict.unknown_made);
         let kept = around.map(KillWindow::kept);
         let is_rush = self.mode == Workload::Rush;
@@ -103,7 +106,9 @@ impl BenchReport {
 
     /// Adds transfers, log entries and processor time. The last two include the warm-up.
     fn add_costs(&self, figures: Readout) -> Readout {
-        let (transfers, entries, cpu) = (self.transfers, self.entries, self.cpu.as_ref());
+        let transfers = self.transfers;
+        let entries = self.entries;
+        let cpu = self.cpu.as_ref();
         let each = |sum: Option<f64>, n: u64| sum.filter(|_| n > 0).map(|sum| sum / n as f64);
         let us = |seconds| each(seconds, self.tally.placed).map(|seconds| seconds * 1e6);
         let thread = us(cpu.map(|cpu| cpu.busiest_shard_thread_seconds));

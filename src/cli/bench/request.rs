@@ -95,7 +95,8 @@ impl RequestWriter {
 
     /// Returns placement `number` for the client library, which does not ask for seats by name.
     pub(super) fn purchase(&self, number: u64) -> Purchase {
-        let (first, buyer) = (item_name(&self.item, self.item_index(number)), self.buyer(number));
+        let first = item_name(&self.item, self.item_index(number));
+        let buyer = self.buyer(number);
         let mut purchase = if self.goods.uses_orders() {
             Purchase::order(buyer).with_line(first, Selection::any(1))
         } else {
@@ -193,7 +194,8 @@ impl RequestWriter {
         }
         // The length is filled in last.
         put(out, ["content-length: 0000000\r\n\r\n{"]);
-        let (body_at, mut digits) = (out.len() - 1, Digits::new());
+        let body_at = out.len() - 1;
+        let mut digits = Digits::new();
         members(out);
         out.push(b'}');
         let length = digits.format(out.len() - body_at).as_bytes();

@@ -63,7 +63,8 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
         made
     };
     let (tally, phases) = tokio::join!(load.watch(&filled.what), steps);
-    let (tally, phases) = (tally?, phases?);
+    let tally = tally?;
+    let phases = phases?;
     let verdict = testbed.finish(&requests, &tally).await?;
     Ok(report(&filled.what, &phases)
         .field("item", testbed.item)
@@ -98,7 +99,8 @@ async fn phase(
     work: impl Future<Output = Result<(), CliError>>,
 ) -> Result<ResizePhase, CliError> {
     let _spinner = spinner(name);
-    let (begun, placed) = (now(), || shared.placed.load(Ordering::Relaxed));
+    let begun = now();
+    let placed = || shared.placed.load(Ordering::Relaxed);
     let first = placed();
     let mut gaps = GrantGaps::new(first);
     tokio::pin!(work);
@@ -109,7 +111,8 @@ async fn phase(
         }
     };
     gaps.sample(placed(), now());
-    let (took, grants) = (now() - begun, placed() - first);
+    let took = now() - begun;
+    let grants = placed() - first;
     done.map(|()| ResizePhase { name, took, grants, gap: gaps.longest })
 }
 
@@ -160,7 +163,8 @@ async fn remove(testbed: &Testbed<'_>, node: usize) -> Result<(), CliError> {
 /// Waits until the operation has finished.
 async fn until_done(testbed: &Testbed<'_>, begun: &Value) -> Result<(), CliError> {
     let id = begun["operation"].count("id");
-    let (path, until) = (format!("/admin/v1/operations/{id}"), now() + CHANGE_TIMEOUT);
+    let path = format!("/admin/v1/operations/{id}");
+    let until = now() + CHANGE_TIMEOUT;
     loop {
         let report = match testbed.client.get(&path).await {
             Ok(report) => report.body,

@@ -48,7 +48,8 @@ struct OpenLoad {
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
     let client = testbed.selling_client(&global.with_timeout_ms(BUYER_TIMEOUT_MS)).await?;
-    let (begun, tenant) = (now(), global.tenant.as_deref());
+    let begun = now();
+    let tenant = global.tenant.as_deref();
     let buyers = Arc::new(OpenLoad {
         client,
         requests: RequestWriter::new(&testbed.item, tenant, bench.buyers, 1),
@@ -61,8 +62,8 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let load = super::on_thread(load(Arc::clone(&buyers), bench.rate))?;
     sleep(bench.warm_up).await;
     let what = format!("rolling restart under {} unary requests/s", bench.rate);
-    let (cluster, mut figures) =
-        (testbed.cluster()?, Readout::of(&what).field("restarts", json!([])));
+    let cluster = testbed.cluster()?;
+    let mut figures = Readout::of(&what).field("restarts", json!([]));
     for node in cluster.ids() {
         indicator.set_message(format!("restarting node {node}"));
         *buyers.gaps.lock() = GrantGaps::new(0);
@@ -96,7 +97,8 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
 impl OpenLoad {
     /// Places one unit, with retries.
     async fn buy(&self, number: u64, due: Instant) {
-        let (purchase, key) = (self.requests.purchase(number), self.requests.key(number));
+        let purchase = self.requests.purchase(number);
+        let key = self.requests.key(number);
         let placing = self.client.reserve(&purchase, &key, self.client.deadline()).await;
         let mut tally = self.tally.lock();
         match placing {

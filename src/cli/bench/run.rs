@@ -31,7 +31,8 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<Readou
         // A rush has no early buyers. The wait lets a spread item's stock reach its buckets.
         sleep(std::mem::take(&mut plan.warm_up)).await;
     }
-    let (requests, memory) = (plan.requests.clone(), resident(&testbed.pids()));
+    let requests = plan.requests.clone();
+    let memory = resident(&testbed.pids());
     let counters = MetricSums::read(global, &testbed.urls).await;
     let mut report = drive(&mut testbed, plan).await?;
     let proposed =
@@ -51,7 +52,8 @@ pub(super) async fn measure(bench: &Bench, global: &GlobalArgs) -> Result<Readou
 
 /// Returns the testbed's plan, with the routes and clients that the flags ask for.
 pub(super) async fn routed_plan(testbed: &Testbed<'_>) -> Result<LoadPlan, CliError> {
-    let (bench, mut plan) = (testbed.bench, testbed.plan());
+    let bench = testbed.bench;
+    let mut plan = testbed.plan();
     if bench.spans_shards() && !bench.any_node {
         plan.routes = BuyerRoutes::read(testbed).await?.map(Arc::new);
     }
@@ -70,13 +72,17 @@ pub(super) async fn routed_plan(testbed: &Testbed<'_>) -> Result<LoadPlan, CliEr
 /// Measures the node's HTTP stack without a ledger. The server lives as long as the process.
 pub(super) async fn empty_report(bench: &Bench) -> Result<BenchReport, CliError> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let (address, runtime) = (listener.local_addr()?, crate::event_loop()?);
+    let address = listener.local_addr()?;
+    let runtime = crate::event_loop()?;
     std::thread::Builder::new().name("empty-handler".into()).spawn(move || {
-        let (router, limits) = (http::empty_handler_router(), http::Limits::default());
-        let (connections, never) = (http::Connections::default(), std::future::pending());
+        let router = http::empty_handler_router();
+        let limits = http::Limits::default();
+        let connections = http::Connections::default();
+        let never = std::future::pending();
         runtime.block_on(http::serve(listener, router, limits, connections, never))
     })?;
-    let (mode, requests) = (Workload::Empty, RequestWriter::new("empty", None, bench.buyers, 1));
+    let mode = Workload::Empty;
+    let requests = RequestWriter::new("empty", None, bench.buyers, 1);
     let plan = LoadPlan { mode, requests, dashboards: 0, ..LoadPlan::new(bench, "", None) };
     let cpu = CpuReading::take(&[]);
     let load = RunningLoad::start(LoadState::new(plan, vec![address], address))?;
@@ -100,9 +106,13 @@ pub(super) async fn drive(
     testbed: &mut Testbed<'_>,
     plan: LoadPlan,
 ) -> Result<BenchReport, CliError> {
-    let (bench, global) = (testbed.bench, testbed.global);
-    let (warm_up, half) = (plan.warm_up, plan.warm_up + plan.duration / 2);
-    let (urls, pids, what) = (testbed.urls.clone(), testbed.pids(), describe_run(bench));
+    let bench = testbed.bench;
+    let global = testbed.global;
+    let warm_up = plan.warm_up;
+    let half = plan.warm_up + plan.duration / 2;
+    let urls = testbed.urls.clone();
+    let pids = testbed.pids();
+    let what = describe_run(bench);
     let begun = now();
     // A killed node's CPU time disappears from `/proc` and would count as other processes' time.
     let cpu = CpuReading::take(&pids).filter(|_| testbed.local.is_some() && !bench.kill_leader);

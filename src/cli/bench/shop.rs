@@ -63,7 +63,9 @@ impl RateSearch<'_> {
         // An order that was due and never confirmed is late too.
         let due = ((rate * lasts.as_secs_f64()) as u64).max(orders.0.len()).max(1);
         let share = in_time as f64 / due as f64;
-        let (rate, lasts, limit) = (grouped(rate), duration(lasts), duration(ORDER_TIME_MAX));
+        let rate = grouped(rate);
+        let lasts = duration(lasts);
+        let limit = duration(ORDER_TIME_MAX);
         let percent = (share * 1_000.0).floor() / 10.0;
         let line = format!("{rate} orders/s for {lasts}: {percent:.1} % within {limit}");
         self.testbed.global.console().message(&line);
@@ -96,7 +98,8 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let short = SHORT_TRIAL.min(bench.duration);
     let unpaced = search.trial(None, short).await?;
     let unpaced = unpaced.per_second(unpaced.tally.orders.0.len()).round();
-    let (mut rate, mut has_passed_short) = (unpaced.min(bench.rate as f64).max(RATE_MIN), false);
+    let mut rate = unpaced.min(bench.rate as f64).max(RATE_MIN);
+    let mut has_passed_short = false;
     let report = loop {
         if rate < RATE_MIN {
             search.testbed.finish(&search.plan.requests, &search.all).await?;

@@ -53,7 +53,8 @@ impl<'a> Testbed<'a> {
         let sync_p50 = dir.as_deref().map(fdatasync_p50).transpose()?;
         let mut local = None;
         if let Some(nodes) = bench.cluster {
-            let (data, set) = (bench.data.clone(), bench.set.clone());
+            let data = bench.data.clone();
+            let set = bench.set.clone();
             let shards = bench.shards.max(bench.buckets);
             let spec = LocalSpec {
                 nodes,
@@ -117,7 +118,8 @@ impl<'a> Testbed<'a> {
 
     /// Returns a client with the load's credentials. It follows leaders unless `--any-node` is set.
     pub(super) async fn selling_client(&self, global: &GlobalArgs) -> Result<Client, CliError> {
-        let (bench, mut urls) = (self.bench, self.urls.clone());
+        let bench = self.bench;
+        let mut urls = self.urls.clone();
         if !bench.any_node {
             urls.rotate_left(self.leader.map_or(0, |id| id - 1));
         }

@@ -54,8 +54,10 @@ impl TurnRates {
 
     /// Returns the ratio of the two rates, and twice its standard error if there are several turns.
     pub(super) fn ratio_to(&self, other: &TurnRates) -> (f64, Option<f64>) {
-        let (own, base) = (self.per_second(), other.per_second().max(1e-9));
-        let (ratio, count) = (own / base, self.turns.len() as f64);
+        let own = self.per_second();
+        let base = other.per_second().max(1e-9);
+        let ratio = own / base;
+        let count = self.turns.len() as f64;
         let pairs = self.turns.iter().zip(&other.turns);
         let rate = |&(decisions, time): &(u64, Duration)| per_second(decisions, time);
         let squares: f64 = pairs.map(|(a, b)| (rate(a) - ratio * rate(b)).powi(2)).sum();
@@ -87,7 +89,8 @@ impl<'a> PausedLoad<'a> {
     /// Lets the load send for `length`, and waits for its last responses.
     async fn take_turn(&mut self, length: Duration) -> Result<(u64, Duration), CliError> {
         let shared = &self.running.shared;
-        let (before, begun) = (shared.decided.load(Ordering::Relaxed), now());
+        let before = shared.decided.load(Ordering::Relaxed);
+        let begun = now();
         self.closed = None;
         while now() - begun < length && !shared.is_over() {
             sleep(POLL_INTERVAL).await;
@@ -155,7 +158,8 @@ pub(super) async fn compare(
     arguments: &str,
     global: &GlobalArgs,
 ) -> Result<Readout, CliError> {
-    let (mut other, mut other_global) = (parse(arguments, bench)?, global.clone());
+    let mut other = parse(arguments, bench)?;
+    let mut other_global = global.clone();
     let _secrets = security::prepare(&mut other, &mut other_global)?;
     let loads = [(bench.with_own_data(), global), (other.with_own_data(), &other_global)];
     let rates = Box::pin(measure(&loads)).await?;
@@ -185,7 +189,8 @@ fn parse(arguments: &str, first: &Bench) -> Result<Bench, CliError> {
         return Err(CliError::Usage(rule.into()));
     }
     let other = Bench::from_arg_matches(&matches).map_err(malformed)?;
-    let (cluster, data) = (other.cluster.or(first.cluster), other.data.clone());
+    let cluster = other.cluster.or(first.cluster);
+    let data = other.data.clone();
     let mut other = Bench { cluster, data: data.or_else(|| first.data.clone()), ..other };
     other.check_flags()?;
     shop::prepare(&mut other)?;

@@ -134,7 +134,8 @@ impl BenchVerdict {
 
     pub(super) fn compare(&mut self, mode: Workload, tally: &LoadTally) {
         self.faults.extend(audit::violations(&self.audit, audit::sum(&self.audit, "total")));
-        let (held, sold) = (audit::sum(&self.audit, "held"), audit::sum(&self.audit, "sold"));
+        let held = audit::sum(&self.audit, "held");
+        let sold = audit::sum(&self.audit, "sold");
         let made = tally.placed + self.unknown_made + self.before;
         if mode == Workload::SoldOut && tally.placed + self.unknown_made > 0 {
             self.faults.push(format!("{} units of a sold-out item were granted", tally.placed));

@@ -31,7 +31,8 @@ const OFFERS_TIMEOUT: Duration = Duration::from_secs(120);
 /// Lets `--holds` holds wait, and adds units for half of them.
 pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let mut testbed = Testbed::open(bench, global).await?;
-    let (client, item) = (&testbed.client, &format!("{}-waiting", testbed.item));
+    let client = &testbed.client;
+    let item = &format!("{}-waiting", testbed.item);
     let rules = json!({"total": 0, "limit_per_buyer": 1, "waiting": {"max": bench.holds}});
     create_trial_item(client, item, rules, TTL_MS).await?;
     let ids = fill(bench, client, item).await?;
@@ -96,8 +97,8 @@ async fn send_batch(client: &Client, body: &Value) -> Result<Value, CliError> {
 
 /// Adds the units, and waits until all are held.
 async fn restock(client: &Client, item: &str, units: u64) -> Result<(), CliError> {
-    let (path, body) =
-        (item_path(item, "/adjustments"), json!({"delta": units, "reason": "bench"}));
+    let path = item_path(item, "/adjustments");
+    let body = json!({"delta": units, "reason": "bench"});
     client.send(Method::POST, &path, Some(&body), Some("restock"), client.deadline()).await?;
     let until = now() + OFFERS_TIMEOUT;
     while client.get(&availability_path(item)).await?.body.count("held") < units {
@@ -115,7 +116,8 @@ async fn probe_during(
     item: &str,
     work: impl Future<Output = Result<(), CliError>>,
 ) -> Result<Readout, CliError> {
-    let (is_done, times) = (Cell::new(false), RefCell::new(Latencies::default()));
+    let is_done = Cell::new(false);
+    let times = RefCell::new(Latencies::default());
     let probes = try_join_all((0..PROBES).map(|_| probe(client, item, &is_done, &times)));
     tokio::try_join!(probes, async { work.await.map(|()| is_done.set(true)) })?;
     let times = times.into_inner();
@@ -134,7 +136,8 @@ async fn probe(
     times: &RefCell<Latencies>,
 ) -> Result<(), CliError> {
     while !is_done.get() {
-        let (key, begun) = (client.fresh_key(), now());
+        let key = client.fresh_key();
+        let begun = now();
         match hold_one(client, item, &key).await {
             Ok(()) => return Err(CliError::Broken("a newcomer passed the waiting list".into())),
             Err(CliError::Refused(_)) => times.borrow_mut().record(now() - begun),

@@ -162,7 +162,8 @@ impl LimitsView {
 
 impl LimitsArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         if self.items_per_shard.or(self.sold_retention).or(self.history).is_none() {
             let body = client.get(LIMITS).await?.body;
             let limits: LimitsView = decode(&body)?;

@@ -319,7 +319,8 @@ fn lost(url: &str, failure: CliError) -> CliError {
 async fn adopt(clients: &[(&str, Client)], plan: &InitPlan) -> Result<Vec<Member>, CliError> {
     let mut members: Vec<Member> = Vec::new();
     for ((url, client), id) in clients.iter().zip(1_u64..) {
-        let (cluster_id, settings) = (plan.cluster_id.clone(), plan.settings.clone());
+        let cluster_id = plan.cluster_id.clone();
+        let settings = plan.settings.clone();
         let offer = json!(AdoptBody { cluster_id, node: id, settings, homes: plan.homes });
         let answer = post(client, url, "/admin/v1/adopt", &offer).await?;
         let Adopted { log_uuid, peer_addr, http_addr, region, .. } = decode(url, answer)?;

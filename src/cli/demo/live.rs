@@ -58,7 +58,8 @@ async fn admit_buyers(client: &Client, item: &'static str, per_second: u32) {
 
 /// Places a hold, and takes the buyer's step some seconds later.
 async fn buy(client: Client, item: &'static str, buyer: u32) {
-    let (new, key) = (NewHold::new(1, format!("buyer-{buyer}")), format!("order-{buyer}"));
+    let new = NewHold::new(1, format!("buyer-{buyer}"));
+    let key = format!("order-{buyer}");
     let deadline = || now() + Duration::from_millis(TTL_MS);
     let Placing::Placed { hold, .. } = client.place(item, &new, &key, deadline()).await else {
         return;

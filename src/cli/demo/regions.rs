@@ -41,8 +41,11 @@ struct LinkedSale<'a> {
 }
 
 pub(super) async fn run(demo: Demo, global: &GlobalArgs) -> Result<(), CliError> {
-    let (console, quota) = (global.console(), u64::from(demo.units / 2));
-    let (mut clusters, mut regions, mut victim) = (Vec::new(), Vec::new(), None);
+    let console = global.console();
+    let quota = u64::from(demo.units / 2);
+    let mut clusters = Vec::new();
+    let mut regions = Vec::new();
+    let mut victim = None;
     let item = format!("ticket-{:04x}", rand::random::<u16>());
     for (name, offset) in REGIONS.into_iter().zip([0, PORT_OFFSET]) {
         let wanted = LocalSpec {
@@ -116,7 +119,8 @@ impl LinkedSale<'_> {
     }
 
     async fn buy(&self, client: &Client) -> Result<u64, CliError> {
-        let (key, deadline) = (client.fresh_key(), now() + TIMEOUT);
+        let key = client.fresh_key();
+        let deadline = now() + TIMEOUT;
         let hold =
             match placed(client.place(&self.item, &NewHold::new(1, &key), &key, deadline).await) {
                 Err(CliError::Refused(_)) => return Ok(0),
@@ -135,7 +139,8 @@ impl LinkedSale<'_> {
     async fn heal(&self, expected: u64) -> Result<u64, CliError> {
         let indicator = spinner("");
         let buying = async {
-            let (mut sold, mut until) = (0, now() + TIMEOUT);
+            let mut sold = 0;
+            let mut until = now() + TIMEOUT;
             while sold < expected && now() < until {
                 indicator.set_message(format!("{sold} units have crossed and are sold"));
                 match self.crowd(1, CONCURRENCY as u64).await? {
@@ -154,7 +159,8 @@ impl LinkedSale<'_> {
 
     /// Fails unless both audits balance, and agree with the stock and with the buyers' answers.
     async fn report(&self, sold: u64, stock: u64) -> Result<(), CliError> {
-        let (mut faults, mut sums) = (Vec::new(), (0, 0));
+        let mut faults = Vec::new();
+        let mut sums = (0, 0);
         for region in 0..REGIONS.len() {
             let audited = audit::read(self.client(region), &self.item).await?;
             faults.extend(audit::violations(&audited, audit::sum(&audited, "total")));

@@ -89,7 +89,8 @@ impl<'a> DemoSale<'a> {
         if let Some(id) = killed {
             cluster.restart(id, global).await?;
         }
-        let (tally, took) = (self.tally.into_inner(), now() - begun);
+        let tally = self.tally.into_inner();
+        let took = now() - begun;
         Ok(SaleReport { item: self.item, buyers, extra_buyers, units, tally, took, killed })
     }
 
@@ -105,8 +106,10 @@ impl<'a> DemoSale<'a> {
     }
 
     async fn buy(&self, buyer: u32, step: Option<Step>) {
-        let (client, new) = (self.shop.client, NewHold::new(1, format!("buyer-{buyer}")));
-        let (key, begun) = (client.fresh_key(), now());
+        let client = self.shop.client;
+        let new = NewHold::new(1, format!("buyer-{buyer}"));
+        let key = client.fresh_key();
+        let begun = now();
         let placing = client.place(&self.item, &new, &key, begun + OPERATION_TIMEOUT).await;
         let Some(hold) = self.tally.lock().record(placing, now() - begun) else { return };
         if buyer.is_multiple_of(4) {
@@ -204,7 +207,8 @@ impl SaleReport {
         let mut faults = self.tally.faults.clone();
         faults.extend(audit::violations(audited, self.units.into()));
         let sold = audit::sum(audited, "sold");
-        let (acknowledged, unknown) = (self.tally.confirmed.len() as u64, self.tally.unknown);
+        let acknowledged = self.tally.confirmed.len() as u64;
+        let unknown = self.tally.unknown;
         if sold < acknowledged || sold > acknowledged + unknown {
             faults.push(format!(
                 "{acknowledged} sales were acknowledged and {unknown} are unknown, but {sold} \

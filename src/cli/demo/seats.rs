@@ -75,7 +75,8 @@ fn sections() -> [Value; 3] {
 impl<'a> HallSale<'a> {
     pub(super) fn new(shop: &'a Shop<'a>) -> HallSale<'a> {
         let suffix = rand::random::<u16>();
-        let (hall, parking) = (format!("concert-{suffix:04x}"), format!("parking-{suffix:04x}"));
+        let hall = format!("concert-{suffix:04x}");
+        let parking = format!("parking-{suffix:04x}");
         HallSale { shop, hall, parking, tally: Mutex::default() }
     }
 
@@ -91,7 +92,8 @@ impl<'a> HallSale<'a> {
         }
         let mut chart = HallChart::read(client, &self.hall).await?;
         let seats: Vec<String> = chart.units_in(SeatState::Free).collect();
-        let (mut victim, mut killed) = (created.leader.filter(|_| kill), None);
+        let mut victim = created.leader.filter(|_| kill);
+        let mut killed = None;
         let mut selling = Box::pin(self.sell(buyers, &seats));
         let indicator = spinner("");
         loop {
@@ -114,7 +116,8 @@ impl<'a> HallSale<'a> {
                 continue;
             }
             let note = killed.map(|id| format!("; kill -9 of the leader, node {id}"));
-            let (buyers, note) = (self.tally.lock().buyers, note.unwrap_or_default());
+            let buyers = self.tally.lock().buyers;
+            let note = note.unwrap_or_default();
             indicator.set_message(format!("{buyers} buyers so far{note}\n\n{}", chart.draw()));
         }
         drop((indicator, selling));
@@ -167,7 +170,8 @@ impl<'a> HallSale<'a> {
 
     /// Places an order. By `dice`, from 0 to 9, the buyer then pays, releases or walks away.
     async fn buy(&self, order: HoldOrder, dice: u8) -> Result<(), CliError> {
-        let (client, key) = (self.shop.client, self.shop.client.fresh_key());
+        let client = self.shop.client;
+        let key = self.shop.client.fresh_key();
         self.tally.lock().buyers += 1;
         let refused = |slug| {
             *self.tally.lock().refused.entry(slug).or_default() += 1;

@@ -79,7 +79,8 @@ async fn own_reports(client: &Client) -> Result<Vec<HistoryReport>, CliError> {
 }
 
 async fn show(global: &GlobalArgs) -> Result<(), CliError> {
-    let (client, console) = (global.client()?, global.console());
+    let client = global.client()?;
+    let console = global.console();
     let shards = own_reports(&client).await?;
     let MemberViews { mut views } = fetch_as(&client, "/admin/v1/cluster/views").await?;
     let members = views.iter().take(1).flat_map(|view| &view.nodes).map(|node| node.id);
@@ -120,7 +121,8 @@ fn table_of(views: &[NodeView]) -> Table {
 }
 
 async fn give_up(global: &GlobalArgs, is_confirmed: bool) -> Result<(), CliError> {
-    let (client, console) = (global.client()?, global.console());
+    let client = global.client()?;
+    let console = global.console();
     let shards = own_reports(&client).await?;
     let lost = shards.iter().flat_map(|it| it.lost.iter().map(|volume| (it.shard, *volume)));
     let lost = Vec::from_iter(lost);

@@ -38,7 +38,8 @@ pub(crate) struct HistoryRestoreArgs {
 
 impl HistoryRestoreArgs {
     pub(crate) fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (console, dir) = (global.console(), self.to.display());
+        let console = global.console();
+        let dir = self.to.display();
         let store = self.source.store(console)?;
         let scratch = self.scratch.unwrap_or_else(std::env::temp_dir);
         let spinner = progress::spinner("listing the files");
@@ -46,11 +47,13 @@ impl HistoryRestoreArgs {
         let node = node.map_err(|error| CliError::file(&self.to, error))?;
         let files = BackupDirectory::list(&store, WantedLogs::All)?;
         spinner.set_message("reading the node's history");
-        let (mut wanted, listed) = (node.missing(&progress::volumes(&spinner)), node.listed.len());
+        let mut wanted = node.missing(&progress::volumes(&spinner));
+        let listed = node.listed.len();
         let replayed = node.write_replayed().map_err(|error| CliError::file(&self.to, error))?;
         drop(spinner);
 
-        let (lacking, bar) = (replayed + wanted.len(), progress::bytes(0, "searching the backup"));
+        let lacking = replayed + wanted.len();
+        let bar = progress::bytes(0, "searching the backup");
         let show = |done, total| {
             bar.set_length(total);
             bar.set_position(done);
@@ -59,7 +62,8 @@ impl HistoryRestoreArgs {
         drop(bar);
         faults.iter().for_each(|fault| console.message(&format!("note: passed over {fault}")));
 
-        let (restored, missing) = (lacking - wanted.len(), MissingVolumes::from_iter(wanted));
+        let restored = lacking - wanted.len();
+        let missing = MissingVolumes::from_iter(wanted);
         let value = json!({"volumes": listed, "restored": restored, "missing": missing.count});
         console.report(&value, || match lacking {
             0 => format!("{dir} has {}, and lacks none", counted(listed, "volume")),

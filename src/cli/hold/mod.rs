@@ -198,7 +198,8 @@ pub(super) struct HoldArgs {
 
 impl HoldVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         match self {
             HoldVerb::Place(place) => Box::pin(place.run(&client, console)).await?,
             HoldVerb::Get { id, local } => {
@@ -367,7 +368,8 @@ fn show_change(
         )));
     }
     let raw = changed?;
-    let (body, hold) = (raw.parse().unwrap_or_default(), raw.into_reservation()?);
+    let body = raw.parse().unwrap_or_default();
+    let hold = raw.into_reservation()?;
     print_hold(console, &body);
     if hold.replayed {
         console.message(ALREADY_DONE);
@@ -386,7 +388,8 @@ async fn batch(client: &Client, console: Console, file: &Path) -> Result<(), Cli
         .map_err(|e| CliError::Usage(format!("the operations are not JSON: {e}")))?;
     let sent = client.send(Method::POST, "/v1/holds:batch", Some(&body), None, client.deadline());
     let answered = repeatable(sent).await??;
-    let (answer, in_doubt) = (answered.body, answered.after_unanswered);
+    let answer = answered.body;
+    let in_doubt = answered.after_unanswered;
     let results = list_in(&answer);
     let columns = ["status", "hold.id", "hold.state", "problem.type", "problem.detail"];
     console.data(&answer, || {

@@ -130,7 +130,8 @@ impl PlaceArgs {
         body["wait_ms"] = json!(self.wait);
         // An earlier run with this key may have had an unknown outcome.
         let key_was_used = self.key.key.is_some();
-        let (key, body) = (self.key.or_fresh(client), without_nulls(body));
+        let key = self.key.or_fresh(client);
+        let body = without_nulls(body);
         let call = PlaceCall { key_was_used, ..order.call(&self.item, &key) };
         let raw = match with_key(&key, client.place_raw(call, &body, client.deadline())).await? {
             Ok(raw) => raw,

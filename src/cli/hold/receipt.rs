@@ -59,7 +59,8 @@ impl ReceiptArgs {
     }
 
     pub(super) async fn void(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let (buyer, region) = (self.buyer.as_deref(), self.region.as_deref());
+        let buyer = self.buyer.as_deref();
+        let region = self.region.as_deref();
         let voided = client
             .void_raw(self.item.as_deref(), buyer, region, &self.key, client.deadline())
             .await?;

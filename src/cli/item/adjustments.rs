@@ -134,7 +134,8 @@ impl AdjustArgs {
             "on_hand": on_hand, "shipped": shipped, "allowance": allowance,
             "only_free": only_free.then_some(true), "protect": protect.then_some(true),
         }));
-        let (key, path) = (key.or_fresh(client), item_path(&item, "/adjustments"));
+        let key = key.or_fresh(client);
+        let path = item_path(&item, "/adjustments");
         let deadline = client.deadline();
         let sent = async {
             match if_match {

@@ -125,7 +125,8 @@ impl UnpaidHolds {
         item: &str,
         state: &str,
     ) -> Result<usize, CliError> {
-        let (mut count, mut cursor) = (0, String::new());
+        let mut count = 0;
+        let mut cursor = String::new();
         for _ in 0..PAGES_MAX {
             let query = format!("item={}&state={state}&limit={LIST_LIMIT_MAX}", path_segment(item));
             let page = client.get(&format!("/v1/holds?{query}{cursor}")).await?.body;
@@ -176,7 +177,8 @@ async fn collapse(client: &Client, item: &str, before: &ItemLayout) -> Result<Va
     };
     let all = units_away(before);
     let bar = progress::bar(all, "free units have come home");
-    let (mut least, mut until) = (all, client.deadline());
+    let mut least = all;
+    let mut until = client.deadline();
     loop {
         let read = layout::read(client, item).await;
         let body = read.map_err(|error| unfinished(format!("cannot be read: {error}")))?;

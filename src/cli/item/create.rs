@@ -184,7 +184,8 @@ fn difference(
 ) -> Result<Option<String>, CallError> {
     let item = &shell_quote(item);
     let mut all = Difference::default();
-    let (wanted, has) = (decode::<ItemDefinition>(requested)?, decode_item(found)?);
+    let wanted = decode::<ItemDefinition>(requested)?;
+    let has = decode_item(found)?;
     // A distinct item is created with a total of 0, which its sections then raise.
     let total = wanted.total.filter(|total| !is_distinct || *total > 0);
     if let Some(requested) = total.map(u64::cast_signed).filter(|total| *total != own_total) {
@@ -308,7 +309,8 @@ fn compare_buckets(item: &str, requested: &ItemDefinition, found: &ItemInfo, all
     // The command that has created an item stays valid after a collapse has ended its floors.
     let mut wanted = requested.regions.clone();
     wanted.values_mut().filter(|_| found.collapsed).for_each(|region| region.floor = 0);
-    let (wanted, has) = (names(&wanted), names(regions));
+    let wanted = names(&wanted);
+    let has = names(regions);
     if !wanted.is_empty() && wanted != has {
         all.add("--region", &names(&requested.regions).join(" "), Some(&json!(has.join(" "))));
         all.remedies.push(format!("holdfast item regions {item} --set …"));

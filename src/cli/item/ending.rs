@@ -74,7 +74,8 @@ impl Ending {
         yes: bool,
         global: &GlobalArgs,
     ) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         let survey = with_wait_notice(console, Box::pin(Dependents::of(&client, item, console)));
         let dependents = repeatable(survey).await??;
         let effects = dependents.effects(self, &shell_quote(item));
@@ -180,7 +181,8 @@ impl Dependents {
         let either = |closed, deleted| if ending == Ending::Close { closed } else { deleted };
         let mut all = Vec::new();
         if !self.bundles.is_empty() {
-            let (count, names) = (counted(self.bundles.len(), "bundle"), some_of(&self.bundles));
+            let count = counted(self.bundles.len(), "bundle");
+            let names = some_of(&self.bundles);
             all.push(format!("This stops the sale of {count} with the item as a part: {names}."));
         }
         if self.sold > 0 && ending != Ending::Close {
@@ -254,7 +256,8 @@ async fn bundles_with(client: &Client, part: &str) -> Result<BTreeSet<String>, C
 /// Returns up to [`NAMED_MAX`] sales with units that have not shipped.
 async fn unshipped_orders(client: &Client, item: &str) -> Result<Vec<UnshippedOrder>, CallError> {
     let path = format!("/v1/holds?item={}&state=sold&limit={LIST_LIMIT_MAX}", path_segment(item));
-    let (mut orders, mut cursor) = (Vec::new(), String::new());
+    let mut orders = Vec::new();
+    let mut cursor = String::new();
     for _ in 0..SALE_PAGES_MAX {
         let page = client.get(&format!("{path}{cursor}")).await?.body;
         let sales: Vec<Reservation> = decode(&page["holds"])?;

@@ -84,8 +84,11 @@ fn with_header(mut rows: Vec<Vec<Value>>) -> (Vec<&'static str>, Vec<Vec<Value>>
 
 async fn read_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
     let bar = progress::bar(0, "items");
-    let (mut items, mut has_regions, mut has_settings) = (Vec::new(), false, false);
-    let (mut bundles, mut stopped) = (0, 0);
+    let mut items = Vec::new();
+    let mut has_regions = false;
+    let mut has_settings = false;
+    let mut bundles = 0;
+    let mut stopped = 0;
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
         let info = decode_item(item)?;
@@ -163,7 +166,9 @@ async fn read_row(
 /// Reads the rows of a count sheet. An item that was never counted has no `on_hand`.
 async fn read_count_rows(client: &Client, console: Console) -> Result<Vec<Vec<Value>>, CliError> {
     let spinner = progress::spinner("listing the items");
-    let (mut items, mut left_out, mut bundles) = (Vec::new(), 0, 0);
+    let mut items = Vec::new();
+    let mut left_out = 0;
+    let mut bundles = 0;
     let path = format!("/v1/items?limit={LIST_LIMIT_MAX}");
     for_each_listed(client, &path, async |item: &Value| {
         let info = decode_item(item)?;

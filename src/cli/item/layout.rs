@@ -276,7 +276,8 @@ async fn follow(client: &Client, item: &str, layout: &Value) -> Result<Value, Cl
 /// Draws sold (█), held (▓) and free (░) units as a bar. `longest` units fill the width.
 fn bar(one: &BucketLevel, longest: u64) -> String {
     let mut text = String::new();
-    let (mut upto, mut drawn) = (0_u64, 0_u64);
+    let mut upto = 0_u64;
+    let mut drawn = 0_u64;
     for (units, mark) in [(one.sold, '█'), (one.held, '▓'), (one.available, '░')] {
         upto = upto.saturating_add(units);
         let wide = u128::from(upto) * u128::from(BAR_WIDTH) / u128::from(longest.max(1));

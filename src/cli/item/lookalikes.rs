@@ -95,7 +95,8 @@ pub(super) fn skeleton(name: &str) -> String {
     let bytes: Option<Vec<u8>> = name.chars().map(windows_1252_byte).collect();
     let repaired = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
     let letters = repaired.as_deref().unwrap_or(name).trim_start_matches('\'').nfkd();
-    let (mut text, mut is_separated) = (String::with_capacity(name.len()), false);
+    let mut text = String::with_capacity(name.len());
+    let mut is_separated = false;
     for c in letters.flat_map(char::to_lowercase).filter(|c| !is_overlooked(*c)) {
         if c.is_whitespace() || matches!(c, '-' | '_' | '\u{2010}'..='\u{2015}' | '\u{2212}') {
             is_separated = true;

@@ -38,7 +38,8 @@ pub(super) async fn on_every_shard(
     first: Answered,
     repeat: impl AsyncFn() -> Result<Answered, CliError>,
 ) -> Result<Value, CliError> {
-    let (mut answer, until) = (first, client.deadline());
+    let mut answer = first;
+    let until = client.deadline();
     while answer.status == StatusCode::ACCEPTED {
         if now() + REPEAT_PAUSE >= until {
             return Err(not_on_every_shard());

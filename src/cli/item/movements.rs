@@ -41,7 +41,9 @@ impl MovementsArgs {
         }
         // Without the byte order mark, Excel assumes the system's code page.
         let mut header = Some(format!("\u{feff}{}", COLUMNS.replace(' ', self.delimiter.as_str())));
-        let (mut all, mut typed, mut lacks_units) = (Vec::new(), Vec::new(), false);
+        let mut all = Vec::new();
+        let mut typed = Vec::new();
+        let mut lacks_units = false;
         let take = |movements: &[Value], page: MovementPage| {
             lacks_units |= page.movements.iter().any(|movement| movement.change.units.is_none());
             if self.csv {
@@ -76,7 +78,8 @@ impl MovementsArgs {
         mut take: impl FnMut(&[Value], MovementPage),
     ) -> Result<Value, CliError> {
         let usual = if self.csv { u64::MAX } else { LIST_LIMIT_DEFAULT.into() };
-        let (mut left, mut cursor) = (self.limit.unwrap_or(usual), self.cursor.clone());
+        let mut left = self.limit.unwrap_or(usual);
+        let mut cursor = self.cursor.clone();
         loop {
             let mut tail = format!("/movements?limit={}", left.min(LIST_LIMIT_MAX.into()));
             tail.extend(cursor.map(|cursor| format!("&cursor={}", path_segment(&cursor))));

@@ -159,8 +159,10 @@ impl ResumeFile {
     }
 
     pub(crate) async fn resume(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (ResumeFile { rows, skipped, notes }, console) = (self, global.console());
-        let (remaining, rows) = (rows.len(), Vec::from_iter(&rows));
+        let ResumeFile { rows, skipped, notes } = self;
+        let console = global.console();
+        let remaining = rows.len();
+        let rows = Vec::from_iter(&rows);
         let mut report = ResumeReport { remaining, skipped, notes, ..ResumeReport::default() };
         let sent = repeatable(resume_rows(&rows, global, &mut report)).await;
         let result = sent.flatten().and_then(|()| report.verdict());
@@ -241,7 +243,8 @@ impl TenantCaller {
         row: &ResumeRow,
     ) -> Result<(&ResumeRow, ResumeOutcome), CliError> {
         let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
-        let (path, deadline) = (item_path(&row.item, "/resume"), self.client.deadline());
+        let path = item_path(&row.item, "/resume");
+        let deadline = self.client.deadline();
         let send = || self.client.send(Method::POST, &path, None::<&Value>, None, deadline);
         let mut sent = send().await;
         // One attempt waits only briefly for the other shards of a spread item.

@@ -78,7 +78,8 @@ impl SectionsArgs {
         let mut sections: Vec<Value> = decode(&plan["sections"])?;
         let mut has_requests = false;
         for row in &mut sections {
-            let (section, limits): (Section, SectionLimits) = (decode(row)?, decode(row)?);
+            let section: Section = decode(row)?;
+            let limits: SectionLimits = decode(row)?;
             has_requests |= limits.mentions_on_request();
             let marked = ChartRow::all_of(&section).filter(|row| row.is_on_request);
             row["on_request"] = marked.map(|row| row.places.len()).sum::<usize>().into();
@@ -106,7 +107,8 @@ impl SectionsArgs {
         check(&wanted, &before, console)?;
         self.note_lookalikes(&wanted, &before, console);
         let indicator = progress::bar(wanted.len() as u64, "sections");
-        let (mut added, mut changed) = (0, 0);
+        let mut added = 0;
+        let mut changed = 0;
         // One after another, because the order of creation ranks the sections.
         for (done, FileSection { name, body: section, .. }) in wanted.iter().enumerate() {
             let path = section_path(&self.item, name);
@@ -123,7 +125,8 @@ impl SectionsArgs {
                     wanted.len()
                 ));
             })?;
-            let (sent, kept): (SectionLimits, SectionLimits) = (decode(section)?, decode(&after)?);
+            let sent: SectionLimits = decode(section)?;
+            let kept: SectionLimits = decode(&after)?;
             if sent.blocked.is_some() && kept.blocks().len() > sent.blocks().len() {
                 let note = "keeps blocks that the file lacks: `holdfast unit unblock` lifts them";
                 indicator.suspend(|| console.message(&format!("section {name:?} {note}")));
@@ -176,7 +179,8 @@ fn sections_in(text: &str) -> Result<Vec<FileSection<'_>>, String> {
     if sources.is_empty() {
         return Err(r#"expected {"sections": [{"section": "104", "rows": [...]}, ...]}"#.into());
     }
-    let (mut names, mut sections) = (BTreeSet::new(), Vec::new());
+    let mut names = BTreeSet::new();
+    let mut sections = Vec::new();
     for (source, number) in sources.into_iter().map(RawValue::get).zip(1..) {
         let body: Value = serde_json::from_str(source)
             .map_err(|error| format!("section {number} is {}", invalid(error)))?;
@@ -234,7 +238,8 @@ fn check(
 /// Adds the live blocks to a file's section. A repeated file must not put a broken seat or a
 /// returned licence on sale again.
 fn keep_blocked(wanted: &Value, live: &Value) -> Result<Value, CallError> {
-    let (sent, kept): (SectionLimits, SectionLimits) = (decode(wanted)?, decode(live)?);
+    let sent: SectionLimits = decode(wanted)?;
+    let kept: SectionLimits = decode(live)?;
     let mut merged = wanted.clone();
     let mut blocked = [sent.blocks(), kept.blocks()].concat();
     blocked.sort_by_cached_key(Value::to_string);

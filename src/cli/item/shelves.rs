@@ -79,7 +79,8 @@ pub(super) async fn read_local(
     let bar = progress::bar(names.len() as u64, "items read");
     let mut rest = names;
     let calls = std::iter::from_fn(|| {
-        let (mut path, mut taken) = ("/v1/stock?".to_owned(), 0);
+        let mut path = "/v1/stock?".to_owned();
+        let mut taken = 0;
         while taken < rest.len().min(NAMED_ITEMS_MAX) && path.len() < QUERY_BYTES_MAX {
             path += &format!("item={}&", path_segment(rest[taken]));
             taken += 1;

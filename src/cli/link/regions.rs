@@ -94,7 +94,8 @@ impl LinkedRegions {
         let entries: BTreeMap<String, RegionEntry> =
             toml::from_str(&read_input(file)?).map_err(|error| CliError::file(file, error))?;
         if !(2..=LINKS_MAX + 1).contains(&entries.len()) {
-            let (most, count) = (LINKS_MAX + 1, entries.len());
+            let most = LINKS_MAX + 1;
+            let count = entries.len();
             let rule = format!("needs 2 to {most} tables like [eu] with a `url`, and has {count}");
             return Err(CliError::file(file, rule));
         }

@@ -47,7 +47,8 @@ struct RegionRetirement<'a> {
 
 impl RetireArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (console, file) = (global.console(), self.target.regions.clone());
+        let console = global.console();
+        let file = self.target.regions.clone();
         let (regions, items) = self.target.open(global)?;
         let (from, to) = regions.pair(&file, &self.from, &self.to)?;
         let retirement = RegionRetirement { regions: &regions, from, to };
@@ -89,7 +90,8 @@ impl<'a> RegionRetirement<'a> {
     }
 
     async fn end_sale(&self, item: &str, before: &LinkSurvey<'_>) -> Result<(), CliError> {
-        let (from, to) = (self.regions.name(self.from), self.regions.name(self.to));
+        let from = self.regions.name(self.from);
+        let to = self.regions.name(self.to);
         let unchanged =
             |why: &str| escape_controls(&format!("{item} in {from} is unchanged: {why}"));
         // A restored item may owe its free units to a region that was not read.
@@ -105,7 +107,8 @@ impl<'a> RegionRetirement<'a> {
             return Ok(());
         }
         let end = Timestamp(WallClock::system().now().0.saturating_sub(CLOCK_MARGIN_MS));
-        let (client, path) = (self.regions.client(self.from), item_path(item, ""));
+        let client = self.regions.client(self.from);
+        let path = item_path(item, "");
         match edit(client, &path, &|current| with_sale_ended(current, end)).await {
             Ok(_) => Ok(()),
             Err(CliError::Refused(problem)) => {

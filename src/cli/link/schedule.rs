@@ -67,11 +67,13 @@ pub(crate) async fn for_ever(
     console: Option<Console>,
 ) {
     if let Some(console) = console {
-        let (items, regions) = (counted(items.len(), "item"), counted(regions.count(), "region"));
+        let items = counted(items.len(), "item");
+        let regions = counted(regions.count(), "region");
         console.message(&format!("linking {items} over {regions}, until Ctrl-C"));
     }
     let queues = |turns| (0..regions.count()).map(|_| Semaphore::new(turns)).collect();
-    let (reads, calls) = (queues(CONCURRENCY), queues(CALLS_AT_ONCE));
+    let reads = queues(CONCURRENCY);
+    let calls = queues(CALLS_AT_ONCE);
     let surveys = Semaphore::new(SURVEYS_AT_ONCE);
     let link = &RunningLink { regions, levelling, console, reads, calls, surveys };
     join_all(items.iter().map(|item| ItemSchedule::new(link, item).run())).await;
@@ -133,12 +135,14 @@ impl RegionProgress {
 impl<'a> ItemSchedule<'a> {
     fn new(link: &'a RunningLink<'a>, item: &'a str) -> ItemSchedule<'a> {
         let regions = (0..link.regions.count()).map(|_| RegionProgress::default()).collect();
-        let (active_at, findings) = (Cell::new(now()), RefCell::default());
+        let active_at = Cell::new(now());
+        let findings = RefCell::default();
         ItemSchedule { link, item, regions, active_at, findings }
     }
 
     async fn run(self) {
-        let (mut rounds, mut has_full) = (FuturesUnordered::new(), false);
+        let mut rounds = FuturesUnordered::new();
+        let mut has_full = false;
         loop {
             let (failed, healthy): (Vec<_>, Vec<_>) =
                 (0..self.regions.len()).partition(|at| self.regions[*at].has_failed());
@@ -224,14 +228,17 @@ impl<'a> ItemSchedule<'a> {
 
     fn print_call(&self, call: LinkCall) {
         let RunningLink { regions, console: Some(console), .. } = self.link else { return };
-        let (own, peer) = (regions.name(call.region), regions.name(call.peer));
+        let own = regions.name(call.region);
+        let peer = regions.name(call.peer);
         let (step, from, to) = match call.purpose {
             LinkPurpose::Level => ("sent", own, peer),
             LinkPurpose::Deliver => ("delivered", peer, own),
             LinkPurpose::Repair => ("repaid", own, peer),
             LinkPurpose::Introduce => return regions.advise_backups(*console),
         };
-        let (at, item, units) = (Timestamp(WallClock::system().now().0), self.item, call.units);
+        let at = Timestamp(WallClock::system().now().0);
+        let item = self.item;
+        let units = call.units;
         let line =
             json!({"at": at, "item": item, "step": step, "from": from, "to": to, "units": units});
         let text = || escape_controls(&format!("{at}  {item}  {from} -> {to}  {step} {units}"));
@@ -240,7 +247,8 @@ impl<'a> ItemSchedule<'a> {
 
     fn print_health(&self, at: usize, failure: Option<&CallError>) {
         let Some(console) = self.link.console else { return };
-        let (item, region) = (self.item, self.link.regions.name(at));
+        let item = self.item;
+        let region = self.link.regions.name(at);
         match (failure, self.regions[at].is_reported.replace(failure.is_some())) {
             (Some(failure), false) => {
                 console.message(&format!("{}; trying on", failure_in(item, region, failure)));

@@ -119,7 +119,8 @@ impl<'a> LinkSurvey<'a> {
             is_wanted && is_linked && own.state == LinkState::Closed && own.free > 0
         };
         let describe = |(region, own): (&str, &ItemLinks)| {
-            let (item, free) = (self.item, own.free);
+            let item = self.item;
+            let free = own.free;
             escape_controls(&format!(
                 "{item} is closed in {region} with {}, which no link can fetch. Unless {region} is \
                  a drill's copy, run `holdfast item adjust {} --delta -{free}` there, and then \

@@ -39,7 +39,8 @@ pub(crate) struct MoveArgs {
 
 impl MoveArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (console, item) = (global.console(), &self.item);
+        let console = global.console();
+        let item = &self.item;
         let all = LinkedRegions::from_file(&self.regions, global)?;
         let pair = &all.only(all.pair(&self.regions, &self.from, &self.to)?);
         let mut report = RoundReport::begin(pair, item, None).await;
@@ -124,9 +125,11 @@ impl MoveArgs {
                  anyway, pause the item there"
             )));
         }
-        let (units, free) = (sent.saturating_sub(before), donor.free);
+        let units = sent.saturating_sub(before);
+        let free = donor.free;
         if units > free.saturating_add(receiver.in_transit_to(donor)) {
-            let (MoveArgs { item, from, .. }, free) = (self, counted(free as usize, "free unit"));
+            let MoveArgs { item, from, .. } = self;
+            let free = counted(free as usize, "free unit");
             return Err(CliError::Broken(format!(
                 "{item:?} has only {free} in {from:?}: nothing was moved"
             )));

@@ -136,7 +136,8 @@ impl LocalCluster {
             }
         };
         let children = layout.nodes.iter().map(|_| None).collect();
-        let (credentials, set) = (global.credentials.clone(), wanted.set);
+        let credentials = global.credentials.clone();
+        let set = wanted.set;
         let binary = wanted.binary.map_or_else(std::env::current_exe, Ok)?;
         let mut cluster =
             LocalCluster { layout, ports, data, credentials, set, binary, children, _temporary };
@@ -149,7 +150,8 @@ impl LocalCluster {
             cluster.wait_until_up(id, global).await?;
         }
         bar.finish_and_clear();
-        let (shards, plan) = (Some(cluster.layout.shards), cluster.data.join("init.json"));
+        let shards = Some(cluster.layout.shards);
+        let plan = cluster.data.join("init.json");
         let choice = cluster::FoundingChoice { shards, is_shop: wanted.is_shop };
         let made =
             cluster::initialise(global, &cluster.urls(), choice, Default::default(), &plan).await?;

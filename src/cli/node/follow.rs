@@ -74,9 +74,11 @@ impl OperationWatcher {
         mut last: Value,
         within: Duration,
     ) -> Result<(), CliError> {
-        let (until, path) = (now() + within, format!("/admin/v1/operations/{operation}"));
+        let until = now() + within;
+        let path = format!("/admin/v1/operations/{operation}");
         let bar = spinner("waiting for the cluster");
-        let (mut printed, mut at) = (0, String::new());
+        let mut printed = 0;
+        let mut at = String::new();
         loop {
             let body = match self.fetch(&path).await {
                 Ok(body) => body,

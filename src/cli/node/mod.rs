@@ -190,7 +190,8 @@ impl ChangeRequest {
 
 impl NodeVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         let post = |node: u64, verb: &str, options| {
             ChangeRequest::post(format!("/admin/v1/nodes/{node}{verb}"), options)
         };
@@ -198,7 +199,8 @@ impl NodeVerb {
             NodeVerb::List => return list(&client, console).await,
             NodeVerb::Moved(moves) => return moves.run(&client, console).await,
             NodeVerb::Wait { operation, wait_ms } => {
-                let (last, within) = (Value::Null, Duration::from_millis(wait_ms));
+                let last = Value::Null;
+                let within = Duration::from_millis(wait_ms);
                 let watcher = OperationWatcher::find(&global).await?;
                 return watcher.watch(console, operation, last, within).await;
             }
@@ -234,14 +236,16 @@ impl NodeVerb {
 
 /// Makes the running nodes at these URLs voters. Skips a member, once its joining has ended.
 pub(super) async fn add_machines(global: &GlobalArgs, urls: &[String]) -> Result<(), CliError> {
-    let (client, wait_ms) = (global.client()?, 600_000);
+    let client = global.client()?;
+    let wait_ms = 600_000;
     let cluster = NodeView::fetch(&client).await?;
     for url in urls {
-        let (machine, deadline) =
-            (global.client_for(std::slice::from_ref(url))?, client.deadline());
+        let machine = global.client_for(std::slice::from_ref(url))?;
+        let deadline = client.deadline();
         let (view, open) = loop {
             let nodes: NodeList = decode(&client.get("/admin/v1/nodes").await?.body)?;
-            let (view, mut open) = (NodeView::fetch(&machine).await?, nodes.operations);
+            let view = NodeView::fetch(&machine).await?;
+            let mut open = nodes.operations;
             open.retain(|it| matches!(it.state.as_str(), "queued" | "running"));
             // A machine that an interrupted run has admitted looks empty until its shards start.
             if view.cluster_id.is_some() || open.is_empty() || now() >= deadline {
@@ -272,7 +276,8 @@ async fn begin(
     change: ChangeRequest,
     global: &GlobalArgs,
 ) -> Result<(), CliError> {
-    let (url, console) = (change.url(), global.console());
+    let url = change.url();
+    let console = global.console();
     let machine = match &change.machine {
         Some(url) => Some(EmptyMachine::find(global, url).await?),
         None => None,
@@ -318,8 +323,8 @@ async fn begin(
         return Ok(());
     };
     console.message(&format!("operation {operation} has begun; it continues if you exit"));
-    let (last, within) =
-        (response["operation"].take(), Duration::from_millis(change.options.wait_ms));
+    let last = response["operation"].take();
+    let within = Duration::from_millis(change.options.wait_ms);
     watcher.watch(console, operation, last, within).await
 }
 

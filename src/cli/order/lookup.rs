@@ -60,7 +60,8 @@ impl OrderArg {
         {
             return Ok(vec![hold]);
         }
-        let (mut list, mut found) = (client.find_orders(name), Vec::new());
+        let mut list = client.find_orders(name);
+        let mut found = Vec::new();
         while let Some(order) = list.next().await? {
             if found.len() == ORDERS_MAX {
                 return Err(CliError::Broken(format!(

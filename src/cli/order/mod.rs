@@ -148,7 +148,8 @@ pub(super) struct KeyedOrderArgs {
 
 impl OrderVerb {
     pub(super) async fn run(self, global: GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (&global.client()?, global.console());
+        let client = &global.client()?;
+        let console = global.console();
         let change = async |order: KeyedOrderArgs, step| {
             let id = order.named.one(client, OrderStage::Any).await?.id;
             HoldArgs { id, key: order.key }.change(client, console, step, None).await

@@ -178,7 +178,8 @@ fn with_edit_advice(problem: Problem, id: &str) -> Problem {
 
 impl ExchangeArgs {
     pub(super) async fn run(self, client: &Client, console: Console) -> Result<(), CliError> {
-        let (item, selection) = (self.returned.item.nfc().to_string(), self.returned.selection);
+        let item = self.returned.item.nfc().to_string();
+        let selection = self.returned.selection;
         let found = self.old.holds(client).await?;
         let lines = found.iter().flat_map(with_lines).filter(|line| line.item == item);
         let scope = (self.new.key.key.as_deref(), self.buyer.as_deref());

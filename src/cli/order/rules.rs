@@ -78,7 +78,8 @@ impl OrderRuleArgs {
 
 /// Names the items whose orders last less than `wanted_ms`, including those yet to be created.
 async fn shorter_items(client: &Client, wanted_ms: u64) -> Result<Option<String>, CliError> {
-    let (mut count, mut named) = (0, Vec::new());
+    let mut count = 0;
+    let mut named = Vec::new();
     for_each_listed(client, &format!("/v1/items?limit={LIST_LIMIT_MAX}"), async |item| {
         let limit = item["hold"]["max_lifetime_ms"].as_u64().filter(|_| item["state"] != "closed");
         if let Some(ms) = limit.filter(|ms| *ms < wanted_ms) {
@@ -89,7 +90,8 @@ async fn shorter_items(client: &Client, wanted_ms: u64) -> Result<Option<String>
     })
     .await?;
     let default_ms = holdfast_ledger::HoldRules::default().lifetime_ms_max;
-    let (items, named) = (counted(count, "item"), listed(named));
+    let items = counted(count, "item");
+    let named = listed(named);
     let causes = [
         (count > 0).then(|| format!("That is shorter for {items}, such as {named}")),
         (default_ms < wanted_ms).then(|| format!("A new item has {default_ms} ms by default")),

@@ -106,7 +106,8 @@ fn length(text: &str) -> usize {
 
 /// Returns whether the words call a cluster. The mere name of a verb or of a flag does not.
 fn calls_cluster(words: &[&str]) -> bool {
-    let (mut command, mut rest) = (&*GRAMMAR, words);
+    let mut command = &*GRAMMAR;
+    let mut rest = words;
     if let ["--url", _, after @ ..] = rest {
         rest = after;
     }

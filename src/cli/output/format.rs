@@ -6,7 +6,8 @@ use super::{commands, width};
 
 /// Draws a fraction in `width` columns: `████░░░░` is one half.
 pub(crate) fn bar(part: u64, whole: u64, width: usize) -> String {
-    let (part, whole) = (u128::from(part.min(whole)), u128::from(whole.max(1)));
+    let part = u128::from(part.min(whole));
+    let whole = u128::from(whole.max(1));
     let filled = (part * width as u128).div_ceil(whole);
     let filled = usize::try_from(filled).unwrap_or(width).min(width);
     format!("{}{}", "█".repeat(filled), "░".repeat(width - filled))
@@ -37,7 +38,8 @@ pub(crate) fn span(ms: u64) -> String {
 
 /// Formats an alert or a finding in three lines: the problem, its consequence and the remedy.
 pub(crate) fn alert_text(mark: &str, what: &str, why: &str, act: &str) -> String {
-    let (terminal, act) = (width::of_terminal(), commands::complete(act));
+    let terminal = width::of_terminal();
+    let act = commands::complete(act);
     let head = width::wrap(&format!("{mark} {what}"), 2, terminal);
     let advice = width::wrap(&format!("    why  {why}\n    do   {act}"), 9, terminal);
     format!("{head}\n{advice}")

@@ -21,7 +21,8 @@ pub(crate) fn spinner(message: impl Into<String>) -> ProgressBar {
 
 /// Shows the passes over a history after a spinner's message, for as long as that spinner exists.
 pub(crate) fn volumes(spinner: &ProgressBar) -> VolumeProgress {
-    let (message, spinner) = (spinner.message(), spinner.downgrade());
+    let message = spinner.message();
+    let spinner = spinner.downgrade();
     VolumeProgress::new(move |pass| {
         if let Some(spinner) = spinner.upgrade() {
             spinner.set_message(format!("{message}: {pass}"));

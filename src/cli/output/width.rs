@@ -148,7 +148,8 @@ pub(crate) fn wrap(text: &str, indent: usize, terminal: Option<usize>) -> String
 /// Splits a line after its spaces. A command stays whole, because a shell would run each part.
 fn unbreakable(line: &str) -> Vec<&str> {
     let commands = super::commands::spans(line);
-    let (mut parts, mut start) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
     for (at, _) in line.match_indices(' ') {
         if !commands.iter().any(|command| command.contains(&at)) {
             parts.push(&line[start..=at]);

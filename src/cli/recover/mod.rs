@@ -132,7 +132,8 @@ impl Recover {
         if would_write && !self.yes {
             prompt::confirm(console, "Are all other nodes gone for good?")?;
         }
-        let (unfit, missing) = (recovery.sales().unfit.len(), recovery.missing_volumes().clone());
+        let unfit = recovery.sales().unfit.len();
+        let missing = recovery.missing_volumes().clone();
         outcome::write(&global, report, recovery, (&to, consent), self.sales.new_cluster())
             .await
             .map_err(|error| self.sales.unrecorded(error))?;
@@ -166,7 +167,8 @@ fn reminder(left: &RecoveryPlan) -> String {
 
 /// Explains that a surviving majority needs no recovery.
 fn majority(voters: &Voters) -> String {
-    let (here, all) = (voters.sound.len(), voters.all.len());
+    let here = voters.sound.len();
+    let all = voters.all.len();
     if all == 1 {
         return "The cluster's only node is here with an intact log: start it, nothing is lost."
             .to_owned();

@@ -40,7 +40,9 @@ pub(crate) enum NewCluster {
 
 pub(super) fn shard_line(recovered: &RecoveredShard) -> String {
     let RecoveredShard { shard, last, leader, from, items, held, sold, .. } = recovered;
-    let (term, node, time) = (leader.term, leader.node, Timestamp(recovered.ledger_now_ms));
+    let term = leader.term;
+    let node = leader.node;
+    let time = Timestamp(recovered.ledger_now_ms);
     format!(
         "shard {shard}: up to index {last} (term {term}, node {node}) from {from}: {items} items, \
          {held} held, {sold} sold; the newest stamp is {time}"
@@ -52,7 +54,8 @@ pub(crate) fn findings(recovery: &ClusterRecovery, kind: NewCluster) -> String {
     let left = recovery.left();
     let sum = |figure: fn(&RecoveredShard) -> u64| left.shards.iter().map(figure).sum::<u64>();
     let items = counted(left.shards.iter().map(|shard| shard.items).sum(), "item");
-    let (held, sold) = (sum(|shard| shard.held), sum(|shard| shard.sold));
+    let held = sum(|shard| shard.held);
+    let sold = sum(|shard| shard.sold);
     let held = counted(held as usize, "unit");
     let mut lines = vec![format!(
         "Cluster {} had {items}, {} of them on sale, with {held} held and {sold} sold.",
@@ -191,7 +194,8 @@ pub(crate) fn add_findings(report: &mut Value, recovery: &ClusterRecovery, has_s
     report["sales_since"] = json!(Timestamp(since.0));
     report["sales_forgotten_before"] = json!(forgotten_before.map(|time| Timestamp(time.0)));
     report["tracked_items"] = json!(recovery.tracked_items());
-    let ((volumes, bytes), missing) = (history_size(recovery), recovery.missing_volumes().count);
+    let (volumes, bytes) = history_size(recovery);
+    let missing = recovery.missing_volumes().count;
     report["history"] = json!({"volumes": volumes, "bytes": bytes, "missing": missing});
     if has_sales {
         report["sales"] = json!(recovery.sales());
@@ -209,7 +213,8 @@ pub(crate) async fn write(
 ) -> Result<(), CliError> {
     let is_closed = matches!(kind, NewCluster::Closed { .. });
     let resumable = (!is_closed).then(|| recovery.resumable());
-    let (text, wall) = (resume_text(resumable.as_deref().unwrap_or_default()), WallClock::system());
+    let text = resume_text(resumable.as_deref().unwrap_or_default());
+    let wall = WallClock::system();
     let resume = |_: &[Ledger], out: &mut dyn Write| out.write_all(text.as_bytes());
     let files = [
         OperatorFile { name: RESUME_FILE, write: &resume },
@@ -229,7 +234,8 @@ pub(crate) async fn write(
 /// Says who cannot use the new directory, and who can read more of it than they should.
 fn access_notes(dir: &str) -> Vec<String> {
     let Ok(found) = std::fs::metadata(dir) else { return Vec::new() };
-    let (mut notes, quoted) = (Vec::new(), shell_quote(dir));
+    let mut notes = Vec::new();
+    let quoted = shell_quote(dir);
     if found.uid() == 0 && found.mode() & 0o020 == 0 {
         notes.push(format!(
             "note: {dir} belongs to root. For a node that runs as another user: chown -RH USER: \

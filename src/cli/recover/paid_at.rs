@@ -170,7 +170,9 @@ fn clock_of(text: &str) -> Option<i64> {
     let end = text.find(|it: char| !it.is_ascii_digit() && !":.,".contains(it));
     let (clock, rest) = text.split_at(end.unwrap_or(text.len()));
     let mut parts = clock.split([':', '.', ',']).map(|it| it.parse::<u8>().ok().map(i64::from));
-    let (hour, minute, second) = (parts.next()??, parts.next()??, parts.next().flatten());
+    let hour = parts.next()??;
+    let minute = parts.next()??;
+    let second = parts.next().flatten();
     let rest = rest.replace(|it: char| it.is_whitespace() || ".:".contains(it), "");
     let (hour, zone) = match rest.split_at_checked(2) {
         Some(("am", zone)) => (hour % 12, zone),

@@ -110,8 +110,10 @@ pub(crate) fn read_sales(
     tenant: &str,
     console: Console,
 ) -> Result<Vec<PaidSale>, CliError> {
-    let (mut sales, mut positions) = (Vec::<PaidSale>::new(), HashMap::new());
-    let (mut orders, mut verdicts) = (HashMap::new(), HashMap::new());
+    let mut sales = Vec::<PaidSale>::new();
+    let mut positions = HashMap::new();
+    let mut orders = HashMap::new();
+    let mut verdicts = HashMap::new();
     let mut times = PaymentTimes::new(WallClock::system().now());
     read_table(file, &FORMAT, console, |row| {
         let mut sale = sale_of(row, tenant)?;
@@ -227,7 +229,8 @@ fn sale_of(row: &TableRow<'_>, default_tenant: &str) -> Result<PaidSale, SheetEr
     if !seats.is_empty() && quantity != seats.len() as u64 {
         return Err(row.error("quantity", &format!("must be the number of seats, {}", seats.len())));
     }
-    let (region, buyer) = (name("region")?, name("buyer")?);
+    let region = name("region")?;
+    let buyer = name("buyer")?;
     let scope = KeyScope { name: ItemName { tenant, item: row.item()? }, region, buyer, key };
     let mut sale = PaidSale::new(row.number(), scope, quantity, seats);
     if let Some(text) = filled(row, "shipped") {
@@ -262,7 +265,8 @@ fn predecessor_of(
     row: &TableRow<'_>,
     own: &KeyScope,
 ) -> Result<Option<SalePredecessor>, SheetError> {
-    let (mut returned, mut seats) = (0, Vec::new());
+    let mut returned = 0;
+    let mut seats = Vec::new();
     if let Some(text) = filled(row, "returns") {
         if let Ok(units) = cells::number(text, 0, UNITS_MAX) {
             returned = units;

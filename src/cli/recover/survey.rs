@@ -56,7 +56,8 @@ impl OldClusterSurvey {
         global: &GlobalArgs,
     ) -> Result<OldClusterSurvey, CliError> {
         let transport = Tcp::trusting(global.credentials.load(&global.url)?);
-        let (members, left) = (recovery.members(), recovery.left());
+        let members = recovery.members();
+        let left = recovery.left();
         let recorded = members.iter().map(|member| global.credentials.url_of(&member.http_addr));
         let urls: Vec<String> = global.url.iter().cloned().chain(recorded).collect();
         let http = async {
@@ -115,7 +116,8 @@ impl OldClusterSurvey {
             (None, None) => "an empty node".to_owned(),
             (Some(id), None) if id == left.cluster_id => {
                 let grants = |shard: &&Shard| shard.leader.is_some() && shard.paused.is_none();
-                let (granting, all) = (shards.iter().filter(grants).count(), shards.len());
+                let granting = shards.iter().filter(grants).count();
+                let all = shards.len();
                 self.is_selling |= granting > 0;
                 self.running.insert(NodeId(node));
                 let voters =

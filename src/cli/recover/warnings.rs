@@ -50,7 +50,8 @@ pub(super) fn notes_on_file(sales: &[PaidSale]) -> impl Iterator<Item = String> 
 fn warning((mut rows, text): (Vec<usize>, &str)) -> Option<String> {
     rows.sort_unstable();
     rows.dedup();
-    let (count, first) = (counted(rows.len(), "row"), listed(rows.iter().take(ROWS_SHOWN)));
+    let count = counted(rows.len(), "row");
+    let first = listed(rows.iter().take(ROWS_SHOWN));
     let more = if rows.len() > ROWS_SHOWN { ", …" } else { "" };
     let text = text.replace("ROWS", &format!("{count} ({first}{more})"));
     (!rows.is_empty()).then(|| format!("warning: {text}"))

@@ -28,7 +28,9 @@ pub(super) fn groups<'a>(sales: &[&'a PaidSale]) -> Vec<RowGroup<'a>> {
         }
         at
     }
-    let (mut keys, mut references, mut parents) = (HashMap::new(), HashMap::new(), Vec::new());
+    let mut keys = HashMap::new();
+    let mut references = HashMap::new();
+    let mut parents = Vec::new();
     for (at, sale) in sales.iter().enumerate() {
         parents.push(*keys.entry(key_family(&sale.scope.key)).or_insert(at));
         if let Some(reference) = &sale.order_reference {
@@ -51,7 +53,8 @@ pub(super) async fn check(
     searches_all: bool,
 ) -> Result<SalesCheckBody, CallError> {
     let mut body = json!({"rows": Vec::from_iter(sales.iter().copied().map(row_body))});
-    let (mut reasons, mut misspelt) = (HashMap::new(), HashSet::new());
+    let mut reasons = HashMap::new();
+    let mut misspelt = HashSet::new();
     loop {
         let sent =
             client.send(Method::POST, "/v1/sales:check", Some(&body), None, client.deadline());

@@ -54,7 +54,8 @@ impl SalesDirectory {
             return Err(CliError::file(path, "that is a file: name a directory in --to"));
         }
         create_dir_durably(&RealDisk, path).map_err(|error| failure(path, &error))?;
-        let (path, published) = (path.to_owned(), Vec::new());
+        let path = path.to_owned();
+        let published = Vec::new();
         let mut directory = SalesDirectory { _lock: lock(&path)?, path, published };
         let names = RealDisk.list(&directory.path).map_err(|e| failure(&directory.path, &e))?;
         let state = directory.read_state(&names)?;

@@ -85,7 +85,8 @@ impl SalesVerb {
             SalesVerb::Export(args) => args,
             SalesVerb::Record(args) => return Box::pin(args.run(&global)).await,
         };
-        let (client, console) = (global.client()?, global.console());
+        let client = global.client()?;
+        let console = global.console();
         let (directory, state) = SalesDirectory::open(&args.to)?;
         let started_at = Timestamp(WallClock::system().now().0);
         let feed = SalesFeed::connect(client, global.timeout_ms).await?;
@@ -129,7 +130,8 @@ impl SalesExport {
     /// Writes files up to the end of the run, or up to the gap that it returns. If the cluster
     /// fails, the rows that were read are still published.
     async fn export_from(&mut self, mut cursor: EventCursor) -> Result<Option<SalesGap>, CliError> {
-        let (start, mut draft) = (cursor.clone(), None::<SalesDraft>);
+        let start = cursor.clone();
+        let mut draft = None::<SalesDraft>;
         let bar = progress::bar(self.feed.end.entries_since(&start), "log entries");
         let mut orders = SoldOrders::default();
         let ended = loop {
@@ -186,7 +188,8 @@ impl SalesExport {
 
     /// Publishes a note in the place of a file, so that the gap reaches the reader of the files.
     fn write_gap_note(&mut self, gap: SalesGap, end: &EventCursor) -> Result<(), CliError> {
-        let (tenant, note) = (&self.state.tenant, self.describe(gap));
+        let tenant = &self.state.tenant;
+        let note = self.describe(gap);
         let mut draft = self.directory.draft(self.state.next_file(SalesFileKind::Gap))?;
         draft.append(&format!(
             "A gap in the sales of the tenant {tenant:?}, accepted at {}.\n\n{note}\n\nThe next \

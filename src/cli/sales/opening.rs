@@ -15,7 +15,8 @@ use crate::item::sheet::guard::UserCell;
 pub(crate) fn write(ledgers: &[Ledger], out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{},tenant", header(Delimiter::Comma).trim_end())?;
     let now = ledgers.iter().map(Ledger::now).max().unwrap_or_default().0;
-    let (time, mut number) = (quoted(&Timestamp(now).to_string()), 0_u64);
+    let time = quoted(&Timestamp(now).to_string());
+    let mut number = 0_u64;
     for (bucket, forgotten, sales) in ledgers.iter().flat_map(Ledger::sales_by_bucket) {
         // An item that is deleted, or that its home shard has lost, has no `sold`.
         let Some(name) = name_at_home(ledgers, bucket) else { continue };

@@ -88,7 +88,8 @@ struct RecordReport {
 
 impl RecordArgs {
     pub(super) async fn run(self, global: &GlobalArgs) -> Result<(), CliError> {
-        let (client, console) = (global.bulk_client()?, global.console());
+        let client = global.bulk_client()?;
+        let console = global.console();
         let Some(file) = &self.from else {
             let RecordArgs { item, key, buyer, region, quantity, units: seats, further, .. } = self;
             let name = ItemName { tenant: String::new(), item: item.unwrap_or_default() };
@@ -165,7 +166,8 @@ async fn record_one(
              --region"
         ));
     }
-    let (path, units) = (item_path(&name.item, "/sales"), Some(seats).filter(|it| !it.is_empty()));
+    let path = item_path(&name.item, "/sales");
+    let units = Some(seats).filter(|it| !it.is_empty());
     let body = json!({"buyer": buyer, "region": region, "quantity": quantity, "units": units});
     let body = without_nulls(body);
     Ok(client.send(Method::POST, &path, Some(&body), Some(key), client.deadline()).await?)
@@ -304,7 +306,8 @@ impl RecordReport {
             let line = |UnfitSale { row, item, key, why, .. }: &UnfitSale| {
                 escape_controls(&format!("row {row}: key {key:?} on {item:?}: {why}")) + "\n"
             };
-            let (rows, refused) = (refused.iter().map(line).collect::<String>(), refused.len());
+            let rows = refused.iter().map(line).collect::<String>();
+            let refused = refused.len();
             format!(
                 "{rows}{recorded} recorded, {known} known{ended}, {refused} refused, {remaining} \
                  remaining"

@@ -72,7 +72,8 @@ impl<'a> SalesRecorder<'a> {
         rows: &'a mut BTreeMap<usize, RowProgress>,
     ) -> Result<BTreeSet<String>, CliError> {
         rows.extend(sales.iter().map(|sale| (sale.row, RowProgress::default())));
-        let (open, queue) = (groups(sales), SeatQueue::of(sales.iter().copied()));
+        let open = groups(sales);
+        let queue = SeatQueue::of(sales.iter().copied());
         let may_wait = sales.iter().any(|it| it.predecessor.is_some() || !it.seats.is_empty());
         let concurrency = concurrency_of(client.get("/v1/self").await.ok());
         let sales = sales.iter().map(|sale| (sale.row, *sale)).collect();
@@ -206,7 +207,8 @@ impl<'a> SalesRecorder<'a> {
         calls: Vec<SaleCallBody>,
         missing: &HashSet<usize>,
     ) -> Result<(), CallError> {
-        let (client, mut queues) = (self.client, BTreeMap::<_, Vec<_>>::new());
+        let client = self.client;
+        let mut queues = BTreeMap::<_, Vec<_>>::new();
         for call in calls {
             let purchase = call.rows.first().map(|row| self.sales[row].purchase());
             queues.entry(purchase).or_default().push(call);

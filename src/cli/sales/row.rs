@@ -78,7 +78,8 @@ impl SaleEvent {
     }
 
     pub(super) fn write_row(&self, cluster: u32, delimiter: Delimiter, out: &mut String) {
-        let (hold, seats) = (&self.data, self.data.units.join(", "));
+        let hold = &self.data;
+        let seats = self.data.units.join(", ");
         let is_whole = |units| hold.sold == 0 && units == Some(hold.units.len() as u64);
         let (kind, changed_seats) = match self.kind {
             SaleEventKind::Sale => ("sale", seats.as_str()),

@@ -65,7 +65,8 @@ async fn serve(
         console.message(&confession);
     }
     // The handlers come first, so that no signal leaves the directory behind.
-    let (mut signals, mut hangup) = (StopSignals::listen()?, signal(SignalKind::hangup())?);
+    let mut signals = StopSignals::listen()?;
+    let mut hangup = signal(SignalKind::hangup())?;
     let stop = async {
         tokio::select! {
             _ = signals.next(stop_with_stdin) => {}

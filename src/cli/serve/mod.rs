@@ -171,7 +171,8 @@ fn run_node(
         }
         // An absolute path in the log reveals a start in the wrong working directory.
         config.node.data_dir = std::path::absolute(&config.node.data_dir)?;
-        let (version, data_dir) = (super::version(), config.node.data_dir.display());
+        let version = super::version();
+        let data_dir = config.node.data_dir.display();
         holdfast_server::info!("holdfast {version}, data in {data_dir}");
         let mut signals = StopSignals::listen()?;
         holdfast_server::runtime::spawn(log_hangups(signal(SignalKind::hangup())?));
@@ -255,7 +256,8 @@ impl StopSignals {
             let failed = |e| CliError::Unavailable(format!("cannot listen for signals: {e}"));
             signal(kind).map_err(failed)
         };
-        let (terminate, interrupt) = (SignalKind::terminate(), SignalKind::interrupt());
+        let terminate = SignalKind::terminate();
+        let interrupt = SignalKind::interrupt();
         Ok(StopSignals { terminate: listen(terminate)?, interrupt: listen(interrupt)? })
     }
 

@@ -33,7 +33,9 @@ pub(super) enum AlertLevel {
 }
 
 pub(super) fn warning(what: &str, why: &str, act: &str) -> StatusAlert {
-    let (what, why, act) = (what.to_owned(), why.to_owned(), act.to_owned());
+    let what = what.to_owned();
+    let why = why.to_owned();
+    let act = act.to_owned();
     StatusAlert { what, why, act, ..StatusAlert::default() }
 }
 

@@ -23,7 +23,8 @@ pub(super) fn summary(cluster: &NodeView) -> Option<String> {
 pub(super) fn notes(views: &[NodeView]) -> impl Iterator<Item = StatusAlert> {
     views.iter().filter_map(|view| {
         let damages = Some(sum(view, |it| it.damages)).filter(|count| *count > 0)?;
-        let (node, files) = (view.node, counted(damages as usize, "file"));
+        let node = view.node;
+        let files = counted(damages as usize, "file");
         Some(as_note(warning(
             &format!("node {node} has found {files} of history damaged or deleted"),
             "the node replaces such files by itself, but its disk may be failing",

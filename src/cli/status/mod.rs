@@ -80,7 +80,8 @@ impl Status {
         let console = global.console();
         // Polls omit the nodes that fail, so report invalid flags first.
         global.client()?;
-        let (began, mut failures) = (now(), Failures::new());
+        let began = now();
+        let mut failures = Failures::new();
         let mut seen = ClusterPoll::fetch(&global, &mut failures).await?;
         let earlier = seen.views.clone();
         if seen.needs_second_poll() {
@@ -99,7 +100,8 @@ impl Status {
         cluster.backup_overdue_ms = views.iter().filter_map(|view| view.backup_overdue_ms).min();
         let mut sale_findings = None;
         if cluster.takes_part() && cluster.unavailable_shards().is_empty() {
-            let (mut of_shops, mut of_retention) = (Vec::new(), Vec::new());
+            let mut of_shops = Vec::new();
+            let mut of_retention = Vec::new();
             if !cluster.nodes.is_empty() {
                 let serving = shops::serving_nodes(&global, &cluster, &serving, from_other_member);
                 of_shops = shops::findings(&serving, &cluster).await;
@@ -157,12 +159,14 @@ impl Status {
 /// Merges the alerts of all nodes, without duplicates and worst first. Adds one for each member
 /// that does not respond, with its entry in `failures`: a refused certificate or token looks alike.
 fn all_alerts(cluster: &NodeView, views: &[NodeView], failures: &Failures) -> Vec<StatusAlert> {
-    let (mut found, mut down) = (unknown_nodes::alerts(cluster), Vec::new());
+    let mut found = unknown_nodes::alerts(cluster);
+    let mut down = Vec::new();
     let recovery = ", once a majority is back. If a majority is lost: holdfast recover --help";
     let recovery = if lacks_majority(cluster, views) { recovery } else { "" };
     let has_moved_node = views.iter().any(|view| view.reports(AlertKind::Moved));
     for node in cluster.nodes.iter().filter(|node| view_of(views, node).is_none()) {
-        let (id, address) = (node.id, node.http_addr.as_str());
+        let id = node.id;
+        let address = node.http_addr.as_str();
         down.push(node);
         if unknown_node_at(cluster, node).is_some() {
             continue;
@@ -305,7 +309,8 @@ fn head(cluster: &NodeView, views: &[NodeView]) -> String {
     if cluster.stopped.is_some() {
         return format!("cluster {id}: this node takes no part in it");
     }
-    let (nodes, shards) = (cluster.nodes.len(), cluster.shards.len());
+    let nodes = cluster.nodes.len();
+    let shards = cluster.shards.len();
     let up = cluster.nodes.iter().filter(|node| view_of(views, node).is_some()).count();
     let active = cluster.active_schema();
     let homes = if cluster.homes.is_implied() { "" } else { "   homes by tenant (--shop)" };

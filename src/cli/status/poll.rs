@@ -38,7 +38,8 @@ impl ClusterPoll {
         failures: &mut Failures,
     ) -> Result<ClusterPoll, CliError> {
         let (first, named) = first_contact(global, failures).await?;
-        let (id, own) = (first.cluster_id.as_deref(), first.http_addr.as_str());
+        let id = first.cluster_id.as_deref();
+        let own = first.http_addr.as_str();
         let urls = members_of(&global.credentials, &first);
         let skipped = Vec::from_iter(failures.keys().map(String::as_str).chain([own]));
         let replies = poll_members(global, id, urls, &skipped, VIEW_TIMEOUT).await;
@@ -162,7 +163,8 @@ pub(super) fn is_stale(cluster: &NodeView, view: &NodeView) -> bool {
 }
 
 pub(super) fn stale_alert(view: &NodeView) -> StatusAlert {
-    let (node, at) = (&view.node, view.http_addr.as_str());
+    let node = &view.node;
+    let at = view.http_addr.as_str();
     let what = format!("node {node} ({at}) is stale: it has lost touch with shards that serve");
     let act = format!("check its peer connections: curl 'http://{at}/readyz?verbose'");
     let why = "requests that reach this node fail, and its local reads may be old";

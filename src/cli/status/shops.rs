@@ -120,7 +120,8 @@ pub(crate) async fn paused_items(global: &GlobalArgs) -> Result<Vec<String>, Cli
             sleep(SECOND_POLL_DELAY).await;
             shop = TenantSale::read(global, shop.health, "").await;
         }
-        let (catalog, tenant) = (shop.catalog?, shell_quote(&shop.name));
+        let catalog = shop.catalog?;
+        let tenant = shell_quote(&shop.name);
         Ok::<_, CliError>((catalog.matches.paused > 0).then(|| {
             escape_controls(&format!(
                 "tenant {tenant} still has {}. To sell one whose paid sales are recorded: \
@@ -196,7 +197,8 @@ impl TenantSale {
             found.push(as_note(finding("no valid token has the scope `sell`", why, &act)));
         }
         let list = format!("holdfast item list {flag}");
-        let (all, paused) = (counted(self.counts().all as usize, "item"), self.counts().paused);
+        let all = counted(self.counts().all as usize, "item");
+        let paused = self.counts().paused;
         match &self.catalog {
             Err(error) => {
                 let what = "its items could not be counted";

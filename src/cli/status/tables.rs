@@ -81,7 +81,8 @@ fn clock(cluster: &NodeView, node: &Node) -> String {
 
 /// Formats a disk's usage and free space.
 fn free(disk: &NodeDisk) -> String {
-    let (free, total) = (disk.free_bytes, disk.total_bytes);
+    let free = disk.free_bytes;
+    let total = disk.total_bytes;
     let suffix = match (disk.waits_for_room_ms, disk.full) {
         (Some(_), _) => " NO ROOM",
         (None, true) => " FULL",

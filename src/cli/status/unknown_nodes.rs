@@ -151,14 +151,15 @@ fn replacement_advice(cluster: &NodeView, node: u64, at: &str) -> String {
 
 /// Returns the alerts about the unknown nodes that a poll has found.
 pub(super) fn alerts(cluster: &NodeView) -> Vec<StatusAlert> {
-    let (own, id) = (cluster.http_addr.as_str(), cluster.cluster_id.as_deref().unwrap_or_default());
+    let own = cluster.http_addr.as_str();
+    let id = cluster.cluster_id.as_deref().unwrap_or_default();
     let replace = |node: u64| format!("holdfast node replace {node} --url http://{own}");
     let mut found = Vec::new();
     let is_wiped = |unknown_node: &&UnknownNode| {
         unknown_node.cluster_id.is_none() && unknown_node.in_place_of.is_some()
     };
-    let (members, wiped) =
-        (cluster.nodes.len(), cluster.unknown_nodes.iter().filter(is_wiped).count());
+    let members = cluster.nodes.len();
+    let wiped = cluster.unknown_nodes.iter().filter(is_wiped).count();
     let has_majority = 2 * members.saturating_sub(wiped) > members;
     let mut others: BTreeMap<String, Vec<&UnknownNode>> = BTreeMap::new();
     for unknown_node in &cluster.unknown_nodes {

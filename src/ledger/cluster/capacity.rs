@@ -168,8 +168,8 @@ impl Ledger {
     /// Sets limits under which this shard can keep everything that one of `others` does.
     pub(crate) fn take_greatest_limits(&mut self, others: &[Ledger]) {
         let of = |limit: fn(&Ledger) -> u64| others.iter().map(limit);
-        let (items_max, sold_retention_ms) =
-            (of(Ledger::items_max).max(), of(Ledger::sold_retention_ms).max());
+        let items_max = of(Ledger::items_max).max();
+        let sold_retention_ms = of(Ledger::sold_retention_ms).max();
         let limits = StoredLimits {
             set: LimitChange {
                 items_max,
@@ -187,7 +187,8 @@ impl Ledger {
         if change.history_ms > Some(self.history_ms()) {
             self.note_forgotten(self.forgotten_until(self.now()));
         }
-        let (before_ms, shortest_ms) = (self.sold_retention_ms(), self.shortest_retention_ms());
+        let before_ms = self.sold_retention_ms();
+        let shortest_ms = self.shortest_retention_ms();
         self.limits.update(&mut self.context, |stored| {
             let StoredLimits { set, shortest_retention_ms, grace_until, .. } = &mut stored.0;
             *grace_until = grace_until.filter(|_| change.history_ms.is_none());

@@ -221,7 +221,8 @@ impl Ledger {
         let Some(bucket) = self.buckets.get(&first_bucket(key)) else {
             return refuse(Refusal::NotOwner);
         };
-        let (now, stock) = (self.context.now.0, &bucket.stock);
+        let now = self.context.now.0;
+        let stock = &bucket.stock;
         let raised = home.total.checked_add(raise).filter(|total| *total <= QUANTITY_MAX);
         let Some(raised) = raised.filter(|_| stock.received().checked_add(raise).is_some()) else {
             return infeasible("delta", Obstacle::LargestTotal);
@@ -344,8 +345,9 @@ impl Ledger {
 
 /// Refuses to take more units from a tracked item than lie on its shelf and are available.
 fn check_free(bucket: &Bucket, needed: u64, UnixMs(now): UnixMs) -> Checked<()> {
-    let (available, held, sold) =
-        (bucket.free_on_shelf(now), bucket.live(now), bucket.stock.sold());
+    let available = bucket.free_on_shelf(now);
+    let held = bucket.live(now);
+    let sold = bucket.stock.sold();
     if needed > available {
         return refuse(Refusal::StockCommitted { needed, available, held, sold });
     }

@@ -110,7 +110,9 @@ impl AdjustMany {
     /// Answers a request whose key any of its items knows.
     fn check_key(&self, ledger: &Ledger) -> Checked<()> {
         let items = self.names().filter_map(|name| ledger.named(name));
-        let (request, mut conflict, mut refusal) = (self.hash(), None, None);
+        let request = self.hash();
+        let mut conflict = None;
+        let mut refusal = None;
         for known in items.filter_map(|(_, item)| ledger.known_adjustment(item, "", &self.key)) {
             if matches!(known.change, RecordedChange::Joint(_, hash) if hash == request) {
                 return answer_now(self.answer(ledger, true));
@@ -126,7 +128,8 @@ impl AdjustMany {
         let own @ ItemDelta { item, delta, only_free } = &self.changes[at];
         let is_first = self.changes[..at].iter().all(|earlier| earlier.item != *item);
         require(is_first, "item", "must not repeat an item: send the sum of its deltas")?;
-        let (name, units) = (self.name_of(own).owned(), delta.unsigned_abs());
+        let name = self.name_of(own).owned();
+        let units = delta.unsigned_abs();
         let rule =
             "must have one bucket: adjust a spread item by a call of its own, or collapse it";
         let is_sole = ledger.item_at_home(&name)?.1.is_whole();
@@ -136,7 +139,8 @@ impl AdjustMany {
             rule,
         )?;
         let change = if *delta < 0 { Change::Lower(units) } else { Change::Raise(units) };
-        let (key, reason) = (self.key.clone(), self.reason.clone());
+        let key = self.key.clone();
+        let reason = self.reason.clone();
         let adjust = Adjust { name, key, change, reason, only_free: *only_free, protect: None };
         Adjust::check(&adjust, ledger).map(|plan| (adjust, plan))
     }
@@ -145,7 +149,8 @@ impl AdjustMany {
         let figures = |change| {
             let (key, item) = ledger.named(self.name_of(change))?;
             let available = ledger.buckets.get(&first_bucket(key))?.sellable(ledger.now().0);
-            let (total, revision) = (item.record.home.as_ref()?.total, item.record.revision);
+            let total = item.record.home.as_ref()?.total;
+            let revision = item.record.revision;
             Some(AdjustedFigures { total, available, revision })
         };
         let items = self.changes.iter().map(|it| figures(it).unwrap_or_default()).collect();

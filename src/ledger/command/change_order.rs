@@ -146,7 +146,8 @@ impl ChangeOrder {
 
     /// Answers a known key or a plain refusal. Otherwise returns the effect and its receipt.
     fn decide(&self, ledger: &Ledger) -> Checked<(OperationReceipt, ChangeVerdict)> {
-        let (head, request) = (ledger.hold(&self.order, &self.tenant)?, self.fingerprint());
+        let head = ledger.hold(&self.order, &self.tenant)?;
+        let request = self.fingerprint();
         let order = match head.kind() {
             HoldKind::Order(order) => order,
             HoldKind::Line(cart) => {

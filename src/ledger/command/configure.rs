@@ -105,7 +105,8 @@ impl Ledger {
 
 /// Checks that the regions and buckets are consistent and within their limits.
 fn validate_layout(configure: &Configure, shards: u16) -> Checked<()> {
-    let (regions, layout) = (&configure.regions, &configure.layout);
+    let regions = &configure.regions;
+    let layout = &configure.layout;
     let fits = regions.len() <= REGIONS_MAX && layout.len() <= BUCKETS_MAX;
     require(fits, "layout", "has at most 16 regions and 256 buckets")?;
     for region in regions {

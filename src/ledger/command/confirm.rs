@@ -135,7 +135,8 @@ impl Confirm {
                     record.rules
                 };
                 let parts = sell_units()?;
-                let (bucket, buyer) = (hold.bucket, record.buyer);
+                let bucket = hold.bucket;
+                let buyer = record.buyer;
                 (parts, Some(ledger.grant(hold.location, bucket, buyer, rules.limit, units)?))
             }
         };

@@ -143,7 +143,8 @@ impl Count {
     /// Returns the first field in which the count differs from the receipt of its key.
     fn conflict_with(&self, known: &AdjustmentRecord) -> Option<&'static str> {
         let RecordedChange::Count(first) = &known.change else { return Some("on_hand") };
-        let (new, old) = (self.report, first.report);
+        let new = self.report;
+        let old = first.report;
         let on_hand = |report: ShelfReport| report.counted.map(|counted| counted.on_hand);
         let fields = [
             ("on_hand", on_hand(new) != on_hand(old)),

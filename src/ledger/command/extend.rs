@@ -51,7 +51,8 @@ impl Ledger {
         let arguments = HoldOperation::Extend { ttl_ms: extend.ttl_ms.unwrap_or(0) };
         let (hold, operation) =
             self.operation(&extend.hold, &extend.tenant, &extend.key, arguments)?;
-        let (record, now) = (hold.record, self.context.now.0);
+        let record = hold.record;
+        let now = self.context.now.0;
         if record.status_at(now) != RecordStatus::Held {
             return self.ended(&hold);
         }

@@ -32,7 +32,8 @@ impl Handler<LowerEnd> for LowerCommit {
         let Some(bucket) = ledger.buckets.get(&first_bucket(key)) else {
             return refuse(Refusal::NotOwner);
         };
-        let (now, units) = (ledger.context.now.0, lowering.units);
+        let now = ledger.context.now.0;
+        let units = lowering.units;
         let earmarked = bucket.gathered(now);
         let reach = bucket.reachable_with_earmark(now, units, ledger.context.sweeps_left);
         if earmarked < units || reach < units {

@@ -24,7 +24,8 @@ impl Handler for MoveLine {
 
     fn check(MoveLine { hold, tenant, line }: &Self, ledger: &Ledger) -> Checked<Self::Plan> {
         let hold = ledger.hold(hold, tenant)?;
-        let (record, mut parts) = (&hold.record, hold.record.parts.owned());
+        let record = &hold.record;
+        let mut parts = hold.record.parts.owned();
         let bring_home = |site: &mut LineSite| {
             site.shard = ledger.homes().of_item(tenant, site.bucket.home);
             site.bucket.bucket = BucketId(0);

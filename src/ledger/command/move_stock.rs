@@ -13,7 +13,8 @@ impl Ledger {
     pub(super) fn move_from_first_bucket(&mut self, key: ItemKey, to: BucketId, quantity: u64) {
         let from = first_bucket(key);
         let TransferCounters { sent: if_sent, acked, .. } = self.pair(from, to);
-        let (same_region, bound) = (false, u64::MAX);
+        let same_region = false;
+        let bound = u64::MAX;
         let send = SendStock { from, to, quantity, acked, if_sent, same_region, bound };
         MoveStock::execute(&send, self);
     }
@@ -44,7 +45,9 @@ impl Handler<SendStock> for MoveStock {
         let answer = SendStock::apply(send, plan, ledger);
         let pair = ledger.pair(send.from, send.to);
         let to = BucketRef { bucket: send.to, ..send.from };
-        let (from, sent, floor_sent) = (send.from.bucket, pair.sent, pair.floor_sent);
+        let from = send.from.bucket;
+        let sent = pair.sent;
+        let floor_sent = pair.floor_sent;
         AcceptStock::execute(&AcceptStock { to, from, sent, floor_sent }, ledger);
         SettleStock::execute(&SettleStock { from: send.from, to: send.to, accepted: sent }, ledger);
         answer

@@ -40,7 +40,8 @@ impl Handler for NoteLines {
         let Some(order) = head.as_ref().and_then(|head| head.order()) else {
             return answer_now(Answer::Noted);
         };
-        let (record, mut lines) = (&order.head.record, order.distant());
+        let record = &order.head.record;
+        let mut lines = order.distant();
         match *note {
             LineNote::Delivered { round, done, missed } if round == lines.round => {
                 (lines.is_owed, lines.done, lines.missed) = (false, lines.done.union(done), missed);

@@ -41,7 +41,8 @@ impl Handler for OpenBucket {
         validate::name("region_name", &open.region_name)?;
         validate::definition(&open.definition)?;
         validate::stock("floor", open.floor)?;
-        let ((place, places), shards) = (open.place, ledger.context.settings.shards);
+        let (place, places) = open.place;
+        let shards = ledger.context.settings.shards;
         let fits = place < places && places <= shards.max(1);
         require(fits, "place", "must satisfy position < buckets <= shards")?;
         if !ledger.may_have_numbered(open.name.borrowed(), open.bucket.home) {

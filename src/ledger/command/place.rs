@@ -82,7 +82,8 @@ impl<'a> PlaceRef<'a> {
     pub fn owned(&self) -> Place {
         let KeyScope { name, region, buyer, key } = self.key_scope().owned();
         let PlaceRef { quantity, ttl_ms, .. } = *self;
-        let (reference, options) = (self.reference.map(str::to_owned), self.options.clone());
+        let reference = self.reference.map(str::to_owned);
+        let options = self.options.clone();
         Place { name, region, buyer, key, quantity, ttl_ms, reference, options }
     }
 
@@ -249,7 +250,8 @@ impl Ledger {
         place: PlaceRef<'_>,
         (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
-        let (PlaceOptions { wait_ms, cart, .. }, buyer) = (place.options, place.buyer);
+        let PlaceOptions { wait_ms, cart, .. } = place.options;
+        let buyer = place.buyer;
         item.check_expanded(place, bucket)?;
         self.check_on_sale(item, location.region)?;
         self.check_sale_window(item)?;
@@ -374,7 +376,8 @@ impl Ledger {
         let fits_extensions = self.follows(Rule::ExtensionsFitRecord);
         let Ledger { buckets, items, context, .. } = self;
         let location = plan.location;
-        let (bucket, item) = (buckets.get_mut(&location.bucket)?, items.get(&location.item)?);
+        let bucket = buckets.get_mut(&location.bucket)?;
+        let item = items.get(&location.item)?;
         let mut record = new_hold(place, item, context);
         if let Some(succession) = &plan.succession {
             succession.pass_budget_to(&mut record);
@@ -403,7 +406,8 @@ impl Ledger {
         }
         // The first receipt needs a timer even if kept sales have one: theirs may be much later.
         let is_first = bucket.holds.generations.is_empty();
-        let (expires_at, sequence) = (record.expires_at, bucket.insert(hashes, record, context));
+        let expires_at = record.expires_at;
+        let sequence = bucket.insert(hashes, record, context);
         if is_first && (!planted(Fault::ForgetsLate) || bucket.holds.sales.is_empty()) {
             self.schedule_forgetting(location.bucket);
         }

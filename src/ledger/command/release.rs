@@ -50,7 +50,8 @@ impl Handler for Release {
     }
 
     fn apply(release: &Self, plan: Self::Plan, ledger: &mut Ledger) -> Answer {
-        let (at, is_new) = (plan.at, !plan.replayed);
+        let at = plan.at;
+        let is_new = !plan.replayed;
         if release.reason.as_deref() != Some(RECOVERY_NOTE) {
             ledger.forbid_substitute(at);
         }

@@ -176,8 +176,8 @@ impl ReturnLine {
         let due = if options.write_off { due.written_off } else { due.restocked };
         let units = Some(due.min(ledger.in_parcels(hold))).filter(|units| *units > 0)?;
         ledger.check_returnable(hold, units, options).ok()?;
-        let (seats, totals) =
-            (hold.return_units(units, None).ok()?, ReturnTotals::of(units, options.write_off));
+        let seats = hold.return_units(units, None).ok()?;
+        let totals = ReturnTotals::of(units, options.write_off);
         Some((units, ledger.parts_after_return(hold, seats, totals, options)))
     }
 

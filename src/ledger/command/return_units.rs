@@ -133,8 +133,8 @@ impl Return {
             require(has_room, "key", "a hold keeps at most 40 receipts: return all that is left")
         };
         check_room(record)?;
-        let (seats, totals) =
-            (hold.return_units(units, named)?, ReturnTotals::of(units, options.write_off));
+        let seats = hold.return_units(units, named)?;
+        let totals = ReturnTotals::of(units, options.write_off);
         let parts = ledger.parts_after_return(&hold, seats, totals, options);
         if let Some(parts) = &parts {
             check_room(HoldRecord { parts: parts.borrowed(), ..record })?;

@@ -47,7 +47,8 @@ impl Handler for SetAccess {
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<AccessWrite> {
         ledger.check_shard(ROSTER_SHARD)?;
-        let (access, mode) = (&ledger.access, ledger.access.mark().required);
+        let access = &ledger.access;
+        let mode = ledger.access.mark().required;
         match set {
             SetAccess::Found if mode.is_some() => unchanged(access),
             SetAccess::Found => Ok(AccessWrite::Mode(true)),

@@ -24,7 +24,8 @@ impl Handler for SetLimits {
 
     fn check(set: &Self, ledger: &Ledger) -> Checked<()> {
         ledger.check_shard(set.shard)?;
-        let (items, least_ms) = (ledger.items_max(), ledger.context.settings.receipt_retention_ms);
+        let items = ledger.items_max();
+        let least_ms = ledger.context.settings.receipt_retention_ms;
         let LimitChange { items_max, sold_retention_ms, history_ms } = set.change;
         if items_max.is_some_and(|items| !(1..=ITEMS_PER_SHARD_MAX).contains(&items)) {
             return invalid("items_per_shard", &format!("must be from 1 to {ITEMS_PER_SHARD_MAX}"));

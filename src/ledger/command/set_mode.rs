@@ -41,7 +41,8 @@ impl Handler for SetMode {
         if deleting {
             return refuse(Refusal::UnderWay { operation: Operation::Deletion });
         }
-        let (opens, closed) = (set.mode == Mode::Open, record.mode == Mode::Closed);
+        let opens = set.mode == Mode::Open;
+        let closed = record.mode == Mode::Closed;
         let broken = record.invariant_broken
             && !(opens && ledger.buckets_of(key).all(|bucket| is_conserved(bucket, item)));
         let copy_broken = |home: &HomeRecord| home.copies.iter().any(|copy| copy.broken);

@@ -47,7 +47,8 @@ impl Roster {
         let rises = next.next_node >= self.next_node && next.next_operation >= self.next_operation;
         require(rises, "next_node", "must not decrease: ids are never reused")?;
         let rule = "must have ids that were already assigned";
-        let (nodes, operations) = (1..next.next_node, 1..next.next_operation);
+        let nodes = 1..next.next_node;
+        let operations = 1..next.next_operation;
         require(next.nodes.keys().all(|node| nodes.contains(&node.0)), "nodes", rule)?;
         require(next.operations.keys().all(|id| operations.contains(id)), "operations", rule)?;
         let is_removed = |member: &RosterNode| member.role == RosterRole::Removed;

@@ -57,7 +57,8 @@ impl Handler for Ship {
         let lacks_count = ship.unit_count.is_some() && ship.line_count.is_none();
         require(!lacks_count, "line_count", "is required beside `unit_count`")?;
         let hold = ledger.hold(&ship.hold, &ship.tenant)?;
-        let (record, is_alone) = (hold.record, ship.carried.as_deref() == Some(&Carried::Nothing));
+        let record = hold.record;
+        let is_alone = ship.carried.as_deref() == Some(&Carried::Nothing);
         match hold.kind() {
             HoldKind::Order(order)
                 if ship.shipped.is_none()

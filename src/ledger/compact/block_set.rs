@@ -66,7 +66,8 @@ impl<K: Ord + Copy> BlockSet<K> {
 
 impl<K: Ord + Copy> FromIterator<K> for BlockSet<K> {
     fn from_iter<I: IntoIterator<Item = K>>(keys: I) -> BlockSet<K> {
-        let (mut keys, mut blocks) = (Vec::from_iter(keys), BTreeMap::new());
+        let mut keys = Vec::from_iter(keys);
+        let mut blocks = BTreeMap::new();
         keys.sort_unstable();
         keys.dedup();
         blocks.extend(keys.chunks(BLOCK_KEYS_MAX - SPARE_KEYS).map(|it| (it[0], it.to_vec())));

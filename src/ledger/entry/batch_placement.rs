@@ -120,7 +120,8 @@ impl Ledger {
     pub(crate) fn apply_commands(&mut self, batch: &impl Commands, answers: &mut AnswerSink) {
         let mut prefetched = std::mem::take(&mut self.context.prefetched);
         let mut members = Vec::with_capacity(batch.count().min(RUN_MAX));
-        let (mut at, mut warm_until) = (0, 0);
+        let mut at = 0;
+        let mut warm_until = 0;
         while at < batch.count() {
             let until = at.saturating_add(RUN_MAX).min(batch.count());
             self.hash_all((at..until).map(|at| batch.placing(at)), &mut prefetched);
@@ -264,7 +265,8 @@ impl Ledger {
         let RunMember { buyer, quantity, .. } = *member;
         let left = bucket.allowance(run, member, &self.context)?;
         let name = |buyer| {
-            let (secret, key) = (&self.context.settings.tag_key, run.bucket.item);
+            let secret = &self.context.settings.tag_key;
+            let key = run.bucket.item;
             buyer_in_region(secret, key, run.id.region, buyer)
         };
         let buyer = left.and_then(|left| Some((name(buyer?), left)));

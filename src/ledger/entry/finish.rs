@@ -96,7 +96,8 @@ impl Ledger {
         }
         self.list_noted_orders();
         self.pass_window_events();
-        let (meta, old) = (self.meta(), self.meta_digest_share);
+        let meta = self.meta();
+        let old = self.meta_digest_share;
         let hash = self.context.hash(PageId::META, |out| value::encode(&meta, out));
         self.context.digest.replace_other(old, hash);
         self.meta_digest_share = hash;

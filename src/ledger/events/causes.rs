@@ -109,7 +109,8 @@ impl PendingCauses {
         if before.is_none() && notes.first().is_none_or(|it| it.kind != MovementKind::Created) {
             notes.insert(0, CauseNote::new(MovementKind::Created, 0, None));
         }
-        let (before, now) = (before.unwrap_or_default(), StockBalance::of(bucket));
+        let before = before.unwrap_or_default();
+        let now = StockBalance::of(bucket);
         let rest = |change: i64, counts: fn(MovementKind) -> bool| {
             let noted = notes.iter().filter(|note| counts(note.kind));
             noted.fold(change, |rest, note| rest.saturating_sub(note.units))

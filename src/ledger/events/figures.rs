@@ -51,7 +51,9 @@ impl StockFigures {
         if first == UNCHANGED {
             return Some(None);
         }
-        let (available, held, sold) = (notes.u64()?, notes.u64()?, notes.u64()?);
+        let available = notes.u64()?;
+        let held = notes.u64()?;
+        let sold = notes.u64()?;
         let shelf = if first == WITH_SHELF { Some(tagged::decode(notes.bytes()?)?) } else { None };
         let short = if first == WITH_DEFICIT { Some(notes.u64()?) } else { None };
         Some(Some(StockFigures { available, held, sold, shelf, short }))

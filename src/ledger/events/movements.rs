@@ -52,7 +52,8 @@ pub fn entry_time(notes: &[u8]) -> Option<UnixMs> {
 
 impl MovementFinder {
     pub fn new(view: &ItemView, tag_key: [u8; 16]) -> MovementFinder {
-        let (ItemName { tenant, item }, mut names) = (view.name.clone(), Vec::new());
+        let ItemName { tenant, item } = view.name.clone();
+        let mut names = Vec::new();
         put_bytes(&mut names, tenant.as_bytes());
         put_bytes(&mut names, item.as_bytes());
         let filter = EventFilter { tenant, item: Some(item), kinds: EventKinds::NONE };
@@ -106,7 +107,8 @@ impl EntryEvents<'_> {
                 Some(end) => Some(self.hold_of(bucket, by_end.get(&end)?)?.0),
                 None => None,
             };
-            let (units, reason) = (Some(note.units), note.reason.clone());
+            let units = Some(note.units);
+            let reason = note.reason.clone();
             Some(StockMovement { units, hold, reason, ..self.movement(bucket, note.kind) })
         };
         bucket.causes.iter().filter(|note| !note.is_mark()).map(movement).collect()
@@ -128,7 +130,8 @@ impl EntryEvents<'_> {
             let Some((_, kind)) = kinds.into_iter().find(|it| it.0 == hold.kind) else { continue };
             let (view, returned) = self.hold_of(bucket, hold)?;
             let sold = (kind == MovementKind::Sale).then(|| signed(view.sold).saturating_neg());
-            let (units, hold) = (sold.or(returned.map(signed)), Some(view));
+            let units = sold.or(returned.map(signed));
+            let hold = Some(view);
             movements.push(StockMovement { units, hold, ..self.movement(bucket, kind) });
         }
         let own = (bucket.key.home, bucket.key.item);

@@ -148,7 +148,9 @@ impl<'a> EntryEvents<'a> {
     ) -> Option<EntryEvents<'a>> {
         let mut parts = VarintReader::new(notes);
         let mut times = VarintReader::new(parts.bytes()?);
-        let (summaries, holds, causes) = (parts.bytes()?, parts.bytes()?, parts.bytes());
+        let summaries = parts.bytes()?;
+        let holds = parts.bytes()?;
+        let causes = parts.bytes();
         let mut entry = EntryEvents {
             index,
             time: UnixMs(times.u64()?),
@@ -195,7 +197,8 @@ impl<'a> EntryEvents<'a> {
     }
 
     fn parse_holds(&mut self, mut notes: VarintReader<'a>) -> Option<()> {
-        let (mut bucket, mut run) = (None, None);
+        let mut bucket = None;
+        let mut run = None;
         let length = notes.rest().len();
         let offset = |notes: &VarintReader<'_>| length.saturating_sub(notes.rest().len());
         while let Some(tag) = notes.u8() {
@@ -208,7 +211,8 @@ impl<'a> EntryEvents<'a> {
                 tag::HOLD => {
                     let kind = EventKind::from_number(notes.u8()?)?;
                     let at = (bucket?, slot(&mut notes)?, notes.u64()?);
-                    let (record, end) = (notes.bytes()?, offset(&notes));
+                    let record = notes.bytes()?;
+                    let end = offset(&notes);
                     self.holds.push(HoldNote { at, kind, record, own: &[], end, facts: None });
                 }
                 tag::FACTS => {
@@ -224,7 +228,9 @@ impl<'a> EntryEvents<'a> {
                         notes.bytes()?;
                     }
                     let own = rest.get(..rest.len().checked_sub(notes.rest().len())?)?;
-                    let (kind, record, end) = (EventKind::Placed, run?, offset(&notes));
+                    let kind = EventKind::Placed;
+                    let record = run?;
+                    let end = offset(&notes);
                     self.holds.push(HoldNote { at, kind, record, own, end, facts: None });
                 }
                 _ => return None,
@@ -283,12 +289,14 @@ impl<'a> EntryEvents<'a> {
     /// Iterates over the wanted events from step `first` on. `None` stands for a malformed record.
     pub fn events(&self, first: u32) -> impl Iterator<Item = Option<LedgerEvent<'_>>> {
         let wants = move |kind, step| step >= first && self.filter.kinds.contains(kind);
-        let (index, time) = (self.index, self.time);
+        let index = self.index;
+        let time = self.time;
         let changed = || self.buckets.iter().filter_map(|bucket| Some((bucket, bucket.figures?)));
         let first_stock = self.holds.len() as u32;
         let first_item = first_stock.saturating_add(changed().count() as u32);
         let holds = self.holds.iter().zip(0..).filter_map(move |(hold, step)| {
-            let (kind, bucket) = (hold.kind, &self.buckets[hold.at.0]);
+            let kind = hold.kind;
+            let bucket = &self.buckets[hold.at.0];
             (bucket.is_wanted && wants(kind, step)).then(|| {
                 let (view, returned) = self.hold_of(bucket, hold)?;
                 let effect = self.effects.get(&hold.end).copied().unwrap_or_default();
@@ -306,7 +314,8 @@ impl<'a> EntryEvents<'a> {
             (is_wanted && wants(kind, step)).then_some(event)
         });
         let items = self.items.iter().zip(first_item..).filter_map(move |((kind, view), step)| {
-            let (kind, ItemName { tenant, item }) = (*kind, &view.name);
+            let kind = *kind;
+            let ItemName { tenant, item } = &view.name;
             let event = LedgerEvent { kind, index, step, time, item, data: EventData::Item(view) };
             (self.filter.admits(tenant, item) && wants(kind, step)).then_some(event)
         });
@@ -328,7 +337,8 @@ impl<'a> EntryEvents<'a> {
         }
         // An expiry leaves the stored revision as it is.
         record.revision = self.index;
-        let (BucketRef { home, item, bucket }, (_, slot, sequence)) = (note.key, hold.at);
+        let BucketRef { home, item, bucket } = note.key;
+        let (_, slot, sequence) = hold.at;
         let id = HoldId { home, item, region: note.ordinal, bucket, slot, sequence, tag: 0 };
         let recovered = self.recoveries.iter().rev().find(|moment| moment.0 < record.placed_at);
         let id = HoldId { tag: id.tag_of(self.tag_key, recovered.copied()), ..id };
@@ -348,11 +358,15 @@ impl<'a> EntryEvents<'a> {
 }
 
 fn bucket_note<'a>(notes: &mut VarintReader<'a>, filter: &EventFilter) -> Option<BucketNote<'a>> {
-    let (key, ordinal) = (bucket_key(notes)?, RegionOrdinal(notes.u64()?.try_into().ok()?));
-    let (tenant, item, region) = (text(notes)?, text(notes)?, text(notes)?);
+    let key = bucket_key(notes)?;
+    let ordinal = RegionOrdinal(notes.u64()?.try_into().ok()?);
+    let tenant = text(notes)?;
+    let item = text(notes)?;
+    let region = text(notes)?;
     let figures = StockFigures::read(notes)?;
     let is_wanted = filter.admits(tenant, item);
-    let (unchanged, causes) = (None, Vec::new());
+    let unchanged = None;
+    let causes = Vec::new();
     Some(BucketNote { key, ordinal, tenant, item, region, figures, unchanged, causes, is_wanted })
 }
 

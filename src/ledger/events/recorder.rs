@@ -41,7 +41,8 @@ impl HoldMark {
         let HoldRecord { status, sold, expires_at, revision, .. } = *record;
         // The stored state counts, even past the deadline.
         let is_gathering = record.is_gathering(0);
-        let (shipped, came_back) = (record.shipped(), record.came_back());
+        let shipped = record.shipped();
+        let came_back = record.came_back();
         let changes = record.parts.get().map_or(0, |it: OrderChanges| it.count);
         HoldMark { status, is_gathering, sold, shipped, came_back, changes, expires_at, revision }
     }
@@ -104,7 +105,8 @@ impl ItemMark {
 fn figures(bucket @ Bucket { stock, hall, .. }: &Bucket) -> StockFigures {
     let off_sale = hall.as_ref().map_or(bucket.stock.excess(), |hall| hall.blocked());
     let available = stock.available().saturating_sub(off_sale);
-    let (shelf, short) = (bucket.shelf_figures(stock.held()), bucket.untracked_short(stock.held()));
+    let shelf = bucket.shelf_figures(stock.held());
+    let short = bucket.untracked_short(stock.held());
     StockFigures { available, held: stock.held(), sold: stock.sold(), shelf, short }
 }
 
@@ -198,7 +200,8 @@ impl EventRecorder {
         reference: Option<&str>,
     ) {
         let tag = if reference.is_some() { tag::PLACED_WITH_REFERENCE } else { tag::PLACED };
-        let ([low, high], out) = (slot.to_le_bytes(), &mut self.holds);
+        let [low, high] = slot.to_le_bytes();
+        let out = &mut self.holds;
         out.extend_from_slice(&[tag, low, high]);
         put_u64(out, sequence);
         put_u64(out, quantity);
@@ -287,7 +290,8 @@ impl Ledger {
         let before = at.and_then(|at| events.buckets_before.remove(at)).map(|before| before.1);
         let found = self.buckets.get(&key).zip(self.items.get(&(key.home, key.item)));
         let Some((bucket, item)) = found else { return };
-        let (out, name) = (&mut events.summaries, &item.record.name);
+        let out = &mut events.summaries;
+        let name = &item.record.name;
         out.push(tag::BUCKET);
         put_bucket(out, key);
         put_u64(out, bucket.region.0.into());
@@ -295,7 +299,8 @@ impl Ledger {
         for text in [&*name.tenant, &*name.item, region] {
             put_bytes(out, text.as_bytes());
         }
-        let ((before, balance), now) = (before.unzip(), figures(bucket));
+        let (before, balance) = before.unzip();
+        let now = figures(bucket);
         let has_stock = !item.record.retired && bucket.has_stock();
         let is_explained = has_causes && has_stock;
         let causes = if is_explained { events.causes.settle(bucket, balance) } else { Vec::new() };

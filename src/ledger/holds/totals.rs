@@ -53,8 +53,8 @@ impl TotalsShare {
 }
 
 fn counters(bucket @ Bucket { stock, holds, .. }: &Bucket) -> [u64; 7] {
-    let (available, counts) =
-        (stock.available().saturating_sub(bucket.stock.excess()), holds.counts);
+    let available = stock.available().saturating_sub(bucket.stock.excess());
+    let counts = holds.counts;
     let [available, held, sold] =
         if bucket.has_stock() { [available, stock.held(), stock.sold()] } else { [0; 3] };
     [available, held, sold, counts.held, counts.sold, counts.ended, counts.retained]
@@ -87,7 +87,8 @@ impl RunningTotals {
 
     /// Counts a bucket that was changed or loaded.
     fn count_bucket(&mut self, bucket: &mut Bucket, tenant: &str, now: UnixMs) {
-        let (old, new) = (counted(bucket), counters(bucket));
+        let old = counted(bucket);
+        let new = counters(bucket);
         self.replace(old, new);
         let [available, of_holds @ ..] = new;
         bucket.counted_available = available;

@@ -28,7 +28,8 @@ impl Ledger {
         choice: Option<&UnitChoice>,
     ) -> Option<Attainable> {
         let (key, item) = self.named(place.name)?;
-        let (region, now) = (item.region(place.region)?, self.now());
+        let region = item.region(place.region)?;
+        let now = self.now();
         let has_ended = item.record.definition.terms.closes_at.is_some_and(|end| end <= now);
         if has_ended || region.closed || item.record.mode == Mode::Closed {
             return Some(Attainable {

@@ -140,7 +140,8 @@ impl Ledger {
                     recount.next = Some((at, number));
                     return recount;
                 }
-                let (mut held, mut sold) = (0_u64, 0_u64);
+                let mut held = 0_u64;
+                let mut sold = 0_u64;
                 for (_, summary) in slot.summaries_from(0) {
                     holds = holds.saturating_add(1);
                     held = held.saturating_add(summary.open());
@@ -149,7 +150,8 @@ impl Ledger {
                 let shipped = recount_shipped(slot);
                 if (TakenUnits { held, sold }) != slot.units || shipped != slot.shipped {
                     let less = |counted: u64, kept: u64| counted.wrapping_sub(kept) as i64;
-                    let (held, sold) = (less(held, slot.units.held), less(sold, slot.units.sold));
+                    let held = less(held, slot.units.held);
+                    let sold = less(sold, slot.units.sold);
                     let shipped = less(shipped, slot.shipped);
                     recount.astray.push(CountMismatch { bucket: at, held, sold, shipped });
                 }
@@ -160,7 +162,9 @@ impl Ledger {
 
     fn audit(&self, item: &StoredItem, bucket: &Bucket, counted: AuditSource) -> BucketAudit {
         let UnixMs(now) = self.context.now;
-        let (mut held, mut due, mut sold) = (0_u64, 0_u64, 0_u64);
+        let mut held = 0_u64;
+        let mut due = 0_u64;
+        let mut sold = 0_u64;
         match counted {
             AuditSource::Records => {
                 for (_, summary) in
@@ -184,7 +188,8 @@ impl Ledger {
             AuditSource::Records => recount_shipped(slot),
             AuditSource::SlotSums => slot.shipped,
         });
-        let (stock, shipped) = (&bucket.stock, shipped.fold(0, u64::saturating_add));
+        let stock = &bucket.stock;
+        let shipped = shipped.fold(0, u64::saturating_add);
         let counted = held == stock.held()
             && shipped == bucket.holds.shipped
             && due == bucket.due(now)

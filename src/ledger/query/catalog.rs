@@ -63,7 +63,8 @@ impl Ledger {
     }
 
     fn catalog_figures(&self, key: ItemKey, item: &StoredItem, now: UnixMs) -> CatalogFigures {
-        let (record, applied) = (&item.record, self.now());
+        let record = &item.record;
+        let applied = self.now();
         let is_paused = record.invariant_broken || record.mode == Mode::Paused;
         let is_open = !is_paused && record.mode == Mode::Open;
         let bucket = self.buckets_of(key).next();

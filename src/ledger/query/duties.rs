@@ -71,12 +71,14 @@ impl Ledger {
     }
 
     fn level(&self, item: &StoredItem, bucket: &Bucket) -> Level {
-        let (now, stock) = (self.context.now.0, &bucket.stock);
+        let now = self.context.now.0;
+        let stock = &bucket.stock;
         let pairs = bucket.stock.pairs().iter().map(|(peer, pair)| {
             let TransferCounters { sent, floor_sent, acked, accepted, floor_accepted } = *pair;
             PairLevel { peer: *peer, sent, floor_sent, acked, accepted, floor_accepted }
         });
-        let (free, earmarked) = (bucket.sellable(now), bucket.earmarked(now));
+        let free = bucket.sellable(now);
+        let earmarked = bucket.earmarked(now);
         Level {
             bucket: bucket.key.bucket,
             region: bucket.region,
@@ -126,7 +128,8 @@ impl Ledger {
 
     /// Adds a delivery for each receiver with unacknowledged units, and the reports for home.
     fn deliveries_of(&self, bucket: &Bucket, duties: &mut Vec<Duty>) {
-        let (from, item) = (bucket.key.bucket, self.items.get(&(bucket.key.home, bucket.key.item)));
+        let from = bucket.key.bucket;
+        let item = self.items.get(&(bucket.key.home, bucket.key.item));
         let home = item.map(|it| self.homes().of(it.record.name.borrowed())).unwrap_or_default();
         if bucket.must_tell_orders {
             return duties.push(Duty::TellOrders { bucket: bucket.key, home });
@@ -164,11 +167,13 @@ impl Ledger {
         if let Some(lowering) = &home.lowering
             && let Some(bucket) = self.buckets.get(&bucket_ref(key, BucketId(0)))
         {
-            let (earmarked, needed) = (bucket.gathered(self.context.now.0), lowering.units);
+            let earmarked = bucket.gathered(self.context.now.0);
+            let needed = lowering.units;
             duties.push(Duty::Lower { item, begun: lowering.begin.clone(), earmarked, needed });
         }
         if home.deleting.is_some() {
-            let (name, held) = (found.record.name.clone(), self.held_known(key));
+            let name = found.record.name.clone();
+            let held = self.held_known(key);
             duties.push(Duty::Delete { item, name, held });
         }
     }

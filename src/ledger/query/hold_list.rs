@@ -111,7 +111,9 @@ impl Ledger {
 
 /// Returns the position before a bucket's first hold.
 fn start_of(bucket: &Bucket) -> HoldId {
-    let (home, item, region) = (bucket.key.home, bucket.key.item, bucket.region);
+    let home = bucket.key.home;
+    let item = bucket.key.item;
+    let region = bucket.region;
     HoldId { home, item, region, bucket: bucket.key.bucket, slot: 0, sequence: 0, tag: 0 }
 }
 

@@ -45,7 +45,8 @@ pub struct SearchPoint {
 impl HoldSearch<'_> {
     /// Returns the position of a hold.
     pub fn point_of(&self, hold: &HoldView) -> SearchPoint {
-        let (item, slot) = (hold.name.item.clone(), self.buyer.map_or(hold.id.slot, |_| 0));
+        let item = hold.name.item.clone();
+        let slot = self.buyer.map_or(hold.id.slot, |_| 0);
         SearchPoint { item, bucket: hold.id.bucket, slot, sequence: hold.id.sequence }
     }
 }
@@ -65,7 +66,8 @@ impl Ledger {
         let HoldSearch { tenant, item: only, buyer, state, only_unshipped } = search;
         let filter = HoldFilter { buyer, state };
         let own = buyer.map(|buyer| slot_of(buyer, self.context.settings.slots));
-        let (mut holds, mut left) = (Vec::new(), STEP_COST_MAX);
+        let mut holds = Vec::new();
+        let mut left = STEP_COST_MAX;
         let first = only.unwrap_or_default().max(&from.item);
         let items = self.searched_items(tenant, buyer.filter(|_| only.is_none()), first);
         for (name, key) in items.take_while(|(name, _)| only.is_none_or(|only| only == *name)) {

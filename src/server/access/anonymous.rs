@@ -37,7 +37,8 @@ impl AnonymousCallers {
         }
         callers.sort_by_key(|one| std::cmp::Reverse(one.last_at));
         callers.truncate(CALLERS_MAX - 1);
-        let (tenant, user_agent) = (tenant.to_owned(), agent.to_owned());
+        let tenant = tenant.to_owned();
+        let user_agent = agent.to_owned();
         callers.push(AnonymousCaller { address, tenant, user_agent, calls: 1, last_at: now });
     }
 

@@ -241,7 +241,8 @@ impl AccessControl {
 
     /// Reports this node's state, except for its membership.
     pub(crate) fn report(&self, with_anonymous: bool) -> AccessReport {
-        let (table, local) = (self.table.read(), self.local.get());
+        let table = self.table.read();
+        let local = self.local.get();
         AccessReport {
             known: table.known,
             applied: table.revision,

@@ -26,7 +26,8 @@ fn draw(chars: usize, random: &Entropy) -> String {
 
 /// Returns a new token's text, id and hash.
 pub(crate) fn new_token(random: &Entropy) -> (String, String, [u8; 32]) {
-    let (id, secret) = (draw(ID_CHARS, random), draw(SECRET_CHARS, random));
+    let id = draw(ID_CHARS, random);
+    let secret = draw(SECRET_CHARS, random);
     (format!("{TOKEN_PREFIX}{id}_{secret}"), id, hash(&secret))
 }
 

@@ -208,7 +208,8 @@ impl FrameDecoder {
         let Some(mut header) = self.buffer.get(MAGIC.len() + 2..ENVELOPE_HEADER_BYTES) else {
             return Ok(None);
         };
-        let (version, payload_bytes) = (header.get_u16_le(), header.get_u32_le());
+        let version = header.get_u16_le();
+        let payload_bytes = header.get_u32_le();
         if ![FRAME_VERSION, HEAD_WITH_RULE, WITH_HISTORY].contains(&version) {
             return Err(FrameFault::Version(version));
         }

@@ -39,7 +39,8 @@ impl MarkMaker {
         source: &BackupSource,
         sent: &[LogIndex],
     ) -> Result<BackupMark, BackupError> {
-        let (from, deadline) = (source.now(), runtime::now() + CONFIRM_TIMEOUT);
+        let from = source.now();
+        let deadline = runtime::now() + CONFIRM_TIMEOUT;
         let shards = source.shards();
         let results = join_all(shards.iter().map(|shard| confirm(source, shard, deadline))).await;
         let mut unconfirmed = Vec::new();
@@ -50,9 +51,11 @@ impl MarkMaker {
                 unconfirmed.push(shard.shard());
             }
         }
-        let (mut ends, mut schema) = (Vec::new(), SchemaVersion::FIRST);
+        let mut ends = Vec::new();
+        let mut schema = SchemaVersion::FIRST;
         for (shard, sent) in shards.iter().zip(sent) {
-            let (state, id) = (shard.replica().read(), shard.shard());
+            let state = shard.replica().read();
+            let id = shard.shard();
             if shard.replica().is_suspect() {
                 return Err(BackupError::Suspect(id));
             }

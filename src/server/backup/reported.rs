@@ -36,8 +36,10 @@ impl ReportedTime {
     }
 
     pub(super) async fn advance(&self, source: &BackupSource, to: UnixMs) -> io::Result<()> {
-        let (disk, dir) = (Arc::clone(&source.parts.disk), source.parts.dir.clone());
-        let (file, time) = (self.file, Arc::clone(&self.time));
+        let disk = Arc::clone(&source.parts.disk);
+        let dir = source.parts.dir.clone();
+        let file = self.file;
+        let time = Arc::clone(&self.time);
         // The worker runs one job at a time, so the file's time never goes back.
         let store = move || {
             if *time.lock() >= Some(to) {

@@ -114,7 +114,8 @@ impl BackupSource {
         let permit = acquire(&self.streams)?;
         let base_permit = after.is_none().then(|| acquire(&self.bases)).transpose()?;
         let sent = after.clone().unwrap_or_else(|| vec![LogIndex(0); self.shards().len()]);
-        let (mut pins, mut page_bytes) = (Vec::new(), 0);
+        let mut pins = Vec::new();
+        let mut page_bytes = 0;
         for (shard, sent) in self.shards().iter().zip(&sent) {
             if after.is_some() {
                 pins.push(
@@ -142,7 +143,8 @@ impl BackupSource {
     pub(super) async fn require_room(&self, shard: &ShardHandle) -> Result<(), BackupError> {
         let checkpoints = Arc::clone(shard.group().checkpoints());
         let Some((turn, _)) = checkpoints.current() else { return Ok(()) };
-        let (disk, dir) = (Arc::clone(&self.parts.disk), self.parts.dir.clone());
+        let disk = Arc::clone(&self.parts.disk);
+        let dir = self.parts.dir.clone();
         let measure = move || -> io::Result<(u64, u64)> {
             Ok((checkpoints.bytes_on_disk()?[turn as usize], disk.free_bytes(&dir)?))
         };

@@ -70,8 +70,10 @@ impl BackupStream {
         (_permit, base_permit): (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
         follows: bool,
     ) -> BackupStream {
-        let (sent, stage) = (head.after.clone().unwrap_or_default(), StreamStage::Head(head));
-        let (last_round, volumes) = (None, BaseVolumes::default());
+        let sent = head.after.clone().unwrap_or_default();
+        let stage = StreamStage::Head(head);
+        let last_round = None;
+        let volumes = BaseVolumes::default();
         BackupStream {
             source,
             stage,
@@ -116,7 +118,8 @@ impl BackupStream {
             return Ok((StreamStage::Volumes, None));
         };
         self.source.require_room(handle).await?;
-        let (group, shard) = (handle.group(), handle.shard());
+        let group = handle.group();
+        let shard = handle.shard();
         let pinned = group.checkpoints().pin_current();
         let position = pinned.as_ref().and_then(|pinned| pinned.header().state.position);
         // Entry 0 only names the first members, so an empty ledger is the state after it.
@@ -174,8 +177,11 @@ impl BackupStream {
     ) -> Result<Option<BackupFrame>, BackupError> {
         let is_missing = |at: &usize| self.sent[*at] < mark.shards[*at].position.index;
         let Some(at) = (0..self.sent.len()).find(is_missing) else { return Ok(None) };
-        let (handle, end) = (&self.source.shards()[at], mark.shards[at].position);
-        let (shard, log, next) = (handle.shard(), handle.group().log(), self.sent[at].0 + 1);
+        let handle = &self.source.shards()[at];
+        let end = mark.shards[at].position;
+        let shard = handle.shard();
+        let log = handle.group().log();
+        let next = self.sent[at].0 + 1;
         let range = next..(end.index.0 + 1).min(next + FRAME_ENTRIES_MAX);
         let entries = self.source.worker.run(move || log.read(range, FRAME_BYTES)).await??;
         let ends = entries.first().zip(entries.last());

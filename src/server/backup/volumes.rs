@@ -39,7 +39,8 @@ impl BaseVolumes {
             for _ in 0..searches {
                 let read = source.parts.router.volume(shard, name, runtime::now() + SEARCH_TIMEOUT);
                 if let Some(volume) = group.throttled(Box::pin(read)).await {
-                    let (VolumeName { number, hash }, bytes) = (name, volume.bytes().clone());
+                    let VolumeName { number, hash } = name;
+                    let bytes = volume.bytes().clone();
                     return Some(BackupFrame::Volume { shard, number, hash, bytes });
                 }
             }

@@ -122,7 +122,9 @@ impl NodeConfig {
         for key in KEYS {
             let value = (key.get)(self);
             if !key.rule.allows(&value) {
-                let (key, found, rule) = (key.path(), value.to_string(), key.rule.to_string());
+                let found = value.to_string();
+                let rule = key.rule.to_string();
+                let key = key.path();
                 faults.push(ConfigFault::Invalid { origin: ConfigSource::Flag, key, found, rule });
             }
         }
@@ -138,7 +140,9 @@ impl NodeConfig {
         for (section, docs) in SECTIONS {
             text += &format!("\n{}[{section}]\n", comment(docs));
             for key in KEYS.iter().filter(|key| key.section == *section) {
-                let (rule, unit, default) = (key.rule, key.unit(), (key.get)(&defaults));
+                let rule = key.rule;
+                let unit = key.unit();
+                let default = (key.get)(&defaults);
                 text += &format!("\n{}# {rule}{unit} · default {default}\n", comment(key.docs));
                 let value = (key.get)(self);
                 // This default rises with the build, and a copy of the file must not hold it back.
@@ -281,7 +285,8 @@ impl ConfigLoader {
             .into_iter()
             .filter(|(name, text)| name.starts_with(ENV_PREFIX) && !is_foreign_variable(name, text))
             .collect_tree();
-        let (origin, mut seen) = (ConfigSource::Environment, Vec::new());
+        let origin = ConfigSource::Environment;
+        let mut seen = Vec::new();
         for (variable, text) in ours {
             let Some(key) = KEYS.iter().find(|key| key.is_named_by(&variable)) else {
                 self.faults.push(unknown(origin, &variable));

@@ -60,7 +60,8 @@ pub(crate) struct Archiver {
 impl Archiver {
     /// Runs on the shard's runtime until the node stops.
     pub(crate) async fn run(shard: ShardHandle, router: Arc<Router>, stop: watch::Receiver<bool>) {
-        let (task, mut done) = (Archiver { shard, router, stop }, None);
+        let task = Archiver { shard, router, stop };
+        let mut done = None;
         while !*task.stop.borrow() {
             let occasion = task.occasion();
             if occasion.is_none() || (occasion != done && task.search().await.is_some()) {
@@ -87,10 +88,13 @@ impl Archiver {
     /// Searches the whole shard. Returns `None` if the search must be repeated.
     async fn search(&self) -> Option<()> {
         let empty = || Archive::of(self.shard.shard());
-        let (mut next, mut gathered, mut records) = (Some(ArchiveCursor::default()), empty(), 0);
+        let mut next = Some(ArchiveCursor::default());
+        let mut gathered = empty();
+        let mut records = 0;
         let catch_up_at = runtime::now() + CATCH_UP_AFTER;
         while let Some(from) = next.filter(|_| !*self.stop.borrow()) {
-            let (began, mut factor) = (runtime::now(), 1);
+            let began = runtime::now();
+            let mut factor = 1;
             let (found, after) = self.shard.replica().read().ledger.due_sales(from);
             next = after;
             if let Some(found) = found {
@@ -123,7 +127,8 @@ impl Archiver {
 
     /// Repeats a command until it has no work left. One volume may lack the room for all its rows.
     async fn propose(&self, archive: Archive) -> Option<()> {
-        let (replica, command) = (self.shard.replica(), Command::Archive(archive));
+        let replica = self.shard.replica();
+        let command = Command::Archive(archive);
         while matches!(replica.read().ledger.precheck(&command), Precheck::Admit(_)) {
             if *self.stop.borrow() || !self.shard.leads() {
                 return None;

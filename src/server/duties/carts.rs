@@ -47,7 +47,9 @@ impl CartSettlement {
     }
 
     fn next_carts(&mut self) -> Vec<HoldView> {
-        let (state, mut carts, mut count) = (self.shard.replica().read(), Vec::new(), 0);
+        let state = self.shard.replica().read();
+        let mut carts = Vec::new();
+        let mut count = 0;
         // A leader that replays its log sees paid debts, whose messages would recall filed lines.
         if self.shard.fence.may_answer(state.applied).is_err() {
             return carts;
@@ -117,7 +119,8 @@ impl CartSettlement {
         if commands.is_empty() || self.router.shard(shard).is_none() {
             return Vec::new();
         }
-        let (consistency, deadline) = (Consistency::Leader, runtime::now() + STEP_TIMEOUT);
+        let consistency = Consistency::Leader;
+        let deadline = runtime::now() + STEP_TIMEOUT;
         let address = |it: Command| Addressed { shard, statement: it.into(), consistency };
         let statements = commands.into_iter().map(address).collect();
         let mut routed = self.router.route(shard, statements, deadline, Hop::Forward).await;

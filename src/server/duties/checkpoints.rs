@@ -78,7 +78,8 @@ impl CheckpointSchedule {
         let now = runtime::now();
         let part = first_part(config.own, group.shard());
         let of = |volume: u64| {
-            let (parts, part) = (u64::from(PARTS), u64::from(part));
+            let parts = u64::from(PARTS);
+            let part = u64::from(part);
             volume / parts * part + volume % parts * part / parts
         };
         let due = (of(config.checkpoint_commands), of(config.checkpoint_log_bytes));
@@ -134,7 +135,8 @@ impl CheckpointSchedule {
             Ok(position) => {
                 self.due = next_due;
                 let now = runtime::now();
-                let (took, shard) = (now - began, self.group.shard());
+                let took = now - began;
+                let shard = self.group.shard();
                 self.due_at = now + self.config.checkpoint_every;
                 self.rested_at = if self.is_large() { now + took * REST_FACTOR } else { now };
                 crate::debug!(%shard, index = %position.index, ?took, "checkpoint");

@@ -228,7 +228,8 @@ impl Comparison {
 
     /// Collects the digests independently, and rebuilds this replica if it does differ.
     async fn verify_accusation(&mut self, accusation: DigestMismatch) {
-        let (shard, index) = (self.shard.shard(), accusation.index);
+        let shard = self.shard.shard();
+        let index = accusation.index;
         if let (DigestVerdict::Differ { digest, wrong }, reported) = self.collect(index).await
             && wrong.contains(&self.config.own)
         {
@@ -248,7 +249,8 @@ impl Comparison {
         self.shard.stand(FenceCause::Digest, false);
         let group = self.shard.group().clone();
         while !*self.stop.borrow() {
-            let (cause, own) = (HandoverCause::Diverged, self.config.own);
+            let cause = HandoverCause::Diverged;
+            let own = self.config.own;
             if let Err(why) = self.shard.hand_over_for(cause, own, None).await {
                 crate::warn!(%shard, %why, "the diverged leader could not hand over yet");
             }

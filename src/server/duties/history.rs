@@ -48,10 +48,13 @@ impl HistoryKeeper {
     }
 
     async fn keep_up(&self) {
-        let (replica, mut minute) = (self.shard.replica(), self.minute());
-        let (mut is_idle, mut is_settled) = (false, false);
+        let replica = self.shard.replica();
+        let mut minute = self.minute();
+        let mut is_idle = false;
+        let mut is_settled = false;
         loop {
-            let (now, mut has_more) = (self.minute(), false);
+            let now = self.minute();
+            let mut has_more = false;
             // The list of a replica that has diverged must delete no file.
             if replica.is_suspect() {
                 is_settled = false;
@@ -110,7 +113,8 @@ impl HistoryKeeper {
     /// Asks each member in turn. The one that answers is the first for the next volume.
     async fn fetch(&self, name: VolumeName, members: &mut [MemberSpec]) -> Option<Volume> {
         for _ in 0..members.len() {
-            let (shard, deadline) = (self.shard.shard(), runtime::now() + FETCH_TIMEOUT);
+            let shard = self.shard.shard();
+            let deadline = runtime::now() + FETCH_TIMEOUT;
             if let Some(volume) = self.router.volume_at(&members[0], shard, name, deadline).await {
                 return Some(volume);
             }

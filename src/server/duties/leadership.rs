@@ -111,7 +111,8 @@ impl LeadershipWatch {
     }
 
     fn judge(&self, tenure: &mut Tenure, preferred: Option<NodeId>) -> LeadVerdict {
-        let (now, revision) = (runtime::now(), self.shard.fitness.revision());
+        let now = runtime::now();
+        let revision = self.shard.fitness.revision();
         let stalled = self.stall_kind(tenure);
         tenure.note_stall(stalled, now);
         let is_return_due = preferred.is_some_and(|node| self.is_return_due(tenure, node));
@@ -145,7 +146,8 @@ impl LeadershipWatch {
 
     /// A new leadership, elected or moved by an operator, stays for at least `prefer_every`.
     fn is_return_due(&self, tenure: &mut Tenure, preferred: NodeId) -> bool {
-        let (own, group) = (self.config.own, self.shard.group());
+        let own = self.config.own;
+        let group = self.shard.group();
         if own == preferred || !self.shard.leads() {
             return false;
         }

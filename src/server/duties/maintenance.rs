@@ -92,7 +92,8 @@ impl Maintenance {
         }
         let due = {
             let state = self.shard.replica().read();
-            let (ledger, now) = (&state.ledger, runtime::now());
+            let ledger = &state.ledger;
+            let now = runtime::now();
             let has_leftovers =
                 ledger.follows(Rule::QuietShardCleansUp) && ledger.has_records_to_forget();
             self.leftovers_since = has_leftovers.then(|| self.leftovers_since.unwrap_or(now));

@@ -44,7 +44,8 @@ impl Freshness {
 
     /// Returns a shard whose replica may lack committed entries. Starts a poll if one is due.
     pub(super) fn stale_shard(self: &Arc<Self>) -> Option<ShardId> {
-        let (now, mut next_poll) = (runtime::now(), self.next_poll.lock());
+        let now = runtime::now();
+        let mut next_poll = self.next_poll.lock();
         if now >= *next_poll {
             *next_poll = now + POLL_INTERVAL;
             let this = Arc::clone(self);

@@ -95,8 +95,10 @@ impl EventScanner {
         if shards.iter().any(|walk| walk.index > walk.events.quiet_span().through) {
             return Err(FeedError::Unavailable("This node is behind the cursor.".to_owned()));
         }
-        let (finder, movements) = (MovementFinder::new(item, self.tag_key), Vec::new());
-        let (read_bytes, has_moved) = (0, false);
+        let finder = MovementFinder::new(item, self.tag_key);
+        let movements = Vec::new();
+        let read_bytes = 0;
+        let has_moved = false;
         let mut walk =
             Box::new(MovementWalk { finder, shards, limit, movements, read_bytes, has_moved });
         while !walk.is_done() {
@@ -118,7 +120,8 @@ impl EventScanner {
             let numbers: Option<Vec<u64>> = text.split('-').map(|it| it.parse().ok()).collect();
             let [shard, index, rows, time] = numbers?.try_into().ok()?;
             let walk = walks.find(|walk| u64::from(walk.shard.0) == shard)?;
-            let (rows, time) = (rows.try_into().ok()?, UnixMs(time).min(query.now));
+            let rows = rows.try_into().ok()?;
+            let time = UnixMs(time).min(query.now);
             Some(ShardWalk { index, rows, time, ..walk })
         };
         cursor.strip_prefix(head)?.strip_prefix('.')?.split('.').map(resume).collect()

@@ -68,8 +68,11 @@ impl FeedPeers {
 
     /// Runs a scan on the first member that has its events.
     pub(super) async fn scan(&self, request: ScanRequest) -> Result<ScanOutcome, FeedError> {
-        let (shard, request) = (request.shard, FeedRequest::Scan(request));
-        let (mut members, mut awaited, mut answers) = (self.router.others(), None, 0);
+        let shard = request.shard;
+        let request = FeedRequest::Scan(request);
+        let mut members = self.router.others();
+        let mut awaited = None;
+        let mut answers = 0;
         let silent = self.silent_since.lock().clone();
         members.sort_by_key(|member| silent.contains_key(&(member.node, shard)));
         for member in &members {

@@ -158,7 +158,8 @@ impl EventFeed {
 
     /// Extends a page until it has events or the wait is over.
     async fn poll(&self, page: &mut EventPage, query: &FeedQuery) -> Result<(), FeedError> {
-        let (mut fruitless, mut cut_off_since) = (0, None);
+        let mut fruitless = 0;
+        let mut cut_off_since = None;
         let mut pause_until = runtime::now() + SCAN_INTERVAL.min(query.wait);
         let deadline = runtime::now() + query.wait;
         loop {
@@ -253,7 +254,8 @@ impl EventFeed {
     }
 
     async fn oldest(&self) -> Result<EventCursor, FeedError> {
-        let (mut cursor, mut members) = (self.now(), vec![self.spans()]);
+        let mut cursor = self.now();
+        let mut members = vec![self.spans()];
         if (0..cursor.shards.len()).any(|shard| complete_after(&members, shard) != Some(0)) {
             let others = self.peers.spans(SPANS_TIMEOUT).await;
             let count = others.len();
@@ -290,10 +292,12 @@ impl EventFeed {
 
     /// Returns whether an operation must wait before it removes a node, because readers need it.
     pub(crate) async fn delays_removal(&self, operation: u64, leaving: NodeId) -> bool {
-        let (members, router) = (self.spans_of_members(SPANS_TIMEOUT).await, &self.peers.router);
+        let members = self.spans_of_members(SPANS_TIMEOUT).await;
+        let router = &self.peers.router;
         let loss = EventLoss::without(&members, leaving, router.shards().len());
         let led = router.shard(ROSTER_SHARD).and_then(|shard| shard.group.leadership());
-        let (leadership, now) = (led.map(|leadership| leadership.id), runtime::now());
+        let leadership = led.map(|leadership| leadership.id);
+        let now = runtime::now();
         let mut last = self.removal.lock();
         !loss.is_empty()
             && RemovalDelay::resume(&mut last, operation, leadership, now).lasts(&loss, router)

@@ -25,7 +25,8 @@ impl ReaderLimit {
 
     /// Admits a reader. One tenant's tokens get half of the permits at most.
     pub(crate) fn admit(self: &Arc<Self>, tenant: Option<&str>) -> Option<ReaderPermit> {
-        let (mut readers, tenant) = (self.readers.lock(), tenant.map(str::to_owned));
+        let mut readers = self.readers.lock();
+        let tenant = tenant.map(str::to_owned);
         let own = readers.iter().filter(|other| other.is_some() && **other == tenant).count();
         if readers.len() >= self.max || own >= self.max.div_ceil(2) {
             return None;

@@ -75,7 +75,8 @@ impl EventScanner {
         encode: EventEncoder,
     ) -> io::Result<EventScanner> {
         let [a, b, c, d, ..] = identity.cluster_id;
-        let (cluster, tag_key) = (u32::from_be_bytes([a, b, c, d]), identity.settings.tag_key);
+        let cluster = u32::from_be_bytes([a, b, c, d]);
+        let tag_key = identity.settings.tag_key;
         let worker = PageWorker::named("events-read")?;
         Ok(EventScanner { store, cluster, tag_key, encode, worker })
     }
@@ -94,7 +95,8 @@ impl EventScanner {
         if quiet.continues(request.from.index) {
             return Ok(skipped);
         }
-        let (scanner, request) = (self.clone(), request.clone());
+        let scanner = self.clone();
+        let request = request.clone();
         let scan = move || scanner.scan_blocks(&shard, &request, quiet.through);
         match self.worker.run(scan).await? {
             Ok(ScanOutcome::Missing) if planted(Fault::HoleSkipped) => Ok(skipped),
@@ -108,7 +110,9 @@ impl EventScanner {
         request: &ScanRequest,
         end: u64,
     ) -> io::Result<ScanOutcome> {
-        let (mut found, mut next, mut scanned) = (EncodedEvents::default(), request.from, 0);
+        let mut found = EncodedEvents::default();
+        let mut next = request.from;
+        let mut scanned = 0;
         'blocks: while next.index < end && scanned < SCAN_BYTES_MAX {
             let Some(block) = shard.block_after(next.index)? else {
                 if scanned == 0 {
@@ -143,10 +147,13 @@ impl EventScanner {
     ) -> io::Result<Option<u32>> {
         let malformed = || io::Error::other(format!("the events of entry {index} are malformed"));
         let entry = EntryEvents::parse(index, notes, &request.filter, &self.tag_key);
-        let (entry, shard) = (entry.ok_or_else(malformed)?, request.shard);
+        let entry = entry.ok_or_else(malformed)?;
+        let shard = request.shard;
         for event in entry.events(first) {
             let event = event.ok_or_else(malformed)?;
-            let (step, time, start) = (event.step, event.time, json.len());
+            let step = event.step;
+            let time = event.time;
+            let start = json.len();
             (self.encode)(EventSource { cluster: self.cluster, shard }, event, json);
             let fits = json.len() + events.len() < request.bytes_max.min(PAGE_BYTES_MAX)
                 || (request.is_first && events.is_empty());

@@ -23,7 +23,8 @@ impl HttpState {
         statement: Statement,
         consistency: Consistency,
     ) -> Result<Reply, HttpError> {
-        let (deadline, hop) = (call.deadline()?, call.hop());
+        let deadline = call.deadline()?;
+        let hop = call.hop();
         Ok(self.node.ask(Request { statement, deadline, consistency, hop }).await)
     }
 

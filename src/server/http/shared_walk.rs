@@ -44,7 +44,8 @@ impl<S, T> Default for SharedWalks<S, T> {
 impl<S: Ord + Clone, T> SharedWalks<S, T> {
     /// Returns the walk of a scope. A new scope may displace the one that has been idle longest.
     pub(super) fn of(&self, scope: &S) -> Arc<SharedWalk<T>> {
-        let (now, mut all) = (runtime::now(), self.0.lock());
+        let now = runtime::now();
+        let mut all = self.0.lock();
         all.retain(|_, kept| now < kept.used + IDLE_MAX);
         if all.len() >= SCOPES_MAX && !all.contains_key(scope) {
             let idlest = all.iter().min_by_key(|(_, kept)| kept.used).map(|(it, _)| it.clone());

@@ -87,7 +87,8 @@ pub fn router(state: &Arc<HttpState>) -> Router {
         }
         router = router.route(route.path(), handler);
     }
-    let (no_path, no_method) = (state.clone(), state.clone());
+    let no_path = state.clone();
+    let no_method = state.clone();
     router
         .fallback(move |request: Request| {
             no_path.counts.unrouted(404);
@@ -127,7 +128,8 @@ impl HttpState {
     #[doc(hidden)]
     pub fn of_node(node: Arc<dyn NodeApi>, limits: Limits) -> Arc<HttpState> {
         let open = || AccessControl::new(WallClock::system(), Arc::new(rand::random));
-        let (access, counts) = (node.access().unwrap_or_else(open), HttpCounters::new());
+        let access = node.access().unwrap_or_else(open);
+        let counts = HttpCounters::new();
         counts.connections.attach_access(&access);
         let state = Arc::new_cyclic(|this| HttpState {
             this: this.clone(),
@@ -180,7 +182,9 @@ impl HttpState {
     ) -> Response {
         let began_unix_ns = crate::clock::unix_ns();
         let (response, timings) = Recorder::record(Box::pin(self.run(route, request))).await;
-        let (method, route, status) = (route.method(), route.path(), response.status().as_u16());
+        let method = route.method();
+        let route = route.path();
+        let status = response.status().as_u16();
         tracer.submit(TracedCall { parent, method, route, status, began_unix_ns, timings });
         response
     }

@@ -99,7 +99,8 @@ pub(crate) fn admit(
     }
     let mut next = roster.clone();
     let idle = next.running().is_none();
-    let (node, expires_at) = (known.node, ticket.expires_at);
+    let node = known.node;
+    let expires_at = ticket.expires_at;
     if let Some(seat) = next.nodes.get_mut(&node) {
         seat.role = RosterRole::Learner;
         seat.since = now;

@@ -179,7 +179,8 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<ClusterChangeOutcome, ClusterChangeError> {
         // The request runs in its own task, so the caller's timeout cannot interrupt a handover.
-        let (this, to) = (Arc::clone(self), to.clone());
+        let this = Arc::clone(self);
+        let to = to.clone();
         let work = runtime::spawn(async move { this.send_request(&to, request, deadline).await });
         let Ok(Ok(response)) = runtime::timeout_at(deadline, work).await else {
             let message = "the action started but did not finish in time".to_owned();

@@ -143,7 +143,8 @@ impl VolumeNeed {
             of(&self.leaver).map_or(may_return, |it| covers(it, name)) && !staying.iter().any(has)
         };
         if let Some(VolumeName { number, .. }) = lost.iter().find(loses_index) {
-            let (node, seconds) = (self.leaver, RESTART_GRACE.as_secs());
+            let node = self.leaver;
+            let seconds = RESTART_GRACE.as_secs();
             return Some(match of(&node) {
                 Some(_) => format!(
                     "node {node} has the last index of the lost volume {number}, which new orders \

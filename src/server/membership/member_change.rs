@@ -29,7 +29,8 @@ pub(super) fn due(roster: &Roster, now: &Membership) -> Option<MemberChange> {
         voters.retain(|node| now.members.contains_key(node));
         return (!voters.is_empty()).then_some(MemberChange::Voters(voters));
     }
-    let (mut missing, mut moved) = (BTreeMap::new(), BTreeMap::new());
+    let mut missing = BTreeMap::new();
+    let mut moved = BTreeMap::new();
     let mut gone: BTreeSet<NodeId> = now.members.keys().copied().collect_tree();
     let stays = |seat: &RosterNode| matches!(seat.role, RosterRole::Learner | RosterRole::Voter);
     for (node, seat) in roster.nodes.iter().filter(|(_, seat)| stays(seat)) {

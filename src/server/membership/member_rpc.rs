@@ -169,7 +169,8 @@ impl Coordinator {
     /// Collects a report from every node of a roster.
     pub(crate) async fn poll_nodes(&self, roster: Roster) -> ClusterView {
         let told = self.poll_reports(present(&roster)).await;
-        let (schema, reads) = (self.local_schema().0, BTreeMap::new());
+        let schema = self.local_schema().0;
+        let reads = BTreeMap::new();
         ClusterView { roster, shards: self.router.shard_count(), told, schema, reads }
     }
 

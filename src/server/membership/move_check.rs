@@ -43,7 +43,8 @@ impl Coordinator {
         recorded: &Address,
         to: &str,
     ) -> Result<CheckedMove, ClusterChangeError> {
-        let (node, from) = (recorded.node, &recorded.addr);
+        let node = recorded.node;
+        let from = &recorded.addr;
         let moved = Address { addr: to.to_owned(), ..recorded.clone() };
         // The node may be replicating already, so its log is read last.
         let acknowledged = self.poll_acknowledged(node).await;
@@ -108,8 +109,8 @@ impl Coordinator {
 
     /// Asks the process with this identity at exactly this address.
     async fn sight(&self, at: Address) -> Result<Sighting, String> {
-        let (link, deadline) =
-            (self.router.network().probe_link(at), runtime::now() + PROBE_TIMEOUT);
+        let link = self.router.network().probe_link(at);
+        let deadline = runtime::now() + PROBE_TIMEOUT;
         let ask = |request| send_over(&link, request, deadline);
         let MemberResponse::Report(report) = ask(MemberRequest::Report).await? else {
             return Err("an unexpected answer".to_owned());

@@ -69,14 +69,16 @@ fn waits_for(running: &NodeOperation, node: NodeId, view: &ClusterView) -> bool 
 /// no shard cannot: it may always have been a learner.
 fn can_keep_vote(node: NodeId, view: &ClusterView) -> bool {
     let has_it = |shard| view.leader(shard).is_some_and(|(_, leader)| votes(leader, node));
-    let (mut all, mut any) = (view.all_shards(), view.all_shards());
+    let mut all = view.all_shards();
+    let mut any = view.all_shards();
     all.all(has_it) || (view.is_alive(node) && any.any(has_it))
 }
 
 /// Ends or postpones operation `id` in favour of operation `by`.
 pub(crate) fn preempt(roster: &mut Roster, id: u64, by: u64, view: &ClusterView, now: UnixMs) {
     let Some(running) = roster.operations.get(&id).cloned() else { return };
-    let (mut state, mut note) = (OperationState::Cancelled, format!("given up for operation {by}"));
+    let mut state = OperationState::Cancelled;
+    let mut note = format!("given up for operation {by}");
     match losing_vote(&running) {
         None => {}
         Some(leaver) if can_keep_vote(leaver, view) => {

@@ -180,7 +180,9 @@ pub(crate) fn check_queued(operation: &NodeOperation, view: &ClusterView) -> Rul
 }
 
 fn has_live_quorum(voters: &BTreeSet<NodeId>, view: &ClusterView) -> RuleCheck {
-    let (all, alive, needs) = (voters.len(), view.count_alive(voters), quorum(voters.len()));
+    let all = voters.len();
+    let alive = view.count_alive(voters);
+    let needs = quorum(voters.len());
     let message = format!("would leave {alive} of {all} voters alive: needs {needs}");
     require(alive >= needs, "quorum", message)
 }
@@ -194,7 +196,9 @@ fn check_vote_loss(
 ) -> Result<String, RuleViolation> {
     require_voter(node, view)?;
     let left = view.voters_without(node);
-    let (after, alive, needs) = (left.len(), view.count_alive(&left), quorum(left.len()));
+    let after = left.len();
+    let alive = view.count_alive(&left);
+    let needs = quorum(left.len());
     require(after > 0, "quorum", format!("{doing} node {node} would leave no voter"))?;
     let message = format!(
         "{doing} node {node} would leave {alive} of {after} voters alive: needs {needs}. Start the \
@@ -245,7 +249,8 @@ fn drain(node: NodeId, view: &ClusterView) -> RuleCheck {
             && !view.is_drained(**voter)
             && view.told.get(voter).is_some_and(|report| report.stands)
     };
-    let (eligible, all) = (voters.iter().filter(stands).count(), voters.len());
+    let eligible = voters.iter().filter(stands).count();
+    let all = voters.len();
     // With fewer eligible voters, one more failure could leave a quorum without a leader.
     let needs = quorum(all);
     let message = format!("would leave {eligible} of {all} voters that may lead: needs {needs}");
@@ -287,7 +292,8 @@ fn replace(node: NodeId, view: &ClusterView, warnings: &mut Vec<String>) -> Rule
     }
     let left = view.voters_without(node);
     // The old and the new voter set each need a quorum without the replaced node.
-    let (all, alive) = (left.len() + 1, view.count_alive(&left));
+    let all = left.len() + 1;
+    let alive = view.count_alive(&left);
     let needs = quorum(all);
     let message =
         format!("only {alive} of {all} voters are alive: needs {needs}. Start the others first");

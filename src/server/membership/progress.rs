@@ -97,7 +97,9 @@ pub fn enter_step(roster: &mut Roster, id: u64, step: OperationStep, note: &str,
         operation.state = OperationState::Done;
         operation.ticket = None;
     }
-    let (node, kind, leaver) = (operation.node, operation.kind, leaver(operation));
+    let node = operation.node;
+    let kind = operation.kind;
+    let leaver = leaver(operation);
     let mut set = |node: NodeId, role: Option<RosterRole>, drained: Option<bool>| {
         let Some(seat) = roster.nodes.get_mut(&node) else { return };
         if let Some(role) = role.filter(|role| *role != seat.role) {
@@ -198,7 +200,8 @@ pub(crate) fn votes(replica: &ReplicaReport, node: NodeId) -> bool {
 
 /// Returns whether every shard leader's report passes, and a description of the progress.
 fn on_all_shards(view: &ClusterView, passes: impl Fn(&ReplicaReport) -> bool) -> (bool, String) {
-    let (mut done, mut missing) = (0_u16, None);
+    let mut done = 0_u16;
+    let mut missing = None;
     for shard in view.all_shards() {
         match view.leader(shard) {
             Some((_, leader)) if passes(leader) => done += 1,
@@ -221,7 +224,9 @@ fn caught_up(node: NodeId, view: &ClusterView) -> (bool, String) {
         let message = format!("node {node} does not answer: start it, or remove it");
         return (false, message);
     }
-    let (mut done, mut behind, mut unknown) = (0_u16, 0_u64, 0_u16);
+    let mut done = 0_u16;
+    let mut behind = 0_u64;
+    let mut unknown = 0_u16;
     for shard in view.all_shards() {
         match view.lag(shard, node) {
             Some(lag) if lag <= LAG_MAX => done += 1,

@@ -100,7 +100,8 @@ impl Reconciler {
     /// Returns the leadership, the membership's position and the roster's revision.
     fn inputs(&self) -> Option<(LeaderId, LogIndex, u64)> {
         let group = self.shard.group();
-        let (leader, at) = (group.leadership()?.id, group.committed_membership_at()?);
+        let leader = group.leadership()?.id;
+        let at = group.committed_membership_at()?;
         Some((leader, at.index, self.coordinator.with_roster(|roster| roster.revision)))
     }
 
@@ -121,13 +122,15 @@ impl Reconciler {
         if self.is_settled() {
             return;
         }
-        let (inputs, membership) = (self.inputs(), self.shard.group().membership());
+        let inputs = self.inputs();
+        let membership = self.shard.group().membership();
         if self.coordinator.with_roster(|roster| due(roster, &membership)).is_none() {
             self.settled = inputs;
             return;
         }
         let Some(leadership) = self.shard.group().leadership() else { return };
-        let (leader, membership) = (leadership.id, self.shard.group().membership());
+        let leader = leadership.id;
+        let membership = self.shard.group().membership();
         let read = self.coordinator.read_roster(runtime::now() + REQUEST_TIMEOUT).await;
         let roster = match read {
             Ok((roster, _)) => roster,
@@ -191,7 +194,8 @@ impl Reconciler {
         let own = self.coordinator.router.own();
         let state = self.shard.group().state();
         let hears = |node: &NodeId| *node == own || state.has_heard(*node, SILENT_AFTER);
-        let (alive, all) = (target.iter().filter(|node| hears(node)).count(), target.len());
+        let alive = target.iter().filter(|node| hears(node)).count();
+        let all = target.len();
         if alive < quorum(all) {
             return Err(format!("{alive} of {all} voters would be alive: needs {}", quorum(all)));
         }

@@ -114,7 +114,8 @@ impl Coordinator {
             let Announcement { peer_addr, at } = announcements.get(&member.node)?;
             let is_open =
                 *peer_addr != member.peer_addr && runtime::now() < *at + ANNOUNCEMENT_LASTS;
-            let (node, from) = (member.node, member.peer_addr);
+            let node = member.node;
+            let from = member.peer_addr;
             is_open.then(|| UnrecordedMove { node, from, to: peer_addr.clone() })
         };
         self.router.members().into_iter().filter_map(waiting).collect()

@@ -45,7 +45,8 @@ impl Coordinator {
         let is_newer = self.with_newest_roster(|known| roster.revision > known.revision);
         let counts = is_newer && lists(&roster, caller) && lists(&roster, own);
         if counts {
-            let (node, revision) = (caller.node, roster.revision);
+            let node = caller.node;
+            let revision = roster.revision;
             crate::info!(%node, revision, "a node that joined meanwhile has shown a newer roster");
             self.learn_roster(roster);
         }

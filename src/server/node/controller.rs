@@ -116,7 +116,8 @@ impl std::fmt::Debug for NodeController {
 fn check_schema(config: &NodeConfig, disk: &dyn Disk, rule: HomeRule) -> Result<(), NodeError> {
     let active = files::read_schema(disk, &config.node.data_dir)
         .map_err(|error| NodeError::io("the schema version of this directory", error))?;
-    let (active, reads) = (active.max(rule.since()), limits::supported_schemas(config));
+    let active = active.max(rule.since());
+    let reads = limits::supported_schemas(config);
     if !reads.has(active) {
         return Err(NodeError::Schema { active, reads });
     }
@@ -229,7 +230,8 @@ impl NodeController {
     }
 
     pub(super) fn open_log(&self, identity: &Identity) -> Result<NodeLog, NodeError> {
-        let (disk, options) = (Arc::clone(&self.parts.disk), limits::log_options(&self.config));
+        let disk = Arc::clone(&self.parts.disk);
+        let options = limits::log_options(&self.config);
         Ok(NodeLog::open(disk, &self.dir().join("log"), identity.log_uuid, options)?)
     }
 
@@ -399,7 +401,8 @@ impl NodeController {
         T: Serialize + DeserializeOwned + Send + 'static,
     {
         let _one = self.storing.lock().await;
-        let (disk, dir) = (Arc::clone(&self.parts.disk), self.dir().to_owned());
+        let disk = Arc::clone(&self.parts.disk);
+        let dir = self.dir().to_owned();
         runtime::blocking(move || file.write(disk.as_ref(), &dir, &value)).await?
     }
 

@@ -139,7 +139,8 @@ impl NodeApi for NodeHandle {
             }
         }
         // Disk figures are reported in every phase.
-        let (disk, dir) = (self.0.disk(), self.0.dir());
+        let disk = self.0.disk();
+        let dir = self.0.dir();
         status.log.disk_free_bytes = disk.free_bytes(dir).unwrap_or(0);
         status.log.disk_total_bytes = disk.total_bytes(dir).unwrap_or(0);
         status.log.disk_floor_bytes = free_bytes_min(&self.0.config);
@@ -361,8 +362,8 @@ impl NodeApi for NodeHandle {
         let running = self.0.require_running();
         Box::pin(async move {
             let running = running?;
-            let (cluster_id, settings) =
-                (running.identity.cluster_id, running.identity.settings.clone());
+            let cluster_id = running.identity.cluster_id;
+            let settings = running.identity.settings.clone();
             let service = Arc::clone(&running.service);
             drop(running);
             let admission = service.coordinator.admit(claim, deadline).await?;

@@ -40,8 +40,9 @@ impl ConnectionHandler for PeerService {
             if hello.lane != Lane::Forward {
                 return Err(self.service.coordinator.rejection_message(&hello.from));
             }
-            let (directory, inside, peer) =
-                (self.directory.clone(), self.node_conversation(hello.from), hello.from);
+            let directory = self.directory.clone();
+            let inside = self.node_conversation(hello.from);
+            let peer = hello.from;
             let let_in = move || directory.knows(&peer).then(|| inside.clone().boxed());
             let conversation = Box::new(Lobby::new(Arc::clone(&self.service), peer, let_in));
             return Ok(AcceptedConnection { conversation, spawner: Arc::clone(&self.main_thread) });

@@ -90,7 +90,8 @@ impl RunningNode {
         let preference = LeaderPreference::of(members.iter().map(|member| member.node));
         for (shard, spawner) in self.shards.iter().zip(&self.spawners) {
             if preference.preferred(shard.shard()).unwrap_or_default() == self.identity.node {
-                let (group, voters) = (shard.group().clone(), voters.clone());
+                let group = shard.group().clone();
+                let voters = voters.clone();
                 let founded = run_on(spawner, async move { group.found(voters).await });
                 founded.await.map_err(|error| error.to_string())??;
             }
@@ -142,7 +143,8 @@ impl RunningNode {
         self.stopping.store(true, Ordering::Release);
         self.feed.close();
         self.abstain(None);
-        let (own, router) = (self.identity.node, &self.service.router);
+        let own = self.identity.node;
+        let router = &self.service.router;
         if router.others().is_empty() {
             return;
         }

@@ -76,7 +76,8 @@ impl NodeStartup<'_> {
         let directory =
             PeerDirectory::new(self.members.iter().filter_map(member_of).collect_tree());
         let abstaining = Abstaining::default();
-        let (node, wall) = (self.identity.node, parts.clock.clone());
+        let node = self.identity.node;
+        let wall = parts.clock.clone();
         let offset_ms_max = config.clock.offset_ms_max;
         let clocks = Clocks::new(node, wall, offset_ms_max, &self.members, abstaining.clone());
         let clocks = Arc::new(clocks);
@@ -92,7 +93,8 @@ impl NodeStartup<'_> {
             fitness: &fitness,
         };
         let (shards, spawners) = self.open_shards(context).await?;
-        let (members, policy) = (self.members.clone(), Arc::new(SalesRatePolicy));
+        let members = self.members.clone();
+        let policy = Arc::new(SalesRatePolicy);
         let transfer = limits::transfer(config);
         let service = Service::open(node, &shards, members, network.clone(), transfer, policy);
         self.recall_roster(&service, local.id);
@@ -100,7 +102,8 @@ impl NodeStartup<'_> {
         service.coordinator.process.get_or_init(|| process);
         service.attach_access(access);
         service.reports.get_or_init(|| self.controller.reports.clone());
-        let (router, readers_max) = (Arc::clone(&service.router), config.events.readers_max);
+        let router = Arc::clone(&service.router);
+        let readers_max = config.events.readers_max;
         let feed = EventFeed::start(events, router, &self.identity, readers_max, encode_event)
             .map_err(|error| NodeError::io("the reader of events", error))?;
         let feed = Arc::clone(service.feed.get_or_init(|| feed));
@@ -201,7 +204,8 @@ impl NodeStartup<'_> {
     }
 
     fn start_history_store(&self) -> Result<HistoryStore, NodeError> {
-        let (disk, dir) = (Arc::clone(&self.controller.parts.disk), self.controller.dir());
+        let disk = Arc::clone(&self.controller.parts.disk);
+        let dir = self.controller.dir();
         HistoryStore::start(disk, dir.to_path_buf(), self.spare_bytes_min())
             .map_err(|error| NodeError::io("the threads of history", error))
     }
@@ -238,7 +242,8 @@ impl NodeStartup<'_> {
         service: &Arc<Service>,
         witness: &Arc<Witness>,
     ) -> Result<Option<String>, NodeError> {
-        let (node, config) = (self.identity.node, &self.controller.config);
+        let node = self.identity.node;
+        let config = &self.controller.config;
         // The cluster may have required or revoked tokens while this node was down.
         let survey = Box::pin(service.survey_access(false, runtime::now() + SURVEY_TIMEOUT));
         let hearing =
@@ -312,10 +317,13 @@ impl NodeStartup<'_> {
         let checkpoints =
             Checkpoints::open(store, self.identity.origin(shard), page_worker.clone()).await?;
         let options = self.start_options(shard, directory.clone());
-        let (stands, rule) = (options.electable, self.identity.rule);
-        let (log, network) = (log.shard(shard), network.clone());
+        let stands = options.electable;
+        let rule = self.identity.rule;
+        let log = log.shard(shard);
+        let network = network.clone();
         let limits = limits::shard(&self.controller.config);
-        let (clocks, abstaining) = (Arc::clone(clocks), abstaining.clone());
+        let clocks = Arc::clone(clocks);
+        let abstaining = abstaining.clone();
         let agreed: AgreedClock = Arc::new(move || clocks.agreed());
         let opened = run_on(spawner, async move {
             let group =

@@ -46,7 +46,8 @@ impl WebhookDuty {
     pub(super) fn configure(events: &EventsSection) -> Result<WebhookDuty, NodeError> {
         let list = events.webhook_origins.as_deref().unwrap_or_default();
         let origins = AllowedOrigins::parse(list).map_err(NodeError::Mismatch)?;
-        let (mut authorities, mut lacks_authorities) = (Credentials::default(), false);
+        let mut authorities = Credentials::default();
+        let mut lacks_authorities = false;
         if let Some(file) = &events.webhook_ca {
             let invalid = |error| NodeError::Mismatch(format!("events.webhook_ca: {error}"));
             authorities = authorities.watched_ca_file(file).map_err(invalid)?;
@@ -164,7 +165,8 @@ impl LeaderHost {
         }
         let state = self.shard.replica.read();
         let hook = state.ledger.webhooks().find(|hook| hook.id == id)?.clone();
-        let (webhooks, applied) = (state.ledger.webhooks().count() as u64, state.applied);
+        let webhooks = state.ledger.webhooks().count() as u64;
+        let applied = state.applied;
         drop(state);
         let last_change =
             |it: &ShardHandle| it.replica.read().ledger.last_change().unwrap_or_default();

@@ -29,7 +29,8 @@ pub(super) fn closed_databases(
 
 /// Reads only the list of volumes, which needs little memory.
 pub(super) fn listed_volumes(store: &SledPages, turn: Turn) -> Result<Vec<VolumeName>, PageError> {
-    let (mut reader, mut after) = (store.read(turn)?, VolumeName::before_pages());
+    let mut reader = store.read(turn)?;
+    let mut after = VolumeName::before_pages();
     let mut names = Vec::new();
     loop {
         let mut chunk = reader.read(Some(&after), CHUNK_BYTES)?;
@@ -47,7 +48,8 @@ pub(super) fn load_ledger(
     identity: &Identity,
 ) -> Result<Ledger, PageError> {
     let damaged = |error: LoadError| PageError::Damaged(error.to_string());
-    let (mut reader, mut after) = (store.read(turn)?, None);
+    let mut reader = store.read(turn)?;
+    let mut after = None;
     let mut loader = PageLoader::new(shard, identity.settings.clone());
     loop {
         let chunk = reader.read(after.as_ref(), CHUNK_BYTES)?;

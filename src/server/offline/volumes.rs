@@ -73,7 +73,8 @@ pub(crate) fn take_unsaved(ledger: &mut Ledger) -> Vec<Volume> {
 impl OfflineVolumes {
     /// Uses the files of `data_dirs`, and a spool in `scratch`. `advice` ends the spool's errors.
     fn new(data_dirs: &[PathBuf], scratch: &Path, advice: &'static str) -> Self {
-        let (data_dirs, place) = (data_dirs.to_vec(), Some((scratch.to_path_buf(), advice)));
+        let data_dirs = data_dirs.to_vec();
+        let place = Some((scratch.to_path_buf(), advice));
         OfflineVolumes { data_dirs, place, ..OfflineVolumes::default() }
     }
 
@@ -159,7 +160,8 @@ impl OfflineVolumes {
             return Err(io::Error::new(io::ErrorKind::StorageFull, cause));
         }
         let with_offset = |volume| (self.added.get(&volume).map(|range| range.start), volume);
-        let (mut listed, mut unread) = (Vec::from_iter(listed_in(ledgers).map(with_offset)), 0);
+        let mut listed = Vec::from_iter(listed_in(ledgers).map(with_offset));
+        let mut unread = 0;
         listed.sort_unstable_by(|a, b| b.cmp(a));
         let ownership = Ownership::of(dir)?;
         for (offset, (shard, name)) in progress.pass("writing", listed) {

@@ -136,10 +136,12 @@ impl FrameHeader {
         }
         let mut fields = &fields[4..];
         let kind = fields.get_u16_le();
-        let (role, zero) = (fields.get_u8(), fields.get_u8());
+        let role = fields.get_u8();
+        let zero = fields.get_u8();
         let known = FrameRole::from_code(role, kind).filter(|_| zero == 0);
         let role = known.ok_or(FrameError::FrameRole(role))?;
-        let (correlation, length) = (fields.get_u64_le(), fields.get_u32_le());
+        let correlation = fields.get_u64_le();
+        let length = fields.get_u32_le();
         if length as usize > limit {
             return Err(FrameError::TooLong { bytes: length as usize, limit });
         }

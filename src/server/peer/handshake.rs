@@ -49,7 +49,8 @@ impl From<FrameError> for DialError {
 
 /// Connects to a peer, sends the hello and checks the welcome.
 pub(super) async fn dial(link: &LinkShared) -> Result<Socket, DialError> {
-    let (network, addr) = (&link.network, link.addr());
+    let network = &link.network;
+    let addr = link.addr();
     let mut socket =
         transport::dial(&network.transport, link.to.node, &addr).await.map_err(|error| {
             match tls::rejection(&error) {

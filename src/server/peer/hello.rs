@@ -154,7 +154,8 @@ fn check_cluster(ours: [u8; 16], theirs: [u8; 16]) -> Result<(), String> {
     if ours == theirs {
         return Ok(());
     }
-    let (ours, theirs) = (u128::from_be_bytes(ours), u128::from_be_bytes(theirs));
+    let ours = u128::from_be_bytes(ours);
+    let theirs = u128::from_be_bytes(theirs);
     Err(format!("foreign cluster {theirs:032x}; this is cluster {ours:032x}"))
 }
 

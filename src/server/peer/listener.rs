@@ -61,7 +61,8 @@ impl Listener {
         let acceptor = transport::bind(&network.transport, addr).await?;
         let local = acceptor.local_addr()?;
         let (stop, stopped) = AbortHandle::new_pair();
-        let (connections, refused) = (Mutex::default(), Mutex::default());
+        let connections = Mutex::default();
+        let refused = Mutex::default();
         let shared = Arc::new(ListenerShared { network, service, stop, connections, refused });
         let (bound, guard) = watch::channel(());
         let accepting = Abortable::new(accept(Arc::clone(&shared), acceptor, guard), stopped);

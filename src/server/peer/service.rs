@@ -83,7 +83,9 @@ impl ReplyTo {
     /// Sends parts from the front of an answer, until `rest` fits a frame. Returns whether it sent
     /// any.
     pub(crate) fn send_parts(&self, rest: &mut Vec<u8>) -> bool {
-        let (limit, kind, correlation) = (self.replies.limit, self.kind, self.correlation);
+        let limit = self.replies.limit;
+        let kind = self.kind;
+        let correlation = self.correlation;
         let sent = rest.len().saturating_sub(1) / limit * limit;
         for body in rest[..sent].chunks(limit).map(Bytes::copy_from_slice) {
             self.replies.push(Frame { role: FrameRole::Part, kind, correlation, body });

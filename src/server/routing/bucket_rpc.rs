@@ -147,7 +147,8 @@ impl Router {
     pub(crate) fn local_layout(&self, shard: ShardId, item: ItemRef) -> Option<BucketResponse> {
         let handle = self.shard(shard)?;
         let state = handle.replica.read();
-        let (view, applied) = (state.ledger.item_by_number(item.home, item.item), state.applied);
+        let view = state.ledger.item_by_number(item.home, item.item);
+        let applied = state.applied;
         drop(state);
         handle.fence.may_answer(applied).ok()?;
         Some(BucketResponse::Layout(view.map(Box::new)))

@@ -70,9 +70,10 @@ impl Router {
         if !has_limits && statements.iter().all(Addressed::needs_shard_thread) {
             return self.submit_all(statements, deadline).await;
         }
-        let (mut replies, mut counted) =
-            (PartialReplies::new(statements.len()), CountedKeys::default());
-        let (mut positions, mut rest) = (Vec::new(), Vec::with_capacity(statements.len()));
+        let mut replies = PartialReplies::new(statements.len());
+        let mut counted = CountedKeys::default();
+        let mut positions = Vec::new();
+        let mut rest = Vec::with_capacity(statements.len());
         for (at, addressed) in statements.into_iter().enumerate() {
             let handle = &self.shards()[usize::from(addressed.shard.0)];
             match handle.answer_now(&addressed, &mut counted, deadline).await {
@@ -152,7 +153,8 @@ impl Router {
             Err(outcome) => return self.fail_all(shard, outcome, count),
         };
         let schema = handle.replica.schema.version();
-        let (mut replies, mut frame_count) = (Vec::new(), count);
+        let mut replies = Vec::new();
+        let mut frame_count = count;
         while replies.len() < count {
             let next = &statements[replies.len()..count.min(replies.len() + frame_count)];
             let answered = tokio::select! {
@@ -206,7 +208,8 @@ impl Router {
         command: Command,
         deadline: Instant,
     ) -> Reply {
-        let (statement, consistency) = (command.into(), Consistency::Leader);
+        let statement = command.into();
+        let consistency = Consistency::Leader;
         self.submit(Addressed { shard, statement, consistency }, deadline).await
     }
 

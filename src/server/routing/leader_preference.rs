@@ -27,10 +27,12 @@ impl LeaderPreference {
     /// Returns a shard's preferred leader, or `None` if no voter may lead.
     pub fn preferred(&self, shard: ShardId) -> Option<NodeId> {
         let voters: Vec<NodeId> = self.voters.iter().copied().collect();
-        let (count, shard) = (voters.len(), usize::from(shard.0));
+        let count = voters.len();
+        let shard = usize::from(shard.0);
         let home = shard.checked_rem(count)?;
         // The fallbacks form a ring. Each further shard of the same voter starts one step later.
-        let (others, begin) = (count - 1, shard / count);
+        let others = count - 1;
+        let begin = shard / count;
         let ring = (0..others).map(|step| (home + 1 + (begin + step) % others) % count);
         let order = std::iter::once(home).chain(ring).filter_map(|at| voters.get(at));
         order.copied().find(|node| !self.drained.contains(node))

@@ -52,7 +52,8 @@ impl Router {
             self.learn_first(&first.statement);
         }
         let mut replies = PartialReplies::new(requests.len());
-        let (mut groups, mut last) = (ShardGroups::default(), LastRoute::default());
+        let mut groups = ShardGroups::default();
+        let mut last = LastRoute::default();
         for (at, Request { statement, consistency, .. }) in requests.into_iter().enumerate() {
             let shard = last.shard_of(&statement, self.homes, &self.directory);
             let shard = shard.filter(|_| !failures.blocks(&statement));

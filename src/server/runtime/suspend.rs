@@ -80,7 +80,8 @@ impl Suspensions {
     fn record(&self) {
         let mut detected = self.detected.write();
         // Read in this order, preemption understates the gap, so no suspension is invented.
-        let (boot, now) = (boot_ns(), super::now());
+        let boot = boot_ns();
+        let now = super::now();
         let growth = self.gap_ns(boot, now) - self.total_ns.load(Ordering::Acquire);
         if growth <= NOISE_NS / 2 {
             return;

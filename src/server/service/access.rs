@@ -60,8 +60,10 @@ impl Service {
         let Some((access, shard)) = self.access.get().zip(self.router.shard(ROSTER_SHARD)) else {
             return AccessSurvey::default();
         };
-        let (begun, members) = (suspend::now(), self.router.members());
-        let (latest, applied) = (shard.group.membership(), shard.replica.read().applied);
+        let begun = suspend::now();
+        let members = self.router.members();
+        let latest = shard.group.membership();
+        let applied = shard.replica.read().applied;
         // The tokens must be at least as new as the membership that counts as applied.
         self.follow_access();
         let at = latest.at.filter(|at| applied.is_some_and(|applied| applied.index >= at.index));

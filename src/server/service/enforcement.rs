@@ -29,7 +29,8 @@ impl Gateway {
             let survey = self.survey_access(false, deadline).await;
             let is_everywhere =
                 survey.lacking(|node| node.enforces(revision) && node.is_current).is_empty();
-            let (is_confirmed, now) = (survey.confirms(revision), runtime::now());
+            let is_confirmed = survey.confirms(revision);
+            let now = runtime::now();
             if (is_confirmed && (is_everywhere || now >= begun + WAIT_FOR_ALL))
                 || now + 4 * POLL_INTERVAL >= deadline
                 || survey.reports.is_empty()

@@ -52,7 +52,9 @@ impl Service {
         let router = Arc::new(Router::new(node, shards.to_vec(), members, network));
         let exchange = Arc::new(StockExchange::new(Arc::clone(&router), limits, policy));
         let coordinator = Arc::new(Coordinator::new(Arc::clone(&router)));
-        let (feed, access, reports) = (OnceLock::new(), OnceLock::new(), OnceLock::new());
+        let feed = OnceLock::new();
+        let access = OnceLock::new();
+        let reports = OnceLock::new();
         Arc::new(Service { router, exchange, coordinator, feed, access, reports })
     }
 
@@ -64,7 +66,8 @@ impl Service {
         stop: &watch::Receiver<bool>,
     ) -> [BoxFuture<'static, ()>; 9] {
         let Service { router, exchange, coordinator, .. } = self;
-        let (shard, stop) = (|| shard.clone(), || stop.clone());
+        let shard = || shard.clone();
+        let stop = || stop.clone();
         let mut reconciler = Reconciler::for_shard(shard(), Arc::clone(coordinator), stop());
         if let Some(feed) = self.feed.get().cloned() {
             reconciler.wait_for_readers(Box::new(move |operation, leaving| {

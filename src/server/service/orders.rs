@@ -20,7 +20,8 @@ impl Gateway {
 
     /// Returns whether an id belongs to a tenant's book in this node's replica.
     pub(crate) fn is_order(&self, tenant: &str, HoldId { home, item, bucket, .. }: HoldId) -> bool {
-        let (book, bucket) = (OrderBook::of(tenant), BucketRef { home, item, bucket });
+        let book = OrderBook::of(tenant);
+        let bucket = BucketRef { home, item, bucket };
         self.has_bucket_of(self.home_of(book), book, bucket)
     }
 

@@ -120,7 +120,9 @@ fn serve_bucket_rpc(service: Arc<Service>, body: &Bytes, reply_to: ReplyTo) {
         Err(error) => return reply_to.refuse(error.to_string()),
     };
     runtime::spawn(async move {
-        let (shard, deadline, exchange) = (call.shard, call.deadline(), &service.exchange);
+        let shard = call.shard;
+        let deadline = call.deadline();
+        let exchange = &service.exchange;
         let response = match call.request {
             BucketRequest::Levels(item) => exchange.report_levels(shard, item),
             BucketRequest::Pull(pull) => exchange.give(shard, pull, deadline).await,

@@ -68,7 +68,8 @@ impl Service {
             for (at, addressed) in &open {
                 work.push(self.with_facts(&addressed.statement, &replies[*at].outcome, deadline));
             }
-            let (statements, mut groups) = (join_all(work).await, ShardGroups::default());
+            let statements = join_all(work).await;
+            let mut groups = ShardGroups::default();
             for ((at, Addressed { consistency, .. }), statement) in open.into_iter().zip(statements)
             {
                 if let Some(statement) = statement
@@ -117,7 +118,8 @@ impl Service {
         } else if let (Refusal::ShipmentsUnread { shards }, Command::Count(count)) =
             (why, &mut command)
         {
-            let (mut shipped, mut promised) = (0_u64, 0_u64);
+            let mut shipped = 0_u64;
+            let mut promised = 0_u64;
             for shard in shards {
                 let query = Query::Stock(count.name.clone());
                 let Found::Availability(stock) = self.ask_shard(*shard, query, deadline).await?

@@ -109,8 +109,10 @@ impl GateAdmission {
         let other = (home != self.shard).then(|| self.replica(home)).flatten();
         let other = other.map(Replica::read_nested);
         let at_home = other.as_ref().and_then(|home| home.ledger.draw_of(draw.item));
-        let (draw, clock) = (at_home.unwrap_or(draw), other.as_deref().unwrap_or(state));
-        let (number, mark) = (draw.number(buyer), draw.mark());
+        let draw = at_home.unwrap_or(draw);
+        let clock = other.as_deref().unwrap_or(state);
+        let number = draw.number(buyer);
+        let mark = draw.mark();
         if number.map_or(planted(Fault::UndrawnSells), |number| number < mark.level) {
             return None;
         }
@@ -152,7 +154,8 @@ impl GateAdmission {
 
     /// As [`GateAdmission::stock`], without locking every shard for every refusal.
     fn recent_stock(&self, draw: DrawRef<'_>) -> DrawStock {
-        let (mut stocks, now) = (self.stocks.lock(), runtime::now());
+        let mut stocks = self.stocks.lock();
+        let now = runtime::now();
         if stocks.0.is_none_or(|cleared| now > cleared + STOCK_AGE_MAX) {
             *stocks = (Some(now), BTreeMap::new());
         }

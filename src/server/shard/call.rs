@@ -117,7 +117,8 @@ impl ShardCall {
     /// Records the spans of a call that has just been answered, if it is traced.
     pub(crate) fn record_spans(&self, replies: &[Reply]) {
         let Some(CallTrace { recorder, proposed }) = self.trace.as_deref() else { return };
-        let (proposed, now) = (proposed.get().copied(), runtime::now());
+        let proposed = proposed.get().copied();
+        let now = runtime::now();
         let (position, waited_until) = proposed.unwrap_or((0, now));
         let shard = self.statements[position].shard;
         recorder.span(SpanStage::Waiting, shard, self.sent_at, waited_until);
@@ -236,7 +237,8 @@ impl ReplyBuffer {
     }
 
     pub(crate) fn push(&mut self, queued: &QueuedStatement, reply: Reply) {
-        let (reply_address, inbox) = (queued.reply_address(), &queued.call.inbox);
+        let reply_address = queued.reply_address();
+        let inbox = &queued.call.inbox;
         match self.answers.iter_mut().find(|(known, _)| known.is_same(inbox)) {
             Some((_, answers)) => answers.push((reply_address, reply)),
             None => {

@@ -121,7 +121,8 @@ impl ShardHandle {
         counted: &mut CountedKeys,
         deadline: Instant,
     ) -> Option<Reply> {
-        let (statement, consistency) = (&addressed.statement, addressed.consistency);
+        let statement = &addressed.statement;
+        let consistency = addressed.consistency;
         if consistency == Consistency::Linearizable
             && !planted(Fault::NoReadIndex)
             && let Err(why) = self.group.read_index(deadline).await
@@ -140,7 +141,8 @@ impl ShardHandle {
     /// Reads memory first and checks the fence afterwards. The order matters.
     fn read(&self, query: &Query, consistency: Consistency) -> Reply {
         let state = self.replica.read();
-        let (found, applied) = (outcome_of(query, &self.replica, &state.ledger), state.applied);
+        let found = outcome_of(query, &self.replica, &state.ledger);
+        let applied = state.applied;
         drop(state);
         fenced_reply(found, applied, &self.fence, self.shard(), consistency)
     }

@@ -160,7 +160,8 @@ impl Gate {
             if intake.statements.is_empty() {
                 break;
             }
-            let (state, may_propose) = (replica.read(), self.fence.may_propose());
+            let state = replica.read();
+            let may_propose = self.fence.may_propose();
             intake.prefetch(&state.ledger);
             let known = intake.keys.drain(..).zip(intake.prechecks.drain(..));
             for (queued, (key, precheck)) in intake.statements.drain(..).zip(known) {
@@ -345,7 +346,8 @@ impl Gate {
         state: &AppliedState,
         is_catching_up: bool,
     ) -> Option<GateDecision> {
-        let (ledger, reply) = (&state.ledger, |it| Some(GateDecision::Reply(Reply::bare(it))));
+        let ledger = &state.ledger;
+        let reply = |it| Some(GateDecision::Reply(Reply::bare(it)));
         if key_of_archive(command).is_some()
             && self.places.iter().any(|it| use_by(it.queued.command(), ledger).names_retained)
         {

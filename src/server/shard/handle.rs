@@ -188,7 +188,8 @@ impl ShardHandle {
 
     /// Returns the size of the page databases. Measuring lists directories, so it is cached.
     fn checkpoint_bytes(&self, checkpoint: LogIndex) -> u64 {
-        let (now, last) = (runtime::now(), *self.measured.lock());
+        let now = runtime::now();
+        let last = *self.measured.lock();
         if let Some((at, index, bytes)) = last
             && index == checkpoint
             && now < at + SIZE_AGE_MAX

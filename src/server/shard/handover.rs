@@ -159,7 +159,8 @@ impl ShardHandle {
         };
         let Some(mut gate) = self.close_gate(turn) else { return Ok(()) };
         let to = self.caught_up(best, successors).await.ok_or_else(|| self.unable(best))?;
-        let (shard, closed) = (self.sender.shard, gate.leadership);
+        let shard = self.sender.shard;
+        let closed = gate.leadership;
         // A later leadership of this node has an open gate, so it must not be transferred.
         if !self.still_leads(closed) {
             return Ok(());

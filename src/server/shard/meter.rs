@@ -155,7 +155,8 @@ impl Meter {
     /// Reserves room in a lane for up to `count` statements and returns how many fit. Placements
     /// may fill only their share; other statements may use all remaining room.
     pub(crate) fn enter(&self, lane: GateLane, count: u64, limits: LaneLimits) -> u64 {
-        let (all, kept) = (limits.all_max as u64, limits.kept_for_finishes as u64);
+        let all = limits.all_max as u64;
+        let kept = limits.kept_for_finishes as u64;
         let max = match lane {
             GateLane::Place => all.saturating_sub(kept),
             GateLane::Finish => {

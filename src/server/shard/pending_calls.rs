@@ -130,8 +130,9 @@ impl PendingCalls {
         deadline: Instant,
     ) -> Option<SentCall> {
         let count = statements.len();
-        let (stages, inbox, sent_at) =
-            (StatementStages::new(count), self.inbox.clone(), runtime::now());
+        let stages = StatementStages::new(count);
+        let inbox = self.inbox.clone();
+        let sent_at = runtime::now();
         let until = timeout_instant(sent_at, deadline);
         let (answer, answers) = oneshot::channel();
         let mut slots = self.slots.lock();
@@ -240,7 +241,8 @@ impl PendingCalls {
     /// The watchdog: fails calls that are late, or are queued for a shard that has lost its quorum.
     async fn watch(calls: Weak<Self>, fresh_for: FreshnessCheck) {
         while let Some(calls) = calls.upgrade() {
-            let (next, woken) = (calls.check(&fresh_for), Arc::clone(&calls.watchdog));
+            let next = calls.check(&fresh_for);
+            let woken = Arc::clone(&calls.watchdog);
             drop(calls);
             match next {
                 Some(at) => runtime::timeout_at(at, woken.notified()).await.unwrap_or_default(),
@@ -253,7 +255,8 @@ impl PendingCalls {
     fn check(&self, fresh_for: &FreshnessCheck) -> Option<Instant> {
         let fresh: Vec<_> = self.senders.iter().map(|sender| fresh_for(sender.shard)).collect();
         let paused: Vec<_> = fresh.iter().map(Duration::is_zero).collect();
-        let (mut slots, now) = (self.slots.lock(), runtime::now());
+        let mut slots = self.slots.lock();
+        let now = runtime::now();
         let is_due = slots.next_check.take_if(|at| *at <= now).is_some();
         if is_due && slots.needs_scan(now, &paused) {
             slots.time_out(now, &paused, &self.senders);

@@ -54,7 +54,8 @@ impl LeaderLimits {
         fence: &Fence,
         counts: impl FnOnce() -> Option<AttemptedItems>,
     ) -> Option<Reply> {
-        let (access, wish) = (self.active()?, StockWish::of(command)?);
+        let access = self.active()?;
+        let wish = StockWish::of(command)?;
         let (buyer, attempt) = match command.placing() {
             Some(place) => (place.buyer.filter(|_| !place.options.paid)?, attempt_of(place)?),
             None => (owner?, AttemptKind::Single),

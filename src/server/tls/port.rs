@@ -121,7 +121,8 @@ impl PortTls {
 
     /// Returns whether a handshake with the peer of this connection would still succeed.
     pub(crate) fn trusts(&self, stream: &MaybeTls) -> bool {
-        let (active, chain) = (self.active.read(), stream.peer_certificates());
+        let active = self.active.read();
+        let chain = stream.peer_certificates();
         let mutual = active.mutual.as_ref();
         mutual.is_some_and(|(_, verifier)| verifier.verify(chain, UnixTime::now()).is_ok())
     }
@@ -154,7 +155,8 @@ impl PortTls {
 
     /// Returns each condition that needs an operator, with its consequence.
     pub(crate) fn warnings(&self, now_s: u64) -> Vec<(String, &'static str)> {
-        let (name, validity @ Validity { from_s, until_s }) = (self.name(), self.validity());
+        let name = self.name();
+        let validity @ Validity { from_s, until_s } = self.validity();
         let consequence = match self.paths.ca {
             Some(_) => "30 days after the expiry, the other nodes refuse this one",
             None => "clients refuse an expired certificate",
@@ -238,12 +240,14 @@ fn warn_of_refusal(cert: &PemFile) {
 
 /// Returns why this crate's client would refuse `chain`, whichever CA it trusts.
 fn refusal_by_own_client(chain: &[CertificateDer<'_>]) -> Option<String> {
-    let (leaf, supported) = (chain.first()?, provider().signature_verification_algorithms.all);
+    let leaf = chain.first()?;
+    let supported = provider().signature_verification_algorithms.all;
     let signature = signature_algorithm(leaf)?;
     if supported.iter().all(|known| *known.signature_alg_id() != *signature) {
         return Some(describe_signature(&signature));
     }
-    let (parsed, roots) = (ParsedCertificate::try_from(leaf).ok()?, RootCertStore::empty());
+    let parsed = ParsedCertificate::try_from(leaf).ok()?;
+    let roots = RootCertStore::empty();
     let at = first_moment(&chain[..1]);
     let error = verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], at, supported);
     let error = error.err()?;
@@ -258,7 +262,8 @@ fn first_moment(chain: &[CertificateDer<'_>]) -> UnixTime {
 
 /// Returns the verifier for `ca`, if it accepts `cert` as of the first moment of its validity.
 pub(super) fn verifier_for(cert: &PemFile, ca: &PemFile) -> Result<NodeVerifier, TlsError> {
-    let (verifier, chain) = (NodeVerifier::new(ca)?, cert.certificates()?);
+    let verifier = NodeVerifier::new(ca)?;
+    let chain = cert.certificates()?;
     verifier.verify(&chain, first_moment(&chain)).map_err(|error| {
         cert.error(format!(
             "{}. A node certificate needs a CA in {}, the DNS name `{NODE_NAME}`, and both server \

@@ -20,7 +20,10 @@ impl TraceParent {
             let is_hex = field.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
             u128::from_str_radix(field, 16).ok().filter(|_| is_hex)
         };
-        let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+        let version = hex(2)?;
+        let trace = hex(32)?;
+        let span = hex(16)?;
+        let flags = hex(2)?;
         // Later versions may append fields.
         let is_known = version != 0xff && (version > 0 || fields.next().is_none());
         let span = u64::try_from(span).ok()?;

@@ -75,7 +75,8 @@ impl Tracer {
     /// Returns the caller's context if the request is sampled and within the rate limit.
     pub(crate) fn admit(&self, headers: &HeaderMap) -> Option<TraceParent> {
         let parent = TraceParent::sampled(headers)?;
-        let (now, mut window) = (runtime::now(), self.window.lock());
+        let now = runtime::now();
+        let mut window = self.window.lock();
         if now >= window.0 + Duration::from_secs(1) {
             *window = (now, 0);
         }
@@ -101,7 +102,9 @@ async fn export(
     mut queued: mpsc::Receiver<TracedCall>,
     counters: Arc<TraceCounters>,
 ) {
-    let (transport, mut batch, mut is_failing) = (Tcp::new(), Vec::new(), false);
+    let transport = Tcp::new();
+    let mut batch = Vec::new();
+    let mut is_failing = false;
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     while queued.recv_many(&mut batch, BATCH_MAX).await > 0 {

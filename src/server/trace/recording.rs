@@ -85,20 +85,23 @@ impl Recorder {
     }
 
     pub(crate) fn span(&self, stage: SpanStage, shard: ShardId, start: Instant, end: Instant) {
-        let (start_ns, end_ns) = (self.offset_ns(start), self.offset_ns(end));
+        let start_ns = self.offset_ns(start);
+        let end_ns = self.offset_ns(end);
         self.push(TimedSpan { stage, shard, start_ns, end_ns, parent: None });
     }
 
     /// Records a hop that ends now. The leader's spans are centred in it, which assumes that both
     /// directions took equally long.
     pub(crate) fn hop(&self, to: NodeId, shard: ShardId, start: Instant, leader: SpanTimings) {
-        let (start_ns, end_ns) = (self.offset_ns(start), self.offset_ns(runtime::now()));
+        let start_ns = self.offset_ns(start);
+        let end_ns = self.offset_ns(runtime::now());
         let stage = SpanStage::Hop(to);
         let parent = self.push(TimedSpan { stage, shard, start_ns, end_ns, parent: None });
         let arrival_ns = start_ns + (end_ns - start_ns).saturating_sub(leader.took_ns) / 2;
         let shift = |ns: u64| arrival_ns.saturating_add(ns).min(end_ns);
         for span in leader.spans {
-            let (start_ns, end_ns) = (shift(span.start_ns), shift(span.end_ns));
+            let start_ns = shift(span.start_ns);
+            let end_ns = shift(span.end_ns);
             self.push(TimedSpan { start_ns, end_ns, parent, ..span });
         }
     }

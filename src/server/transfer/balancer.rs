@@ -149,7 +149,8 @@ impl Balancer {
         let shard = self.shard.shard();
         for _ in 0..VISITS_PER_POLL {
             let Some(bucket) = self.agenda.lock().begin_visit(now) else { return };
-            let (exchange, agenda) = (Arc::clone(&self.exchange), Arc::clone(&self.agenda));
+            let exchange = Arc::clone(&self.exchange);
+            let agenda = Arc::clone(&self.agenda);
             runtime::spawn(async move {
                 let is_busy = balance(&exchange, shard, bucket).await;
                 agenda.lock().end_visit(bucket, is_busy, runtime::now());

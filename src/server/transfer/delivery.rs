@@ -221,7 +221,8 @@ async fn tell_orders(
     home: ShardId,
 ) -> Option<Answer> {
     let replica = &exchange.router.shard(shard)?.replica;
-    let (mut slots, mut notes) = (0..u16::MAX, Vec::new());
+    let mut slots = 0..u16::MAX;
+    let mut notes = Vec::new();
     loop {
         while notes.len() < DUTIES_PER_POLL
             && let Some(more) =

@@ -55,7 +55,8 @@ pub(crate) fn check_round(round: &Round, buckets: &[BucketId]) -> StockFinding {
 
 /// Evaluates two consecutive rounds over the same buckets.
 pub(crate) fn compare_rounds(first: &Round, second: &Round, buckets: &[BucketId]) -> StockFinding {
-    let (one, two) = (check_round(first, buckets), check_round(second, buckets));
+    let one = check_round(first, buckets);
+    let two = check_round(second, buckets);
     let StockFinding::SoldOut { .. } = one else { return one };
     if planted(Fault::CollectOnce) {
         return one;

@@ -102,7 +102,9 @@ impl StockExchange {
         mut last: Reply,
         deadline: Instant,
     ) -> WaitEnd {
-        let (arrived, shard, name) = (runtime::now(), addressed.shard, site.name.borrowed());
+        let arrived = runtime::now();
+        let shard = addressed.shard;
+        let name = site.name.borrowed();
         let mut found = self.locate(shard, site);
         if found.is_none() && site.lack.is_some() {
             self.router.learn(name, deadline).await;
@@ -113,7 +115,8 @@ impl StockExchange {
             return WaitEnd::Replied(self.router.submit(addressed.clone(), deadline).await);
         };
         // A close deadline shortens the wait.
-        let (limits, left) = (self.waiters.limits, time_between(arrived, deadline));
+        let limits = self.waiters.limits;
+        let left = time_between(arrived, deadline);
         let margin = limits.reply_margin(left);
         let until = arrived + limits.wait_max.min(left.saturating_sub(margin));
         let since = self.ledger_time(shard);

@@ -18,7 +18,8 @@ impl StockExchange {
         if state.is_behind() {
             return None;
         }
-        let (found, applied) = (state.ledger.run_query(&Query::Levels(item)), state.applied);
+        let found = state.ledger.run_query(&Query::Levels(item));
+        let applied = state.applied;
         drop(state);
         handle.fence.may_answer(applied).ok()?;
         if let Found::Levels(levels) = found { Some(*levels) } else { None }
@@ -36,7 +37,8 @@ impl StockExchange {
         let waiting = levels.buckets.iter().filter_map(|level| {
             let bucket = BucketRef { home: item.home, item: item.item, bucket: level.bucket };
             let queue = self.waiters.queue(bucket, level.free);
-            let (units, rank) = (queue.units, queue.rank(bucket));
+            let units = queue.units;
+            let rank = queue.rank(bucket);
             (units > 0).then_some(WaitingUnits { bucket: level.bucket, units, rank })
         });
         let waiting = waiting.collect();

@@ -78,7 +78,8 @@ impl StockExchange {
         for level in &survey.levels {
             let free = free_for(level, region);
             // Earmarked units return to stock if the lowering is aborted.
-            let (held, credits) = (level.held.saturating_add(level.earmarked), level.credits);
+            let held = level.held.saturating_add(level.earmarked);
+            let credits = level.credits;
             let unsettled = !level.is_settled();
             let reading = Reading { free, held, unsettled, credits };
             round.buckets.insert(level.bucket, reading);

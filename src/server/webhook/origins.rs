@@ -46,7 +46,9 @@ fn parse_url(url: &str) -> Option<(String, Uri)> {
         return None;
     }
     let uri: Uri = url.parse().ok()?;
-    let (scheme, host, authority) = (uri.scheme_str()?, uri.host()?, uri.authority()?.as_str());
+    let scheme = uri.scheme_str()?;
+    let host = uri.host()?;
+    let authority = uri.authority()?.as_str();
     let default_port = match scheme {
         "http" => 80,
         "https" => 443,

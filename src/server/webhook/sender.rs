@@ -87,14 +87,16 @@ impl WebhookSender {
 
     /// Reports, reads or sends, whichever is due. Returns the pause before the next step.
     pub(crate) async fn step(&mut self, host: &dyn SenderHost, job: &Assignment) -> Duration {
-        let (hook, now) = (&job.hook, host.now());
+        let hook = &job.hook;
+        let now = host.now();
         // The webhook was changed, or another leader has got further.
         let is_behind = !self.progress.cursor.covers(&hook.progress.cursor);
         if hook.generation != self.generation || is_behind && !planted(Fault::WebhookKeepsPause) {
             *self = WebhookSender::new(hook, now);
         }
         if now >= self.report_at && self.has_news(job) {
-            let (generation, progress) = (self.generation, self.progress.clone());
+            let generation = self.generation;
+            let progress = self.progress.clone();
             host.report(WebhookReached { generation, progress }).await;
             self.report_at = host.now() + REPORT_INTERVAL;
         } else if now < self.retry_at {
@@ -209,7 +211,8 @@ impl WebhookSender {
         {
             crate::warn!(tenant = spec.tenant, webhook = spec.name, reason, "{detail}");
         }
-        let (now, mut pause) = (host.now(), RETRY_MIN);
+        let now = host.now();
+        let mut pause = RETRY_MIN;
         // An election is no reason to spare the receiver.
         if failure != WebhookFailure::EventsUnavailable {
             pause = RETRY_MAX.min(pause * 2_u32.saturating_pow(self.progress.failures));

@@ -76,7 +76,8 @@ impl Timestamp {
     #[doc(hidden)]
     pub fn wire_form(self) -> [u8; 24] {
         let all = self.0.min(TIMESTAMP_MAX.0);
-        let ((year, month, day), ms) = (civil(all / DAY_MS), all % DAY_MS);
+        let (year, month, day) = civil(all / DAY_MS);
+        let ms = all % DAY_MS;
         let numbers = [year, month, day, ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60, ms];
         let mut text = WIRE_FORM;
         for (place, mut number) in WIRE_NUMBERS.into_iter().zip(numbers) {
@@ -95,7 +96,8 @@ impl Timestamp {
         let [year, month, day, hour, minute, second, ms] =
             WIRE_NUMBERS.map(|place| text[place].iter().fold(0, append));
         // Years begin in March here, so that a leap day is the last.
-        let (year, month) = (year.checked_sub(u64::from(month < 3))?, (month + 9) % 12);
+        let year = year.checked_sub(u64::from(month < 3))?;
+        let month = (month + 9) % 12;
         let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day;
         let seconds = ((days.checked_sub(719_469)? * 24 + hour) * 60 + minute) * 60 + second;
         let at = Timestamp(seconds * 1_000 + ms);
@@ -116,7 +118,8 @@ fn cut_fraction(text: &str) -> Cow<'_, str> {
 #[inline]
 fn civil(days: u64) -> (u64, u64, u64) {
     let z = days + 719_468;
-    let (era, of_era) = (z / 146_097, z % 146_097);
+    let era = z / 146_097;
+    let of_era = z % 146_097;
     let year_of_era = (of_era - of_era / 1_460 + of_era / 36_524 - of_era / 146_096) / 365;
     let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     let mp = (5 * of_year + 2) / 153;

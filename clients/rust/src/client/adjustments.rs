@@ -71,7 +71,8 @@ impl AdjustOptions {
     }
 
     pub(super) fn body(&self, delta: Option<i64>, set_total: Option<u64>) -> TotalChangeBody {
-        let (region, reason) = (self.region.clone(), self.reason.clone());
+        let region = self.region.clone();
+        let reason = self.reason.clone();
         let change = AdjustItem { delta, set_total, region, reason };
         TotalChangeBody { change, only_free: self.only_free, protect: self.protect }
     }
@@ -166,7 +167,8 @@ impl Client {
         mut outcome: RetryOutcome,
         deadline: Instant,
     ) -> Result<Answered, CallError> {
-        let (key, is_in_doubt) = (request.key.clone(), outcome.unanswered);
+        let key = request.key.clone();
+        let is_in_doubt = outcome.unanswered;
         if let Err(CallError::Refused(problem)) = &outcome.result
             && is_in_doubt
             && can_be_stored(problem)

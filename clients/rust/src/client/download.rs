@@ -37,8 +37,10 @@ impl Client {
     /// As [`Client::get`].
     #[doc(hidden)]
     pub async fn download(&self, path: &str) -> Result<Download, CallError> {
-        let (config, credentials) = (self.shared.config.clone(), self.shared.credentials.clone());
-        let (tcp, started) = (Tcp::trusting(credentials.clone()), Arc::default());
+        let config = self.shared.config.clone();
+        let credentials = self.shared.credentials.clone();
+        let tcp = Tcp::trusting(credentials.clone());
+        let started = Arc::default();
         let transport =
             DownloadTransport { tcp, path: path.to_owned(), started: Arc::clone(&started) };
         let client = Client::build(Arc::new(transport), config, credentials)?;
@@ -67,8 +69,10 @@ impl Transport for DownloadTransport {
         request: Outgoing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<Incoming, Failure>> {
-        let (tcp, started) = (self.tcp.clone(), Arc::clone(&self.started));
-        let (node, is_wanted) = (request.node.clone(), request.path == self.path);
+        let tcp = self.tcp.clone();
+        let started = Arc::clone(&self.started);
+        let node = request.node.clone();
+        let is_wanted = request.path == self.path;
         let exchange = async move {
             let response = tcp.start(request).await?;
             if !is_wanted || !response.status().is_success() {

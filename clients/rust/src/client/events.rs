@@ -71,7 +71,8 @@ impl EventQuery {
 
     fn path(&self) -> String {
         let types = (!self.types.is_empty()).then(|| self.types.join(","));
-        let (after, item) = (self.after.as_deref(), self.item.as_deref());
+        let after = self.after.as_deref();
+        let item = self.item.as_deref();
         let query = query_of(&[("after", after), ("item", item), ("type", types.as_deref())]);
         format!("/v1/events?wait_ms={}{query}", if self.follow { WAIT_MS } else { 0 })
     }
@@ -195,7 +196,8 @@ pub struct Events {
 impl Client {
     /// Starts a reader of events. A following reader retries for as long as no node can answer.
     pub fn events(&self, query: EventQuery) -> Events {
-        let (unread, page_end) = (VecDeque::new(), String::new());
+        let unread = VecDeque::new();
+        let page_end = String::new();
         Events { client: self.clone(), query, unread, page_end, more: true }
     }
 }
@@ -252,7 +254,8 @@ impl Events {
         if !self.more && !self.query.follow {
             return Ok(false);
         }
-        let (path, follow) = (self.query.path(), self.query.follow);
+        let path = self.query.path();
+        let follow = self.query.follow;
         let request = ClientRequest::new(Method::GET, &path, None, Bytes::new());
         request.check()?;
         let body = loop {

@@ -151,7 +151,8 @@ pub struct PlaceCall<'a> {
 
 impl<'a> PlaceCall<'a> {
     pub(super) fn new(item: &'a str, new: &'a NewHold, key: &'a str) -> PlaceCall<'a> {
-        let (buyer, region) = (new.buyer.as_deref(), new.region.as_deref());
+        let buyer = new.buyer.as_deref();
+        let region = new.region.as_deref();
         PlaceCall { item: Some(item), buyer, region, key, ..PlaceCall::default() }
     }
 

@@ -276,7 +276,8 @@ impl Client {
         if_match: Option<u64>,
         deadline: Instant,
     ) -> Result<ItemInfo, CallError> {
-        let (path, body) = (resource("items", item)?, to_json(definition)?);
+        let path = resource("items", item)?;
+        let body = to_json(definition)?;
         let request =
             ClientRequest { if_match, ..ClientRequest::new(Method::PUT, &path, None, body) };
         ItemInfo::read(self.execute(request, deadline).await?.body)

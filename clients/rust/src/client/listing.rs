@@ -54,7 +54,8 @@ impl Client {
         member: &'static str,
         parse: fn(Value) -> Result<T, serde_json::Error>,
     ) -> Listing<T> {
-        let (entries, cursor) = (VecDeque::new(), Some(String::new()));
+        let entries = VecDeque::new();
+        let cursor = Some(String::new());
         Listing { client: self.clone(), path, member, parse, entries, cursor }
     }
 }

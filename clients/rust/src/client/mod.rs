@@ -239,7 +239,8 @@ impl Client {
             transport::header(tenant)?;
         }
         let rng = ClientRng::new(config.seed);
-        let (batcher, slots) = (CallBatcher::new(), RequestSlots::new());
+        let batcher = CallBatcher::new();
+        let slots = RequestSlots::new();
         let stalls = Stalls::default();
         let budget = RetryBudget::default();
         let shared = ClientShared {

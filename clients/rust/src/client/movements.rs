@@ -92,7 +92,8 @@ impl Client {
         item: &str,
         cursor: Option<&str>,
     ) -> Result<MovementPage, CallError> {
-        let (item, query) = (resource("items", item)?, query_of(&[("cursor", cursor)]));
+        let item = resource("items", item)?;
+        let query = query_of(&[("cursor", cursor)]);
         let page = self.get(&format!("{item}/movements?limit={LIST_LIMIT_MAX}{query}")).await?;
         serde_json::from_value(page.body).map_err(|e| not_a("a page of movements", e))
     }

@@ -71,7 +71,8 @@ impl LineReturn {
     /// Returns unshipped units of an item to stock: [`Selection::any`] or [`Selection::named`].
     pub fn of_item(item: impl Into<String>, selection: Selection) -> LineReturn {
         let Selection { quantity, units, .. } = selection;
-        let (item, quantity) = (Some(item.into()), units.is_empty().then_some(quantity));
+        let item = Some(item.into());
+        let quantity = units.is_empty().then_some(quantity);
         LineReturn { item, hold: None, quantity, units, after_shipment: false, restock: true }
     }
 

@@ -113,7 +113,8 @@ pub struct SoldUnits {
 impl SoldUnits {
     /// Names `quantity` units of a sold hold.
     pub fn any(hold: impl Into<String>, quantity: u64) -> SoldUnits {
-        let (hold, quantity) = (hold.into(), Some(quantity));
+        let hold = hold.into();
+        let quantity = Some(quantity);
         SoldUnits { hold, quantity, units: None, after_shipment: false, restock: true }
     }
 
@@ -196,8 +197,10 @@ impl HoldOrder {
     /// Returns the call that places this order under a fresh key.
     #[doc(hidden)]
     pub fn call<'a>(&'a self, item: &'a str, key: &'a str) -> PlaceCall<'a> {
-        let (buyer, region) = (self.buyer.as_deref(), self.region.as_deref());
-        let (is_cart, confirms) = (!self.lines.is_empty(), self.confirm);
+        let buyer = self.buyer.as_deref();
+        let region = self.region.as_deref();
+        let is_cart = !self.lines.is_empty();
+        let confirms = self.confirm;
         PlaceCall {
             item: Some(item),
             buyer,

@@ -42,7 +42,8 @@ impl ClientRequest {
             .strip_prefix("/v1/items/")
             .and_then(|rest| rest.split(['/', '?']).next())
             .map(str::to_owned);
-        let (path, key) = (path.to_owned(), key.map(str::to_owned));
+        let path = path.to_owned();
+        let key = key.map(str::to_owned);
         ClientRequest { method, path, key, body, route, ..ClientRequest::default() }
     }
 

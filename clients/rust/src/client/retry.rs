@@ -39,7 +39,8 @@ pub(super) struct AttemptDeadline {
 
 impl AttemptDeadline {
     pub(super) fn earliest(self, other: AttemptDeadline) -> AttemptDeadline {
-        let (attempt, overall) = (self.attempt.min(other.attempt), self.overall.min(other.overall));
+        let attempt = self.attempt.min(other.attempt);
+        let overall = self.overall.min(other.overall);
         AttemptDeadline { attempt, overall }
     }
 }
@@ -178,7 +179,9 @@ impl Client {
             return RetryOutcome { result: Err(invalid), unanswered: false, problem: None };
         }
         let config = &self.shared.config;
-        let (started, mut redirects, mut failures) = (now(), 0, 0_u32);
+        let started = now();
+        let mut redirects = 0;
+        let mut failures = 0_u32;
         let mut node = self.shared.addresses.first(request.route.as_deref());
         let mut state = RetryState::default();
         while now() + ATTEMPT_TIME_MIN <= until {

@@ -177,7 +177,8 @@ impl EncodedStates {
     fn join(&self, sections: &[Section]) -> Option<BTreeMap<String, UnitState>> {
         const STATES: [UnitState; 4] =
             [UnitState::Free, UnitState::Held, UnitState::Sold, UnitState::Blocked];
-        let (mut units, mut found) = (BTreeMap::new(), 0);
+        let mut units = BTreeMap::new();
+        let mut found = 0;
         for section in sections {
             // A section that was added after the map was read is left out.
             let Some(digits) = self.sections.get(&section.section) else { continue };

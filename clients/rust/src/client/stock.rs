@@ -169,7 +169,8 @@ fn queries(items: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Vec<Strin
     if names.contains("") {
         return Err(CallError::Invalid("the name of an item must not be empty".into()));
     }
-    let (mut queries, mut named) = (Vec::<String>::new(), 0);
+    let mut queries = Vec::<String>::new();
+    let mut named = 0;
     for name in names {
         let pair = format!("item={name}");
         match queries.last_mut() {

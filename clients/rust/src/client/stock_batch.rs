@@ -64,7 +64,8 @@ impl StockChange {
     }
 
     fn new(item: &str, body: &impl Serialize, key: &str, revision: Option<u64>) -> StockChange {
-        let (item, key) = (item.to_owned(), key.to_owned());
+        let item = item.to_owned();
+        let key = key.to_owned();
         StockChange { item, key, revision, body: json!(body), is_count: false, again: false }
     }
 
@@ -134,7 +135,8 @@ impl Client {
         let unanswered = batch.unanswered || change.again;
         let status = result["status"].as_u64().and_then(|status| u16::try_from(status).ok());
         if let Some(status @ 200..300) = status.filter(|_| result["item"]["item"].is_string()) {
-            let (body, replayed) = (result["item"].clone(), result["replayed"] == true);
+            let body = result["item"].clone();
+            let replayed = result["replayed"] == true;
             return Ok(Answered {
                 status,
                 body,

@@ -39,7 +39,8 @@ impl Outgoing {
     /// Returns a GET request without headers, and so without a token.
     #[doc(hidden)]
     pub fn get(node: &str, path: &str) -> Outgoing {
-        let (node, path) = (node.to_owned(), path.to_owned());
+        let node = node.to_owned();
+        let path = path.to_owned();
         Outgoing { method: Method::GET, node, path, headers: HeaderMap::new(), body: Bytes::new() }
     }
 }

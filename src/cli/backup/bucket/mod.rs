@@ -57,7 +57,8 @@ fn key_of(url: &Path) -> &str {
 impl RemoteFiles for S3Bucket {
     fn list(&self, dir: &Path, most: usize) -> Result<Vec<String>, FileFault> {
         let prefix = format!("{}/", key_of(dir)).trim_start_matches('/').to_owned();
-        let (mut names, mut token) = (Vec::new(), None::<String>);
+        let mut names = Vec::new();
+        let mut token = None::<String>;
         loop {
             let response = self.transport.send(&|credentials| {
                 let mut action = self.address.list_objects_v2(credentials);

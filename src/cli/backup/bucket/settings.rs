@@ -102,7 +102,8 @@ pub(super) fn has_fixed_credentials() -> bool {
 }
 
 fn credentials_of(value: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
-    let (id, secret) = (value("AWS_ACCESS_KEY_ID")?, value("AWS_SECRET_ACCESS_KEY")?);
+    let id = value("AWS_ACCESS_KEY_ID")?;
+    let secret = value("AWS_SECRET_ACCESS_KEY")?;
     Some(match value("AWS_SESSION_TOKEN") {
         Some(token) => Credentials::new_with_token(id, secret, token),
         None => Credentials::new(id, secret),

@@ -156,8 +156,8 @@ impl S3Transport {
                 authorities.watched_ca_file(file).map_err(|it| format!("AWS_CA_BUNDLE: {it}"))?;
         }
         let connector = Connector::with_timeouts(authorities, CONNECT_TIMEOUT, SILENCE_MAX);
-        let (pool, (has_answered, is_down)) =
-            (connector.into_pool(SILENCE_MAX), Default::default());
+        let pool = connector.into_pool(SILENCE_MAX);
+        let (has_answered, is_down) = Default::default();
         Ok(S3Transport { pool, origin, console, bar, has_answered, is_down })
     }
 
@@ -167,7 +167,8 @@ impl S3Transport {
         &self,
         sign: &dyn Fn(Option<&rusty_s3::Credentials>) -> S3Request,
     ) -> Result<S3Response, FileFault> {
-        let (mut failed_at, mut pause) = (None, PAUSE_MAX / 16);
+        let mut failed_at = None;
+        let mut pause = PAUSE_MAX / 16;
         loop {
             let request = sign(Some(&credentials().map_err(FileFault::Io)?));
             let request = request.map_err(|error| FileFault::Io(error.to_string()))?;
@@ -201,7 +202,8 @@ impl S3Transport {
     }
 
     fn attempt(&self, request: Request<Bytes>) -> Result<S3Response, FileFault> {
-        let (pool, (done, result)) = (self.pool.clone(), mpsc::sync_channel(1));
+        let pool = self.pool.clone();
+        let (done, result) = mpsc::sync_channel(1);
         EVENT_LOOP.spawn(async move { done.send(exchange(pool, request).await).is_ok() });
         result.recv().expect("the event loop never ends").map_err(|error| {
             let first: &(dyn Error + 'static) = error.as_ref();
@@ -221,11 +223,13 @@ impl S3Transport {
         action: &str,
         response: S3Response,
     ) -> Result<S3Response, FileFault> {
-        let (status, code) = (response.status, response.code());
+        let status = response.status;
+        let code = response.code();
         if let (200..300, "") = (status, code) {
             return Ok(response);
         }
-        let (cause, advice) = (response.describe(), response.advice());
+        let cause = response.describe();
+        let advice = response.advice();
         let text = format!("{} refuses to {action}: {cause}. {advice}", self.origin);
         if (status == 401 || BAD_KEY.contains(&code)) && has_fixed_credentials() {
             return Err(FileFault::Credentials(text));
@@ -235,7 +239,8 @@ impl S3Transport {
 
     /// Describes a success that lacks what S3 promises.
     pub(super) fn not_s3(&self, cause: impl std::fmt::Display) -> FileFault {
-        let (origin, cause) = (&self.origin, escape_controls(&cause.to_string()));
+        let origin = &self.origin;
+        let cause = escape_controls(&cause.to_string());
         FileFault::Io(format!(
             "{origin} does not answer like S3 ({cause:.200}): check AWS_ENDPOINT_URL"
         ))
@@ -253,7 +258,8 @@ async fn exchange(pool: Pool, request: Request<Bytes>) -> Result<S3Response, Att
     let silent = |_| "no response in time";
     let sent = timeout(SILENCE_MAX + sending, pool.request(request.map(Full::new))).await;
     let (head, frames) = sent.map_err(silent)??.into_parts();
-    let (mut frames, mut body) = (Limited::new(frames, RESPONSE_BYTES_MAX).boxed(), Vec::new());
+    let mut frames = Limited::new(frames, RESPONSE_BYTES_MAX).boxed();
+    let mut body = Vec::new();
     while let Some(frame) = timeout(SILENCE_MAX, frames.frame()).await.map_err(silent)? {
         body.extend_from_slice(&frame?.into_data().unwrap_or_default());
     }

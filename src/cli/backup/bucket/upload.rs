@@ -61,7 +61,8 @@ impl<'a> ObjectUpload<'a> {
     fn attempt(&mut self, content: ObjectContent<'_>) -> Result<Option<u64>, FileFault> {
         let stored = content(self).map_err(FileFault::from).and_then(|()| self.finish());
         if let Some(id) = &self.id {
-            let (S3Bucket { address, transport, .. }, key) = (self.bucket, key_of(self.path));
+            let S3Bucket { address, transport, .. } = self.bucket;
+            let key = key_of(self.path);
             // If this fails too, only a lifecycle rule of the bucket removes the parts.
             drop(transport.send(&|credentials| {
                 signed(address.abort_multipart_upload(credentials, key, id), &[], &Bytes::new())
@@ -75,11 +76,13 @@ impl<'a> ObjectUpload<'a> {
     }
 
     fn send_part(&mut self, part: &Bytes) -> Result<(), FileFault> {
-        let (S3Bucket { address, transport, .. }, key) = (self.bucket, key_of(self.path));
+        let S3Bucket { address, transport, .. } = self.bucket;
+        let key = key_of(self.path);
         if self.bucket.is_interrupted.load(Relaxed) {
             return Err(FileFault::Unreachable("the upload was interrupted".to_owned()));
         }
-        let (sent, all) = (size(self.sent_bytes()), size(self.expected_bytes));
+        let sent = size(self.sent_bytes());
+        let all = size(self.expected_bytes);
         transport.bar.set_message(format!("uploaded {sent} of {all}"));
         if self.id.is_none() {
             let response = transport.send(&|credentials| {
@@ -89,7 +92,8 @@ impl<'a> ObjectUpload<'a> {
                 CreateMultipartUpload::parse_response(&transport.accept("write", response)?.xml());
             self.id = Some(begun.map_err(|error| transport.not_s3(error))?.upload_id().to_owned());
         }
-        let (id, number) = (self.id.as_deref().unwrap_or_default(), self.etags.len() as u16 + 1);
+        let id = self.id.as_deref().unwrap_or_default();
+        let number = self.etags.len() as u16 + 1;
         let response = transport.send(&|credentials| {
             signed(address.upload_part(credentials, key, number, id), &[md5_of(part)], part)
         })?;
@@ -132,7 +136,8 @@ impl<'a> ObjectUpload<'a> {
     /// Sends the request that creates the object, unless its name is known to be taken.
     fn publish(&self, last: &Bytes) -> Result<Option<S3Response>, FileFault> {
         let S3Bucket { address, transport, lacks_conditions, .. } = self.bucket;
-        let (key, is_conditional) = (key_of(self.path), !lacks_conditions.load(Relaxed));
+        let key = key_of(self.path);
+        let is_conditional = !lacks_conditions.load(Relaxed);
         if !is_conditional && self.bucket.read(self.path, 0..1).is_ok() {
             return Ok(None);
         }

@@ -5,7 +5,8 @@ const NAMESPACE: &str = r#" xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#;
 /// Moves every element into AWS's namespace. Google's lists have another, and some services name
 /// none. No attribute of these documents has data, so all are dropped.
 pub(super) fn in_s3_namespace(document: &str) -> String {
-    let (mut moved, mut namespace) = (String::new(), NAMESPACE);
+    let mut moved = String::new();
+    let mut namespace = NAMESPACE;
     for piece in document.split('<').skip(1) {
         moved.push('<');
         match piece.split_once('>').filter(|_| !piece.starts_with(['?', '!', '/'])) {

@@ -78,7 +78,8 @@ impl BackupRun {
         job: BackupJob,
         keep_ms: Option<u64>,
     ) -> Result<BackupRun, CliError> {
-        let (console, nodes) = (global.console(), BackupNodes::new(global)?);
+        let console = global.console();
+        let nodes = BackupNodes::new(global)?;
         Ok(BackupRun { nodes, console, job, keep_ms, deleted_at: None, bar: ProgressBar::hidden() })
     }
 
@@ -129,7 +130,8 @@ impl BackupRun {
     }
 
     async fn take_streams(&mut self, writer: &SharedWriter, dir: &Path) -> Result<(), CliError> {
-        let (follows, mut streams) = (self.job != BackupJob::Base, 0);
+        let follows = self.job != BackupJob::Base;
+        let mut streams = 0;
         loop {
             self.bar = progress::spinner("asking the nodes");
             let mut stream = match self.open(writer, follows).await {
@@ -251,7 +253,8 @@ impl BackupRun {
         if self.job == BackupJob::Base {
             return writer.lock().push(frame);
         }
-        let (end, writer) = (BackupFrame::End(end.clone()), Arc::clone(writer));
+        let end = BackupFrame::End(end.clone());
+        let writer = Arc::clone(writer);
         stream.receive_during(on_thread(move || writer.lock().push(&end))).await
     }
 
@@ -262,7 +265,8 @@ impl BackupRun {
             |cause| CliError::Unavailable(format!("the output is incomplete: {cause}"));
         let unwritten = |error| CliError::file(Path::new("stdout"), error);
         let encrypted = keys.encrypts().then(|| keys.encrypt_stream(std::io::stdout()));
-        let (mut encrypted, mut cluster_id) = (encrypted.transpose().map_err(unwritten)?, [0; 16]);
+        let mut encrypted = encrypted.transpose().map_err(unwritten)?;
+        let mut cluster_id = [0; 16];
         let end = loop {
             let frame = stream.next_frame().await.map_err(incomplete)?;
             self.show(&frame, &stream);

@@ -75,7 +75,8 @@ impl BackupRun {
         let bucket = Arc::new(S3Bucket::connect(url, self.console, self.bar.clone())?);
         let store = BackupStore { path: url.path(), bucket: Some(bucket.clone()), keys };
         let writer = self.open_writer(&store)?;
-        let (nodes, follows) = (self.nodes.clone(), self.job != BackupJob::Base);
+        let nodes = self.nodes.clone();
+        let follows = self.job != BackupJob::Base;
         let after = writer.resume_point().filter(|_| follows).map(<[_]>::to_vec);
         let query = StreamQuery { cluster_id: writer.cluster_id(), after, follows };
         let (waiting, needs_base, has_stored, stored) = Default::default();
@@ -112,7 +113,9 @@ impl BackupRun {
 impl StreamCutter<'_> {
     /// Returns once the base of a job that does not follow is queued.
     async fn take_streams(&mut self) -> Result<(), CliError> {
-        let (run, follows, mut streams) = (&self.job.run, self.query.follows, 0);
+        let run = &self.job.run;
+        let follows = self.query.follows;
+        let mut streams = 0;
         loop {
             let mut stream = match self.nodes.open(&self.query).await {
                 Err(CliError::Refused(it)) if is_too_old(&it) && self.query.after.is_some() => {
@@ -150,7 +153,8 @@ impl StreamCutter<'_> {
 
     /// Returns the reason why the stream has broken off, or `None` if it is no longer needed.
     async fn copy(&mut self, stream: &mut FrameStream) -> Result<Option<String>, CliError> {
-        let (run, mut leaders) = (&self.job.run, LeaderWatch::default());
+        let run = &self.job.run;
+        let mut leaders = LeaderWatch::default();
         while !self.job.needs_base.take() {
             let frame = match stream.next_frame().await {
                 Ok(frame) => frame,
@@ -196,7 +200,8 @@ impl StreamCutter<'_> {
 
 impl BucketJob {
     async fn upload_all(&self, mut queue: mpsc::Receiver<CutFile>) -> Result<(), CliError> {
-        let (run, mut is_whole) = (&self.run, true);
+        let run = &self.run;
+        let mut is_whole = true;
         while let Some(cut) = queue.recv().await {
             if is_whole || cut.is_base() {
                 let file = self.persist(move |writer| writer.add(&cut)).await?;
@@ -232,9 +237,12 @@ impl BucketJob {
         &self,
         step: impl Fn(&mut BackupWriter) -> Result<T, BackupFileError> + Send + Sync + 'static,
     ) -> Result<T, CliError> {
-        let (step, mut key_refusals, mut pause) = (Arc::new(step), 0, UPLOAD_PAUSE_MIN);
+        let step = Arc::new(step);
+        let mut key_refusals = 0;
+        let mut pause = UPLOAD_PAUSE_MIN;
         loop {
-            let (step, writer) = (Arc::clone(&step), Arc::clone(&self.writer));
+            let step = Arc::clone(&step);
+            let writer = Arc::clone(&self.writer);
             let error = match on_thread(move || step(&mut writer.lock())).await {
                 Err(error) if self.run.job != BackupJob::Base => error,
                 done => return Ok(done?),
@@ -266,7 +274,8 @@ impl BucketJob {
 
     async fn prune(&self) -> Result<(), CliError> {
         let Some(since) = self.run.kept_since() else { return Ok(()) };
-        let (store, wanted) = (self.store.clone(), WantedLogs::ExpiredAt(since));
+        let store = self.store.clone();
+        let wanted = WantedLogs::ExpiredAt(since);
         let deleted = on_thread(move || BackupDirectory::list(&store, wanted)?.delete_older(since));
         self.run.report_deletion(deleted.await, since)
     }

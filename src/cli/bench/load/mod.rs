@@ -186,7 +186,8 @@ pub(super) struct RunningLoad {
 
 impl RunningLoad {
     pub(super) fn start(state: LoadState) -> Result<RunningLoad, CliError> {
-        let (threads, shared) = (state.plan.threads, Arc::new(state));
+        let threads = state.plan.threads;
+        let shared = Arc::new(state);
         let running = (0..threads).map(|thread| {
             let connections = (shared.plan.connections + threads - 1 - thread) / threads;
             let client = shared.plan.clients.get(thread).cloned();

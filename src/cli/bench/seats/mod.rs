@@ -69,7 +69,8 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     }
     let parts = if bench.only.is_empty() { BenchPart::value_variants() } else { &bench.only };
     let seats = bench.total.min(HALL_SEATS_MAX).next_multiple_of(ROW_SEATS);
-    let (named, best) = (("named", Goods::NamedSeats(seats)), ("best", Goods::BestSeats(seats)));
+    let named = ("named", Goods::NamedSeats(seats));
+    let best = ("best", Goods::BestSeats(seats));
     let single = if bench.mode == Workload::Carts { ("carts", Goods::Carts) } else { named };
     let mut report = Readout::default();
     for part in parts.iter().filter(|part| part.applies_to(bench)) {
@@ -103,7 +104,8 @@ async fn rates(
 ) -> Result<Readout, CliError> {
     let goods = [&[("counted", Goods::Counted)], others].concat();
     let loads = Vec::from_iter(goods.iter().map(|(_, it)| (variant(bench, mode, *it), global)));
-    let (rates, mut all) = (Box::pin(turns::measure(&loads)).await?, Readout::default());
+    let rates = Box::pin(turns::measure(&loads)).await?;
+    let mut all = Readout::default();
     for ((name, goods), own) in goods.into_iter().zip(&rates) {
         if own.per_second() == 0.0 {
             let advice = "shorten --warm-up, or raise --total or --duration";
@@ -132,12 +134,14 @@ async fn map(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let plan = testbed.plan();
     let filling = LoadPlan { connections: 1, ..plan.clone() }.preload(ARENA_SEATS / 50);
     run::drive(&mut testbed, filling).await?;
-    let (client, whole) = (testbed.client.clone(), item_path(&testbed.item, "/units"));
+    let client = testbed.client.clone();
+    let whole = item_path(&testbed.item, "/units");
     let before = client.get(&format!("{whole}?consistency=leader")).await?.body;
     let changes = format!("{whole}?since={}", path_segment(before.text("revision")));
     hold_one(&client, &testbed.item, "last").await?;
     let counted = item_path(&testbed.item, "/availability");
-    let (mut all, mut baseline) = (Readout::default(), None::<f64>);
+    let mut all = Readout::default();
+    let mut baseline = None::<f64>;
     for (name, path) in [("availability", counted), ("whole", whole), ("changes", changes)] {
         let reading = LoadPlan { read: Some(plan.requests.get(&path)), ..plan.clone() };
         let report = run::drive(&mut testbed, reading).await?;
@@ -170,13 +174,15 @@ async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError>
         let bench = &variant(bench, Workload::Preload, goods);
         let mut testbed = Testbed::open(bench, global).await?;
         let plan = testbed.plan().preload(bench.holds.min(HALL_SEATS_MAX));
-        let (requests, before) = (plan.requests.clone(), at_rest(&testbed.pids()).await);
+        let requests = plan.requests.clone();
+        let before = at_rest(&testbed.pids()).await;
         let tally = run::drive(&mut testbed, plan).await?.tally;
         let after = at_rest(&testbed.pids()).await;
         bytes_a_hold.push(median(growth_each(&before, &after, tally.placed.max(1))));
         testbed.finish(&requests, &tally).await?;
     }
-    let (seats, more) = (bench.halls * ARENA_SEATS, bytes_a_hold[1] - bytes_a_hold[0]);
+    let seats = bench.halls * ARENA_SEATS;
+    let more = bytes_a_hold[1] - bytes_a_hold[0];
     Ok(Readout::default()
         .with("halls", "halls", bench.halls, "")
         .with("halls_mb", "all halls", rounded(halls / 1e6), " MB")
@@ -189,8 +195,8 @@ async fn memory(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError>
 async fn confirm_latency(bench: &Bench, global: &GlobalArgs) -> Result<Readout, CliError> {
     let bench = &variant(bench, Workload::Unary, Goods::Carts);
     let mut testbed = Testbed::open(bench, global).await?;
-    let (client, cart) =
-        (testbed.selling_client(global).await?, testbed.plan().requests.purchase(0));
+    let client = testbed.selling_client(global).await?;
+    let cart = testbed.plan().requests.purchase(0);
     let mut plain = cart.clone();
     plain.lines.clear();
     let mut timed = [plain, cart].map(|order| (order, Latencies::default()));

@@ -33,14 +33,17 @@ pub(super) async fn run(bench: &Bench, global: &GlobalArgs) -> Result<Readout, C
     let items = if bench.mode == Workload::Carts { 2 } else { 1 };
     let halls = Bench { items, ..variant(bench, Workload::Unary, Goods::NamedSeats(SEATS)) };
     let mut testbed = Testbed::open(&halls, global).await?;
-    let (client, first) = (testbed.client.clone().with_batching(false), testbed.item.clone());
+    let client = testbed.client.clone().with_batching(false);
+    let first = testbed.item.clone();
     let victim = testbed.leader.filter(|_| bench.cluster >= Some(3));
-    let (buyers, shared) = (bench.buyers.clamp(SEATS, BUYERS), RefCell::new(&mut testbed));
+    let buyers = bench.buyers.clamp(SEATS, BUYERS);
+    let shared = RefCell::new(&mut testbed);
     let buy = async |number| {
         if let Some(leader) = victim.filter(|_| number == buyers / 2) {
             shared.borrow_mut().cluster()?.kill(leader)?;
         }
-        let (seat, buyer) = (seat_id(number * SEATS / buyers, SEATS), format!("b{number}"));
+        let seat = seat_id(number * SEATS / buyers, SEATS);
+        let buyer = format!("b{number}");
         let hall = |at| item_name(&first, (number + at) % items);
         let add_line = |cart: HoldOrder, at| cart.with_line(hall(at), Selection::named([&seat]));
         let order = (1..items).fold(HoldOrder::new(Selection::named([&seat]), &buyer), add_line);
@@ -78,7 +81,8 @@ async fn verify(
     halls: u64,
     winners: &BTreeSet<(String, String)>,
 ) -> Result<Vec<String>, CliError> {
-    let (client, until) = (&testbed.client, testbed.client.deadline());
+    let client = &testbed.client;
+    let until = testbed.client.deadline();
     let mut audited = audit_all(client, &testbed.item, halls).await?;
     while audit::sum(&audited, "held") > 0 && now() < until {
         sleep(POLL_INTERVAL).await;

@@ -147,7 +147,8 @@ impl<'a> Crowd<'a> {
     }
 
     fn record(&mut self, call: BuyerCall, result: &Value) {
-        let (hold, problem) = (&result["hold"], &result["problem"]);
+        let hold = &result["hold"];
+        let problem = &result["problem"];
         let slug = problem.text("type").trim_start_matches("/problems/");
         let is_undecided = result.count("status") >= 500 || slug == "sale-not-open";
         match (call, slug) {

@@ -108,7 +108,9 @@ async fn sell(shop: &Shop<'_>, item: &str, crowd: &mut Crowd<'_>) -> Result<(), 
     let row = |cells: [String; 8]| shop.say(&cells.map(|cell| format!("{cell:>9}")).join(" "));
     let header = ["time", "too early", "mark", "admitted", "free", "held", "waiting", "sold"];
     row(header.map(str::to_owned));
-    let (begun, mut report_at, mut has_queue) = (now(), now(), false);
+    let begun = now();
+    let mut report_at = now();
+    let mut has_queue = false;
     loop {
         let step_begun = now();
         let mark = read_draw(shop.client, item).await?.count("mark");
@@ -146,7 +148,8 @@ async fn kill_leader(
         return Ok(None);
     }
     sleep(KILL_AFTER).await;
-    let (path, deadline) = (item_path(item, ""), now() + CALL_TIMEOUT);
+    let path = item_path(item, "");
+    let deadline = now() + CALL_TIMEOUT;
     let found = shop.client.send::<()>(Method::GET, &path, None, None, deadline).await?;
     let leader = found.commit.as_deref().and_then(leader_of_commit);
     // Node 1 serves the dashboard and must stay, so its leadership moves first.
@@ -174,6 +177,7 @@ async fn get(client: &Client, path: &str) -> Result<Value, CliError> {
 
 /// Sends a request that is safe to repeat.
 async fn post(client: &Client, path: &str, body: &Value) -> Result<Value, CliError> {
-    let (key, deadline) = (client.fresh_key(), now() + CALL_TIMEOUT);
+    let key = client.fresh_key();
+    let deadline = now() + CALL_TIMEOUT;
     Ok(client.send(Method::POST, path, Some(body), Some(&key), deadline).await?.body)
 }

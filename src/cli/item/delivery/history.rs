@@ -166,7 +166,9 @@ impl<'a> DeliveryHistory<'a> {
     /// Or the whole note may have been received and forgotten.
     pub(super) fn missing(&self, completes: bool) -> Result<Vec<(usize, DeliveryRow)>, CliError> {
         self.check_traceable()?;
-        let (at, mut missing, mut mistakes) = (self.received_at(), Vec::new(), String::new());
+        let at = self.received_at();
+        let mut missing = Vec::new();
+        let mut mistakes = String::new();
         let mut advice = Vec::new();
         for (DeliveryRow { number, item, units }, trace) in &self.rows {
             let rest = units.saturating_sub(trace.units);
@@ -265,7 +267,8 @@ async fn read_page(
     trace.listed += page.len();
     trace.horizon = trace.horizon.max(forgotten_until);
     trace.has_gap = trace.horizon.is_some();
-    let (first, last) = (page.first().map(|it| it.at), page.last().map(|it| it.at));
+    let first = page.first().map(|it| it.at);
+    let last = page.last().map(|it| it.at);
     trace.oldest = last.or(trace.oldest);
     if let (Some(cursor), Some(first), Some(last)) = (next_cursor, first, last) {
         let span_ms = first.0.saturating_sub(last.0).max(PAGE_MS / 4);

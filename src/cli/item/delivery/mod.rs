@@ -94,7 +94,8 @@ impl ReceiveArgs {
             // Another run may have received the note between two of the reads.
             history = read().await?;
         }
-        let (earlier, mut steps) = (history.received_at(), BTreeMap::<_, Vec<_>>::new());
+        let earlier = history.received_at();
+        let mut steps = BTreeMap::<_, Vec<_>>::new();
         for (bookings, row) in history.missing(self.complete)? {
             steps.entry(history.key(bookings)).or_default().push(row);
         }

@@ -22,7 +22,8 @@ const SPAN_MS: u64 = 60 * 86_400_000;
 pub(super) fn of_new_item(row: &SheetRow) -> Vec<String> {
     let Some(total) = row.total() else { return Vec::new() };
     let [available, held, sold] = row.stock;
-    let (held, sold) = (held.unwrap_or(0), sold.unwrap_or(0));
+    let held = held.unwrap_or(0);
+    let sold = sold.unwrap_or(0);
     let mut notes = Vec::from_iter(disagreement(row, total, &StockRow::default()));
     if held + sold > 0 && total > available.unwrap_or(0) {
         notes.push(format!(
@@ -137,7 +138,8 @@ async fn staleness(
     current: u64,
 ) -> Result<Option<String>, CallError> {
     let exported = sum(row, &StockRow::default());
-    let (mut history, mut cursor) = (Vec::new(), String::new());
+    let mut history = Vec::new();
+    let mut cursor = String::new();
     // The figures of a fresh export add up to the current total, so its new total is deliberate.
     for limit in LIMITS.into_iter().filter(|_| exported != Some(current)) {
         let path = item_path(&row.item, &format!("/adjustments?limit={limit}{cursor}"));

@@ -201,7 +201,8 @@ impl<'a> ImportReport<'a> {
     fn add(&mut self, row: &'a SheetRow, outcome: RowOutcome) {
         self.remaining -= 1;
         if let Some((from, to)) = outcome.totals(row).filter(|_| self.dry_run) {
-            let (from, to) = (from.cast_signed(), to.cast_signed());
+            let from = from.cast_signed();
+            let to = to.cast_signed();
             self.largest_changes.add(row.number, &row.item, "total", (from, to));
         }
         match outcome {

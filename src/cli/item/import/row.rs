@@ -187,7 +187,8 @@ async fn obstacle(
         let or = if is_spread(current) { ", or use `holdfast item collapse`" } else { "" };
         return Ok(Some(format!("buckets cannot change after creation: leave the cell empty{or}")));
     }
-    let (from, to) = (current.total, row.total().unwrap_or(current.total));
+    let from = current.total;
+    let to = row.total().unwrap_or(current.total);
     if from != to && buckets_of(current).is_none() {
         return Ok(Some(
             "it has several regions: use `holdfast item adjust --region`, or collapse it".into(),
@@ -226,7 +227,8 @@ async fn obstacle(
             on_hand
         )));
     }
-    let (held, sold) = (stock.held, stock.sold);
+    let held = stock.held;
+    let sold = stock.sold;
     Ok((to < held + sold).then(|| format!("total {to} is less than {held} held plus {sold} sold")))
 }
 
@@ -248,7 +250,8 @@ fn has_excess(stock: &StockRow) -> bool {
 }
 
 async fn create(client: &Client, item: &str, wanted: Value) -> Result<(), CallError> {
-    let (path, body) = (item_path(item, ""), without_nulls(wanted));
+    let path = item_path(item, "");
+    let body = without_nulls(wanted);
     client.send(Method::PUT, &path, Some(&body), None, client.deadline()).await.map(drop)
 }
 
@@ -261,7 +264,8 @@ async fn update(
     changes: &[FieldChange],
 ) -> Result<(), CallError> {
     let set_total = async |revision| {
-        let (path, key) = (item_path(item, "/adjustments"), client.fresh_key());
+        let path = item_path(item, "/adjustments");
+        let key = client.fresh_key();
         let body = json!({"set_total": wanted["total"], "reason": "item import"});
         client.send_if_match(&path, &body, &key, revision, client.deadline()).await
     };

@@ -88,7 +88,8 @@ impl ColumnSpelling {
         for row in rows {
             for (at, column) in columns.iter_mut().enumerate().take(row.cells.len()) {
                 let cell = row.cell(at);
-                let (doubt, proof) = (DecimalMark::in_doubt(cell), DecimalMark::proved_by(cell));
+                let doubt = DecimalMark::in_doubt(cell);
+                let proof = DecimalMark::proved_by(cell);
                 let example = match (doubt, proof) {
                     (Some(mark), _) => &mut column.doubts[mark as usize],
                     (None, Some(mark)) => &mut column.proofs[mark as usize],
@@ -116,7 +117,8 @@ impl ColumnSpelling {
         mark: DecimalMark,
         flag: Option<DecimalMark>,
     ) -> Result<String, String> {
-        let (cell, sign) = (cell.trim_matches('\''), mark.sign());
+        let cell = cell.trim_matches('\'');
+        let sign = mark.sign();
         let decimal_mark = match (flag, self.decision()) {
             (Some(flag), Some((proved, proof))) if flag != proved => {
                 return Err(format!(

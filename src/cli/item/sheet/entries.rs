@@ -129,7 +129,8 @@ pub(super) fn read_entries<T: QuantityRow>(
 impl EntryReader<'_> {
     /// Returns `None` for a row that needs no further checks.
     fn read(&mut self, row: &TableRow<'_>, errors: &mut Vec<SheetError>) -> Option<StockEntry> {
-        let (name, quantity) = (self.name(row), self.quantity(row));
+        let name = self.name(row);
+        let quantity = self.quantity(row);
         let gap = match &quantity {
             Err((at, rule)) => Some((self.kind.quantity(), *at, rule.as_str())),
             Ok(_) => {
@@ -145,7 +146,8 @@ impl EntryReader<'_> {
                     true => field,
                     false => self.header.record.cell(at),
                 };
-                let (item, reason) = (name.unwrap_or_default(), format!("{column} {cell}{rule}"));
+                let item = name.unwrap_or_default();
+                let reason = format!("{column} {cell}{rule}");
                 self.skipped.push(SkippedRow { number: row.number(), item, reason });
                 return None;
             }
@@ -270,7 +272,8 @@ impl EntryReader<'_> {
 
     /// Joins the columns of `item` and the suffix.
     fn name(&mut self, row: &TableRow<'_>) -> Result<String, SheetError> {
-        let (number, mut parts) = (row.number(), Vec::new());
+        let number = row.number();
+        let mut parts = Vec::new();
         for &(at, _) in self.header.columns.iter().filter(|(_, field)| *field == "item") {
             let cell = row.record.cell(at);
             let place = || format!("row {number}, column {}", letters(at));
@@ -284,7 +287,8 @@ impl EntryReader<'_> {
                 // Shopify protects the zeros of an SKU with a spreadsheet's mark for text.
                 Some(rest) if self.options.has_columns() && rest.starts_with(char::is_numeric) => {
                     self.apostrophe.get_or_insert_with(|| {
-                        let (place, cell) = (place(), excerpt(cell));
+                        let place = place();
+                        let cell = excerpt(cell);
                         format!("{place}: names lose an apostrophe before a digit, as in {cell}")
                     });
                     NameRule::Unicode.read(rest.into()).map(String::from)
@@ -309,7 +313,9 @@ impl EntryReader<'_> {
         units: Option<i64>,
         row: &TableRow<'_>,
     ) -> Result<bool, SheetError> {
-        let (number, index, repeated) = (row.number(), self.entries, self.options.repeated);
+        let number = row.number();
+        let index = self.entries;
+        let repeated = self.options.repeated;
         let merged = ["item", self.kind.quantity(), PREFERRED, SUBTRACTED];
         let columns = self.header.columns.iter();
         let others = columns.filter(|(_, field)| repeated.is_some() && !merged.contains(field));

@@ -34,7 +34,8 @@ impl<'a> SheetHeader<'a> {
         let candidates = delimiters(first_line(text)).filter_map(|delimiter| {
             let mut first = records(text, delimiter).take(HEADER_ROW_MAX);
             let record = first.find(|it| it.source.len() <= HEADER_BYTES_MAX && is_header(it))?;
-            let (columns, spellings) = (Vec::new(), OnceCell::new());
+            let columns = Vec::new();
+            let spellings = OnceCell::new();
             Some(SheetHeader { text, record, delimiter, columns, decimal_mark: None, spellings })
         });
         candidates.min_by_key(|it| (it.record.number, Reverse(it.record.cells.len())))

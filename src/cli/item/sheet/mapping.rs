@@ -74,7 +74,8 @@ impl ColumnFlag {
     fn parse(text: &str) -> Result<ColumnFlag, String> {
         let parts = text.split_once('=').filter(|(_, header)| !header.trim().is_empty());
         let (field, header) = parts.ok_or("write FIELD=HEADER, as in item=SKU")?;
-        let (list, count) = (SheetKind::List.fields(), SheetKind::Count.fields());
+        let list = SheetKind::List.fields();
+        let count = SheetKind::Count.fields();
         match list.iter().chain(&count).find(|known| is_named(field, known)) {
             Some(&field) => Ok(ColumnFlag { field, header: header.trim().to_owned() }),
             None => Err(format!(

@@ -178,7 +178,8 @@ fn report_errors(errors: &[SheetError], effect: &str, console: Console) -> CliEr
     };
     let failure = CliError::Usage(format!("{count} in the file; {effect}{advice}"));
     if console.is_json() {
-        let (error, code) = (failure.to_string(), failure.exit_code());
+        let error = failure.to_string();
+        let code = failure.exit_code();
         console.object(&json!({"error": error, "exit_code": code, "errors": errors}));
     }
     failure
@@ -240,7 +241,8 @@ impl CsvRecord<'_> {
             return Ok(());
         }
         let is_split = |at: &usize| {
-            let (left, right) = (self.cells[*at].trim(), &self.cells[at + 1]);
+            let left = self.cells[*at].trim();
+            let right = &self.cells[at + 1];
             cells::is_digits(left) && cells::is_digits(right) && right.len() == 3
         };
         if let Some(at) = numeric.find(is_split).filter(|_| delimiter == b',') {
@@ -258,7 +260,8 @@ fn records(text: &str, delimiter: u8) -> impl Iterator<Item = CsvRecord<'_>> {
     let mut builder = csv::ReaderBuilder::new();
     builder.has_headers(false).flexible(true).delimiter(delimiter);
     let mut reader = builder.from_reader(text.as_bytes());
-    let (mut number, mut start) = (0, 0);
+    let mut number = 0;
+    let mut start = 0;
     let all = std::iter::from_fn(move || {
         let mut cells = StringRecord::new();
         let found = reader.read_record(&mut cells).expect("a flexible reader accepts any UTF-8");

@@ -64,7 +64,9 @@ pub(super) fn check(
 ) -> Result<(), SheetError> {
     let Some(total_at) = header.position("total") else { return Ok(()) };
     let others = other_columns(header);
-    let (mut proof, mut doubt, mut majority) = (None, None, 0_i32);
+    let mut proof = None;
+    let mut doubt = None;
+    let mut majority = 0_i32;
     for row in header.rows().take(ROWS_MAX) {
         let Some(total) = amount(row.cell(total_at)).filter(|it| it.value > 0.0) else { continue };
         let numbers: Vec<_> =

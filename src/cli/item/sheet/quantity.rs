@@ -100,7 +100,9 @@ impl QuantityColumns {
         let name = |at| header.record.cell(at);
         let is_unread = |at: &usize| header.columns.iter().all(|(read, _)| read != at);
         let note = |at, row: CsvRecord<'_>, advice: String| {
-            let (column, name, cell) = (letters(at), excerpt(name(at)), excerpt(row.cell(at)));
+            let column = letters(at);
+            let name = excerpt(name(at));
+            let cell = excerpt(row.cell(at));
             format!(
                 "column {column} ({name}) is not read, but row {} has {cell}. {advice}",
                 row.number

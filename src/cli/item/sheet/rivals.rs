@@ -108,7 +108,8 @@ pub(super) fn check(
     let mut errors = Vec::new();
     for (at, kind, is_refused) in candidates.take(CANDIDATES_MAX) {
         let Some(row) = search.first_difference(at, kind) else { continue };
-        let (name, cell) = (excerpt(header.record.cell(at)), excerpt(row.cell(at)));
+        let name = excerpt(header.record.cell(at));
+        let cell = excerpt(row.cell(at));
         let is_signed =
             kind == RivalKind::Deduction && header.units(&row, at).is_ok_and(|it| it < 0);
         let sign = if is_signed { SIGNED } else { "" };
@@ -124,7 +125,8 @@ pub(super) fn check(
     for &at in search.quantity.subtracted.iter().filter(|_| is_delivery) {
         let signed = header.rows().find(|row| header.units(row, at).is_ok_and(|it| it < 0));
         notes.extend(signed.map(|row| {
-            let (name, cell) = (excerpt(header.record.cell(at)), excerpt(row.cell(at)));
+            let name = excerpt(header.record.cell(at));
+            let cell = excerpt(row.cell(at));
             format!("row {}: {name} has {cell}{SIGNED}", row.number)
         }));
     }
@@ -156,7 +158,8 @@ impl RivalSearch<'_> {
     fn first_difference(&self, at: usize, kind: RivalKind) -> Option<CsvRecord<'_>> {
         let mut first_values = HashMap::new();
         self.header.rows().find(|row| {
-            let (cell, item) = (row.cell(at), row.cell(self.item));
+            let cell = row.cell(at);
+            let item = row.cell(self.item);
             let units = |at| self.header.units(row, at).ok();
             let is_other = |usual: Option<i64>| {
                 cell.contains(char::is_numeric) && (usual.is_none() || units(at) != usual)
@@ -185,8 +188,8 @@ impl RivalSearch<'_> {
     fn advice(&self, at: usize, kind: RivalKind, sheet: SheetKind, is_refused: bool) -> String {
         let [rival, item, quantity] =
             [at, self.item, self.quantity.base].map(|at| shell_word(self.header.record.cell(at)));
-        let (by_item, by_quantity) =
-            (format!("--column item={item}"), format!("--column quantity={quantity}"));
+        let by_item = format!("--column item={item}");
+        let by_quantity = format!("--column quantity={quantity}");
         let (change, keep) = match kind {
             RivalKind::Deduction => {
                 (format!("{quantity} includes such units, add --subtract {rival}"), by_quantity)

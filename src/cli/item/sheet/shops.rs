@@ -172,7 +172,8 @@ impl ShopLayout {
         let in_use = |names: &[&str]| -> Vec<usize> {
             names.iter().filter_map(|name| header.record.position(name)).filter(is_filled).collect()
         };
-        let (mut parts, mut text) = (in_use(&[self.sku]), String::new());
+        let mut parts = in_use(&[self.sku]);
+        let mut text = String::new();
         if parts.is_empty() {
             parts = in_use(self.ids);
             text += ", without SKUs";
@@ -260,7 +261,8 @@ impl StockColumns {
 ///
 /// The file has typed figures, but does not show all the units that the shop keeps off sale.
 fn offered(header: &SheetHeader<'_>, base: usize) -> Result<QuantityColumns, String> {
-    let (record, columns) = (&header.record, QuantityColumns::likely(header, base));
+    let record = &header.record;
+    let columns = QuantityColumns::likely(header, base);
     let Some(available) = first_of(record, &AVAILABLE_NAMES) else { return Ok(columns) };
     let has_figures = |at| header.rows().any(|row| row.cell(at).contains(char::is_numeric));
     let is_typed = columns.preferred.is_some_and(has_figures);
@@ -369,11 +371,15 @@ impl<'a> ShopAdvice<'a> {
 
     /// Adds the flags that read one quantity, followed by `rest`.
     fn add_line(&mut self, columns: &QuantityColumns, rest: &str) {
-        let (header, record) = (self.header, &self.header.record);
+        let header = self.header;
+        let record = &self.header.record;
         let quantity = record.cell(columns.base);
         let placeholders = Placeholders::of(record, quantity);
-        let (off_sale, mut names) = (OffSale::of(header, quantity), HashSet::new());
-        let (mut has_negative, mut has_off_sale, mut has_repeats) = (false, false, false);
+        let off_sale = OffSale::of(header, quantity);
+        let mut names = HashSet::new();
+        let mut has_negative = false;
+        let mut has_off_sale = false;
+        let mut has_repeats = false;
         for row in header.rows().filter(|row| placeholders.check(row).is_ok()) {
             let units = columns.read(header, &row, columns.source(&row));
             if let Err((at, _)) = units {

@@ -60,7 +60,8 @@ impl Placeholders {
             // A spreadsheet may have saved the flag 0 as `0.0`.
             let cell = |at| if signed(row.cell(at)) == Ok(0) { "0" } else { row.cell(at) };
             if conditions.all(|((_, values), at)| values.contains(&cell(*at))) {
-                let (column, cell) = (sign.conditions[0].0, row.cell(positions[0]));
+                let column = sign.conditions[0].0;
+                let cell = row.cell(positions[0]);
                 let value = if cell.is_empty() { "empty".to_owned() } else { excerpt(cell) };
                 return Err(format!("is no stock: {column:?} is {value}, so {}", sign.meaning));
             }
@@ -172,10 +173,12 @@ impl RowSet {
         statuses: &[(usize, &[&str])],
     ) -> Option<RowSet> {
         let at = |name| header.record.position(name);
-        let (sku, variations) = (at("sku")?, at("configurable_variations")?);
+        let sku = at("sku")?;
+        let variations = at("configurable_variations")?;
         let visibility = at("visibility");
         let has_page = |cell: &str| !cell.is_empty() && !is_named(cell, "Not Visible Individually");
-        let (mut hidden, mut shown) = (HashSet::new(), HashSet::new());
+        let mut hidden = HashSet::new();
+        let mut shown = HashSet::new();
         for row in header.rows() {
             let pairs = row.cell(variations).split(['|', ',']);
             let skus = pairs.filter_map(|pair| pair.strip_prefix("sku=")).map(str::to_owned);

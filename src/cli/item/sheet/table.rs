@@ -53,7 +53,8 @@ pub(super) fn read_rows<T>(
     header: &SheetHeader<'_>,
     mut convert: impl FnMut(&TableRow<'_>, &mut Vec<SheetError>) -> Option<T>,
 ) -> Result<Vec<T>, Vec<SheetError>> {
-    let (mut rows, mut errors) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut errors = Vec::new();
     for (above, record) in header.rows().enumerate() {
         if above == ROWS_MAX {
             let message = format!("a file may have {ROWS_MAX} rows at most: split it");
@@ -90,7 +91,8 @@ impl TableFormat {
         // Ignoring a misspelt column would silently apply its default to every row.
         for name in self.optional.iter().filter(|name| header.position(name).is_none()) {
             if let Some((at, cell)) = header.unread().find(|(_, cell)| resembles(cell, name)) {
-                let (cell, advice) = (excerpt(cell), "give it that name. If not, delete it");
+                let cell = excerpt(cell);
+                let advice = "give it that name. If not, delete it";
                 return Err(header.error(at, format!("if {cell} is the column `{name}`, {advice}")));
             }
         }

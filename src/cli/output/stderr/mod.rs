@@ -34,7 +34,8 @@ static QUEUE: OnceLock<Arc<LineQueue>> = OnceLock::new();
 /// If the thread cannot start, or the process already has a queue.
 pub(crate) fn start_queue(loss_line: fn(u64) -> Vec<u8>) -> io::Result<()> {
     let queue = Arc::new(LineQueue::new(QUEUE_BYTES_MAX));
-    let (source, mut writer) = (Arc::clone(&queue), LineWriter::new(io::stderr(), loss_line));
+    let source = Arc::clone(&queue);
+    let mut writer = LineWriter::new(io::stderr(), loss_line);
     std::thread::Builder::new().name("stderr".to_owned()).spawn(move || {
         loop {
             writer.write_next(&source);

@@ -85,7 +85,8 @@ pub fn regroup(
     shards: u16,
     progress: &dyn Fn(usize, usize),
 ) -> Result<Vec<Ledger>, String> {
-    let (old, new) = (Homes::among(&ledgers), Homes { shards, rule: HomeRule::Tenant });
+    let old = Homes::among(&ledgers);
+    let new = Homes { shards, rule: HomeRule::Tenant };
     let first =
         ledgers.first().filter(|_| old.shards <= shards).ok_or("there are too few shards")?;
     let settings = Settings { shards, ..first.context.settings.clone() };

@@ -59,7 +59,8 @@ impl ItemProof {
 
 fn add_bucket(ledgers: &[Ledger], shard: ShardId, key: BucketRef, sum: &mut Xxh3) -> Option<()> {
     let ledger = ledgers.get(usize::from(shard.0))?;
-    let (bucket, mut bytes) = (ledger.buckets.get(&key)?, Vec::new());
+    let bucket = ledger.buckets.get(&key)?;
+    let mut bytes = Vec::new();
     (bucket.encode_page(), bucket.stock.sent(), bucket.stock.accepted()).hash(sum);
     for ((_, slot, sequence), mut record) in bucket.records() {
         ledger.id_of(bucket, slot, sequence, record.placed_at).hash(sum);

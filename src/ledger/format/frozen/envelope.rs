@@ -123,7 +123,8 @@ pub(super) fn scope(carrier: &OpenBucket) -> Option<Scope<'_>> {
 }
 
 fn envelope(kind: u16, destination: Destination<'_>, payload: Option<String>) -> OpenBucket {
-    let (no_bucket, no_name) = (BucketRef::default(), ItemName::default());
+    let no_bucket = BucketRef::default();
+    let no_name = ItemName::default();
     let (destination, bucket, name) = match destination {
         Destination::Shard(home) | Destination::Item(engine::ItemRef { home, .. }) => {
             (SHARD, BucketRef { home, ..no_bucket }, no_name)

@@ -124,7 +124,8 @@ impl HoldView {
     fn split(&self) -> Option<(Option<String>, Option<String>, Option<HoldFacts>)> {
         self.reference.as_ref().filter(|field| field.len() >= NOTE_OFFSET)?;
         let reference = self.placement_reference().map(str::to_owned);
-        let (note, facts) = (self.note(), self.facts());
+        let note = self.note();
+        let facts = self.facts();
         let is_whole = joined(reference.clone(), note, facts.as_ref()) == self.reference;
         is_whole.then(|| (reference, note.map(str::to_owned), facts))
     }

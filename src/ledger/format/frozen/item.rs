@@ -88,7 +88,8 @@ impl Definition {
         if !self.has_settings() || self.settings().is_some() {
             return None;
         }
-        let (limit_per_buyer, metadata) = (self.limit_field(), BTreeMap::new());
+        let limit_per_buyer = self.limit_field();
+        let metadata = BTreeMap::new();
         let others = Definition { limit_per_buyer, metadata, ..*self };
         if let Err(answer) = engine::validate::definition(&others.into())
             && let engine::Answer::Refused(refusal) = *answer
@@ -129,7 +130,8 @@ fn required(limit: Option<u64>) -> Option<u64> {
 
 impl From<Definition> for engine::Definition {
     fn from(mut old: Definition) -> Self {
-        let (mut limit_per_buyer, mut buyer_required) = (old.buyer_limit(), old.buyer_required());
+        let mut limit_per_buyer = old.buyer_limit();
+        let mut buyer_required = old.buyer_required();
         let mut settings = ItemSettings::default();
         if old.has_settings() {
             if let Some(fields) = old.settings() {

@@ -168,7 +168,8 @@ impl PlaceOptions {
 
     /// Returns the fields that differ from their defaults, so a later field changes nothing here.
     pub(super) fn given_fields(&self) -> serde_json::Value {
-        let (mut own, none) = (serde_json::json!(self), serde_json::json!(PlaceOptions::none()));
+        let mut own = serde_json::json!(self);
+        let none = serde_json::json!(PlaceOptions::none());
         if let Some(fields) = own.as_object_mut() {
             fields.retain(|name, value| none.get(name) != Some(value));
         }

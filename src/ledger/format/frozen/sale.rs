@@ -123,7 +123,8 @@ impl FormerCommand {
     pub(super) fn of(command: &engine::Command) -> Option<FormerCommand> {
         let engine::Command::Return(it) = command else { return None };
         (command.since() == SchemaVersion::SIXTH).then(|| {
-            let (returned, units) = (it.clone().roughly(), it.units.clone());
+            let returned = it.clone().roughly();
+            let units = it.units.clone();
             FormerCommand::ReturnWith(ReturnWith { returned, units, options: it.options })
         })
     }

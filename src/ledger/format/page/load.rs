@@ -251,7 +251,8 @@ impl PageLoader {
         while !reader.is_done() {
             let number = u16::try_from(reader.u64()?).ok()?;
             let watermark = reader.u64().filter(|watermark| *watermark > 1)?;
-            let (slots, is_shared) = (&mut bucket.holds.slots, number == EMPTY_SLOTS);
+            let slots = &mut bucket.holds.slots;
+            let is_shared = number == EMPTY_SLOTS;
             if planted(Fault::IdsReused) {
                 for slot in (0..context.settings.slots).filter(|it| is_shared || *it == number) {
                     slots.get_or_new(slot);
@@ -368,7 +369,8 @@ fn check_bucket(ledger: &mut Ledger, key: BucketRef) -> Result<(), LoadError> {
     if !items.contains_key(&(key.home, key.item)) {
         return error(format!("the bucket {key:?} belongs to no item"));
     }
-    let (mut held, mut sold) = (0_u64, bucket.stock.sold_forgotten());
+    let mut held = 0_u64;
+    let mut sold = bucket.stock.sold_forgotten();
     for (_, slot) in bucket.holds.allocated().into_iter().flat_map(|it| it.slots.iter_mut_from(0)) {
         held = held.saturating_add(slot.units.held);
         sold = sold.saturating_add(slot.units.sold);

@@ -278,7 +278,9 @@ fn read_all<'a>(
     let count =
         usize::try_from(count).ok().filter(|count| count.saturating_mul(bytes_min) <= rest.len());
     let count = count.ok_or_else(truncated)?;
-    let (terms, options, commands) = (Vec::new(), Vec::new(), Vec::with_capacity(count));
+    let terms = Vec::new();
+    let options = Vec::new();
+    let commands = Vec::with_capacity(count);
     let mut into = Unpacked { stamp, budget: None, written_in: None, terms, options, commands };
     for _ in 0..count {
         read(&mut rest, &mut into)?;

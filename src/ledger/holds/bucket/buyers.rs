@@ -33,7 +33,8 @@ impl LedgerContext {
         tenant: &str,
         buyer: &str,
     ) -> impl Iterator<Item = ItemKey> {
-        let (tenant, slot) = (self.tenant_hash(tenant), slot_of(buyer, self.settings.slots));
+        let tenant = self.tenant_hash(tenant);
+        let slot = slot_of(buyer, self.settings.slots);
         [self.hasher.buyer(buyer), ANY_BUYER].into_iter().flat_map(move |buyer| {
             let term = self.buyer_term(tenant, slot, buyer);
             // No item has the number 0.

@@ -40,7 +40,8 @@ impl Contribution {
     }
 
     pub(super) fn of(record: &HoldRecord<'_>) -> Contribution {
-        let (held, is_retained) = (record.open(), record.is_retained());
+        let held = record.open();
+        let is_retained = record.is_retained();
         let kind = match record.status {
             RecordStatus::Held | RecordStatus::Waiting => Some(RecordKind::Live),
             RecordStatus::Sold => Some(RecordKind::Sold),
@@ -54,7 +55,8 @@ impl Contribution {
         let expires = record.status == RecordStatus::Held && !never_expires;
         let deadline = expires.then_some(record.expires_at);
         let waiting = record.claimed().saturating_sub(held);
-        let (sold, is_recalled) = (record.sold, record.is_recalled());
+        let sold = record.sold;
+        let is_recalled = record.is_recalled();
         Contribution { held, sold, waiting, deadline, kind, is_retained, is_recalled }
     }
 
@@ -83,7 +85,8 @@ impl Bucket {
 
     /// Updates the hold counts and the sums by deadline.
     pub(super) fn count(&mut self, before: Contribution, after: Contribution) {
-        let (counts, fault) = (&mut self.holds.counts, &mut self.fault);
+        let counts = &mut self.holds.counts;
+        let fault = &mut self.fault;
         shift(
             &mut counts.held,
             after.count_of(RecordKind::Live),

@@ -101,7 +101,8 @@ impl Deadlines {
         if now <= self.counted_to || now < self.earliest {
             return 0;
         }
-        let (first, last) = (self.counted_to / CELL_MS, now / CELL_MS);
+        let first = self.counted_to / CELL_MS;
+        let last = now / CELL_MS;
         let mut units = 0_u64;
         for (number, cell) in self.cells.range(first..=last) {
             if *number > first && *number < last {

@@ -207,7 +207,8 @@ impl Bucket {
         let KeyHashes { fragment, buyer, .. } = context.hasher.hashes(record.buyer, record.key);
         let contribution = Contribution::of(&record);
         let shipments = indexes.remove(at, &record, context);
-        let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
+        let compacted = record.compacted;
+        let hour = record.placed_at / HOUR_MS;
         context.remove_from_digest(name, |out| out.extend_from_slice(bytes));
         OperationKeys::of(&record).replace(&OperationKeys::default(), sequence, records);
         records.remove_key(fragment, sequence);

@@ -84,7 +84,8 @@ impl Bucket {
     /// Takes a record out of its hour, and forgets its receipts other than those of returns.
     pub(super) fn retain(&mut self, slot: u16, sequence: u64, context: &mut LedgerContext) {
         let Some(record) = self.record(slot, sequence) else { return };
-        let (compacted, hour) = (record.compacted, record.placed_at / HOUR_MS);
+        let compacted = record.compacted;
+        let hour = record.placed_at / HOUR_MS;
         let parts = record.parts.with(&Retained);
         self.update_with(slot, sequence, None, Some(&parts), context, |it| it.compact(true));
         self.leave_generation(compacted, hour);

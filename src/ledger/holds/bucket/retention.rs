@@ -142,7 +142,8 @@ impl Ledger {
         self.context.forget.iter().filter_map(move |(_, key)| {
             let bucket =
                 self.buckets.get(key).filter(|it| it.has_stock() && !it.is_on_tracked_shelf())?;
-            let (hour, key) = (*bucket.holds.unshipped.first_key()?, (key.home, key.item));
+            let hour = *bucket.holds.unshipped.first_key()?;
+            let key = (key.home, key.item);
             let item = self.live_item(key).filter(|item| item.ships())?;
             (self.retention_of(key, sold_ms).over(hour, true) <= now.0).then_some(&item.record.name)
         })
@@ -172,7 +173,8 @@ impl Ledger {
         else {
             return;
         };
-        let (item, record) = (hold.location.item, &hold.record);
+        let item = hold.location.item;
+        let record = &hold.record;
         let kept_ms =
             self.retention(item).keys_ms.saturating_sub(hold.item.record.lifetime_ms_ever);
         let until = self.now().0.saturating_add(kept_ms);
@@ -229,7 +231,8 @@ impl Ledger {
     pub(crate) fn may_have_left_memory(&self, name: NameRef<'_>, paid_at: UnixMs) -> bool {
         let Some((key, item)) = self.named(name) else { return false };
         let Retention { receipts_ms, sales_ms, .. } = self.retention(key);
-        let (settings, age_ms) = (&self.context.settings, self.now().0.saturating_sub(paid_at.0));
+        let settings = &self.context.settings;
+        let age_ms = self.now().0.saturating_sub(paid_at.0);
         let kept_ms = sales_ms.saturating_sub(item.record.lifetime_ms_ever);
         // Under a short retention, the whole margin would put even today's payments in doubt.
         let is_past =
@@ -301,7 +304,8 @@ impl Ledger {
     }
 
     fn time_to_forget(&self, key: BucketRef) -> Option<u64> {
-        let (retention, bucket) = (self.retention((key.home, key.item)), self.buckets.get(&key)?);
+        let retention = self.retention((key.home, key.item));
+        let bucket = self.buckets.get(&key)?;
         let first = |generations: &SmallMap<u64, u64>, compacted| {
             bucket.end_of(*generations.first_key()?, compacted, retention, &self.context)
         };
@@ -445,7 +449,8 @@ impl Bucket {
         let Some(summary) = self.slot(slot).and_then(|records| records.summary(sequence)) else {
             return;
         };
-        let (status, compacted) = (summary.status, summary.compacted);
+        let status = summary.status;
+        let compacted = summary.compacted;
         if status.is_live() {
             self.sweep(slot, sequence, context);
         }

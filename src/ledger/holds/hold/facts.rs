@@ -126,7 +126,9 @@ impl Ledger {
 impl HoldRecord<'_> {
     /// Collects the facts that need no ledger: all but the names of seats and the place in a list.
     pub(crate) fn own_facts(&self, now: UnixMs) -> HoldFacts {
-        let (cart, line, wait) = (self.parts.get(), self.parts.get(), self.parts.get());
+        let cart = self.parts.get();
+        let line = self.parts.get();
+        let wait = self.parts.get();
         let is_gathering = self.is_gathering(now.0);
         let mut facts = HoldFacts { cart, is_gathering, line, wait, ..HoldFacts::default() };
         facts.shipped = self.shipped();

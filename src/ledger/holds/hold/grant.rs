@@ -35,7 +35,8 @@ impl Bucket {
     #[inline]
     pub(crate) fn location_of(&self, hashes: KeyHashes, known: Option<(u16, u64)>) -> KeyLocation {
         let (slot, sequence) = known.map_or((hashes.slot, None), |(slot, at)| (slot, Some(at)));
-        let (item, region) = ((self.key.home, self.key.item), self.region);
+        let item = (self.key.home, self.key.item);
+        let region = self.region;
         KeyLocation { item, bucket: self.key, region, referred: (0, 0), slot, sequence }
     }
 }
@@ -124,8 +125,8 @@ impl Ledger {
     }
 
     pub(crate) fn check_sale_window(&self, item: &StoredItem) -> Checked<()> {
-        let (opens_at, closes_at) =
-            (item.record.definition.terms.opens_at, item.record.definition.terms.closes_at);
+        let opens_at = item.record.definition.terms.opens_at;
+        let closes_at = item.record.definition.terms.closes_at;
         let now = self.context.now;
         let is_outside =
             opens_at.is_some_and(|opens| now < opens) || closes_at.is_some_and(|end| now >= end);

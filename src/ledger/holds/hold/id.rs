@@ -106,7 +106,8 @@ impl HoldId {
             &self.sequence.to_be_bytes()[WIDE..],
             &(self.tag & TAG_MASK).to_be_bytes()[3..],
         ];
-        let (mut bytes, mut length) = ([0; ROOM_BYTES], 0_usize);
+        let mut bytes = [0; ROOM_BYTES];
+        let mut length = 0_usize;
         for number in numbers {
             let end = length.saturating_add(number.len());
             bytes[length..end].copy_from_slice(number);
@@ -216,7 +217,8 @@ impl FromStr for HoldId {
             _ => return Err(NotAHoldId),
         };
         // Eight digits make five bytes. The last group is padded with zeros.
-        let (mut bytes, mut all) = ([0; ROOM_BYTES], 0);
+        let mut bytes = [0; ROOM_BYTES];
+        let mut all = 0;
         for (group, out) in digits.chunks(8).zip(bytes.chunks_exact_mut(5)) {
             let bits = (0..8).fold(0_u64, |bits, at| {
                 let value = group.get(at).map_or(0, |digit| VALUES[usize::from(*digit)]);

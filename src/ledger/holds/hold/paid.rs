@@ -123,7 +123,8 @@ impl Ledger {
     ) -> Checked<(Place, Option<HoldRef<'_>>, Option<RecordAddress>)> {
         let found = self.locate(self.hashes(request.buyer, request.key), request.key_scope())?;
         let own = HoldRef::at(found);
-        let (mut place, mut lapsed) = (request.owned(), None);
+        let mut place = request.owned();
+        let mut lapsed = None;
         // The lapsed hold may be forgotten before its substitute.
         let mut known = self.substitute_for(request.key_scope(), request.quantity).or(own);
         if let Some(hold) = known.take_if(|hold| hold.needs_substitute(self.now().0)) {
@@ -168,8 +169,10 @@ impl Ledger {
     }
 
     fn plan_known_sale(&self, place: PlaceRef<'_>, hold: &HoldRef<'_>) -> Checked<PlacePlan> {
-        let (record, now) = (&hold.record, self.now().0);
-        let (status, role) = (record.status_at(now), place.options.cart.as_deref());
+        let record = &hold.record;
+        let now = self.now().0;
+        let status = record.status_at(now);
+        let role = place.options.cart.as_deref();
         if status == RecordStatus::Voided {
             return refuse(Refusal::KeyVoided);
         } else if status == RecordStatus::Released {
@@ -264,7 +267,8 @@ impl Ledger {
             Err(answer) => return *answer,
         };
         let place = place.borrowed();
-        let (hashes, is_whole) = (self.hashes(place.buyer, place.key), !plan.lines.is_empty());
+        let hashes = self.hashes(place.buyer, place.key);
+        let is_whole = !plan.lines.is_empty();
         if !is_whole {
             self.provide_units(&plan);
         } else if let refused @ Answer::Refused(_) = self.place_whole(place, hashes) {

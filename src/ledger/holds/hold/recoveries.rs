@@ -74,7 +74,8 @@ impl Ledger {
     /// Returns the first recovery after an id was given out.
     #[doc(hidden)]
     pub fn recovery_after(&self, id: &HoldId) -> Option<UnixMs> {
-        let (key, ends) = (&self.context.settings.tag_key, self.recoveries.get());
+        let key = &self.context.settings.tag_key;
+        let ends = self.recoveries.get();
         let starts = std::iter::once(None).chain(ends.iter().copied().map(Some));
         starts.zip(ends).find(|(start, _)| id.tag_of(key, *start) == id.tag).map(|(_, end)| *end)
     }

@@ -186,7 +186,8 @@ impl Ledger {
         id: HoldId,
         (location, item, bucket): (KeyLocation, &StoredItem, &Bucket),
     ) -> Checked<PlacePlan> {
-        let (options, now) = (place.options, self.context.now.0);
+        let options = place.options;
+        let now = self.context.now.0;
         let is_plain = options.cart.is_none() && options.wait_ms.is_none();
         if is_plain && self.is_lost_predecessor(options, location.bucket) {
             let alone = &PlaceOptions { replaces: None, ..options.clone() };
@@ -314,7 +315,9 @@ impl Ledger {
         old: &HoldRef<'_>,
         returned: &ReturnedUnits,
     ) -> Checked<Succession> {
-        let (record, id, units) = (&old.record, returned.hold, returned.quantity);
+        let record = &old.record;
+        let id = returned.hold;
+        let units = returned.quantity;
         validate::quantity("returns.quantity", units)?;
         match record.status_at(self.context.now.0) {
             RecordStatus::Sold => {}
@@ -392,8 +395,8 @@ impl Ledger {
 
     pub(crate) fn end_predecessor(&mut self, succession: &Succession, successor: HoldId) {
         let Succession { at: (key, slot, sequence), effect, parts, .. } = succession;
-        let (mut parts, names_successor) =
-            (parts.clone(), self.follows(Rule::PredecessorNamesSuccessor));
+        let mut parts = parts.clone();
+        let names_successor = self.follows(Rule::PredecessorNamesSuccessor);
         let Ledger { buckets, context, .. } = self;
         let Some(bucket) = buckets.get_mut(key) else { return };
         if names_successor && let Some(record) = bucket.record(*slot, *sequence) {

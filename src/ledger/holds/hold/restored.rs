@@ -44,7 +44,8 @@ pub struct RestoredShard<'a> {
 impl<'a> RestoredShard<'a> {
     /// Returns `None` unless a restore or a recovery has made the cluster.
     pub fn of(ledger: &'a Ledger, now: UnixMs, others: ShardTest<'a>) -> Option<Self> {
-        let (recovered_at, now) = (ledger.recovered_at()?, now.max(ledger.now()));
+        let recovered_at = ledger.recovered_at()?;
+        let now = now.max(ledger.now());
         Some(RestoredShard { ledger, recovered_at, now, others })
     }
 

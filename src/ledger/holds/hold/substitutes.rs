@@ -61,7 +61,8 @@ impl HoldRecord<'_> {
 impl HoldRef<'_> {
     /// Returns whether the hold has ended for good, although its shop has not released it.
     pub(crate) fn needs_substitute(&self, now: u64) -> bool {
-        let (record, status) = (&self.record, self.record.status_at(now));
+        let record = &self.record;
+        let status = self.record.status_at(now);
         let has_lapsed = if status == RecordStatus::Released {
             record.has_recovery_note()
         } else {
@@ -81,7 +82,8 @@ impl Ledger {
 
     /// Finds the substitute of a placement, unless that has lapsed too or the key needs none.
     pub(crate) fn substitute_for(&self, scope: ScopeRef<'_>, units: u64) -> Option<HoldRef<'_>> {
-        let (now, own) = (self.now().0, self.hold_of_key(scope).ok()?);
+        let now = self.now().0;
+        let own = self.hold_of_key(scope).ok()?;
         if own.is_some_and(|own| !own.needs_substitute(now)) {
             return None;
         }

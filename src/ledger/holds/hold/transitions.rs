@@ -51,7 +51,8 @@ impl<'a> HoldRef<'a> {
     }
 
     pub(crate) fn change(&self, operation: OperationReceipt, effect: HoldEffect) -> Transition {
-        let (at, is_cart) = (self.address(), self.record.parts.has::<CartPart>());
+        let at = self.address();
+        let is_cart = self.record.parts.has::<CartPart>();
         Transition { at, is_cart, operation, effect, replayed: false, grant: None, parts: None }
     }
 }
@@ -117,8 +118,10 @@ impl Ledger {
 
     /// Finds a record, which may be a void, unless its item is deleted.
     pub(crate) fn hold_at(&self, at: RecordAddress) -> Option<HoldRef<'_>> {
-        let ((key, slot, sequence), item_key) = (at, (at.0.home, at.0.item));
-        let (item, bucket) = (self.live_item(item_key)?, self.buckets.get(&key)?);
+        let (key, slot, sequence) = at;
+        let item_key = (at.0.home, at.0.item);
+        let item = self.live_item(item_key)?;
+        let bucket = self.buckets.get(&key)?;
         let record = bucket.record(slot, sequence)?;
         let location = bucket.location_at(slot, sequence, &record);
         Some(HoldRef { location, sequence, item, bucket, record })
@@ -206,7 +209,8 @@ impl Ledger {
 
     /// Refuses with the hold's current state.
     pub(crate) fn ended<T>(&self, hold: &HoldRef<'_>) -> Checked<T> {
-        let (status, hold) = (hold.record.status_at(self.context.now.0), self.view_of(hold));
+        let status = hold.record.status_at(self.context.now.0);
+        let hold = self.view_of(hold);
         refuse(match status {
             RecordStatus::Held => Refusal::NotSold { hold },
             RecordStatus::Sold => Refusal::HoldConfirmed { hold },

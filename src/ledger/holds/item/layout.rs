@@ -153,7 +153,8 @@ pub(crate) fn extended(
     regions: &[RegionInfo],
     layout: &[BucketPlacement],
 ) -> (Vec<RegionInfo>, Vec<BucketPlacement>) {
-    let (mut regions, mut layout) = (regions.to_vec(), layout.to_vec());
+    let mut regions = regions.to_vec();
+    let mut layout = layout.to_vec();
     for new in added {
         let count = |len: usize| u16::try_from(len).unwrap_or(u16::MAX);
         let ordinal = RegionOrdinal(count(regions.len()));

@@ -35,7 +35,8 @@ impl Ledger {
     pub fn spread_from(&self, from: ItemCursor, steps: usize) -> (Vec<(ItemRef, u64)>, ItemCursor) {
         let after = from.0.map_or(Bound::Unbounded, Bound::Excluded);
         let mut keys = self.context.totals.spread.range((after, Bound::Unbounded)).copied();
-        let (mut found, mut last) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut last = None;
         for key @ (home, item) in keys.by_ref().take(steps) {
             last = Some(key);
             let revision = self.items.get(&key).map(|stored| stored.record.revision);

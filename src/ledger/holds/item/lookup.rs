@@ -69,7 +69,8 @@ impl Ledger {
     pub(crate) fn answer_item(&self, key: ItemKey, created: bool, replayed: bool) -> Answer {
         match self.items.get(&key).and_then(|item| item.view(key)) {
             Some(item) => {
-                let (shelf, untracked_short) = (self.shelf_of(key), self.untracked_short(key));
+                let shelf = self.shelf_of(key);
+                let untracked_short = self.untracked_short(key);
                 let item = Box::new(ItemView { shelf, untracked_short, ..item });
                 Answer::Item { item, created, replayed }
             }

@@ -134,7 +134,8 @@ impl<'a> HoldRecord<'a> {
     /// Appends times, revision and rules.
     fn encode_terms(&self, out: &mut Vec<u8>) {
         let HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max } = self.rules.hold;
-        let (life, limit) = (self.life(), self.rules.limit.unwrap_or(0));
+        let life = self.life();
+        let limit = self.rules.limit.unwrap_or(0);
         put_all(out, [self.placed_at, life]);
         if self.ttl_requested != life {
             put_u64(out, self.ttl_requested);
@@ -155,7 +156,8 @@ impl<'a> HoldRecord<'a> {
         let mut reader = VarintReader::new(bytes);
         let head = reader.u8()?;
         let status = decode_status(head & STATUS)?;
-        let (key_length, buyer_length) = (usize::from(reader.u8()?), usize::from(reader.u8()?));
+        let key_length = usize::from(reader.u8()?);
+        let buyer_length = usize::from(reader.u8()?);
         let has_reference = head & REFERENCE != 0;
         let reference_length = if has_reference { usize::from(reader.u8()?) } else { 0 };
         let has_note = head & NOTE != 0;
@@ -169,16 +171,20 @@ impl<'a> HoldRecord<'a> {
         let text = std::str::from_utf8(reader.take(length)?).ok()?;
         let (key, text) = text.split_at_checked(key_length)?;
         let (buyer, reference) = text.split_at_checked(buyer_length)?;
-        let (quantity, placed_at, life) = (reader.u64()?, reader.u64()?, reader.u64()?);
+        let quantity = reader.u64()?;
+        let placed_at = reader.u64()?;
+        let life = reader.u64()?;
         let ttl_requested = if head & AS_REQUESTED == 0 {
             reader.u64().filter(|ttl_ms| *ttl_ms != life)?
         } else {
             life
         };
         let revision = reader.u64()?;
-        let (ttl_ms, ttl_ms_max) = (reader.u64()?, reader.u64()?);
+        let ttl_ms = reader.u64()?;
+        let ttl_ms_max = reader.u64()?;
         let extends_max = u32::try_from(reader.u64()?).ok()?;
-        let (lifetime_ms_max, limit) = (reader.u64()?, reader.u64()?);
+        let lifetime_ms_max = reader.u64()?;
+        let limit = reader.u64()?;
         let rules = RuleSet {
             hold: HoldRules { ttl_ms, ttl_ms_max, extends_max, lifetime_ms_max },
             limit: (limit != 0).then_some(limit),

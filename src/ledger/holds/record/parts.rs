@@ -73,7 +73,9 @@ impl<'a> RecordParts<'a> {
     /// Returns `None` unless `bytes` are whole parts with known, ascending tags.
     #[inline]
     pub(super) fn read(bytes: &'a [u8]) -> Option<RecordParts<'a>> {
-        let (mut reader, mut last, mut tags) = (VarintReader::new(bytes), 0, 0);
+        let mut reader = VarintReader::new(bytes);
+        let mut last = 0;
+        let mut tags = 0;
         while !reader.is_done() {
             last = reader.u8().filter(|tag| last < *tag && *tag <= TAG_MAX)?;
             reader.bytes()?;
@@ -149,7 +151,8 @@ impl<'a> RecordParts<'a> {
     pub(crate) fn with_ending<P: RecordPart>(self, ending: &[u8]) -> Option<OwnedParts> {
         let mut reader = VarintReader::new(self.bytes);
         while (reader.u8()?, reader.bytes()?).0 != P::TAG as u8 {}
-        let (end, mut copy) = (self.bytes.len().checked_sub(reader.rest().len())?, self.owned());
+        let end = self.bytes.len().checked_sub(reader.rest().len())?;
+        let mut copy = self.owned();
         copy.bytes.get_mut(end.checked_sub(ending.len())?..end)?.copy_from_slice(ending);
         Some(copy)
     }

@@ -26,10 +26,13 @@ impl RecordSummary {
     pub(crate) fn read(bytes: &[u8]) -> Option<RecordSummary> {
         let mut reader = VarintReader::new(bytes);
         let head = reader.u8()?;
-        let (key, buyer) = (usize::from(reader.u8()?), usize::from(reader.u8()?));
+        let key = usize::from(reader.u8()?);
+        let buyer = usize::from(reader.u8()?);
         let reference = if head & REFERENCE == 0 { 0 } else { usize::from(reader.u8()?) };
         reader.take(key.saturating_add(buyer).saturating_add(reference))?;
-        let (quantity, placed_at, life) = (reader.u64()?, reader.u64()?, reader.u64()?);
+        let quantity = reader.u64()?;
+        let placed_at = reader.u64()?;
+        let life = reader.u64()?;
         let mut sold = 0;
         if head & PLAIN == 0 {
             let ttl_fields = usize::from(head & AS_REQUESTED == 0);
@@ -83,8 +86,11 @@ pub(crate) fn status_of(bytes: &[u8]) -> Option<RecordStatus> {
 
 pub(crate) fn key_and_buyer_of(bytes: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
     let mut reader = VarintReader::new(bytes);
-    let (head, key, buyer) = (reader.u8()?, reader.u8()?, reader.u8()?);
+    let head = reader.u8()?;
+    let key = reader.u8()?;
+    let buyer = reader.u8()?;
     reader.take(usize::from(head & REFERENCE != 0))?;
-    let (key, buyer) = (reader.take(key.into())?, reader.take(buyer.into())?);
+    let key = reader.take(key.into())?;
+    let buyer = reader.take(buyer.into())?;
     Some((key, Some(buyer).filter(|buyer| !buyer.is_empty())))
 }

@@ -81,7 +81,8 @@ pub(crate) fn insert(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
 pub(crate) fn replace(chunk: &mut Vec<u8>, position: u64, record: &[u8]) {
     let Some(old) = entry(chunk, position) else { return };
     // A position takes one byte, and a record's length at most two.
-    let (low, high) = (record.len() as u8 & 0x7f, (record.len() >> 7) as u8);
+    let low = record.len() as u8 & 0x7f;
+    let high = (record.len() >> 7) as u8;
     let head: &[u8] =
         if high == 0 { &[position as u8, low] } else { &[position as u8, low | 0x80, high] };
     let body = old.start.saturating_add(head.len());

@@ -68,8 +68,10 @@ impl HoldView {
     pub fn attach(&mut self, lines: &[HoldView]) {
         let attached = |line: HoldView| {
             let HoldView { id, region, state, quantity, sold, placed_at, revision, .. } = line;
-            let (item, reference, note, facts) =
-                (line.name.item, line.reference, line.note, line.facts);
+            let item = line.name.item;
+            let reference = line.reference;
+            let note = line.note;
+            let facts = line.facts;
             AttachedLine {
                 id,
                 item,

@@ -141,9 +141,11 @@ pub struct BundleFacts {
 impl BundleFacts {
     pub(crate) fn of(record: &HoldRecord<'_>) -> Option<Box<BundleFacts>> {
         let parts = record.parts;
-        let (expansion, line, returns) = (parts.get(), parts.get(), parts.get());
-        let (distant, SeenTotals { has_missed, .. }) =
-            (parts.get(), parts.get().unwrap_or_default());
+        let expansion = parts.get();
+        let line = parts.get();
+        let returns = parts.get();
+        let distant = parts.get();
+        let SeenTotals { has_missed, .. } = parts.get().unwrap_or_default();
         let facts =
             BundleFacts { expansion, line, returns, distant, has_missed, ..BundleFacts::default() };
         (facts != BundleFacts::default())
@@ -314,10 +316,12 @@ impl Ledger {
         require(parts.len() <= LINES_MAX, "includes", "must have at most 32 elements")?;
         let mut names = BTreeSet::from([&define.name.item]);
         for (at, BundlePart { item, quantity }) in parts.iter().enumerate() {
-            let (field, rule) = (format!("includes.{at}.item"), "must be the name of an item");
+            let field = format!("includes.{at}.item");
+            let rule = "must be the name of an item";
             require(is_wide_name(item), &field, rule)?;
             require(names.insert(item), &field, "must differ from the bundle and its other parts")?;
-            let (field, rule) = (format!("includes.{at}.quantity"), "must be from 1 to 1000000");
+            let field = format!("includes.{at}.quantity");
+            let rule = "must be from 1 to 1000000";
             require((1..=PART_UNITS_MAX).contains(quantity), &field, rule)?;
         }
         require(settings.waiting.is_none(), "waiting", "cannot be used with `includes`")?;

@@ -212,7 +212,8 @@ pub struct CartDriver<'a> {
 
 impl<'a> CartDriver<'a> {
     pub fn new(order: &'a CartOrder, survey: CartSurvey) -> CartDriver<'a> {
-        let (turns, lines) = ((0..order.lines.len()).collect(), vec![None; order.lines.len()]);
+        let turns = (0..order.lines.len()).collect();
+        let lines = vec![None; order.lines.len()];
         CartDriver { order, survey, seated: None, turns, cart: None, lines, referred: None }
     }
 
@@ -222,7 +223,8 @@ impl<'a> CartDriver<'a> {
         cart: Box<HoldView>,
         refused: Option<LineRefusal>,
     ) -> CartDriver<'a> {
-        let (sites, doubtful) = (Vec::new(), Vec::new());
+        let sites = Vec::new();
+        let doubtful = Vec::new();
         let survey = CartSurvey { sites, life_ms: 0, doubtful, refused, open_by: cart.now };
         CartDriver { cart: Some(cart), ..CartDriver::new(order, survey) }
     }
@@ -254,7 +256,8 @@ impl<'a> CartDriver<'a> {
             // An earlier attempt may hold the line's units, so the key is checked after the line.
             CartRole::Probe { request }
         } else if survey.doubtful.is_empty() {
-            let (life_ms, sites) = (survey.life_ms, survey.sites.clone());
+            let life_ms = survey.life_ms;
+            let sites = survey.sites.clone();
             CartRole::Cart(CartTerms { request, life_ms, sites })
         } else {
             let probe = |at: &usize| (CartStep::Probe(*at), order.lines[*at].probe());

@@ -56,7 +56,9 @@ impl CartOrder {
     pub fn expand(&mut self, mut includes: impl FnMut(Option<u8>, &Place) -> Vec<BundlePart>) {
         self.lines.retain(|line| !line.is_part());
         let room = self.limits().lines_max.saturating_add(1).saturating_sub(self.lines.len());
-        let (mut added, mut expansion, mut own) = (Vec::new(), Expansion::default(), None);
+        let mut added = Vec::new();
+        let mut expansion = Expansion::default();
+        let mut own = None;
         let lines = (0..=u8::MAX).map(Some).zip(&mut self.lines);
         for (of, place) in std::iter::once((None, &mut self.cart)).chain(lines) {
             let parts = includes(of, place);

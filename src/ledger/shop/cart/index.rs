@@ -133,7 +133,8 @@ impl Ledger {
     /// Returns the view of a record, unless it is a voided key.
     pub(crate) fn view_at(&self, at: RecordAddress) -> Option<Box<HoldView>> {
         let (key, slot, sequence) = at;
-        let (item, bucket) = (self.items.get(&(key.home, key.item))?, self.buckets.get(&key)?);
+        let item = self.items.get(&(key.home, key.item))?;
+        let bucket = self.buckets.get(&key)?;
         if self.context.unanswered {
             return (bucket.status(slot, sequence)? != RecordStatus::Voided).then(Box::default);
         }

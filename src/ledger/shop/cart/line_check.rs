@@ -67,7 +67,8 @@ impl Ledger {
         credit: Option<&BucketCredit>,
         exemptions: Exemptions,
     ) -> Checked<PlacePlan> {
-        let (is_exempt, now) = (exemptions == Exemptions::RecordedSale, self.now().0);
+        let is_exempt = exemptions == Exemptions::RecordedSale;
+        let now = self.now().0;
         // A recorded sale names its seats, as a successor does.
         let nothing = BucketCredit::default();
         let credit = credit.or(is_exempt.then_some(&nothing));
@@ -85,7 +86,8 @@ impl Ledger {
                 (found, place.buyer, place.quantity, seats)
             }
         };
-        let (wanted, given) = (earlier.saturating_add(quantity), credit.unwrap_or(&nothing));
+        let wanted = earlier.saturating_add(quantity);
+        let given = credit.unwrap_or(&nothing);
         let extra = wanted.saturating_sub(given.units);
         if is_exempt {
             check_paused(item)?;

@@ -66,7 +66,8 @@ pub(crate) struct LocalItems<'a> {
 
 impl LocalItems<'_> {
     pub(crate) fn of(ledger: &Ledger) -> LocalItems<'_> {
-        let (life_ms, halls) = (u64::MAX, Vec::new());
+        let life_ms = u64::MAX;
+        let halls = Vec::new();
         LocalItems { ledger, life_ms, halls, has_no_steps: false, has_bundle: false }
     }
 
@@ -116,7 +117,8 @@ impl LocalItems<'_> {
         new: NewLines<'_>,
         ability: Option<&str>,
     ) -> Checked<CartTerms> {
-        let (shard, mut sites) = (self.ledger.context.shard, Vec::with_capacity(new.lines.len()));
+        let shard = self.ledger.context.shard;
+        let mut sites = Vec::with_capacity(new.lines.len());
         self.has_no_steps = ability.is_some();
         for (number, line) in new.lines.iter().enumerate() {
             for (at, item) in line.items().enumerate() {

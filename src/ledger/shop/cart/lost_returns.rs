@@ -36,10 +36,12 @@ pub fn reconcile_totals(ledgers: &mut [Ledger]) -> Vec<(HoldView, u64)> {
 }
 
 fn raise_head(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Option<(HoldView, u64)> {
-    let (view, record) = (*ledgers[shard].view_at(at)?, ledgers[shard].hold_at(at)?.record);
-    let (LinePart { cart: order, .. }, line) =
-        (record.parts.get()?, line_number(record.key)?.into());
-    let (seen, tenant) = (record.seen_totals(), view.name.tenant.clone());
+    let view = *ledgers[shard].view_at(at)?;
+    let record = ledgers[shard].hold_at(at)?.record;
+    let LinePart { cart: order, .. } = record.parts.get()?;
+    let line = line_number(record.key)?.into();
+    let seen = record.seen_totals();
+    let tenant = view.name.tenant.clone();
     let home = ledgers.iter_mut().find(|it| it.hold(&order, &tenant).is_ok())?;
     let known = home.head_at(order.address())?.order()?.distant().totals_of(line);
     let totals = seen.max(known);
@@ -72,7 +74,9 @@ fn find(ledgers: &[Ledger], is_wanted: fn(&HoldRecord<'_>) -> bool) -> Vec<(usiz
 
 fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Option<LostReturn> {
     let hold = ledgers[shard].view_at(at)?;
-    let (facts, tenant, mut lost_units) = (hold.bundle()?, &hold.name.tenant, 0_u64);
+    let facts = hold.bundle()?;
+    let tenant = &hold.name.tenant;
+    let mut lost_units = 0_u64;
     let unshipped = facts.returns.unwrap_or_default().owed.own;
     for (known, after_shipment) in [(unshipped, false), (facts.came_back, true)] {
         let parts = hold.bundle_parts().into_iter();
@@ -81,7 +85,8 @@ fn repeat_lost(ledgers: &mut [Ledger], shard: usize, at: RecordAddress) -> Optio
         if after_shipment && proven.units() > hold.shipped().max(known.units()) {
             // Named units ship together.
             let shipped = hold.facts.as_ref()?.units.is_none().then_some(proven.units());
-            let (tenant, carried) = (tenant.clone(), Some(Box::new(Carried::Nothing)));
+            let tenant = tenant.clone();
+            let carried = Some(Box::new(Carried::Nothing));
             let ship = Ship { hold: hold.id, tenant, shipped, carried, ..Ship::default() };
             ledgers[shard].decide_now(Command::Ship(ship));
         }

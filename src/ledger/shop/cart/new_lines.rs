@@ -141,14 +141,15 @@ impl Ledger {
     /// Returns the requested lines, followed by the parts of this shard's bundles among them.
     #[doc(hidden)]
     pub fn with_parts(&self, tenant: &str, requested: &[WholeLine]) -> (Vec<WholeLine>, Expansion) {
-        let (mut lines, mut expansion) = (requested.to_vec(), Expansion::default());
+        let mut lines = requested.to_vec();
+        let mut expansion = Expansion::default();
         for (number, line) in (0..=u8::MAX).zip(requested) {
             let parts = self.includes_of(NameRef { tenant, item: &line.item }).unwrap_or_default();
             let role = |includes| Box::new(BundleRole::Line { includes, parts: Vec::new() });
             lines[usize::from(number)].bundle = fingerprint(parts).map(role);
             for part in parts {
-                let (item, quantity) =
-                    (part.item.clone(), line.quantity.saturating_mul(part.quantity));
+                let item = part.item.clone();
+                let quantity = line.quantity.saturating_mul(part.quantity);
                 let bundle = Some(Box::new(BundleRole::Part));
                 lines.push(WholeLine { item, quantity, bundle, ..WholeLine::default() });
                 expansion.lines.push(AddedLine { of: Some(number), each: part.quantity });

@@ -39,7 +39,8 @@ struct PlainLine<'a> {
 impl<'a> PlainLine<'a> {
     fn of(line: &'a WholeLine) -> Option<PlainLine<'a>> {
         let WholeLine { item, quantity, region, reference, choice, bundle, alternatives } = line;
-        let (region, reference) = (region.as_deref(), reference.as_deref());
+        let region = region.as_deref();
+        let reference = reference.as_deref();
         (choice.is_none() && bundle.is_none() && alternatives.is_none()).then_some(PlainLine {
             item,
             quantity: *quantity,
@@ -82,7 +83,8 @@ impl<'a> PlainCart<'a> {
             return None;
         };
         let CartRole::Whole { request, ref lines } = **role else { return None };
-        let (tenant, buyer) = (name.tenant, buyer.filter(|_| referrals.is_empty())?);
+        let tenant = name.tenant;
+        let buyer = buyer.filter(|_| referrals.is_empty())?;
         let own = PlainLine { item: name.item, quantity, region, reference };
         let lines = lines.iter().map(PlainLine::of).collect::<Option<_>>()?;
         Some(PlainCart {
@@ -105,7 +107,9 @@ impl<'a> PlainCart<'a> {
         let PlainLine { item, quantity, region, reference } = own;
         let lines = lines.iter().map(PlainLine::owned).collect();
         let cart = Some(Box::new(CartRole::Whole { request, lines }));
-        let (name, buyer, options) = (NameRef { tenant, item }, Some(buyer), PlaceOptions::none());
+        let name = NameRef { tenant, item };
+        let buyer = Some(buyer);
+        let options = PlaceOptions::none();
         (
             PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options },
             PlaceOptions { cart, pay_within_ms, reacquire, ..PlaceOptions::default() },
@@ -158,8 +162,10 @@ pub struct PlainHoldView<'a> {
 impl PlainHoldView<'_> {
     pub fn of(hold: &HoldView) -> PlainHoldView<'_> {
         let HoldView { id, state, quantity, sold, placed_at, revision, .. } = *hold;
-        let (item, region) = (&hold.name.item, &hold.region);
-        let (reference, note) = (hold.reference.as_deref(), hold.note.as_deref());
+        let item = &hold.name.item;
+        let region = &hold.region;
+        let reference = hold.reference.as_deref();
+        let note = hold.note.as_deref();
         PlainHoldView {
             id,
             item,
@@ -176,8 +182,10 @@ impl PlainHoldView<'_> {
 
     fn of_line(line: &AttachedLine) -> PlainHoldView<'_> {
         let AttachedLine { id, state, quantity, sold, placed_at, revision, .. } = *line;
-        let (item, region) = (&line.item, &line.region);
-        let (reference, note) = (line.reference.as_deref(), line.note.as_deref());
+        let item = &line.item;
+        let region = &line.region;
+        let reference = line.reference.as_deref();
+        let note = line.note.as_deref();
         PlainHoldView {
             id,
             item,

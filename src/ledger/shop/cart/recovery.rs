@@ -29,7 +29,8 @@ pub fn repeat_lost_moves(ledgers: &mut [Ledger]) {
                 let buyer = hold.buyer.clone().unwrap_or_default();
                 let moved = LineRef { site, buyer, key: line_key(&cart_id(&hold), line) };
                 if ledgers.iter().any(|ledger| ledger.line_view(&moved).is_some()) {
-                    let (hold, tenant) = (hold.id, hold.name.tenant.clone());
+                    let tenant = hold.name.tenant.clone();
+                    let hold = hold.id;
                     ledgers[shard].decide_now(Command::MoveLine(MoveLine { hold, tenant, line }));
                 }
             }
@@ -92,7 +93,9 @@ fn end_of_cart(ledgers: &[Ledger], own: &Ledger, at: RecordAddress) -> Option<Ca
         return Some(CartEnding::Expiry);
     }
     let is_sold = |hold: &HoldView| matches!(hold.state, HoldState::Sold | HoldState::Returned);
-    let (hold, tenant, key) = (cart.id, cart.name.tenant.clone(), RECOVERY_NOTE.to_owned());
+    let hold = cart.id;
+    let tenant = cart.name.tenant.clone();
+    let key = RECOVERY_NOTE.to_owned();
     let note = Some(key.clone());
     Some(CartEnding::Commands(if lines.iter().any(|line| is_sold(line)) {
         let gathered =
@@ -112,7 +115,8 @@ fn end_of_line(
     sold: &BTreeSet<HoldId>,
 ) -> Option<Command> {
     let record = own.buckets.get(&at.0)?.record(at.1, at.2)?;
-    let (id, tenant) = (own.cart_of_line(at)?, own.view_at(at)?.name.tenant);
+    let id = own.cart_of_line(at)?;
+    let tenant = own.view_at(at)?.name.tenant;
     let cart = ledgers.iter().find_map(|ledger| ledger.hold_view(&id, &tenant));
     let is_sold = sold.contains(&id) || cart.map_or(Some(false), |cart| cart.sells_lines())?;
     let site = LineSite { shard: own.context.shard, bucket: at.0 };

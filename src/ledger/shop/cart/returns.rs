@@ -129,7 +129,8 @@ impl HoldRecord<'_> {
         options: ReturnOptions,
     ) -> Option<ReturnDebt> {
         let before = self.parts.get::<ReturnDebt>().unwrap_or_default();
-        let (mut owed, is_bundle) = (before.owed, self.has_bundle_parts());
+        let mut owed = before.owed;
+        let is_bundle = self.has_bundle_parts();
         if is_bundle && !options.after_shipment {
             owed.own = owed.own.with(units, u64::saturating_add);
         }
@@ -223,22 +224,26 @@ impl HoldView {
 
     /// Returns the delivery of an order's totals to its distant lines.
     pub(super) fn all_totals(&self) -> Option<ReturnDelivery> {
-        let (DistantLines { round, totals, .. }, all) =
-            (self.bundle()?.distant.as_ref()?, self.lines());
+        let DistantLines { round, totals, .. } = self.bundle()?.distant.as_ref()?;
+        let all = self.lines();
         let message = |&(at, totals): &(usize, _)| {
             Some((
                 at,
                 ReturnLine { of_order: Some(totals), ..ReturnLine::of(all.get(at)?.clone()) },
             ))
         };
-        let (lines, round) = (totals.iter().filter_map(message).collect(), Some(*round));
-        let (hold, tenant, owed) = (self.id, self.name.tenant.clone(), OwedReturns::default());
+        let lines = totals.iter().filter_map(message).collect();
+        let round = Some(*round);
+        let hold = self.id;
+        let tenant = self.name.tenant.clone();
+        let owed = OwedReturns::default();
         Some(ReturnDelivery { lines, hold, tenant, owed, came_back: 0, round })
     }
 
     /// Returns the delivery of all returns that the hold has ever passed on.
     pub(super) fn all_returns(&self) -> Option<ReturnDelivery> {
-        let (owed, came_back) = (self.bundle()?.returns?.owed, self.bundle()?.came_back);
+        let owed = self.bundle()?.returns?.owed;
+        let came_back = self.bundle()?.came_back;
         let mut lines = Vec::new();
         if let Some(is_written_off) = owed.whole {
             let totals = ReturnTotals::of(u64::MAX, is_written_off);
@@ -264,7 +269,8 @@ impl HoldView {
                 ReturnLine { totals, parcels, bundle_never_ships: !self.ships(), ..empty };
             lines.push((usize::from(part.line), message));
         }
-        let (tenant, came_back) = (self.name.tenant.clone(), came_back.units());
+        let tenant = self.name.tenant.clone();
+        let came_back = came_back.units();
         Some(ReturnDelivery { lines, hold: self.id, tenant, owed, came_back, round: None })
     }
 
@@ -286,7 +292,8 @@ impl ReturnDelivery {
     pub fn conclusion_from(&self, answers: &[Option<Answer>]) -> Option<Command> {
         let last = self.conclusion(|at, command| command.receipt(answers.get(at)?.as_ref()?))?;
         let Some(round) = self.round else { return Some(last) };
-        let (mut done, mut missed) = (LineSet::default(), LineSet::default());
+        let mut done = LineSet::default();
+        let mut missed = LineSet::default();
         for ((line, _), answer) in self.lines.iter().zip(answers) {
             let Some(Answer::Hold { hold, .. }) = answer else { continue };
             if hold.units_to_ship() == 0 {
@@ -305,7 +312,8 @@ impl ReturnDelivery {
         &self,
         receipt_at: impl Fn(usize, &ReturnLine) -> Option<LineReceipt>,
     ) -> Option<Command> {
-        let (mut stayed_sold, mut absent) = (LineSet::default(), LineSet::default());
+        let mut stayed_sold = LineSet::default();
+        let mut absent = LineSet::default();
         for (at, (line, command)) in self.lines.iter().enumerate() {
             match receipt_at(at, command)? {
                 LineReceipt::Returned => {}

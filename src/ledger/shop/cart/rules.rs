@@ -93,7 +93,8 @@ impl Ledger {
                 }
                 let terms = CartTerms { life_ms, ..terms.clone() };
                 plan.parts.set(&CartPart { terms, is_gathered: false, lines_ended: false });
-                let (now, mut held_ms) = (self.now(), ttl_ms);
+                let now = self.now();
+                let mut held_ms = ttl_ms;
                 if let Some(end) = place.pay_by(now, now.0.saturating_add(ttl_ms)) {
                     plan.parts.set(&end);
                     held_ms = end.0.saturating_sub(now.0).clamp(ttl_ms, life_ms);
@@ -124,7 +125,8 @@ impl Ledger {
         item: &StoredItem,
         plan: &PlacePlan,
     ) -> (u64, u64) {
-        let (rules, now) = (item.rules.hold, self.now().0);
+        let rules = item.rules.hold;
+        let now = self.now().0;
         if let Some(life) = plan.inherited_life() {
             let latest = life.held_since.saturating_add(life.longest_ms.min(terms.life_ms));
             let latest = if life.is_lengthened() { life.expires_at } else { latest };
@@ -143,7 +145,8 @@ impl Ledger {
         hold: &HoldRef<'_>,
         arguments: HoldOperation,
     ) -> Checked<()> {
-        let (record, now) = (&hold.record, self.now().0);
+        let record = &hold.record;
+        let now = self.now().0;
         if let HoldOperation::Confirm { reacquire: true, .. } = arguments
             && hold.item.is_bundle()
             && record.status_at(now) == RecordStatus::Expired
@@ -249,7 +252,8 @@ impl Ledger {
     ) -> Option<KeyLocation> {
         let item = (site.bucket.home, site.bucket.item);
         self.live_item(item)?;
-        let (bucket, hashes) = (self.buckets.get(&site.bucket)?, self.hashes(Some(buyer), key));
+        let bucket = self.buckets.get(&site.bucket)?;
+        let hashes = self.hashes(Some(buyer), key);
         Some(bucket.location_of(hashes, self.known_placement(bucket, hashes, Some(buyer), key)))
     }
 

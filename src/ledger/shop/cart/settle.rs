@@ -36,7 +36,8 @@ impl Ledger {
         confirm: &Transition,
         note: Option<&str>,
     ) -> Option<Answer> {
-        let (at, now) = (confirm.at, self.now().0);
+        let at = confirm.at;
+        let now = self.now().0;
         let is_next =
             self.follows(Rule::LinesFollowInSameEntry) && self.context.carts.newly_owing.is_empty();
         (is_next && confirm.parts.is_none() && self.context.takes_shortcuts()).then_some(())?;
@@ -167,7 +168,8 @@ impl Ledger {
 
     /// Runs step 2 of `returns.rs` for the lines on this shard, and step 3 if there are no others.
     fn return_local_lines(&mut self, at: RecordAddress) -> Option<()> {
-        let (hold, own) = (self.view_at(at)?, self.context.shard);
+        let hold = self.view_at(at)?;
+        let own = self.context.shard;
         let delivery = hold.owed_returns()?;
         self.spend_on_lines(delivery.lines.len())?;
         let answers: Vec<_> = delivery

@@ -77,7 +77,8 @@ impl Ledger {
         }
         let inherited = plan.handover.as_mut().and_then(|it| it.reference.take());
         let cart = PlaceRef { reference: cart.reference.or(inherited.as_deref()), ..cart };
-        let (succession, location) = (plan.succession.clone(), plan.location);
+        let succession = plan.succession.clone();
+        let location = plan.location;
         let mut lines = LineAddresses::new();
         let insert = |ledger: &mut Ledger| {
             let answer = ledger.insert_whole(cart, hashes, plan, &mut lines);
@@ -114,7 +115,8 @@ impl Ledger {
         let (parts, life_ms) = CartPart::gathered(plan.parts.borrowed())?;
         let gathered = self.is_gathered_at_once(cart, &plan).then_some((&parts, life_ms));
         let (sequence, _) = self.insert_record(cart, hashes, &plan, gathered)?;
-        let (at, now) = ((plan.location.bucket, plan.location.slot, sequence), self.now().0);
+        let at = (plan.location.bucket, plan.location.slot, sequence);
+        let now = self.now().0;
         let id = self.id_of(self.buckets.get(&at.0)?, at.1, at.2, now);
         let link = LinePart { cart: id, latest: UnixMs(now.saturating_add(life_ms)) };
         self.insert_lines(cart.new_lines(), link, &mut plan.lines, |_, at| lines.push(at))?;

@@ -89,7 +89,8 @@ impl Ledger {
     /// Reads a draw's page, after its item's. Returns `None` if the page is invalid.
     pub(crate) fn load_draw(&mut self, id: PageId, body: &[u8]) -> Option<()> {
         let draw = self.draw_on(id).filter(|draw| draw.stored.record.home.is_some())?;
-        let (key, mut page) = (draw.key(), Singleton::at(self.draw_page(draw.item)));
+        let key = draw.key();
+        let mut page = Singleton::at(self.draw_page(draw.item));
         let is_valid = |record: &DrawRecord| (1..=NUMBER_RANGE).contains(&record.mark.level);
         page.load(id, body, &mut self.context, is_valid)?;
         let numbering = key.numbering(&page.get().value);

@@ -114,7 +114,8 @@ impl Ledger {
     /// shows the shipment, or its recall would put the units back on the shelf.
     fn encode_row(&self, row: &[HoldRef<'_>]) -> Vec<u8> {
         let tenant = row.first().map_or("", |head| &head.item.record.name.tenant);
-        let (mut out, mut bytes) = (FiledRow::begin(tenant), Vec::new());
+        let mut out = FiledRow::begin(tenant);
+        let mut bytes = Vec::new();
         for hold @ HoldRef { location, sequence, item, record, .. } in row {
             let ships = match hold.order() {
                 Some(_) if !record.awaits_shipment() => false,
@@ -145,7 +146,8 @@ impl Ledger {
             let Some(item) = self.live_item(key).filter(|_| !due.is_empty()) else {
                 return Some(());
             };
-            let (mut row, mut newest) = (FiledRow::begin(&item.record.name.tenant), None);
+            let mut row = FiledRow::begin(&item.record.name.tenant);
+            let mut newest = None;
             for (number, record) in due.iter().filter(|(at, it)| it.view(*at, item).is_some()) {
                 let name = PageId::of_item(PageKind::Adjustments, key, *number);
                 let mut bytes = Vec::new();

@@ -18,7 +18,8 @@ impl HistoryView<'_> {
         (before, limit): (u64, usize),
         page: &[AdjustmentView],
     ) -> Option<UnixMs> {
-        let (ledger, now) = (self.ledger, self.ledger.now());
+        let ledger = self.ledger;
+        let now = self.ledger.now();
         let (_, item) = ledger.named(name.borrowed())?;
         let next = item.record.home.as_ref()?.next_adjustment;
         let in_memory = item.adjustments.first_key().copied().unwrap_or(next);

@@ -108,7 +108,8 @@ impl<'a> KnownRecords<'a> {
         self,
         seek: impl FnOnce(HistoryView<'a>, &mut HistoryUse) -> Option<HoldRef<'a>>,
     ) -> Option<&'a FiledHit> {
-        let ((rows, note_miss), mut uses) = (self.filed?, HistoryUse::default());
+        let (rows, note_miss) = self.filed?;
+        let mut uses = HistoryUse::default();
         seek(self.ledger.history(), &mut uses);
         let hit = uses.absent.iter().find_map(|sought| rows.records.get(sought));
         for sought in uses.absent.into_iter().filter(|_| hit.is_none()) {

@@ -99,7 +99,8 @@ impl VolumeList {
         (newest, newest_hold): (u64, u64),
         context: &mut LedgerContext,
     ) {
-        let (name, id) = (new.volume.name(), page_of(new.volume.name().number));
+        let name = new.volume.name();
+        let id = page_of(new.volume.name().number);
         let listed = ListedVolume {
             name,
             rows: new.volume.rows().count() as u16,
@@ -119,7 +120,8 @@ impl VolumeList {
     }
 
     pub(super) fn mark_recalled(&mut self, id: RowId, context: &mut LedgerContext) {
-        let (index, byte) = (context.index, usize::from(id.row / 8));
+        let index = context.index;
+        let byte = usize::from(id.row / 8);
         let Some(page) = self.pages.get_mut(&page_of(id.volume)) else { return };
         page.update(context, |volumes| {
             for listed in volumes.iter_mut().filter(|it| it.name.number == id.volume) {

@@ -14,7 +14,8 @@ impl<'a> HistoryView<'a> {
     /// Returns `None` if the record's item is deleted.
     pub(super) fn hold_of(self, filed: &FiledRecord<'a>) -> Option<HoldRef<'a>> {
         let ((key, slot, sequence), record) = filed.hold()?;
-        let (item, bucket) = ((key.home, key.item), self.ledger.buckets.get(&key)?);
+        let item = (key.home, key.item);
+        let bucket = self.ledger.buckets.get(&key)?;
         let location = bucket.location_at(slot, sequence, &record);
         Some(HoldRef { location, sequence, item: self.ledger.live_item(item)?, bucket, record })
     }
@@ -116,7 +117,8 @@ impl<'a> HistoryView<'a> {
         before: u64,
     ) -> Option<IndexRange> {
         let (key, item) = self.ledger.named(name.borrowed())?;
-        let (first, home) = (item.adjustments.first_key(), item.record.home.as_ref()?);
+        let first = item.adjustments.first_key();
+        let home = item.record.home.as_ref()?;
         let before = before.min(first.copied().unwrap_or(home.next_adjustment));
         (before > 0).then(|| self.terms().adjustments((key, reason), before))
     }

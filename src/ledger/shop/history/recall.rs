@@ -55,7 +55,8 @@ impl Ledger {
         row: &'a [u8],
     ) -> Option<BTreeMap<RecordAddress, HoldRecord<'a>>> {
         let row = FiledRow::decode(Some(row).filter(|row| row.len() <= ROW_BYTES_MAX)?)?;
-        let (mut records, mut forgotten) = (BTreeMap::new(), BTreeMap::new());
+        let mut records = BTreeMap::new();
+        let mut forgotten = BTreeMap::new();
         for filed in &row.records {
             let (at @ (key, slot, sequence), record) = filed.hold()?;
             if self.live_item((key.home, key.item)).is_none() {

@@ -106,7 +106,8 @@ impl RecordPlace {
     /// Reads the end of a key of the index.
     pub fn of(key: &[u8]) -> Option<RecordPlace> {
         let [volume @ .., high, low, record] = *key.last_chunk::<7>()?;
-        let (volume, row) = (!u32::from_be_bytes(volume), u16::from_be_bytes([high, low]));
+        let volume = !u32::from_be_bytes(volume);
+        let row = u16::from_be_bytes([high, low]);
         Some(RecordPlace { row: RowId { volume, row }, record })
     }
 

@@ -103,7 +103,8 @@ impl<'a> FiledRow<'a> {
 
     pub(super) fn decode(bytes: &'a [u8]) -> Option<FiledRow<'a>> {
         let mut reader = VarintReader::new(bytes);
-        let (tenant, mut records) = (str::from_utf8(reader.bytes()?).ok()?, Vec::new());
+        let tenant = str::from_utf8(reader.bytes()?).ok()?;
+        let mut records = Vec::new();
         while !reader.is_done() {
             records.push(FiledRecord::decode(&mut reader)?);
         }
@@ -129,7 +130,8 @@ impl<'a> FiledRecord<'a> {
     }
 
     fn decode(reader: &mut VarintReader<'a>) -> Option<FiledRecord<'a>> {
-        let (kind, mut kinds) = (reader.u8()?, [PageKind::Records, PageKind::Adjustments].iter());
+        let kind = reader.u8()?;
+        let mut kinds = [PageKind::Records, PageKind::Adjustments].iter();
         let name = PageId {
             kind: *kinds.find(|known| **known as u8 == kind)?,
             home: ShardId(reader.u64()?.try_into().ok()?),

@@ -178,8 +178,10 @@ impl Ledger {
 
     /// Returns the stock and the links of an item at home.
     pub(crate) fn links_of(&self, key: ItemKey) -> Option<ItemLinks> {
-        let (item, now) = (self.live_item(key)?, self.context.now);
-        let (record, bucket) = (&item.record, self.buckets.get(&first_bucket(key))?);
+        let item = self.live_item(key)?;
+        let now = self.context.now;
+        let record = &item.record;
+        let bucket = self.buckets.get(&first_bucket(key))?;
         let state = match record.mode {
             Mode::Closed => LinkState::Closed,
             Mode::Paused => LinkState::Paused,
@@ -189,7 +191,8 @@ impl Ledger {
             }
             Mode::Open => LinkState::Open,
         };
-        let (home, links) = (record.home.as_ref()?, self.peer_links(key).to_vec());
+        let home = record.home.as_ref()?;
+        let links = self.peer_links(key).to_vec();
         let first_link =
             if links.is_empty() { self.check_linkable(key, item, home) } else { Ok(()) };
         let refusal =

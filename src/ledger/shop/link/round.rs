@@ -172,8 +172,8 @@ fn cover(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
 }
 
 fn deliver(own: RegionRef<'_>, peer: RegionRef<'_>) -> Option<LinkCall> {
-    let (units, sent) =
-        (peer.links.in_transit_to(own.links), peer.links.with_peer(own.links.stock_id).sent);
+    let units = peer.links.in_transit_to(own.links);
+    let sent = peer.links.with_peer(own.links.stock_id).sent;
     (units > 0).then(|| call(LinkPurpose::Deliver, own, peer, LinkCounter::Accepted(sent), units))
 }
 

@@ -144,7 +144,8 @@ impl UnitSearch<'_> {
     }
 
     fn fits_filter(&self, ranked: &RankedRow) -> bool {
-        let (number, row) = (usize::from(ranked.section), usize::from(ranked.row));
+        let number = usize::from(ranked.section);
+        let row = usize::from(ranked.row);
         let section = &self.hall.sections[number];
         self.section.is_none_or(|wanted| wanted == number)
             && self.row.is_none_or(|(tag, name)| {
@@ -183,7 +184,8 @@ impl UnitSearch<'_> {
         let at = self.rows((if is_tidy { 1 } else { GroupSizes::MAX }) << size).next()?;
         let runs = self.runs_from(at).filter(|(run, _)| run.len() >= size);
         let groups = runs.flat_map(|(run, focus)| {
-            let (low, high) = (run.start, run.end - size);
+            let low = run.start;
+            let high = run.end - size;
             let ideal = ((focus + 1).saturating_sub(size) / 2).clamp(low, high);
             // At most two starts are ruled out, so the best one is within two of the ideal.
             (ideal.saturating_sub(2).max(low)..=high.min(ideal + 2))
@@ -195,7 +197,8 @@ impl UnitSearch<'_> {
 
     /// Returns the first free units, sorted. There may be too few.
     fn first_free(&self) -> Vec<UnitNumber> {
-        let (mut units, mut tier) = (Vec::new(), None);
+        let mut units = Vec::new();
+        let mut tier = None;
         for at in self.rows(GroupSizes::MAX << 1) {
             let RankedRow { rank, section, .. } = self.hall.ranking.all()[at];
             if tier.replace((rank, section)) == Some((rank, section)) {

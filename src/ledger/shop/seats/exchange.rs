@@ -57,7 +57,8 @@ impl HoldRef<'_> {
         let after = after.and_then(|parts| parts.borrowed().get::<HoldUnits>());
         let stays = after.map(HoldUnits::into_kept).unwrap_or_default();
         let is_sold = self.record.status == RecordStatus::Sold;
-        let (choice, mut units) = (own.choice, own.into_kept());
+        let choice = own.choice;
+        let mut units = own.into_kept();
         units.retain(|unit| {
             !stays.contains(unit) && (!is_sold || hall.sections[unit.section()].record.resale)
         });

@@ -187,11 +187,13 @@ impl Hall {
         change: impl Fn(&mut Section, usize),
     ) {
         for (at, unit) in units.iter().enumerate() {
-            let (number, position) = (unit.section(), unit.position());
+            let number = unit.section();
+            let position = unit.position();
             let section = &mut self.sections[number];
             let before = section.state(position);
             change(section, position);
-            let (after, row) = (section.state(position), section.row_at(position));
+            let after = section.state(position);
+            let row = section.row_at(position);
             self.counts[before as usize] -= 1;
             self.counts[after as usize] += 1;
             if section.access(row) != RowAccess::Open {

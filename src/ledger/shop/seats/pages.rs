@@ -137,7 +137,8 @@ fn load_hall(
 ) -> Option<()> {
     // The index of each section's last change is not stored, so all count as changed now.
     let index = if planted(Fault::MapUnchangedAtLoad) { LogIndex(0) } else { context.index };
-    let (mut sections, item) = (Vec::new(), (bucket.key.home, bucket.key.item));
+    let mut sections = Vec::new();
+    let item = (bucket.key.home, bucket.key.item);
     for (number, (page, record)) in pages.iter_mut().enumerate() {
         let is_next = *page == PageId::of_item(PageKind::Section, item, number as u64);
         if !is_next || number >= SECTIONS_MAX {

@@ -61,7 +61,8 @@ fn sort_key(rank: u16, section: usize, row: usize) -> u64 {
 /// For each [`RankedRow::space`], the sizes that fit without leaving a single free unit. The
 /// largest is the longest run, and only the size below it can be missing.
 static SIZES: [GroupSizes; 2 * RUN_MAX + 2] = {
-    let (mut sizes, mut space) = ([0; 2 * RUN_MAX + 2], 0);
+    let mut sizes = [0; 2 * RUN_MAX + 2];
+    let mut space = 0;
     while space < sizes.len() {
         let longest: GroupSizes = 1 << (space / 2);
         let all = 2 * longest - 1;

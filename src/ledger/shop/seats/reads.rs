@@ -20,7 +20,8 @@ impl MapRevision {
     pub fn parse(text: &str) -> Option<MapRevision> {
         let (item, rest) = text.split_once('.')?;
         let (history, index) = rest.split_once('.')?;
-        let (item, index) = (ItemNumber(item.parse().ok()?), LogIndex(index.parse().ok()?));
+        let item = ItemNumber(item.parse().ok()?);
+        let index = LogIndex(index.parse().ok()?);
         Some(MapRevision { item, history: history.parse().ok()?, index })
     }
 }
@@ -124,7 +125,8 @@ fn two_bits_each(section: &Section) -> Vec<u8> {
 
 /// Moves bit n of its index to bit 14 − 2n.
 const SPREAD: [u16; 256] = {
-    let (mut table, mut bits) = ([0; 256], 1);
+    let mut table = [0; 256];
+    let mut bits = 1;
     while bits < 256 {
         table[bits] = (table[bits / 2] >> 2) | ((bits as u16 % 2) << 14);
         bits += 1;

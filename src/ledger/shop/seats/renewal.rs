@@ -22,7 +22,8 @@ impl Ledger {
     /// Plans the seats that a line had before its renewal. Returns `None` if it chooses anew.
     #[inline]
     fn former_seats(&self, line: PlaceRef<'_>, bucket: &Bucket) -> Option<Checked<UnitPlan>> {
-        let (order, hall) = (line.options.renews.as_deref()?, bucket.hall.as_ref()?);
+        let order = line.options.renews.as_deref()?;
+        let hall = bucket.hall.as_ref()?;
         let choice = line.options.choice.as_ref();
         if matches!(choice, Some(UnitChoice::Named(_))) {
             return None;

@@ -145,7 +145,8 @@ impl Bucket {
     /// Refuses if any of the units is blocked, sold, or in a hold that is not due.
     pub(super) fn check_free(&self, hall: &Hall, units: &[UnitNumber], now: u64) -> Checked<()> {
         let now = if planted(Fault::DueSeatTaken) { 0 } else { now };
-        let (mut taken, mut may_return) = (Vec::new(), true);
+        let mut taken = Vec::new();
+        let mut may_return = true;
         for unit in units {
             let status = self.holder_of(*unit).map(|(_, _, record)| record.status_at(now));
             let is_gone = status == Some(RecordStatus::Sold)

@@ -310,8 +310,10 @@ fn ids(row: RowPlan<'_>) -> impl Iterator<Item = (Option<&str>, String)> {
 fn index_rows(bytes: &[u8]) -> Result<Vec<RowIndex>, Refusal> {
     let rule = "must be at most 12 KiB of names and labels in all; split the section";
     require(bytes.len() <= ROWS_BYTES_MAX, "rows", rule)?;
-    let (mut reader, mut end) = (VarintReader::new(bytes), 0_usize);
-    let (mut plans, mut index) = (Vec::new(), Vec::new());
+    let mut reader = VarintReader::new(bytes);
+    let mut end = 0_usize;
+    let mut plans = Vec::new();
+    let mut index = Vec::new();
     while !reader.is_done() {
         let offset = (bytes.len() - reader.rest().len()) as u16;
         let row: RowPlan<'_> = reader.bytes().and_then(value::decode).unwrap_or_default();
@@ -319,7 +321,8 @@ fn index_rows(bytes: &[u8]) -> Result<Vec<RowIndex>, Refusal> {
         let rule = "must have at most 4096 units in all; split the section";
         require(end <= SECTION_UNITS_MAX, "rows", rule)?;
         plans.push(row);
-        let (rank, name) = (row.rank.unwrap_or(plans.len() as u16), NameTag::of(row.name));
+        let rank = row.rank.unwrap_or(plans.len() as u16);
+        let name = NameTag::of(row.name);
         index.push(RowIndex { offset, end: end as u16, rank, name });
     }
     require((1..=SECTION_ROWS_MAX).contains(&plans.len()), "rows", "must have 1 to 256 rows")?;

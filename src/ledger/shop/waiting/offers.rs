@@ -112,8 +112,10 @@ impl Ledger {
     }
 
     fn next_step(&self, key: BucketRef) -> Option<ListStep> {
-        let (list, now) = (self.context.waiting.lists.get(&key)?, self.context.now.0);
-        let (item, bucket) = (self.items.get(&(key.home, key.item))?, self.buckets.get(&key)?);
+        let list = self.context.waiting.lists.get(&key)?;
+        let now = self.context.now.0;
+        let item = self.items.get(&(key.home, key.item))?;
+        let bucket = self.buckets.get(&key)?;
         if item.record.retired || item.record.mode == Mode::Closed {
             return list.first_to_end().map(ListStep::End);
         }
@@ -146,7 +148,8 @@ impl Bucket {
         while self.stock.available() < hold.quantity.into() && self.sweep_first(context) {
             context.waiting.steps = context.waiting.steps.saturating_add(1);
         }
-        let (now, revision) = (context.now.0, context.index.0);
+        let now = context.now.0;
+        let revision = context.index.0;
         let parts = self.record(hold.slot, hold.sequence).and_then(|record| {
             let wait: HoldWait = record.parts.get()?;
             Some(record.parts.with(&HoldWait { offered_at: Some(now), ..wait }))
@@ -161,7 +164,8 @@ impl Bucket {
 
     /// Ends a wait that has run out, or whose item will never sell again.
     fn end_wait(&mut self, hold: WaitListEntry, context: &mut LedgerContext) {
-        let (now, revision) = (context.now.0, context.index.0);
+        let now = context.now.0;
+        let revision = context.index.0;
         self.update(hold.slot, hold.sequence, None, context, |record| {
             record.status = RecordStatus::Expired;
             if record.expires_at > now {

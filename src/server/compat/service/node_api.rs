@@ -190,9 +190,11 @@ impl engine::NodeApi for ReleasedNode {
 
     fn ask_many(&self, requests: Vec<new::Request>) -> BoxFuture<'static, Vec<new::Reply>> {
         // A request that is not passed on has no decoder.
-        let (mut decoders, mut passed) = (Vec::new(), Vec::new());
+        let mut decoders = Vec::new();
+        let mut passed = Vec::new();
         for request in requests {
-            let (decode, old) = (request.statement.reply_decoder(), Request::of(request));
+            let decode = request.statement.reply_decoder();
+            let old = Request::of(request);
             decoders.push(old.is_some().then_some(decode));
             passed.extend(old);
         }

@@ -24,7 +24,8 @@ pub(crate) struct AuditDetail(pub String);
 /// push real actions out of the ledger. For the same reason, the many calls of a file of paid
 /// sales are all logged, but not stored.
 pub(super) fn record(access: &AccessControl, route: Route, call: &HttpCall, response: &Response) {
-    let (principal, status) = (&call.clearance.principal, response.status());
+    let principal = &call.clearance.principal;
+    let status = response.status();
     let counts_only_success = route.permission() == Permission::Public || !route.is_change();
     let is_refused = !call.clearance.is_granted
         || matches!(status.as_u16(), 401 | 429)

@@ -57,7 +57,8 @@ impl TokenBody {
             TokenState::Active => "active",
         };
         let TokenRecord { id, name, tenant, created_by, .. } = token.clone();
-        let (created_at, expires_at) = (time(token.created_at), token.expires_at.map(time));
+        let created_at = time(token.created_at);
+        let expires_at = token.expires_at.map(time);
         let scopes = token.scopes.names();
         TokenBody { id, name, tenant, scopes, state, created_at, created_by, expires_at }
     }
@@ -247,7 +248,8 @@ impl ActionBody {
     /// An action has a `number` and a node once it is stored.
     pub(super) fn new(number: Option<u64>, action: &ActionRecord) -> ActionBody {
         let ActionRecord { at, node, actor, tenant, call, status, detail, .. } = action.clone();
-        let (node, at) = (number.map(|_| node.0), time(at));
+        let node = number.map(|_| node.0);
+        let at = time(at);
         ActionBody { number, node, at, actor, tenant, call, status, detail }
     }
 }

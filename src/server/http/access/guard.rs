@@ -139,7 +139,8 @@ impl HttpState {
         needs: Permission,
         call: &HttpCall,
     ) -> Result<(), HttpError> {
-        let (access, headers) = (&self.access, &call.parts.headers);
+        let access = &self.access;
+        let headers = &call.parts.headers;
         let hosts = access.local.get().and_then(|local| local.hosts.as_deref());
         browser::check(headers, hosts.filter(|_| !access.is_required()), route.is_change())?;
         if access.is_in_use() && needs != Permission::Public {

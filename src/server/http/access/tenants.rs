@@ -44,7 +44,8 @@ pub(crate) fn read_doc() -> RouteDoc {
 /// `PUT /admin/v1/tenants/{tenant}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (name, mut fields) = (call.id_in_path(3, "tenant")?, call.fields()?);
+    let name = call.id_in_path(3, "tenant")?;
+    let mut fields = call.fields()?;
     let mut rate = |name| fields.integer(name, 1, RATE_MAX).and_then(NonZero::new);
     let limits = TenantLimits {
         calls_per_second: rate("calls_per_second"),

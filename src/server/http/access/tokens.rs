@@ -30,7 +30,8 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
     let scopes = request.scopes.iter().try_fold(Scopes::READ, add).ok_or_else(|| {
         HttpError::invalid("scopes", format!("must be among {}", Scopes::ALL.names().join(", ")))
     })?;
-    let ((token, id, hash), now) = (secret::new_token(&*state.access.random), state.access.now());
+    let (token, id, hash) = secret::new_token(&*state.access.random);
+    let now = state.access.now();
     let reach = request.tenant.as_ref().map_or("all tenants".into(), |it| format!("tenant {it}"));
     let detail = format!("token {id}: {} for {reach}", scopes.names().join(", "));
     let record = TokenRecord {
@@ -108,7 +109,8 @@ pub(crate) fn resume_doc() -> RouteDoc {
 pub(crate) async fn caller(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     call.deadline()?;
-    let (principal, tenant) = (&call.clearance.principal, call.tenant()?);
+    let principal = &call.clearance.principal;
+    let tenant = call.tenant()?;
     let token = principal.token();
     response::ok(&CallerBody {
         id: principal.actor().to_owned(),

@@ -106,7 +106,8 @@ fn read_member(fields: &mut Fields<'_>) -> Option<MemberSpec> {
     let node = fields.required().units("node");
     let log_uuid = fields.required().hex16("log_uuid");
     let mut address = |name: &str| fields.required().address(name, TEXT_BYTES_MAX);
-    let (peer_addr, http_addr) = (address("peer_addr"), address("http_addr"));
+    let peer_addr = address("peer_addr");
+    let http_addr = address("http_addr");
     let region = fields.required().text("region", TEXT_BYTES_MAX).map(Cow::into_owned);
     Some(MemberSpec {
         node: NodeId(node?),

@@ -45,7 +45,8 @@ pub(crate) fn read_doc() -> RouteDoc {
 /// `DELETE /admin/v1/history/{shard}/{volume}`
 pub(crate) async fn give_up(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (shards, deadline) = (state.all_shards()?, call.deadline()?);
+    let shards = state.all_shards()?;
+    let deadline = call.deadline()?;
     let shard = call.id_in_path(3, "shard")?.parse().ok().map(ShardId);
     let shard = shard.filter(|it| shards.contains(it)).ok_or_else(|| not_found("shard"))?;
     let volume = call.id_in_path(4, "volume")?.parse().map_err(|_| not_found("volume"))?;

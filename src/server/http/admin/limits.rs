@@ -129,7 +129,8 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let names_unshipped = call.query(&["unshipped"])?.flag("unshipped")?;
     let mut body = ClusterLimits::of(state, &capacities(state)?, LimitChange::default(), &[]);
     if names_unshipped {
-        let (now, deadline) = (state.access.now(), call.deadline()?);
+        let now = state.access.now();
+        let deadline = call.deadline()?;
         let items = state.gateway.unshipped_due_soon(now, NAMED_MAX + 1, deadline).await;
         body.unshipped = AffectedItems::of(&items.ok_or_else(HttpError::late_read)?);
     }
@@ -150,7 +151,8 @@ pub(crate) fn read_doc() -> RouteDoc {
 /// `PUT /admin/v1/limits`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let is_dry_run = call.query(&["dry_run"])?.flag("dry_run")?;
-    let (mut fields, shards) = (call.fields()?, capacities(state)?);
+    let mut fields = call.fields()?;
+    let shards = capacities(state)?;
     if !fields.has("items_per_shard")
         && !fields.has("sold_retention_ms")
         && !fields.has("history_ms")
@@ -213,7 +215,8 @@ async fn propose(
     call: &HttpCall,
     change: LimitChange,
 ) -> Result<Vec<ShardId>, HttpError> {
-    let (shards, deadline) = (state.all_shards()?, call.deadline()?);
+    let shards = state.all_shards()?;
+    let deadline = call.deadline()?;
     let requests = shards.iter().map(|&shard| {
         let statement = Command::SetLimits(SetLimits { shard, change }).into();
         Request { statement, deadline, consistency: Consistency::Leader, hop: Hop::Forward }

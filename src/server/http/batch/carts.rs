@@ -41,7 +41,8 @@ pub(super) async fn place_all(
     }
     let at_once = window(state, &others);
     // The repeats of a key go last. Beside its first use, they would count as further attempts.
-    let (mut rounds, mut keys) = ([Vec::new(), Vec::new()], BTreeSet::new());
+    let mut rounds = [Vec::new(), Vec::new()];
+    let mut keys = BTreeSet::new();
     let mut answered = answered.into_iter();
     for (at, order) in ready.into_iter().chain(others) {
         let sent = answered.next();
@@ -106,7 +107,8 @@ pub(super) async fn complete_all(
     replies: &mut [Reply],
     deadline: Instant,
 ) -> Vec<(usize, HttpError)> {
-    let (sent, mut work) = (pending.iter().filter(|one| one.has_reply()), Vec::new());
+    let sent = pending.iter().filter(|one| one.has_reply());
+    let mut work = Vec::new();
     for (at, (one, reply)) in sent.zip(replies).enumerate() {
         if let PendingResult::Other(_, Some(subject)) = one
             && subject.continues_after(reply)

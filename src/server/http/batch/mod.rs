@@ -169,9 +169,10 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
     let ParsedBatch { parsed, places, is_plain, deadline } = batch;
     state.counts.batch(is_plain);
     let mut next = places.iter();
-    let (mut requests, mut pending) =
-        (Vec::with_capacity(parsed.len()), Vec::with_capacity(parsed.len()));
-    let (mut voids, mut orders) = (Vec::new(), Vec::new());
+    let mut requests = Vec::with_capacity(parsed.len());
+    let mut pending = Vec::with_capacity(parsed.len());
+    let mut voids = Vec::new();
+    let mut orders = Vec::new();
     for operation in parsed {
         let (command, result) = match operation {
             ParsedOperation::Place => {
@@ -223,7 +224,8 @@ async fn execute(state: &HttpState, call: &HttpCall, batch: ParsedBatch) -> Hand
             .await;
     }
     let deadline = shortage::review_deadline(deadline);
-    let (pending, replies) = (pending.into_iter(), UnfoldingReplies::new(replies, folded));
+    let pending = pending.into_iter();
+    let replies = UnfoldingReplies::new(replies, folded);
     let mut rest = UnwrittenResults { pending, replies, places: places.clone(), written: (0, 0) };
     let body = results(state, &mut rest, call, deadline).await;
     if rest.pending.len() == 0 {
@@ -348,7 +350,8 @@ async fn results(
     let holds = pending.len() + carts.count() * USUAL_LINES;
     let mut out = Vec::with_capacity(holds.saturating_mul(GRANT_BYTES).saturating_add(32));
     let positions = call.positions();
-    let (mut grants, mut places) = (GrantWriter::new(positions), places.borrowed().skip(written.1));
+    let mut grants = GrantWriter::new(positions);
+    let mut places = places.borrowed().skip(written.1);
     let mut sent = explain::BatchExplainer::of(&call.body);
     let (start, bytes_max) =
         if written.0 == 0 { ("{\"results\":[", WHOLE_BYTES_MAX) } else { ("", PIECE_BYTES) };
@@ -479,7 +482,8 @@ fn read(json: Json<'_>, tenant: &str, packer: &mut Packer) -> Result<ParsedOpera
         packer.add(place);
         return Ok(ParsedOperation::Place);
     }
-    let (tenant, key) = (tenant.to_owned(), key.into_owned());
+    let tenant = tenant.to_owned();
+    let key = key.into_owned();
     let command = if action == HoldAction::Void {
         receipts::read_void(&mut fields, tenant, key)
     } else if let Some(Ok(hold)) = fields.required().text("hold", 256).map(|text| text.parse()) {

@@ -143,9 +143,16 @@ impl<'a> PlainParser<'a> {
         'a: 'b,
     {
         let begin = self.at;
-        let (mut key_end, mut buyer_end) = (0, 0);
-        let (mut is_place, mut item, mut key, mut quantity) = (None, None, None, None);
-        let (mut buyer, mut region, mut ttl_ms, mut reference) = (None, None, None, None);
+        let mut key_end = 0;
+        let mut buyer_end = 0;
+        let mut is_place = None;
+        let mut item = None;
+        let mut key = None;
+        let mut quantity = None;
+        let mut buyer = None;
+        let mut region = None;
+        let mut ttl_ms = None;
+        let mut reference = None;
         self.take(b'{')?;
         loop {
             match self.member()? {
@@ -176,11 +183,13 @@ impl<'a> PlainParser<'a> {
         }
         is_place?;
         let name = NameRef { tenant, item: item? };
-        let (key, quantity) = (key?, quantity?);
+        let key = key?;
+        let quantity = quantity?;
         let options = PlaceOptions::none();
         let place = PlaceRef { name, region, buyer, key, quantity, ttl_ms, reference, options };
         let template = buyer.map(|buyer| {
-            let (key, buyer) = (key_end - key.len()..key_end, buyer_end - buyer.len()..buyer_end);
+            let key = key_end - key.len()..key_end;
+            let buyer = buyer_end - buyer.len()..buyer_end;
             let is_key_first = key.end < buyer.end;
             let (first, second) = if is_key_first { (key, buyer) } else { (buyer, key) };
             Template {

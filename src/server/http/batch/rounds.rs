@@ -54,7 +54,8 @@ async fn ask_in_rounds(
     folded: &mut FoldedAnswers,
 ) -> Result<Vec<Reply>, HttpError> {
     let mut replies = Vec::with_capacity(requests.len());
-    let (mut requests, mut rest) = (requests.into_iter(), sent);
+    let mut requests = requests.into_iter();
+    let mut rest = sent;
     let mut distinct: BTreeSet<Arc<[u8]>> = BTreeSet::new();
     while !rest.is_empty() {
         let (round, later) = rest.split_at(length_of_round(rest));

@@ -19,7 +19,8 @@ use crate::shard::Reply;
 
 /// `POST /v1/items/{item}/holds` with `lines` or on a bundle, and `POST /v1/orders`
 pub(super) async fn place(state: &HttpState, call: &HttpCall, order: CartOrder) -> HandlerResult {
-    let (deadline, mut sent) = (call.deadline()?, None);
+    let deadline = call.deadline()?;
+    let mut sent = None;
     if state.gateway.is_ready(&order) {
         sent = Some(state.gateway.send_whole(&order, deadline).await);
     }

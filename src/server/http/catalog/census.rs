@@ -96,10 +96,12 @@ impl CensusDraft {
 }
 
 async fn count(state: &HttpState, scope: &CensusScope, shards: &[ShardId]) -> Census {
-    let (tenant, now) = (scope.tenant.as_str(), state.gateway.sales_time(shards));
+    let tenant = scope.tenant.as_str();
+    let now = state.gateway.sales_time(shards);
     let began = runtime::now();
     let mut pace = ReadPace::shared();
-    let (mut draft, mut composites) = (CensusDraft::default(), Vec::new());
+    let mut draft = CensusDraft::default();
+    let mut composites = Vec::new();
     for shard in shards {
         let mut after = None;
         loop {
@@ -107,7 +109,8 @@ async fn count(state: &HttpState, scope: &CensusScope, shards: &[ShardId]) -> Ce
                 Some(figures) => draft.add(name, figures, scope.low),
                 None => composites.push(name.to_owned()),
             };
-            let (names, from) = ((tenant, scope.prefix.as_str()), (after.as_deref(), now));
+            let names = (tenant, scope.prefix.as_str());
+            let from = (after.as_deref(), now);
             after = state.gateway.catalog_step(*shard, names, from, &mut visit);
             for some in std::mem::take(&mut composites).chunks(COMPOSITES_AT_ONCE) {
                 for item in some {
@@ -167,7 +170,8 @@ pub(super) async fn recent(
     max_age: Option<Duration>,
     deadline: Instant,
 ) -> Result<Arc<Census>, HttpError> {
-    let (shared, now) = (state.censuses.of(&scope), runtime::now());
+    let shared = state.censuses.of(&scope);
+    let now = runtime::now();
     let previous = shared.latest();
     let is_too_old = previous.as_ref().zip(max_age).is_some_and(|(it, age)| it.began + age < now);
     if let Some(census) = previous.as_ref().filter(|census| now < census.expires && !is_too_old) {

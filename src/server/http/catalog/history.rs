@@ -67,8 +67,10 @@ pub(crate) struct BorrowedHistories(Mutex<BTreeMap<ReportRequest, (Instant, Hist
 /// `GET /v1/sales-history`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&["item"])?;
-    let (tenant, deadline) = (call.tenant()?, call.deadline()?);
-    let (readings, shards) = (call.readings("item", &["item"])?.pop(), state.all_shards()?);
+    let tenant = call.tenant()?;
+    let deadline = call.deadline()?;
+    let readings = call.readings("item", &["item"])?.pop();
+    let shards = state.all_shards()?;
     let exists = |item: &String| state.gateway.has_item(NameRef { tenant, item }) == Some(true);
     let item = readings.map(|readings| readings.into_iter().find(exists));
     let item = item.map(|it| it.ok_or_else(|| HttpError::from(not_found("item")))).transpose()?;

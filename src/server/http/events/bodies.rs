@@ -236,7 +236,9 @@ pub(crate) fn encode_event(source: EventSource, event: LedgerEvent<'_>, out: &mu
             })
         }
         EventData::Item(view) => {
-            let (item, number, definition) = (item.to_owned(), view.number.0, view.clone().into());
+            let item = item.to_owned();
+            let number = view.number.0;
+            let definition = view.clone().into();
             EventState::Item(Box::new(ItemEvent { item, number, definition, revision, step }))
         }
     };

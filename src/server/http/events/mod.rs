@@ -77,7 +77,8 @@ impl From<FeedError> for HttpError {
 /// `GET /v1/events`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = parameters_of(state, call)?;
-    let (start, query) = (start_of(call, &parameters)?, query_of(call, &parameters)?);
+    let start = start_of(call, &parameters)?;
+    let query = query_of(call, &parameters)?;
     // Only validated: `wait_ms` decides how long this call takes.
     call.deadline()?;
     refuse_hidden_positions(call)?;
@@ -134,7 +135,8 @@ fn admit_reader(
 /// Reads the query. A raw `+` is a plus if an item of that name exists.
 fn parameters_of(state: &HttpState, call: &HttpCall) -> Result<Parameters, HttpError> {
     let known = ["after", "item", "type", "limit", "wait_ms"];
-    let (spaced, tenant) = (call.query(&known)?, call.tenant()?);
+    let spaced = call.query(&known)?;
+    let tenant = call.tenant()?;
     let exists = |item: &str| {
         item.contains('+') && state.gateway.has_item(NameRef { tenant, item }) == Some(true)
     };
@@ -163,7 +165,8 @@ fn start_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedStart, HttpE
 fn query_of(call: &HttpCall, parameters: &Parameters) -> Result<FeedQuery, HttpError> {
     let kinds = parameters.text("type").map_or(Some(EventKinds::ALL), EventKinds::parse);
     let kinds = kinds.ok_or_else(|| parameters.wrong("type", EventKinds::RULE))?;
-    let (tenant, item) = (call.tenant()?.to_owned(), parameters.id("item")?);
+    let tenant = call.tenant()?.to_owned();
+    let item = parameters.id("item")?;
     Ok(FeedQuery {
         filter: EventFilter { tenant, item, kinds },
         limit: parameters.limit_to(LIMIT_MAX, LIMIT_DEFAULT)? as usize,

@@ -110,14 +110,17 @@ impl From<StockMovement> for MovementBody {
 /// `GET /v1/items/{item}/movements`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["limit", "cursor", "consistency"])?;
-    let (limit, cursor) = (parameters.limit()? as usize, parameters.text("cursor"));
+    let limit = parameters.limit()? as usize;
+    let cursor = parameters.text("cursor");
     let consistency = parameters.consistency(Consistency::Leader)?;
-    let (name, deadline) = (call.item()?, call.deadline()?);
+    let name = call.item()?;
+    let deadline = call.deadline()?;
     refuse_hidden_positions(call)?;
     // The caller may have chosen this node for its events, so the call is not redirected.
     let (item, origin) = state.find_item(&call.without_redirect(), &name, consistency).await?;
     state.reach(&origin, deadline).await?;
-    let (shards, stock) = (shards_of(&item), Query::Availability(name));
+    let shards = shards_of(&item);
+    let stock = Query::Availability(name);
     for (_, origin) in state.find_in(call, &shards[1..], &stock, consistency).await? {
         state.reach(&origin, deadline).await?;
     }

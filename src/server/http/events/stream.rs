@@ -46,7 +46,8 @@ pub(super) async fn open(
     let page = feed.read(start, &query).await?;
     query.wait = KEEP_ALIVE;
     let first = StreamText::opening(RETRY).page(&page);
-    let (state, call) = (state.this.clone(), call.without_redirect());
+    let state = state.this.clone();
+    let call = call.without_redirect();
     let state = EventStream { state, call, feed, query, cursor: page.next, _permit };
     let rest = stream::unfold(Some(state), |state| async move {
         let mut state = state?;
@@ -69,7 +70,8 @@ pub(crate) async fn defer_reader(
     call: &HttpCall,
     refusal: Response,
 ) -> Response {
-    let (status, retry_after) = (refusal.status(), refusal.headers().get(header::RETRY_AFTER));
+    let status = refusal.status();
+    let retry_after = refusal.headers().get(header::RETRY_AFTER);
     let is_limited = status == StatusCode::TOO_MANY_REQUESTS;
     if !(is_limited || status == StatusCode::SERVICE_UNAVAILABLE) || !call.accepts(EVENT_STREAM) {
         return refusal;

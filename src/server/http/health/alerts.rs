@@ -67,7 +67,8 @@ pub enum AlertKind {
 }
 
 pub(super) fn broken(what: String, why: impl Into<String>, act: impl Into<String>) -> NodeAlert {
-    let (severity, kind) = (Severity::Broken, AlertKind::Other);
+    let severity = Severity::Broken;
+    let kind = AlertKind::Other;
     NodeAlert { severity, what, why: why.into(), act: act.into(), kind, silent_node: None }
 }
 
@@ -157,7 +158,8 @@ pub(crate) fn stopped_webhooks(hooks: &[WebhookProgress]) -> Option<NodeAlert> {
 }
 
 fn disk_alerts(status: &NodeStatus, progress: &NodeProgress) -> Vec<NodeAlert> {
-    let (log, own) = (&status.log, status.node);
+    let log = &status.log;
+    let own = status.node;
     let free = log.disk_free_bytes >> 20;
     let needed = progress.free_bytes_to_recover.max(log.disk_floor_bytes).div_ceil(1 << 20);
     let make_room = format!(
@@ -223,7 +225,8 @@ fn memory_alert(status: &NodeStatus, shortage: MemoryShortage) -> NodeAlert {
 }
 
 fn clock_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
-    let (clocks, own) = (&status.clocks, status.node);
+    let clocks = &status.clocks;
+    let own = status.node;
     let bound = clocks.offset_ms_max;
     if clocks.wild {
         return vec![broken(
@@ -283,7 +286,8 @@ fn silent(status: &NodeStatus) -> impl Iterator<Item = &MemberSpec> {
 
 fn peer_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
     let reports = silent(status).map(|member| {
-        let (node, http) = (member.node, &member.http_addr);
+        let node = member.node;
+        let http = &member.http_addr;
         // Older command lines recognise this symptom by its words.
         let alert = warning(
             format!("node {node} ({http}) does not answer node {}", status.node),
@@ -299,7 +303,8 @@ fn peer_alerts(status: &NodeStatus) -> Vec<NodeAlert> {
 }
 
 fn replica_alerts(status: &NodeStatus, shard: &ShardStatus) -> Vec<NodeAlert> {
-    let (name, own) = (format!("shard {}", shard.shard), status.node);
+    let name = format!("shard {}", shard.shard);
+    let own = status.node;
     let mut found = Vec::new();
     if let Some(why) = &shard.failed {
         found.push(broken(

@@ -58,7 +58,8 @@ impl Lifecycle {
 
     /// Returns the response that the stage dictates; `None` leaves the call to its handler.
     pub(crate) async fn intercept(&self, route: Route, call: &HttpCall) -> Option<Response> {
-        let (stage, is_api) = (*self.stage.borrow(), route.path().starts_with("/v1/"));
+        let stage = *self.stage.borrow();
+        let is_api = route.path().starts_with("/v1/");
         let not_ready = |reason: &str| {
             let text = format!("not ready\n- the node {reason}\n");
             Some(response::text(StatusCode::SERVICE_UNAVAILABLE, text))

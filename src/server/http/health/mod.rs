@@ -95,7 +95,8 @@ pub(crate) async fn readyz(state: &HttpState, call: &HttpCall) -> HandlerResult 
             return Err(explain::wrong("verbose", rule, other.as_bytes()));
         }
     };
-    let (status, progress) = (state.node.status(), state.node.progress());
+    let status = state.node.status();
+    let progress = state.node.progress();
     let mut reasons = reasons(&status, &progress);
     let mut is_ready = if !needs_all {
         serves_any_shard(&status, &progress)
@@ -241,7 +242,8 @@ fn shard_reasons(shard: &ShardStatus, progress: &NodeProgress) -> Vec<String> {
 
 /// Appends one line about the disk and one about the clock.
 fn write_disk_and_clock(status: &NodeStatus, text: &mut String) {
-    let (log, clocks) = (&status.log, &status.clocks);
+    let log = &status.log;
+    let clocks = &status.clocks;
     let _ = write!(text, "\ndisk   ");
     if log.disk_total_bytes == 0 {
         let _ = write!(text, "free space unknown");

@@ -23,7 +23,9 @@ pub(crate) struct TenantHealth {
 
 /// Describes the first tenants that have items.
 pub(crate) fn survey(state: &HttpState) -> Vec<TenantHealth> {
-    let (access, now, homes) = (&state.access, state.access.now(), state.node.homes());
+    let access = &state.access;
+    let now = state.access.now();
+    let homes = state.node.homes();
     let mut sellers = access.tokens();
     sellers.retain(|token| {
         token.scopes.contains(Scopes::SELL)

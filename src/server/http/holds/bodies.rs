@@ -221,7 +221,8 @@ impl HoldBody {
     pub(crate) fn new(mut view: HoldView, positions: Positions) -> HoldBody {
         let (pay_by, pay_in_ms) = view.open_payment().unzip();
         let line_count = view.cart().map(|_| view.sites().count());
-        let (note, facts) = (view.note.clone(), view.facts.take());
+        let note = view.note.clone();
+        let facts = view.facts.take();
         let mut body = HoldBody::basic(view, facts.as_deref(), positions);
         (body.pay_by, body.pay_in_ms) = (pay_by.map(time), pay_in_ms);
         if body.state == HoldStateName::Released {

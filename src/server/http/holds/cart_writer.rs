@@ -46,7 +46,8 @@ impl<'a> CartWriter<'a> {
     }
 
     pub(crate) fn write(&self, shows_lines: bool, out: &mut Vec<u8>) {
-        let (cart, begin) = (self.cart, out.len());
+        let cart = self.cart;
+        let begin = out.len();
         let times = HoldTimes::of(cart.placed_at, cart.expires_at);
         let head = PlainHoldView::of(cart);
         self.begin_hold(head, !cart.has_own_units(), (&times, cart.extends_left), out);
@@ -73,7 +74,8 @@ impl<'a> CartWriter<'a> {
 
     fn write_lines(&self, mut times: HoldTimes, out: &mut Vec<u8>) {
         let cart = self.cart;
-        let (id, is_order) = (cart.id.text(), !cart.has_own_units());
+        let id = cart.id.text();
+        let is_order = !cart.has_own_units();
         if !is_order {
             times = HoldTimes::of(cart.placed_at, cart.deadline_of_lines());
         }

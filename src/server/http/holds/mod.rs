@@ -233,7 +233,8 @@ pub(crate) fn transition_command(
             Command::Extend(Extend { hold, tenant, key, ttl_ms: fields.ttl("ttl_ms") })
         }
         HoldAction::Confirm => {
-            let (mut quantity, reacquire) = (fields.units("quantity"), fields.flag("reacquire"));
+            let mut quantity = fields.units("quantity");
+            let reacquire = fields.flag("reacquire");
             let reference = fields.text("reference", NOTE_BYTES_MAX).map(Cow::into_owned);
             let units = choice::units(fields, &mut quantity);
             Command::Confirm(Confirm { hold, tenant, key, quantity, reacquire, reference, units })
@@ -250,7 +251,8 @@ pub(crate) fn transition_command(
                 lines: fields.flag("lines"),
                 after_shipment: fields.flag("after_shipment"),
             };
-            let (units, is_orphan) = (choice::units(fields, &mut quantity), false);
+            let units = choice::units(fields, &mut quantity);
+            let is_orphan = false;
             Command::Return(Return {
                 hold,
                 tenant,
@@ -279,7 +281,9 @@ pub(crate) fn transition_command(
 /// `POST /v1/items/{item}/holds`
 pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
+    let tenant = call.tenant()?;
+    let item = call.id_in_path(2, "item")?;
+    let key = call.key()?;
     let mut fields = call.fields()?;
     if let Some(lines) = fields.list("lines").filter(|lines| !lines.is_empty()) {
         let order = carts::order::read(&mut fields, lines, NameRef { tenant, item: &item }, &key)?;

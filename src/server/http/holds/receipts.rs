@@ -57,7 +57,8 @@ fn scope_of(call: &HttpCall, parameters: &Parameters) -> Result<KeyScope, HttpEr
 
 /// Looks a key up in both spellings.
 async fn look_up(state: &HttpState, scope: KeyScope, hop: Hop, deadline: Instant) -> Reply {
-    let (other, consistency) = (keys::other_spelling(&scope), Consistency::Linearizable);
+    let other = keys::other_spelling(&scope);
+    let consistency = Consistency::Linearizable;
     // Before schema version 4, a void of the quoted key alone does not stop the bare one.
     let least = if unquoted(&scope.key).is_some() { KeyStatus::Unused } else { KeyStatus::Voided };
     let statement = Statement::query(Query::Receipt(scope), None);
@@ -74,7 +75,8 @@ async fn look_up(state: &HttpState, scope: KeyScope, hop: Hop, deadline: Instant
 /// `GET /v1/receipts/{key}`: always linearizable.
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let known = ["item", "buyer", "region", "order"];
-    let (spaced, deadline) = (scope_of(call, &call.query(&known)?), call.deadline()?);
+    let spaced = scope_of(call, &call.query(&known)?);
+    let deadline = call.deadline()?;
     let reply = match call.literal_query(&known) {
         None => look_up(state, spaced?, call.hop(), deadline).await,
         Some(literal) => {
@@ -118,13 +120,15 @@ pub(crate) fn read_doc() -> RouteDoc {
 
 /// Reads a void. The caller finishes `fields`.
 pub(crate) fn read_void(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<Command> {
-    let (scope, is_final) = (void_scope(fields, tenant, key), fields.flag("final"));
+    let scope = void_scope(fields, tenant, key);
+    let is_final = fields.flag("final");
     Some(Void { scope: scope? }.command(is_final))
 }
 
 fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<KeyScope> {
     if fields.flag("order") {
-        let (name, buyer) = (OrderBook::of(&tenant).owned(), fields.required().id("buyer"));
+        let name = OrderBook::of(&tenant).owned();
+        let buyer = fields.required().id("buyer");
         return Some(KeyScope { name, region: None, buyer, key });
     }
     let item = fields.required().id("item");
@@ -136,7 +140,8 @@ fn void_scope(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<Ke
 /// `POST /v1/receipts/{key}/void`
 pub(crate) async fn void(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, key) = (call.tenant()?.to_owned(), call.id_in_path(2, "key")?);
+    let tenant = call.tenant()?.to_owned();
+    let key = call.id_in_path(2, "key")?;
     let command = call.fields()?.parse(|fields| read_void(fields, tenant, key))?;
     let (mut answer, mut origin) = state.change(call, command.clone()).await?;
     if let Answer::Voided { replayed } = answer
@@ -187,7 +192,9 @@ struct RefundRequest {
 /// `POST /v1/receipts/{key}/refund`
 pub(crate) async fn refund(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, key, deadline) = (call.tenant()?, call.id_in_path(2, "key")?, call.deadline()?);
+    let tenant = call.tenant()?;
+    let key = call.id_in_path(2, "key")?;
+    let deadline = call.deadline()?;
     let mut scope = call.fields()?.parse(|fields| void_scope(fields, tenant.to_owned(), key))?;
     state.require_schema("recording a refund", SchemaVersion::EIGHTH, deadline).await?;
     if scope.name.stock_item().is_none() {

@@ -124,6 +124,7 @@ pub(crate) fn not_editable(order: HoldId, obstacle: ReplaceObstacle) -> HttpErro
 }
 
 fn problem(hold: HoldId, obstacle: ReplaceObstacle, detail: String) -> HttpError {
-    let (reason, replaces) = (Some(obstacle.word().to_owned()), Some(hold.to_string()));
+    let reason = Some(obstacle.word().to_owned());
+    let replaces = Some(hold.to_string());
     ProblemBody { reason, replaces, ..ProblemBody::new(NOT_REPLACEABLE, detail) }.into()
 }

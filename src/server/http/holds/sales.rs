@@ -26,7 +26,9 @@ use crate::runtime::Instant;
 /// `POST /v1/items/{item}/sales`
 pub(crate) async fn record(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, item, key) = (call.tenant()?, call.id_in_path(2, "item")?, call.key()?);
+    let tenant = call.tenant()?;
+    let item = call.id_in_path(2, "item")?;
+    let key = call.key()?;
     let mut fields = call.fields()?;
     let order = read(&mut fields, NameRef { tenant, item: &item }, &key)?;
     answer(state, call, order::checked(fields.finish_with(order)?)?).await
@@ -47,7 +49,8 @@ pub(crate) fn record_doc() -> RouteDoc {
 /// `POST /v1/sales`
 pub(crate) async fn record_order(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, key) = (call.tenant()?, call.key()?);
+    let tenant = call.tenant()?;
+    let key = call.key()?;
     let mut fields = call.fields()?;
     let order = orders::read(&mut fields, tenant, &key)?.map(paid);
     answer(state, call, order::checked(fields.finish_with(order)?)?).await

@@ -39,14 +39,16 @@ impl SearchCursor {
         let meaning = *meanings.get(parts.next()?.parse::<usize>().ok()?)?;
         let place = parts.next()?;
         let (bucket, slot) = place.split_once('-').unwrap_or((place, "0"));
-        let (bucket, slot) = (BucketId(bucket.parse().ok()?), slot.parse().ok()?);
-        let (sequence, item) = (parts.next()?.parse().ok()?, parts.next()?.to_owned());
+        let bucket = BucketId(bucket.parse().ok()?);
+        let slot = slot.parse().ok()?;
+        let sequence = parts.next()?.parse().ok()?;
+        let item = parts.next()?.to_owned();
         Some(SearchCursor { meaning, point: SearchPoint { item, bucket, slot, sequence } })
     }
 
     fn text(&self) -> String {
-        let (meaning, SearchPoint { item, bucket, slot, sequence }) =
-            (self.meaning as u8, &self.point);
+        let meaning = self.meaning as u8;
+        let SearchPoint { item, bucket, slot, sequence } = &self.point;
         // Older nodes read a buyer's cursor, which has no slot.
         let slot = if *slot == 0 { String::new() } else { format!("-{slot}") };
         BASE64_URL_SAFE_NO_PAD.encode(format!("{meaning}.{bucket}{slot}.{sequence}.{item}"))
@@ -84,7 +86,8 @@ pub(super) async fn list(
         let detail = "This call needs the query parameter `item` or `buyer`, or `unshipped=true`.";
         return Err(HttpError::malformed(detail));
     }
-    let (tenant, limit) = (call.tenant()?, parameters.limit()? as usize);
+    let tenant = call.tenant()?;
+    let limit = parameters.limit()? as usize;
     let wanted = parameters.text("state").map(state_of).transpose()?;
     let cursor =
         parameters.text("cursor").map_or(Some(SearchCursor::default()), SearchCursor::parse);

@@ -142,7 +142,8 @@ pub(crate) async fn conclude(
     mut reply: Reply,
     deadline: Instant,
 ) -> Result<Conclusion, HttpError> {
-    let (origin, mut lines) = (Origin::of(&reply), None);
+    let origin = Origin::of(&reply);
+    let mut lines = None;
     if let Outcome::Answered(answer) = &mut reply.outcome {
         if let Answer::Hold { hold, .. } = answer {
             state.gateway.align_deadline(hold);

@@ -105,7 +105,8 @@ pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parsed = parse(call);
     let _in_flight = state.charge(call, parsed.as_ref().map_or(1, Vec::len), Priority::Ordinary)?;
     // The items may have different leaders.
-    let (call, deadline) = (&call.without_redirect(), call.deadline()?);
+    let deadline = call.deadline()?;
+    let call = &call.without_redirect();
     let commands =
         parsed?.into_iter().map(|one| async move { one?.into_command(state, call).await });
     let commands = join_all(commands).await;
@@ -185,7 +186,8 @@ fn respond(call: &HttpCall, outcomes: Vec<Result<Adjusted, HttpError>>) -> Handl
         Err(mut failure) => {
             failure.problem.show(call.positions());
             sent.complete(&mut failure, at);
-            let (status, problem) = (failure.problem.status, Some(failure.problem));
+            let status = failure.problem.status;
+            let problem = Some(failure.problem);
             AdjustmentResultBody { status, replayed: false, item: None, problem }
         }
     });

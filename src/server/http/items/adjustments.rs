@@ -43,7 +43,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let deadline = call.deadline()?;
     state.reach(&origin, deadline).await?;
     // One extra entry shows whether there is a next page.
-    let (range, reason) = ((before, limit as usize + 1), parameters.text("reason"));
+    let range = (before, limit as usize + 1);
+    let reason = parameters.text("reason");
     let read = |reason, range| state.gateway.adjustments((&item, reason), range, deadline);
     let failed = |reply: FailedReply| match matches!(reply.0.outcome, Outcome::Unsupported) {
         true if reason.is_some() => HttpError::new(ProblemKind::NotImplemented, REASONS_UNINDEXED),
@@ -225,7 +226,8 @@ impl ParsedAdjustment {
             fields.signed(field);
         }
         let region = fields.id("region");
-        let (has_delta, has_total) = (fields.has("delta"), fields.has("set_total"));
+        let has_delta = fields.has("delta");
+        let has_total = fields.has("set_total");
         if has_delta == has_total {
             fields.reject("delta", "must be given, or else `set_total`, but not both");
         }

@@ -127,7 +127,8 @@ fn sum_audit(
     let Some((Found::Audit(home), origin)) = read.first() else {
         return Err(not_found("item").into());
     };
-    let (number, mut origin) = (home.number, *origin);
+    let number = home.number;
+    let mut origin = *origin;
     let total = home.total.ok_or_else(|| not_found("item"))?;
     if read.len() > 1 {
         origin.commit = None;
@@ -207,7 +208,8 @@ impl AuditSums {
     fn add_shipments(&mut self, bucket: &BucketAudit) {
         let [shipped, counted] = [bucket.shipped, bucket.shipped_counted]
             .map(|it| it.saturating_add(bucket.sold_forgotten));
-        let (id, sold) = (bucket.bucket.0, bucket.sold);
+        let id = bucket.bucket.0;
+        let sold = bucket.sold;
         if shipped != counted {
             self.broken.push(format!("bucket {id}: shipped {shipped} but {counted} counted"));
         }
@@ -243,8 +245,10 @@ impl AuditSums {
         let sum = |of: fn(&api::BucketAudit) -> u64| {
             self.buckets.iter().fold(0u64, |sum, b| sum.saturating_add(of(b)))
         };
-        let (available, held, sold, written_off) =
-            (sum(|b| b.available), sum(|b| b.held), sum(|b| b.sold), sum(|b| b.written_off));
+        let available = sum(|b| b.available);
+        let held = sum(|b| b.held);
+        let sold = sum(|b| b.sold);
+        let written_off = sum(|b| b.written_off);
         let mut in_transit: i128 = self.pairs.values().map(|(s, r)| wide(*s) - wide(*r)).sum();
         if self.buckets.iter().any(|b| b.id != 0 && b.written_off > 0) {
             // Such units are on their way out of the total.

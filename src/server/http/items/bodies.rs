@@ -174,7 +174,8 @@ impl From<ItemView> for ItemBody {
             }
             (false, Mode::Closed) => (ItemState::Closed, None),
         };
-        let (home_shard, definition) = (view.home_shard().0, view.definition);
+        let home_shard = view.home_shard().0;
+        let definition = view.definition;
         let ItemSettings {
             draw,
             waiting,
@@ -195,7 +196,8 @@ impl From<ItemView> for ItemBody {
             shard: place.shard.0,
             region_ordinal: place.region.0,
         });
-        let (opens_at, closes_at) = (definition.opens_at.map(time), definition.closes_at.map(time));
+        let opens_at = definition.opens_at.map(time);
+        let closes_at = definition.closes_at.map(time);
         let sale = opens_at.or(closes_at).map(|_| SaleWindow { opens_at, closes_at });
         ItemBody {
             item: view.name.item,

@@ -166,7 +166,8 @@ pub(super) async fn limit_stock(
     (bundle, parts): (&mut StockBody, &[BundlePart]),
     consistency: Consistency,
 ) -> Result<(), HttpError> {
-    let (tenant, call) = (call.tenant()?, &call.without_redirect());
+    let tenant = call.tenant()?;
+    let call = &call.without_redirect();
     let mut reads = Vec::new();
     for part in parts {
         let name = ItemName { tenant: tenant.to_owned(), item: part.item.clone() };

@@ -39,7 +39,8 @@ pub(crate) struct DeletionBody {
 pub(crate) async fn delete(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     call.optional_fields()?.finish()?;
-    let (name, deadline) = (call.item()?, call.deadline()?);
+    let name = call.item()?;
+    let deadline = call.deadline()?;
     let item = name.item.clone();
     state.gateway.wait_before_deletion(name.borrowed(), deadline).await;
     let if_revision = conditions::revision(state, call).await?;
@@ -78,11 +79,15 @@ async fn paid_sales(
     call: &HttpCall,
     name: &ItemName,
 ) -> Option<(Vec<HoldView>, bool)> {
-    let (call, deadline) = (&call.without_redirect(), call.deadline().ok()?);
+    let deadline = call.deadline().ok()?;
+    let call = &call.without_redirect();
     let shards = spread::find_shards(state, call, name, Consistency::Leader).await.ok()?;
     catch_up(state, call, &shards, Consistency::Leader).await.ok()?;
-    let (tenant, item, start) = (&name.tenant, Some(&*name.item), SearchPoint::default());
-    let (mut sales, mut more) = (Vec::new(), state.gateway.has_old_sales(&shards, name.borrowed()));
+    let tenant = &name.tenant;
+    let item = Some(&*name.item);
+    let start = SearchPoint::default();
+    let mut sales = Vec::new();
+    let mut more = state.gateway.has_old_sales(&shards, name.borrowed());
     for only_unshipped in [true, false] {
         let sold = Some(HoldState::Sold);
         let search = HoldSearch { tenant, item, buyer: None, state: sold, only_unshipped };

@@ -133,7 +133,8 @@ pub(super) async fn check_addition(
 /// `GET /v1/items/{item}/draw`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let parameters = call.query(&["buyer", "consistency"])?;
-    let (name, buyer) = (call.item()?, parameters.id("buyer")?);
+    let name = call.item()?;
+    let buyer = parameters.id("buyer")?;
     let consistency = parameters.consistency(Consistency::Local)?;
     let (_, origin) = state.find_item(call, &name, consistency).await?;
     let detail = DrawDetail { buyer: buyer.as_deref(), key: false };
@@ -154,7 +155,8 @@ pub(crate) fn read_doc() -> RouteDoc {
 /// `POST /v1/items/{item}/draw`
 pub(crate) async fn set_value(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (name, mut fields) = (call.item()?, call.fields()?);
+    let name = call.item()?;
+    let mut fields = call.fields()?;
     let value = fields.required().text("value", DRAW_TEXT_BYTES_MAX);
     let set = DrawValue { name: name.clone(), value: fields.finish_with(value)?.into_owned() };
     conditions::check(state, call).await?;

@@ -84,7 +84,8 @@ struct AdjustedItemBody {
 /// `POST /v1/adjustments`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, key) = (call.tenant()?, call.key()?.into_owned());
+    let tenant = call.tenant()?;
+    let key = call.key()?.into_owned();
     let (is_final, many) =
         call.fields()?.parse(|it| Some((it.flag("final"), read(it, tenant.to_owned(), key)?)))?;
     let instead = "Here, adjust each item by itself: first remove units with `only_free`, then add \
@@ -149,7 +150,8 @@ fn read(fields: &mut Fields<'_>, tenant: String, key: String) -> Option<AdjustMa
 }
 
 fn read_change(change: &mut Fields<'_>) -> Option<ItemDelta> {
-    let (item, delta) = (change.required().id("item"), change.required().delta("delta"));
+    let item = change.required().id("item");
+    let delta = change.required().delta("delta");
     // A move that takes more than its source has would make up the rest.
     let only_free = change.boolean("only_free").unwrap_or(delta? < 0);
     if only_free && delta? > 0 {

@@ -229,7 +229,8 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let set = SetLayout { name, item, if_revision, regions, shards };
     let (answer, _) = state.change(call, Command::SetLayout(set)).await?;
     let Answer::Item { item, .. } = answer else { return Err(HttpError::unexpected(&answer)) };
-    let (name, location) = (item.name.clone(), operation::path(&item));
+    let name = item.name.clone();
+    let location = operation::path(&item);
     let (_, status) = spread::await_propagation(state, call, item).await?;
     // The change is committed, so a failed read must not be reported as a refusal.
     let current = ItemLevels::read(state, call, &name, Consistency::Leader).await;
@@ -299,7 +300,8 @@ fn plan(
             violations.add(field, format!("must be {}, and cannot be changed", was.buckets));
         }
         if plan.floor > plan.quota {
-            let (floor, quota) = (plan.floor, plan.quota);
+            let floor = plan.floor;
+            let quota = plan.quota;
             let message = format!("must be at most the quota: {floor} is above {quota}");
             violations.add(format!("regions.{name}.floor"), message);
         }

@@ -80,7 +80,8 @@ pub(crate) struct LinkRequest {
 
 /// `GET /v1/items/{item}/links`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let (consistency, name) = (call.consistency()?, call.item()?);
+    let consistency = call.consistency()?;
+    let name = call.item()?;
     state.require_schema("a link", SchemaVersion::SIXTH, call.deadline()?).await?;
     let (found, origin) = state.find(call, Query::Links(name), consistency).await?;
     let Found::Links(links) = found else { return Err(origin.not_found("item")) };
@@ -98,7 +99,9 @@ pub(crate) fn list_doc() -> RouteDoc {
 /// `PUT /v1/items/{item}/links/{peer}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (name, peer, mut fields) = (call.item()?, call.id_in_path(4, "peer")?, call.fields()?);
+    let name = call.item()?;
+    let peer = call.id_in_path(4, "peer")?;
+    let mut fields = call.fields()?;
     let peer = peer.parse().map_err(|rule| HttpError::invalid("peer", rule))?;
     let stock_id = fields.required().id("stock_id").map(|text| text.parse::<StockId>());
     let stock_id = stock_id.and_then(|id| id.map_err(|rule| fields.reject("stock_id", rule)).ok());

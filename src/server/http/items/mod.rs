@@ -238,11 +238,13 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let after = cursor(state, call, &parameters, consistency).await?;
     let shards = state.homes_of(call.tenant()?)?;
     let mut items: Vec<ItemView> = Vec::new();
-    let (mut after, mut is_last) = (after, false);
+    let mut after = after;
+    let mut is_last = false;
     // One extra entry shows whether there is a next page.
     while !is_last && items.len() <= limit as usize {
         let step = (limit as usize + 1 - items.len()).min(ITEMS_AT_ONCE);
-        let (tenant, limit) = (call.tenant()?.to_owned(), u32::try_from(step).unwrap_or(u32::MAX));
+        let tenant = call.tenant()?.to_owned();
+        let limit = u32::try_from(step).unwrap_or(u32::MAX);
         let query = Query::Items { tenant, after, limit };
         let mut next: Vec<ItemView> = Vec::new();
         for found in state.find_all(call, &shards, &query, consistency).await? {

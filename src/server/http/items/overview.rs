@@ -40,9 +40,12 @@ pub(crate) struct StockList {
 /// `GET /v1/stock`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let known = [&["item"][..], &PAGE_PARAMETERS].concat();
-    let (parameters, named) = (call.query_beside("item", &known)?, call.readings("item", &known)?);
-    let (tenant, limit) = (call.tenant()?, parameters.limit()?);
-    let (after, prefix) = (parameters.id("cursor")?, parameters.id("prefix")?);
+    let parameters = call.query_beside("item", &known)?;
+    let named = call.readings("item", &known)?;
+    let tenant = call.tenant()?;
+    let limit = parameters.limit()?;
+    let after = parameters.id("cursor")?;
+    let prefix = parameters.id("prefix")?;
     let part = parameters.id("includes")?;
     // The route never waits, but refuses a malformed deadline like the others.
     call.deadline()?;
@@ -54,7 +57,8 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     }
     let mut names = match parameters.text("order") {
         None | Some("name") => {
-            let (after, prefix) = (after.as_deref(), prefix.as_deref().unwrap_or_default());
+            let after = after.as_deref();
+            let prefix = prefix.as_deref().unwrap_or_default();
             // One extra name shows whether there is a next page.
             let wanted = limit as usize + 1;
             if let Some(part) = &part {

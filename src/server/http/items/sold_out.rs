@@ -94,7 +94,9 @@ async fn recent(
 
 /// Finds all entries. Between two steps, the shard and the thread serve the sale.
 async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutList {
-    let (mut own, mut bundles, mut pauses) = (Vec::new(), Vec::new(), 0);
+    let mut own = Vec::new();
+    let mut bundles = Vec::new();
+    let mut pauses = 0;
     let mut pace = ReadPace::shared();
     for shard in shards {
         let mut after = None;
@@ -112,7 +114,8 @@ async fn walk(state: &HttpState, tenant: &str, shards: &[ShardId]) -> SoldOutLis
             pace.end_step().await;
         }
     }
-    let (mut items, mut parts) = (Vec::new(), LocalParts::new(state, tenant));
+    let mut items = Vec::new();
+    let mut parts = LocalParts::new(state, tenant);
     for some in bundles.chunks(COMPOSITES_AT_ONCE) {
         items.extend(some.iter().filter_map(|bundle| parts.sold_out(bundle)));
         if some.len() == COMPOSITES_AT_ONCE {

@@ -59,7 +59,8 @@ pub(super) async fn read_own(
     let shards = shards_of(&item);
     let found = find_stock(state, call, &name, &shards, consistency).await?;
     let mut read = Vec::with_capacity(found.len());
-    let (home, mut home_origin) = (shards[0], found[0].1);
+    let home = shards[0];
+    let mut home_origin = found[0].1;
     for (&shard, (found, _)) in shards.iter().zip(found) {
         if let Found::Availability(stock) = found {
             read.push((shard, *stock));

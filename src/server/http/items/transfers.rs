@@ -43,10 +43,12 @@ pub(crate) fn list_doc() -> RouteDoc {
 pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let call = &call.without_redirect();
     call.query(&[])?;
-    let (name, key) = (call.item()?, call.key()?.into_owned());
+    let name = call.item()?;
+    let key = call.key()?.into_owned();
     let mut fields = call.fields()?;
     let mut bucket = |name| BucketId(fields.required().integer(name, 0, u16::MAX).unwrap_or(0));
-    let (from, to) = (bucket("from"), bucket("to"));
+    let from = bucket("from");
+    let to = bucket("to");
     let quantity = fields.required().units("quantity");
     fields.reject_unread();
     if from == to && fields.is_valid() {
@@ -61,7 +63,8 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
         let rule = format!("must be one of the item's {} buckets", current.item.buckets.len());
         found.ok_or_else(|| HttpError::invalid(field, rule))
     };
-    let (donor, receiver) = (place(from, "from")?, place(to, "to")?);
+    let donor = place(from, "from")?;
+    let receiver = place(to, "to")?;
     let of = |bucket| BucketRef { home: current.item.home, item: current.item.number, bucket };
     // Accepted units no longer count against the transit limit.
     let accepted = current.level(to).and_then(|level| {
@@ -78,7 +81,8 @@ pub(crate) async fn create(state: &HttpState, call: &HttpCall) -> HandlerResult 
         bound: transit_limit(state, current.item.total),
     };
     let keyed = |change| {
-        let (name, key) = (name.clone(), key.clone());
+        let name = name.clone();
+        let key = key.clone();
         Command::Adjust(Adjust {
             name,
             key,

@@ -100,7 +100,8 @@ pub(crate) fn read_doc() -> RouteDoc {
 
 fn http_metrics(m: &mut Scrape, http: &HttpCounters) {
     let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-    let (mut responses, mut durations) = (Vec::new(), Vec::new());
+    let mut responses = Vec::new();
+    let mut durations = Vec::new();
     let mut add_responses = |route: &'static str, counts: &[AtomicU64]| {
         let rows = STATUSES.iter().zip(counts).map(|(status, n)| (route, *status, load(n)));
         responses.extend(rows.filter(|(_, _, count)| *count > 0));
@@ -159,8 +160,10 @@ fn access_metrics(m: &mut Scrape, access: &AccessControl) {
 }
 
 fn node_metrics(m: &mut Scrape, status: &NodeStatus, progress: &NodeProgress) {
-    let (node, version) = (status.node.to_string(), env!("CARGO_PKG_VERSION"));
-    let (name, region) = (status.name.as_deref().unwrap_or(&node), status.region.as_str());
+    let node = status.node.to_string();
+    let version = env!("CARGO_PKG_VERSION");
+    let name = status.name.as_deref().unwrap_or(&node);
+    let region = status.region.as_str();
     m.labelled(&[("node", &node), ("name", name), ("region", region), ("version", version)], |m| {
         m.gauge("node_info", "Always 1; the labels identify the node", 1);
     });
@@ -195,7 +198,8 @@ fn trace_metrics(m: &mut Scrape, traces: &TraceCounters) {
 
 fn webhook_metrics(m: &mut Scrape, state: &HttpState) {
     use WebhookState::{Active, Retrying, Stopped};
-    let (stored, now) = (state.gateway.webhook_progress(), state.access.now());
+    let stored = state.gateway.webhook_progress();
+    let now = state.access.now();
     for (label, state) in [("active", Active), ("retrying", Retrying), ("stopped", Stopped)] {
         let count = stored.iter().filter(|hook| WebhookState::of(hook) == state).count() as u64;
         m.labelled(&[("state", label)], |m| m.gauge("webhooks", "The cluster's webhooks", count));
@@ -304,7 +308,8 @@ fn waiting_metrics(m: &mut Scrape, WaitingFigures { totals, offers, lapses }: Wa
 }
 
 fn cart_metrics(m: &mut Scrape, state: &HttpState, figures: &ReplicaFigures) {
-    let (count, since) = (figures.carts_owing, figures.owing_since);
+    let count = figures.carts_owing;
+    let since = figures.owing_since;
     m.gauge("carts_owing", "Ended carts whose lines have not all acknowledged it", count as u64);
     let age_ms = since.map_or(0, |since| state.access.now().0.saturating_sub(since.0));
     m.millis("carts_oldest_owing_seconds", "Time since the oldest owing cart ended", age_ms);

@@ -75,7 +75,8 @@ fn read_list<T>(
 }
 
 fn read_return(fields: &mut Fields<'_>) -> Option<ChangedUnits> {
-    let (has_hold, hold) = (fields.has("hold"), hold_id(fields, "hold"));
+    let has_hold = fields.has("hold");
+    let hold = hold_id(fields, "hold");
     let line = if has_hold {
         if fields.id("item").is_some() {
             fields.reject("item", "must be left out beside `hold`");

@@ -33,7 +33,8 @@ use crate::runtime::Instant;
 /// `POST /v1/orders`
 pub(crate) async fn place(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, key) = (call.tenant()?, call.key()?);
+    let tenant = call.tenant()?;
+    let key = call.key()?;
     let mut fields = call.fields()?;
     let order = read(&mut fields, tenant, &key)?;
     Box::pin(carts::place(state, call, order::checked(fields.finish_with(order)?)?)).await
@@ -96,7 +97,8 @@ fn read_line(
 
 /// Reads a line's `item`, or the first and the other items of its `from`.
 fn read_items<'a>(line: &mut Fields<'a>) -> (Cow<'a, str>, Option<Box<[String]>>) {
-    let (has_from, list) = (line.has("from"), line.list("from"));
+    let has_from = line.has("from");
+    let list = line.list("from");
     if !has_from {
         return (line.required().id_text("item").unwrap_or_default(), None);
     }

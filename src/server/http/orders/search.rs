@@ -39,7 +39,8 @@ pub(crate) struct OrderPage {
 
 /// `GET /v1/orders`
 pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let (parameters, literal) = (call.query(&PARAMETERS)?, call.literal_query(&PARAMETERS));
+    let parameters = call.query(&PARAMETERS)?;
+    let literal = call.literal_query(&PARAMETERS);
     let detail = "This call needs either the query parameter `reference`, of 1 to 128 bytes, or \
                   `unshipped=true`. A buyer's orders are among `/v1/holds?buyer=…`.";
     let spaced = parameters.text("reference");
@@ -55,11 +56,13 @@ pub(crate) async fn list(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let wrong = || parameters.wrong("cursor", "the `next_cursor` of the previous page");
     let mut from =
         parameters.text("cursor").map(|it| position_of(it).ok_or_else(wrong)).transpose()?;
-    let (consistency, tenant) = (parameters.consistency(Consistency::Leader)?, call.tenant()?);
+    let consistency = parameters.consistency(Consistency::Leader)?;
+    let tenant = call.tenant()?;
     let book = Query::Item(OrderBook::of(tenant).owned());
     let (_, origin) = state.find(call, book, consistency).await?;
     state.reach(&origin, call.deadline()?).await?;
-    let (deadline, failed) = (call.deadline()?, |reply| HttpError::from(reply).for_read());
+    let deadline = call.deadline()?;
+    let failed = |reply| HttpError::from(reply).for_read();
     let find = |text, page| state.gateway.find_orders((tenant, text), page, deadline);
     // A raw `+` is a plus if that finds an order, and a space otherwise.
     let reference = match literal.as_ref().and_then(|it| it.text("reference")) {

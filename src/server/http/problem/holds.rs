@@ -66,7 +66,8 @@ pub(super) fn shipped(hold: HoldView) -> HttpError {
     if let Some(detail) = super::orders::shipped(&hold) {
         return ProblemBody::new(HOLD_SHIPPED, detail).with_hold(hold).into();
     }
-    let (sold, shipped) = (hold.sold, hold.sold.saturating_sub(hold.unshipped()));
+    let sold = hold.sold;
+    let shipped = hold.sold.saturating_sub(hold.unshipped());
     let detail = format!(
         "Units sold: {sold}, shipped: {shipped}. A plain return takes only unshipped units. When a \
          parcel has come back, return its units with `\"after_shipment\": true`."

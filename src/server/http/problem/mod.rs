@@ -181,7 +181,8 @@ impl HttpError {
         let problem = &mut *self.problem;
         if problem.errors.is_empty() {
             // Every loser of a rush comes here, and `format!` would grow the text three times.
-            let (mut number, cause) = (itoa::Buffer::new(), &*problem.detail);
+            let mut number = itoa::Buffer::new();
+            let cause = &*problem.detail;
             let detail = [noun, " ", number.format(at), " (`", item, "`): ", cause].concat();
             problem.detail = detail.into();
         } else {

@@ -66,8 +66,11 @@ fn render(kind: ProblemType) -> String {
         (false, true) => "not now; a later attempt may use the same idempotency key",
         (false, false) => "no",
     };
-    let (slug, title, status) = (kind.slug(), kind.title, kind.status);
-    let (underline, text) = ("=".repeat(slug.len()), wrap(kind.explanation));
+    let slug = kind.slug();
+    let title = kind.title;
+    let status = kind.status;
+    let underline = "=".repeat(slug.len());
+    let text = wrap(kind.explanation);
     format!("{slug}\n{underline}\n\n{title}\n\nStatus: {status}\nRetry:  {retry}\n\n{text}\n")
 }
 

@@ -279,7 +279,8 @@ fn moving(cause: &str) -> ProblemBody {
 }
 
 fn not_open(opens_at: Option<UnixMs>, closes_at: Option<UnixMs>) -> ProblemBody {
-    let (opens_at, closes_at) = (opens_at.map(response::time), closes_at.map(response::time));
+    let opens_at = opens_at.map(response::time);
+    let closes_at = closes_at.map(response::time);
     let detail = match (opens_at, closes_at) {
         (Some(at), None) => format!("The sale opens at {at}."),
         (None, Some(at)) => format!("The sale closed at {at}."),

@@ -84,7 +84,8 @@ impl<'a> BatchExplainer<'a> {
 
 fn complete(failure: &mut HttpError, sent: &Json<'_>) {
     let problem = &mut *failure.problem;
-    let (own, obstacle) = (failure.violations.take(), failure.obstacle.as_deref().copied());
+    let own = failure.violations.take();
+    let obstacle = failure.obstacle.as_deref().copied();
     let mut violations = own.map_or_else(|| translate(problem, obstacle, sent), |own| *own);
     for (field, rule) in &mut violations.0 {
         if let BrokenRule::Requirement(text) = rule {
@@ -106,7 +107,8 @@ fn translate(problem: &mut ProblemBody, obstacle: Option<Obstacle>, sent: &Json<
         }
         let rule = match obstacle {
             Some(obstacle) => {
-                let ((must_be, subject), got) = (requirement_of(obstacle), got(sent, &field));
+                let (must_be, subject) = requirement_of(obstacle);
+                let got = got(sent, &field);
                 BrokenRule::Predicate(format!("must be {must_be}{got}, but {subject}{rule}"))
             }
             None => BrokenRule::of_ledger(rule),

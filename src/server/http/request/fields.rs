@@ -188,8 +188,8 @@ impl<'a> Fields<'a> {
             self.reject(&name.to_string(), "must be an object");
             return None;
         };
-        let (outer, known) =
-            (std::mem::replace(&mut self.unread, members), self.violations.0.len());
+        let outer = std::mem::replace(&mut self.unread, members);
+        let known = self.violations.0.len();
         let value = read(self);
         self.reject_unread();
         self.unread = outer;

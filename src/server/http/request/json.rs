@@ -195,7 +195,8 @@ impl<'a> JsonParser<'a> {
 
     /// Parses a string, starting at its opening quote. `serde_json` decodes any escapes.
     fn string(&mut self) -> Result<Cow<'a, str>, JsonError> {
-        let (from, mut has_escapes) = (self.at, false);
+        let from = self.at;
+        let mut has_escapes = false;
         self.at += 1;
         loop {
             let rest = self.bytes.get(self.at..).unwrap_or_default();

@@ -131,7 +131,8 @@ impl From<SectionRecord> for SectionBody {
         });
         // With `false`, the response lifts a row's mark if it is sent back without that.
         let on_request = (!marks.is_empty()).then_some(marks.section);
-        let (blocked, rows) = (blocked.collect(), rows.collect());
+        let blocked = blocked.collect();
+        let rows = rows.collect();
         let SectionRecord { name, revision, category, resale, .. } = section.record;
         SectionBody { section: name, revision, units, category, resale, on_request, blocked, rows }
     }

@@ -19,7 +19,8 @@ pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let since = parameters.text("since").map(|text| MapRevision::parse(text).ok_or_else(wrong));
     // A revision contains a log position.
     let is_hidden = call.clearance.hides_positions();
-    let (name, since) = (call.item()?, since.transpose()?.filter(|_| !is_hidden));
+    let name = call.item()?;
+    let since = since.transpose()?.filter(|_| !is_hidden);
     let read = |home| state.gateway.unit_map(home, name.borrowed(), since);
     let map = read_at_home(state, call, &name, consistency, read).await?;
     let mut response = if is_hidden {

@@ -26,7 +26,8 @@ use crate::http::state::HttpState;
 /// `PUT /v1/items/{item}/sections/{section}`
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (name, section) = (call.item()?, call.id_in_path(4, "section")?);
+    let name = call.item()?;
+    let section = call.id_in_path(4, "section")?;
     let location =
         format!("/v1/items/{}/sections/{}", percent_encode(&name.item), percent_encode(&section));
     // `*` would let a late request undo a newer change.
@@ -40,7 +41,8 @@ pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     let record = section.record;
     // Sending the original plan again must not put returned units back on sale.
     let keeps_blocked = !has_blocked && !record.resale;
-    let (since, deadline) = (SchemaVersion::SIXTH, call.deadline()?);
+    let since = SchemaVersion::SIXTH;
+    let deadline = call.deadline()?;
     if !record.on_request.is_empty() {
         state.require_schema("`on_request`", since, deadline).await?;
     }
@@ -89,7 +91,8 @@ fn about_the_section(mut failure: HttpError) -> HttpError {
 
 /// `GET /v1/items/{item}/sections/{section}`
 pub(crate) async fn read(state: &HttpState, call: &HttpCall) -> HandlerResult {
-    let (name, section) = (call.item()?, call.id_in_path(4, "section")?);
+    let name = call.item()?;
+    let section = call.id_in_path(4, "section")?;
     let read = |home| state.gateway.section(home, name.borrowed(), &section);
     let record = read_at_home(state, call, &name, call.consistency()?, read).await?;
     let record = record.ok_or_else(|| not_found("section"))?;

@@ -143,7 +143,8 @@ pub(super) async fn poll_sockets() {
 /// Serialises a complete problem response with `Connection: close`.
 pub(super) fn raw_response(problem: &ProblemBody, reason: &str, more: &str) -> Vec<u8> {
     let body = serde_json::to_string(problem).unwrap_or_default();
-    let (status, length) = (problem.status, body.len());
+    let status = problem.status;
+    let length = body.len();
     let kind = "content-type: application/problem+json\r\n";
     let head = format!("HTTP/1.1 {status} {reason}\r\n{kind}{more}connection: close\r\n");
     format!("{head}content-length: {length}\r\n\r\n{body}").into_bytes()

@@ -42,7 +42,8 @@ pub(crate) struct Visitor {
 impl Visitors {
     /// Registers a connection, and evicts older ones beyond `places`.
     pub(super) fn enter(self: &Arc<Self>, address: IpAddr, places: usize) -> Arc<Visitor> {
-        let (number, eviction) = (self.next.fetch_add(1, Relaxed), Arc::new(Notify::new()));
+        let number = self.next.fetch_add(1, Relaxed);
+        let eviction = Arc::new(Notify::new());
         let is_required = self.access.get().is_some_and(|access| access.is_required());
         let mut waiting = self.unauthenticated.lock();
         while is_required
@@ -52,7 +53,8 @@ impl Visitors {
             oldest.notify_one();
         }
         waiting.insert(number, Arc::clone(&eviction));
-        let (all, is_authenticated) = (Arc::clone(self), AtomicBool::new(false));
+        let all = Arc::clone(self);
+        let is_authenticated = AtomicBool::new(false);
         Arc::new(Visitor { all, number, address, is_authenticated, eviction })
     }
 }
@@ -87,7 +89,8 @@ impl Visitor {
 
     /// Runs a connection until it ends or is evicted.
     pub(super) async fn host(self: Arc<Self>, connection: impl Future<Output = ()>) {
-        let (mut connection, mut evicted) = (pin!(connection), pin!(self.eviction.notified()));
+        let mut connection = pin!(connection);
+        let mut evicted = pin!(self.eviction.notified());
         poll_fn(|cx| {
             if !self.is_authenticated.load(Relaxed) && evicted.as_mut().poll(cx).is_ready() {
                 return Poll::Ready(());

@@ -29,7 +29,8 @@ const SECRET_VERSION_MAX: u32 = 1_000_000_000;
 pub(crate) async fn put(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
     refuse_hidden_positions(call)?;
-    let (tenant, name) = (call.tenant()?.to_owned(), call.id_in_path(2, "name")?);
+    let tenant = call.tenant()?.to_owned();
+    let name = call.id_in_path(2, "name")?;
     let WebhookRequest { url, item, types, after, secret_version } = read_request(call)?;
     let node = state.webhooks.get().cloned().unwrap_or_default();
     let uri = node.origins.check(&url).map_err(|rule| HttpError::invalid("url", rule))?;
@@ -141,7 +142,8 @@ async fn named(state: &HttpState, call: &HttpCall) -> Result<WebhookRecord, Http
 /// Reads the caller's webhooks from the local replica, once it has caught up with the leader.
 async fn of_tenant(state: &HttpState, call: &HttpCall) -> Result<Vec<WebhookRecord>, HttpError> {
     call.query(&[])?;
-    let (tenant, deadline) = (call.tenant()?, call.deadline()?);
+    let tenant = call.tenant()?;
+    let deadline = call.deadline()?;
     if state.roster_lags(deadline).await? {
         return Err(not_ready());
     }

@@ -27,7 +27,8 @@ pub(in crate::node) fn start(controller: &Arc<NodeController>, running: &Arc<Run
 }
 
 async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
-    let (mut has_started, mut has_failed) = (false, false);
+    let mut has_started = false;
+    let mut has_failed = false;
     while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
         let access = Arc::clone(&controller.access);
         live.service.follow_access();
@@ -107,6 +108,7 @@ async fn write_ledger(access: Arc<AccessControl>, running: Weak<RunningNode>) {
 }
 
 async fn propose(service: &Service, command: Command) -> Option<Answer> {
-    let (statement, deadline) = (command.into(), runtime::now() + PROPOSE_TIMEOUT);
+    let statement = command.into();
+    let deadline = runtime::now() + PROPOSE_TIMEOUT;
     service.router.send_to_shard(ROSTER_SHARD, statement, deadline).await.into_answer()
 }

@@ -29,7 +29,8 @@ impl NodeController {
             if same {
                 return Ok(self.adopted(&identity));
             }
-            let (node, cluster) = (identity.node, uuid_hex(&identity.cluster_id));
+            let node = identity.node;
+            let cluster = uuid_hex(&identity.cluster_id);
             return Err(format!("this node is node {node} of cluster {cluster} already"));
         }
         if join::is_in_progress(self.disk(), self.dir()) {
@@ -50,7 +51,8 @@ impl NodeController {
         if !limits::supported_schemas(&self.config).has(rule.since()) {
             return Err("`node.schema_max` is too low for --shop: remove that key".to_owned());
         }
-        let (disk, dir) = (Arc::clone(&self.parts.disk), self.dir());
+        let disk = Arc::clone(&self.parts.disk);
+        let dir = self.dir();
         let identity = Identity {
             cluster_id,
             node: offer.node,

@@ -177,7 +177,8 @@ impl NodeController {
         let admitted: JoinResponse = serde_json::from_value(answer)
             .map_err(|error| format!("invalid join response: {error}"))?;
         let Some(log_uuid) = self.joining_log_uuid()? else { return Ok(()) };
-        let (offer, members) = (admitted.adopt()?, admitted.members());
+        let offer = admitted.adopt()?;
+        let members = admitted.members();
         let node = offer.node;
         let _one = self.changing.lock().await;
         let cluster_id =

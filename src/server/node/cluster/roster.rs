@@ -49,7 +49,8 @@ fn ban(roster: &Roster, node: NodeId) -> Option<Abstention> {
 
 /// Returns the members, and the inputs for choosing preferred leaders.
 fn members_of(roster: &Roster) -> (Vec<MemberSpec>, LeaderPreference) {
-    let (mut members, mut preference) = (Vec::new(), LeaderPreference::default());
+    let mut members = Vec::new();
+    let mut preference = LeaderPreference::default();
     for (node, seat) in &roster.nodes {
         match seat.role {
             RosterRole::Invited | RosterRole::Removed => continue,
@@ -69,7 +70,8 @@ fn members_of(roster: &Roster) -> (Vec<MemberSpec>, LeaderPreference) {
 /// Starts the roster tasks, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     let main_thread = &running.main_thread;
-    let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
+    let controller = Arc::downgrade(controller);
+    let running = Arc::downgrade(running);
     let following = follow(controller.clone(), running.clone());
     main_thread(Box::pin(vital::task("the roster watch", following)));
     let polling = poll_membership(controller.clone(), running.clone());
@@ -89,8 +91,8 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
     let mut has_warned = false;
     while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
         let members = live.service.router.members();
-        let (peer_addr, http_addr) =
-            (controller.config.peer.advertised(), controller.config.http.advertised());
+        let peer_addr = controller.config.peer.advertised();
+        let http_addr = controller.config.http.advertised();
         let own = members.into_iter().find(|member| member.node == live.identity.node);
         if let Some(own) = own {
             let addr = own.peer_addr.clone();
@@ -130,7 +132,8 @@ async fn publish_addresses(controller: Weak<NodeController>, running: Weak<Runni
 
 /// Applies each newer roster, from any source, and follows the schema version.
 async fn follow(controller: Weak<NodeController>, running: Weak<RunningNode>) {
-    let (mut schema, mut revision) = (SchemaVersion::FIRST, 0);
+    let mut schema = SchemaVersion::FIRST;
+    let mut revision = 0;
     while let Some((controller, live)) = controller.upgrade().zip(running.upgrade()) {
         let newer = |roster: &Roster| (roster.revision > revision).then(|| roster.clone());
         if let Some(roster) = live.service.coordinator.with_newest_roster(newer) {
@@ -201,7 +204,8 @@ async fn poll_membership(controller: Weak<NodeController>, running: Weak<Running
             live.service.coordinator.poll_roster().await;
         }
         // A member that does not know this node refuses its polls, and so counts as silent.
-        let (mut sleepers, silent) = (live.service.router.others(), live.clocks.silent());
+        let mut sleepers = live.service.router.others();
+        let silent = live.clocks.silent();
         sleepers.retain(|member| is_leaderless || silent.contains(&member.node));
         live.service.coordinator.offer_roster(sleepers).await;
         first = false;

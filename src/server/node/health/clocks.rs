@@ -175,7 +175,8 @@ impl Clocks {
 
     /// Returns the offsets and the current verdict.
     pub(crate) fn status(&self) -> ClockStatus {
-        let (wall, now) = (self.wall.now(), runtime::now());
+        let wall = self.wall.now();
+        let now = runtime::now();
         let offsets = self.offsets(wall, now);
         let nodes: Vec<NodeId> = self.samples.lock().keys().copied().collect();
         let known = nodes.into_iter().zip(&offsets).filter_map(|(node, ms)| Some((node, (*ms)?)));

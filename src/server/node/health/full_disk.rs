@@ -134,7 +134,8 @@ async fn make_room(live: &RunningNode, free: u64, was_full: bool) {
         let group = shard.group().clone();
         match run_on(spawner, async move { group.checkpoint_to_make_room().await }).await {
             Ok(Ok(position)) => {
-                let (shard, index) = (shard.shard(), position.index);
+                let shard = shard.shard();
+                let index = position.index;
                 crate::warn!(%shard, %index, "purged to make room");
             }
             Ok(Err(error)) | Err(error) => {

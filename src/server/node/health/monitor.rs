@@ -95,12 +95,14 @@ impl DiskWatch {
     ) -> Option<HandoverCause> {
         if health.syncs > self.syncs {
             let buckets = live.log.sync_buckets();
-            let (syncs, syncs_us) = (buckets.counts.iter().sum::<u64>(), buckets.sum_us);
+            let syncs = buckets.counts.iter().sum::<u64>();
+            let syncs_us = buckets.sum_us;
             let mean_us = (syncs_us - self.syncs_us) / (syncs - self.syncs);
             *self =
                 DiskWatch { syncs, syncs_us, last_sync: Duration::from_micros(mean_us), ..*self };
         }
-        let (now, age) = (runtime::now(), health.oldest_unsynced.unwrap_or_default());
+        let now = runtime::now();
+        let age = health.oldest_unsynced.unwrap_or_default();
         live.fitness.note_disk(self.last_sync, age);
         if health.waits_for_room.is_some() {
             return Some(HandoverCause::FullDisk);
@@ -114,8 +116,9 @@ impl DiskWatch {
 
 /// Starts the tasks of this folder, which end when the node stops.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
-    let (main_thread, config, live) =
-        (&running.main_thread, &controller.config, Arc::downgrade(running));
+    let main_thread = &running.main_thread;
+    let config = &controller.config;
+    let live = Arc::downgrade(running);
     let witness = Arc::clone(&running.witness);
     let witnesses = watch_witnesses(Arc::downgrade(controller), live.clone(), witness);
     main_thread(Box::pin(vital::task("the witness watch", witnesses)));
@@ -136,7 +139,8 @@ pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>
 
 async fn watch_clocks(running: Weak<RunningNode>) {
     while let Some(live) = running.upgrade() {
-        let (clocks, network) = (Arc::clone(&live.clocks), live.network.clone());
+        let clocks = Arc::clone(&live.clocks);
+        let network = live.network.clone();
         let members = live.service.router.members();
         let fitness = live.fitness.clone();
         drop(live);
@@ -153,11 +157,14 @@ async fn watch_health(
     running: Weak<RunningNode>,
     config: NodeConfig,
 ) {
-    let (mut disk, mut hang) = (DiskWatch::default(), HangDetector::default());
+    let mut disk = DiskWatch::default();
+    let mut hang = HangDetector::default();
     let mut vacancies = Vec::new();
     // The revision of the figures that were judged last, and whether another voter is better.
-    let (mut judged, mut is_worse) = (0, false);
-    let (peer_addr, mut is_known_here) = (config.peer.advertised(), false);
+    let mut judged = 0;
+    let mut is_worse = false;
+    let peer_addr = config.peer.advertised();
+    let mut is_known_here = false;
     loop {
         let stopwatch = Stopwatch::start();
         runtime::tick(POLL_INTERVAL).await;
@@ -179,7 +186,8 @@ async fn watch_health(
         }
         is_known_here = is_known_here || live.service.coordinator.is_known_at(&peer_addr);
         let defers = is_worse || live.fitness.has_just_given_way();
-        let (now, lease) = (runtime::now(), ms(config.raft.lease_ms()));
+        let now = runtime::now();
+        let lease = ms(config.raft.lease_ms());
         vacancies.resize(live.shards.len(), Vacancy::default());
         for (shard, vacancy) in live.shards.iter().zip(&mut vacancies) {
             let is_long = vacancy.is_long(shard.is_leaderless(), now, lease);

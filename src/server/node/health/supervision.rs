@@ -20,7 +20,8 @@ const SILENT_PERIODS_MAX: u32 = 30;
 /// Starts probing the Raft core of every shard.
 pub(crate) fn start(controller: &Arc<NodeController>, running: &Arc<RunningNode>) {
     for (shard, spawner) in running.shards.iter().zip(&running.spawners) {
-        let (controller, running) = (Arc::downgrade(controller), Arc::downgrade(running));
+        let controller = Arc::downgrade(controller);
+        let running = Arc::downgrade(running);
         spawner(Box::pin(supervise(controller, running, shard.group().clone())));
     }
 }

@@ -118,7 +118,8 @@ impl DescriptorBudget {
     }
 
     fn warn_if_short(&self) {
-        let (clients, advice) = (self.clients(), self.advice());
+        let clients = self.clients();
+        let advice = self.advice();
         if clients + self.reserve() > self.limit {
             crate::warn!(clients, "the log and the peers may run out of open files: {advice}");
         } else if clients < self.connections_max {

@@ -285,7 +285,8 @@ fn serve_http(
     for at in 0..config.http.thread_count() {
         let socket = listener.try_clone().map_err(|e| NodeError::io("the HTTP socket", e))?;
         let dispatcher = http::Dispatcher::of(state);
-        let (limits, connections) = (limits::http(config), connections.clone());
+        let limits = limits::http(config);
+        let connections = connections.clone();
         let tls = state.tls.get().and_then(|tls| tls.http.clone());
         let mut stopped = stopped.clone();
         let work = async move {
@@ -331,7 +332,8 @@ fn listen_error(key: &str, address: SocketAddr, error: std::io::Error) -> NodeEr
 /// Binds the HTTP address and checks that the peer address is free. An empty node opens its peer
 /// port only later, when it enters a cluster.
 fn addresses(config: &NodeConfig) -> Result<Socket, NodeError> {
-    let (peer, http) = (config.peer.listen, config.http.listen);
+    let peer = config.peer.listen;
+    let http = config.http.listen;
     // It does not listen, so that no peer is accepted and then dropped.
     let tried = http::bind(peer).map_err(|error| listen_error("peer.listen", peer, error))?;
     let socket = http::bind(http).map_err(|error| listen_error("http.listen", http, error))?;

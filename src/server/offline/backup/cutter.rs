@@ -37,7 +37,9 @@ impl CutFile {
         if !keys.encrypts() {
             return io::copy(&mut plain, out).map(drop);
         }
-        let (start, end, recipients) = (self.start.clone(), self.end.clone(), keys.recipients());
+        let start = self.start.clone();
+        let end = self.end.clone();
+        let recipients = keys.recipients();
         let label = FileLabel { start, end, plain_bytes: self.bytes, recipients };
         let mut out = keys.encrypt(Some(&label), out)?;
         io::copy(&mut plain, &mut out)?;

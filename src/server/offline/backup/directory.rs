@@ -83,7 +83,8 @@ impl BackupDirectory {
         let Some((found, file)) = clusters.find(|(id, _)| *id != expected) else {
             return Ok(());
         };
-        let (found, expected) = (uuid_hex(&found), uuid_hex(&expected));
+        let found = uuid_hex(&found);
+        let expected = uuid_hex(&expected);
         Err(FileFault::OtherCluster { found, other: other.to_owned(), expected }.at(&file.path))
     }
 

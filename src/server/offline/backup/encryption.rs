@@ -177,7 +177,8 @@ impl FileLabel {
 
     /// Reads the label in a file's first bytes, with the size that the whole file must have.
     pub(super) fn read(first: &[u8]) -> Result<Option<(FileLabel, u64)>, FileFault> {
-        let (mut rest, finder) = (first, LabelFinder::default());
+        let mut rest = first;
+        let finder = LabelFinder::default();
         let header = Decryptor::new_buffered(&mut rest).map_err(header_fault)?;
         drop(header.decrypt([&finder as _].into_iter()));
         let Some(label) = finder.0.take() else { return Ok(None) };

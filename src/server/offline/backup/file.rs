@@ -212,7 +212,8 @@ impl FileReader {
     /// Reads to the end, which checks every byte. Reports each frame's size to `progress`.
     pub(super) fn read_to_end(&mut self, progress: &dyn Fn(u64)) -> Result<BackupMark, FileFault> {
         loop {
-            let (before, frame) = (self.offset(), self.next_frame()?);
+            let before = self.offset();
+            let frame = self.next_frame()?;
             progress(self.offset() - before);
             if let BackupFrame::End(mark) = frame {
                 return Ok(mark);
@@ -274,7 +275,8 @@ pub(super) struct FileSummary {
 impl FileSummary {
     /// Describes a file by its name alone, as one that cannot be used.
     pub(super) fn named(path: PathBuf, is_base: bool, named_at: Option<UnixMs>) -> FileSummary {
-        let (recipients, end) = (Vec::new(), Err(FileFault::Renamed));
+        let recipients = Vec::new();
+        let end = Err(FileFault::Renamed);
         FileSummary {
             path,
             is_base,

@@ -200,7 +200,8 @@ impl BackupState {
             apply(ledger, pending.drain(..count).collect(), sink).map_err(LogStop::Diverged)?;
             require_digest(ledger, shard, end).map_err(LogStop::Diverged)?;
         }
-        let (from, to) = (mark.from.max(self.mark.from), mark.to.max(self.mark.to));
+        let from = mark.from.max(self.mark.from);
+        let to = mark.to.max(self.mark.to);
         self.mark = BackupMark { from, to, ..mark };
         Ok(true)
     }
@@ -269,8 +270,11 @@ fn load_base(
     for (shard, (ledger, end)) in (0..).map(ShardId).zip(ledgers.iter().zip(&mark.shards)) {
         require_digest(ledger, shard, end)?;
     }
-    let (base, pending) = (base.path.clone(), vec![Vec::new(); ledgers.len()]);
-    let (access, accepted, volumes) = (mark.access, Vec::new(), OfflineVolumes::default());
+    let base = base.path.clone();
+    let pending = vec![Vec::new(); ledgers.len()];
+    let access = mark.access;
+    let accepted = Vec::new();
+    let volumes = OfflineVolumes::default();
     Ok(BackupState { head, mark, ledgers, base, logs: 0, accepted, access, volumes, pending })
 }
 

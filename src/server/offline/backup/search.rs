@@ -23,7 +23,8 @@ impl BackupDirectory {
         found: &mut VolumeSink<'_>,
         progress: &dyn Fn(u64, u64),
     ) -> Result<Vec<BackupFileError>, BackupFileError> {
-        let (wanted, mut faults) = (RefCell::new(wanted), Vec::new());
+        let wanted = RefCell::new(wanted);
+        let mut faults = Vec::new();
         let is_done = || wanted.borrow().is_empty();
         let mut sink = |shard: ShardId, volume: &Volume| {
             let is_wanted = wanted.borrow_mut().remove(&(shard, volume.name()));

@@ -177,7 +177,8 @@ enum RawSource {
 impl RawFile {
     /// Returns the file's bytes within a range, and keeps the position.
     pub(super) fn part(&self, range: Range<u64>) -> Result<Bytes, FileFault> {
-        let (start, end) = (range.start.min(self.bytes), range.end.min(self.bytes));
+        let start = range.start.min(self.bytes);
+        let end = range.end.min(self.bytes);
         match &self.source {
             RawSource::Local(file) => {
                 let mut part = vec![0; (end - start) as usize];

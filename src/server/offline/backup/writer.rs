@@ -84,7 +84,8 @@ impl BackupWriter {
     pub fn open(store: &BackupStore, job: BackupJob) -> Result<Self, BackupFileError> {
         let dir = &store.path;
         let refuse = |cause: &str| Err(FileFault::Io(cause.to_owned()).at(dir));
-        let (mut lock, mut device) = (None, 0);
+        let mut lock = None;
+        let mut device = 0;
         if store.is_one_file() == Ok(true) {
             return refuse("this is a file: name a directory");
         } else if store.bucket.is_none() {
@@ -126,7 +127,8 @@ impl BackupWriter {
     pub fn has_new_keys(&self) -> bool {
         let BackupDirectory { store, bases, logs, .. } = &self.directory;
         let Some(base @ FileSummary { end: Ok(end), .. }) = bases.last() else { return false };
-        let (own, logs) = (store.keys.recipients(), logs.iter().filter(|log| log.adds_to(end)));
+        let own = store.keys.recipients();
+        let logs = logs.iter().filter(|log| log.adds_to(end));
         logs.chain([base]).any(|file| file.end.is_ok() && file.recipients != own)
     }
 
@@ -248,9 +250,12 @@ impl BackupWriter {
     /// Stores a file under the first free name from its time on. Also returns its checksum, which
     /// is empty unless the file needs one.
     fn create(&mut self, cut: &CutFile) -> Result<(StoredFile, String), FileFault> {
-        let (store, is_base, end) = (&self.directory.store, cut.is_base(), cut.end.clone());
+        let store = &self.directory.store;
+        let is_base = cut.is_base();
+        let end = cut.end.clone();
         let earliest = self.last_named.filter(|_| !is_base).map_or(0, |last| last.0 + 1);
-        let (mut named, sum) = (UnixMs(end.to.0.max(earliest)), Cell::default());
+        let mut named = UnixMs(end.to.0.max(earliest));
+        let sum = Cell::default();
         let copy = |out: &mut dyn Write| cut.copy_to(&store.keys, out);
         // Each attempt encrypts with a new key, and the last one is stored.
         let content = |out: &mut dyn Write| match is_base && store.keys.encrypts() {

@@ -45,7 +45,9 @@ const REPAIR: &str = "repair the disk or the file permissions, and run doctor ag
 impl Severity {
     /// Builds a finding of this severity from the observation, its consequence and the remedy.
     fn finding(self, what: impl ToString, why: impl ToString, act: impl ToString) -> Finding {
-        let (what, why, act) = (what.to_string(), why.to_string(), act.to_string());
+        let what = what.to_string();
+        let why = why.to_string();
+        let act = act.to_string();
         Finding { severity: self, what, why, act }
     }
 }

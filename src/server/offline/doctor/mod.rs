@@ -348,7 +348,8 @@ fn kind_of(names: &[String]) -> DirectoryKind {
 }
 
 fn inspect_node(scan: &mut DirectoryScan<'_>, disk: &dyn Disk, options: &InspectOptions) {
-    let (dir, log_dir) = (scan.dir, scan.dir.join("log"));
+    let dir = scan.dir;
+    let log_dir = scan.dir.join("log");
     let identity = Identity::read(disk, dir);
     scan.members = files::MEMBERS.read(disk, dir);
     scan.uuid_found = ReadOnlyLog::uuid_in(disk, &log_dir);

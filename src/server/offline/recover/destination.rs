@@ -66,7 +66,8 @@ pub fn require_empty(to: &Path) -> Result<(), RecoverError> {
         is_known && !to.join(name).is_symlink()
     };
     let Some(name) = names.iter().find(|name| !may_stay(name)) else { return Ok(()) };
-    let (has_node, to) = (names.iter().any(|name| name == IDENTITY_FILE), to.display());
+    let has_node = names.iter().any(|name| name == IDENTITY_FILE);
+    let to = to.display();
     Err(refusal(match has_node {
         true => format!(
             "{to} already exists and is not empty: it has a node's data. If an earlier run of this \
@@ -89,8 +90,10 @@ impl NewDirectory {
             create(to).map_err(failed)?;
         }
         let dir = to.canonicalize().map_err(failed)?;
-        let (ownership, had_lock) = (Ownership::of(&dir), dir.join(LOCK_FILE).exists());
-        let (ownership, _lock) = (ownership.map_err(failed)?, DataDir::lock(&dir)?);
+        let ownership = Ownership::of(&dir);
+        let had_lock = dir.join(LOCK_FILE).exists();
+        let ownership = ownership.map_err(failed)?;
+        let _lock = DataDir::lock(&dir)?;
         // Another command may have finished before the lock was taken.
         require_empty(to)?;
         let given = if to.file_name().is_some() { to.to_owned() } else { dir.clone() };

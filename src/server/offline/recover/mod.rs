@@ -139,7 +139,8 @@ impl OldCluster {
         let sources = dirs.iter().map(|dir| SourceDirectory::open(dir, damaged_logs));
         let sources = sources.collect::<Result<Vec<_>, _>>()?;
         let first = sources.first().ok_or_else(|| refusal("name a data directory"))?;
-        let (cluster, settings) = (first.identity.cluster_id, &first.identity.settings);
+        let cluster = first.identity.cluster_id;
+        let settings = &first.identity.settings;
         for other in &sources[1..] {
             if other.identity.cluster_id != cluster || other.identity.settings != *settings {
                 let dir = other.visit.path().display();
@@ -393,7 +394,8 @@ impl ClusterRecovery {
         }
         roster::reset(&mut self.ledgers, &spec).map_err(refusal)?;
         let mark = access::secure(&mut self.ledgers, self.old.access).map_err(refusal)?;
-        let (mut destination, old) = (NewDirectory::claim(to)?, self.old);
+        let mut destination = NewDirectory::claim(to)?;
+        let old = self.old;
         let written = async {
             let paths = files.iter().map(|file| destination.write_file(file, &self.ledgers));
             let paths = paths.collect::<io::Result<Vec<_>>>()?;

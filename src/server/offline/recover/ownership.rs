@@ -21,13 +21,15 @@ pub(crate) struct Ownership {
 
 impl Ownership {
     pub(crate) fn of(dir: &Path) -> io::Result<Ownership> {
-        let (dir, writer) = (fs::metadata(dir)?, rustix::process::geteuid().as_raw());
+        let dir = fs::metadata(dir)?;
+        let writer = rustix::process::geteuid().as_raw();
         Ok(Ownership::choose(writer, (dir.uid(), dir.gid()), dir.mode()))
     }
 
     /// A service reaches a volume of root, or the files of another writer, only through its group.
     fn choose(writer: u32, (user, group): (u32, u32), mode: u32) -> Ownership {
-        let (is_root, is_for_group) = (writer == 0, mode & 0o022 == 0o020);
+        let is_root = writer == 0;
+        let is_for_group = mode & 0o022 == 0o020;
         let is_shared = is_for_group && (user == 0 || (!is_root && writer != user));
         Ownership {
             user: is_root.then_some(user),

@@ -227,7 +227,8 @@ fn pause_directly(
 ) -> Vec<ItemWarning> {
     let mut doubts: BTreeMap<ItemRef, ItemWarning> = BTreeMap::new();
     for (shard, copy) in divergent_copies {
-        let (mut held, mut sold) = (0_u64, 0_u64);
+        let mut held = 0_u64;
+        let mut sold = 0_u64;
         if let Some(ledger) = ledgers.get(usize::from(shard.0)) {
             if let Found::Levels(levels) = ledger.run_query(&Query::Levels(copy.item)) {
                 held = levels.buckets.iter().map(|bucket| bucket.held).sum();

@@ -110,7 +110,8 @@ pub(super) fn reconcile_shards(
     // The resume of an item resumes its book, so a tenant with nothing to resume keeps an open one.
     let tenants = paused.iter().filter(|_| !options.closes).map(|it| it.tenant.clone());
     let tenants = tenants.collect_tree();
-    let (paused, has_own_ids) = (paused.into_iter().collect_tree(), options.sales.is_some());
+    let paused = paused.into_iter().collect_tree();
+    let has_own_ids = options.sales.is_some();
     if has_own_ids {
         pause::pause_order_books(ledgers, &tenants);
     }
@@ -171,7 +172,8 @@ fn stock_item(hold: &CartHold) -> Option<&str> {
 
 /// Warns about a line whose order has lost a change, and with it that change's receipt.
 fn change_warning((line, units): &(HoldView, u64)) -> ItemWarning {
-    let (order, buyer) = (cart_id(line), line.buyer.as_deref().unwrap_or_default());
+    let order = cart_id(line);
+    let buyer = line.buyer.as_deref().unwrap_or_default();
     let why = format!(
         "order {order} of buyer {buyer:?} has lost a change or a return, for which its line {} has \
          given back {units} already. Repeat a change without that return",
@@ -186,7 +188,8 @@ fn return_warning(LostReturn { hold, units, is_repeated }: &LostReturn) -> ItemW
         true => "It was repeated without its key, so do not send it again",
         false => "Send it again, with its seats",
     };
-    let (id, buyer) = (hold.id, hold.buyer.as_deref().unwrap_or_default());
+    let id = hold.id;
+    let buyer = hold.buyer.as_deref().unwrap_or_default();
     let why = format!(
         "hold {id} of buyer {buyer:?} had lost a return of {units} of its units, which its parts \
          prove. {advice}"

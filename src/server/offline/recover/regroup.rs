@@ -180,7 +180,8 @@ impl OldCluster {
 }
 
 fn moves(ledgers: &[Ledger], new: Homes) -> BTreeMap<String, TenantMove> {
-    let (old, mut tenants) = (Homes::among(ledgers), BTreeMap::<_, TenantMove>::new());
+    let old = Homes::among(ledgers);
+    let mut tenants = BTreeMap::<_, TenantMove>::new();
     for item in ledgers.iter().flat_map(Ledger::stock_items).filter(|item| item.is_home) {
         let [from, home] = [old, new].map(|homes| homes.of(item.name.borrowed()));
         let tenant = tenants.entry(item.name.tenant).or_default();

@@ -30,7 +30,8 @@ pub(super) fn raise_schema(ledgers: &mut [Ledger], written: SchemaVersion) -> Re
     while let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0))
         && ledger.schema() < written
     {
-        let (to, mut roster) = (ledger.schema().next(), ledger.roster().clone());
+        let to = ledger.schema().next();
+        let mut roster = ledger.roster().clone();
         roster.next_operation = roster.next_operation.max(1);
         let members = SetRoster { if_revision: roster.revision, before: None, roster };
         let set = Command::SetSchema(Box::new(SetSchema { to, members }));
@@ -58,7 +59,8 @@ pub(super) fn raise_schema(ledgers: &mut [Ledger], written: SchemaVersion) -> Re
 /// A message if the ledger refuses the roster.
 pub(super) fn reset(ledgers: &mut [Ledger], own: &MemberSpec) -> Result<(), String> {
     let Some(ledger) = ledgers.get(usize::from(ROSTER_SHARD.0)) else { return Ok(()) };
-    let (known, now) = (ledger.roster().clone(), ledger.now());
+    let known = ledger.roster().clone();
+    let now = ledger.now();
     if known.revision == 0 {
         return Ok(());
     }

@@ -40,7 +40,8 @@ impl SourceDirectory {
     }
 
     fn read(visit: ReadOnlyDir, stop_at_damage: bool) -> Result<SourceDirectory, RecoverError> {
-        let (dir, disk) = (visit.path(), visit.disk());
+        let dir = visit.path();
+        let disk = visit.disk();
         let in_dir = |what: &dyn Display| refusal(format!("{}: {what}", dir.display()));
         let identity = Identity::read(disk.as_ref(), dir).map_err(|error| {
             let is_backup = BackupDirectory::read(dir).is_ok_and(|files| files.counts() != (0, 0));
@@ -57,7 +58,8 @@ impl SourceDirectory {
         if !reads.has(active) {
             return Err(in_dir(&reads.beyond(active)));
         }
-        let (at, uuid) = (dir.join("log"), identity.log_uuid);
+        let at = dir.join("log");
+        let uuid = identity.log_uuid;
         let read = ReadOnlyLog::open(disk.as_ref(), &at, uuid);
         let is_whole = read.is_ok();
         let log = match read {
@@ -122,8 +124,8 @@ pub(crate) fn last_volumes(
     scratch: &Path,
     volumes: &mut OfflineVolumes,
 ) -> Result<Vec<ShardVolume>, RecoverError> {
-    let (source, mut listed) =
-        (SourceDirectory::read(ReadOnlyDir::unlocked(dir), true)?, Vec::new());
+    let source = SourceDirectory::read(ReadOnlyDir::unlocked(dir), true)?;
+    let mut listed = Vec::new();
     for shard in (0..source.identity.settings.shards).map(ShardId) {
         let names = match source.unchanged_volumes(shard, scratch) {
             Some(names) => names,

@@ -46,7 +46,8 @@ pub(super) fn reconcile(ledgers: &mut [Ledger]) -> Vec<ItemWarning> {
             let at = BucketRef { home: item.home, item: item.item, bucket: BucketId(0) };
             let note =
                 NoteWriteOffs { at, from: level.bucket, units: level.written_off, may_fall: true };
-            let (home, note) = (home_of(ledgers, &name), Command::NoteWriteOffs(note));
+            let home = home_of(ledgers, &name);
+            let note = Command::NoteWriteOffs(note);
             if matches!(ledgers[usize::from(home.0)].precheck(&note), Precheck::Admit(_)) {
                 apply_command(ledgers, home, note);
             }
@@ -117,7 +118,8 @@ fn deliver(ledgers: &mut [Ledger], item: ItemRef) {
     let buckets = buckets_of(ledgers, item);
     for donor in &buckets {
         for receiver in &buckets {
-            let (from, to) = (donor.level.bucket, receiver.level.bucket);
+            let from = donor.level.bucket;
+            let to = receiver.level.bucket;
             let known = donor.with(to);
             if known.sent > known.acked.min(receiver.with(from).accepted) {
                 transfer(ledgers, item, (from, to), 0);
@@ -177,7 +179,8 @@ fn transfer(ledgers: &mut [Ledger], item: ItemRef, pair: (BucketId, BucketId), u
     let of = |bucket| buckets.iter().find(|located| located.level.bucket == bucket);
     let (Some(donor), Some(receiver)) = (of(from), of(to)) else { return };
     let at = |bucket| BucketRef { home: item.home, item: item.item, bucket };
-    let (known, taken) = (donor.with(to), receiver.with(from));
+    let known = donor.with(to);
+    let taken = receiver.with(from);
     let same_region = donor.level.region == receiver.level.region;
     let free = if same_region { donor.level.free } else { donor.level.lendable };
     // A receiver that has accepted more floor than was sent takes no new stock.
@@ -186,10 +189,13 @@ fn transfer(ledgers: &mut [Ledger], item: ItemRef, pair: (BucketId, BucketId), u
         false => u64::MAX,
     };
     let quantity = units.min(free).min(most);
-    let (mut sent, mut floor_sent) = (known.sent, known.floor_sent);
+    let mut sent = known.sent;
+    let mut floor_sent = known.floor_sent;
     if quantity > 0 {
-        let (if_sent, bound) = (sent, u64::MAX);
-        let (from, acked) = (at(from), 0);
+        let if_sent = sent;
+        let bound = u64::MAX;
+        let from = at(from);
+        let acked = 0;
         let send = SendStock { from, to, quantity, acked, if_sent, same_region, bound };
         let answer = apply_command(ledgers, donor.shard, Command::SendStock(send));
         if let Some(Answer::Sent { sent: units, floor_sent: floor }) = answer {
@@ -208,7 +214,11 @@ impl LocatedBucket {
     /// Returns the transfer counters for `peer`.
     fn with(&self, peer: BucketId) -> PairLevel {
         let found = self.level.pairs.iter().find(|pair| pair.peer == peer).copied();
-        let (sent, floor_sent, acked, accepted, floor_accepted) = (0, 0, 0, 0, 0);
+        let sent = 0;
+        let floor_sent = 0;
+        let acked = 0;
+        let accepted = 0;
+        let floor_accepted = 0;
         found.unwrap_or(PairLevel { peer, sent, floor_sent, acked, accepted, floor_accepted })
     }
 }

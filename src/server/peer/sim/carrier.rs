@@ -88,7 +88,8 @@ impl Carrier {
         if connection.is_broken() {
             return CarrierStep::Over;
         }
-        let (from, to) = (connection.node(self.from), connection.node(self.from.other()));
+        let from = connection.node(self.from);
+        let to = connection.node(self.from.other());
         let reader_off = connection.is_powered_off(self.from.other());
         let reader_gone = connection.is_closed(self.from.other());
         let stream = connection.stream(self.from);

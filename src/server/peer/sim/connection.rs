@@ -223,7 +223,8 @@ impl SimConnection {
     /// Delivers everything that one side has sent. Returns the numbers of packets and bytes.
     pub(super) fn arrive_all(&mut self, from: Side) -> (u64, u64) {
         let stream = self.stream(from);
-        let (mut packets, mut bytes) = (0, 0);
+        let mut packets = 0;
+        let mut bytes = 0;
         while !stream.in_transit.is_empty() {
             packets += 1;
             bytes += stream.arrive() as u64;

@@ -286,7 +286,8 @@ impl SimState {
         let SimDefaults { delay_min, delay_max, spikes_per_million, spike_max, .. } = self.defaults;
         let longest =
             if self.chance(spikes_per_million) { spike_max.max(delay_max) } else { delay_max };
-        let (from, to) = (micros(delay_min), micros(longest));
+        let from = micros(delay_min);
+        let to = micros(longest);
         Duration::from_micros(self.rng.random_range(from..=to.max(from)))
     }
 
@@ -338,7 +339,8 @@ impl SimState {
     fn flush_now(&mut self, number: u64, side: Side) {
         let cuts = &self.cuts;
         if let Some(connection) = self.connections.get_mut(&number) {
-            let (from, to) = (connection.node(side), connection.node(side.other()));
+            let from = connection.node(side);
+            let to = connection.node(side.other());
             if !cuts.contains(&(from, to)) {
                 let (packets, bytes) = connection.arrive_all(side);
                 self.counters.delivered += packets;

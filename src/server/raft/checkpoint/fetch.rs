@@ -149,7 +149,8 @@ async fn download(
         after = Some(last.clone());
         incoming.write(pages).await?;
     }
-    let (shard, settings) = (options.shard, options.settings.clone());
+    let shard = options.shard;
+    let settings = options.settings.clone();
     let verified = page_worker.run(move || incoming.finish(shard, settings)).await??;
     let ReceivedSnapshot { checkpoint, ledger } = verified.close().await?;
     let header = checkpoint.make_current();
@@ -166,7 +167,8 @@ impl LoadedState {
                 self.ledger.apply_payload(position.index, &payload.decode()?, false);
             }
             EntryPayload::Membership(membership) => {
-                let (id, membership) = (Some(entry.log_id), membership.clone());
+                let id = Some(entry.log_id);
+                let membership = membership.clone();
                 self.membership = StoredMembershipOf::<TypeConfig>::new(id, membership);
             }
         }

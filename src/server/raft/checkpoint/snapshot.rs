@@ -102,7 +102,8 @@ impl IncomingSnapshot {
     pub(crate) fn finish(self, shard: ShardId, settings: Settings) -> io::Result<VerifiedSnapshot> {
         let ledger = Ledger::load(shard, settings, self.pages.into_iter())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        let (made, sent) = (ledger.digest(), self.header.state.digest);
+        let made = ledger.digest();
+        let sent = self.header.state.digest;
         if made != sent && !planted(Fault::DigestUnchecked) {
             let message = format!("received pages have digest {made:032x}, not {sent:032x}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));

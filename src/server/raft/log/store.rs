@@ -54,7 +54,8 @@ impl LogStore {
     /// stamped before the election.
     fn note_arrival(&self, entries: &[LogEntry]) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return };
-        let (first, LogPosition { leader, index }) = (first.position.index, last.position);
+        let first = first.position.index;
+        let LogPosition { leader, index } = last.position;
         let of_leader = entries.iter().find(|entry| entry.position.leader == leader);
         let is_new = leader.node == self.node || self.leader_contact.is_caught_up();
         let new = of_leader.filter(|_| is_new).map(|entry| entry.position.index..=index);

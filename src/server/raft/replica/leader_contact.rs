@@ -85,7 +85,8 @@ impl LeaderContact {
 
     /// Returns whether entries arrive as they are committed.
     pub(crate) fn is_caught_up(&self) -> bool {
-        let (caught_up, now) = (self.contact.lock().caught_up, suspend::now());
+        let caught_up = self.contact.lock().caught_up;
+        let now = suspend::now();
         let age = |at: Instant| suspend::elapsed(at, now);
         caught_up.is_some_and(|(since, at)| age(since) >= SETTLE_TIME && age(at) <= SILENCE_MAX)
     }

@@ -358,7 +358,8 @@ impl Replica {
         let began = runtime::now();
         let mut guard = self.state.write();
         let state = &mut *guard;
-        let (due, volumes) = (state.ledger.next_due(), state.ledger.history().version());
+        let due = state.ledger.next_due();
+        let volumes = state.ledger.history().version();
         let answers = state.ledger.apply_payload(position.index, batch, answered);
         if let Some(events) = self.events.get() {
             events.append(position.index.0, |out| state.ledger.take_events(out));

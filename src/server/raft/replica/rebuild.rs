@@ -109,7 +109,8 @@ impl Group {
         let mut progress = self.replica.progress();
         loop {
             let applied = self.replica.read().applied;
-            let (at, target) = (index(position), index(applied));
+            let at = index(position);
+            let target = index(applied);
             if position.is_some() && at > target {
                 // The checkpoint is ahead of the replica: wait for apply to catch up.
                 let gone = |_| io::Error::other("the replica has stopped");

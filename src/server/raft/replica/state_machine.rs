@@ -99,7 +99,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 EntryPayload::Normal(payload) => {
                     let batch = payload.decode().map_err(io::Error::other)?;
                     self.require_schema(&batch)?;
-                    let (bytes, answered) = (payload.0.len(), responder.is_some());
+                    let bytes = payload.0.len();
+                    let answered = responder.is_some();
                     self.replica.apply_batch(position, &batch, bytes, answered)
                 }
                 EntryPayload::Membership(membership) => {

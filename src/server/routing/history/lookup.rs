@@ -86,7 +86,8 @@ impl Router {
         limit: usize,
         deadline: Instant,
     ) -> LookupResult<Vec<FiledHit>> {
-        let (shard, mut hits) = (point.shard, Vec::new());
+        let shard = point.shard;
+        let mut hits = Vec::new();
         while hits.len() < limit {
             let wanted = (limit - hits.len()).min(KEYS_MAX);
             let keys = self.complete_scan(point, &range, wanted, deadline).await?;

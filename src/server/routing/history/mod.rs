@@ -68,8 +68,8 @@ impl Router {
         deadline: Instant,
     ) -> Reply {
         if reply.may_be_filed() {
-            let (statement, reply) =
-                (std::slice::from_ref(addressed), std::slice::from_mut(&mut reply));
+            let statement = std::slice::from_ref(addressed);
+            let reply = std::slice::from_mut(&mut reply);
             Box::pin(self.complete_from_history(statement, reply, deadline)).await;
         }
         reply

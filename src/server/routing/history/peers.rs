@@ -125,7 +125,8 @@ impl<C: Conversation> Conversation for HistoryConversation<C> {
         if kind != HISTORY_FRAME {
             return self.others.frame(kind, body, reply_to);
         }
-        let (router, shard) = (Arc::clone(&self.router), self.shard);
+        let router = Arc::clone(&self.router);
+        let shard = self.shard;
         runtime::spawn(async move {
             match router.serve_history(shard, &body).await {
                 Some(response) => reply_to.send(response.into()),

@@ -20,8 +20,8 @@ impl Gateway {
         reply: &mut Reply,
         deadline: Instant,
     ) {
-        let (deadline, is_return) =
-            (deadline - REPLY_MARGIN, matches!(command, Command::Return(_)));
+        let deadline = deadline - REPLY_MARGIN;
+        let is_return = matches!(command, Command::Return(_));
         let mut is_repeat = false;
         while let Outcome::Answered(Answer::Refused(Refusal::LinesUnread { hold })) =
             &mut reply.outcome
@@ -59,7 +59,8 @@ impl Gateway {
 
     /// Completes the shipment of a line whose reply leaves the decision to its order.
     pub(crate) async fn ship_by_order(&self, ship: &Ship, reply: &mut Reply, deadline: Instant) {
-        let (mut command, mut has_acted) = (Command::Ship(ship.clone()), false);
+        let mut command = Command::Ship(ship.clone());
+        let mut has_acted = false;
         while let Outcome::Answered(Answer::Refused(Refusal::OrderDecides(note))) = &reply.outcome {
             *reply = self.ask_leader(Command::NoteLines((**note).clone()), deadline).await;
             if let Outcome::Answered(Answer::Hold { hold, replayed }) = &mut reply.outcome {

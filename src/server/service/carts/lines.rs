@@ -149,7 +149,8 @@ impl Gateway {
 
     /// Waits briefly until the orders show the deletion of a line's item, which `origin` has done.
     pub(crate) async fn await_erasure(&self, line: &HoldView, origin: &Origin, deadline: Instant) {
-        let (HoldId { home, item, bucket, .. }, deadline) = (line.id, settle_deadline(deadline));
+        let HoldId { home, item, bucket, .. } = line.id;
+        let deadline = settle_deadline(deadline);
         let key = BucketRef { home, item, bucket };
         self.still_lags(origin, deadline).await;
         let has_lines = |it: &Ledger| it.is_erasing(key) || !it.is_deleted(ItemRef { home, item });

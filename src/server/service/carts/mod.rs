@@ -141,7 +141,8 @@ impl Gateway {
         mut driver: CartDriver<'_>,
         deadline: Instant,
     ) -> Result<(CartOutcome, StepOrigins), CartError> {
-        let (mut origins, mut previous) = (Vec::new(), Vec::new());
+        let mut origins = Vec::new();
+        let mut previous = Vec::new();
         let mut pauses = CROSSING_PAUSES_MS.map(Duration::from_millis).into_iter();
         let mut crossing: Option<Duration> = None;
         loop {

@@ -87,7 +87,8 @@ impl Gateway {
                 shards.push(shard);
             }
         }
-        let (tenant, buyer) = (&order.name.tenant, order.buyer.as_deref());
+        let tenant = &order.name.tenant;
+        let buyer = order.buyer.as_deref();
         let search = HoldSearch { tenant, buyer, ..HoldSearch::default() };
         let mut from = SearchPoint::default();
         while runtime::now() < deadline {

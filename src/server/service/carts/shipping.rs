@@ -165,7 +165,8 @@ impl Gateway {
         most: u64,
         deadline: Instant,
     ) -> (LineShipment, Option<Box<HoldView>>) {
-        let (mut command, mut result) = (line.clone().read(), LineShipment::Repeated);
+        let mut command = line.clone().read();
+        let mut result = LineShipment::Repeated;
         loop {
             let mut reply = self.ask_leader(command.clone(), deadline).await;
             if let Command::Ship(ship) = &command {
@@ -184,7 +185,8 @@ impl Gateway {
                         return (result, Some(hold));
                     }
                     result = LineShipment::Recorded;
-                    let (tenant, shipped) = (hold.name.tenant, Some(total));
+                    let tenant = hold.name.tenant;
+                    let shipped = Some(total);
                     Command::Ship(Ship { hold: hold.id, tenant, shipped, ..Ship::default() })
                 }
                 // A refusal means that the line has changed since it was read.

@@ -15,7 +15,8 @@ impl Gateway {
         order: &CartOrder,
         deadline: Instant,
     ) -> Result<CartSurvey, CartError> {
-        let (shards, name) = (self.node.shards(), order.cart.name.borrowed());
+        let shards = self.node.shards();
+        let name = order.cart.name.borrowed();
         if shards.is_empty() {
             return Err(CartError::NotServing);
         }

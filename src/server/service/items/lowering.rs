@@ -114,7 +114,9 @@ impl ItemSteps<'_> {
     async fn stock_committed(&self, adjust: &Adjust, origin: Origin) -> Result<Refusal, ItemError> {
         let item = self.read(&adjust.name).await?.ok_or(ItemError::NotFound(origin))?;
         let query = Query::Availability(adjust.name.clone());
-        let (mut available, mut held, mut sold) = (0_u64, 0_u64, 0_u64);
+        let mut available = 0_u64;
+        let mut held = 0_u64;
+        let mut sold = 0_u64;
         for found in self.read_shards(&item, query).await? {
             if let Found::Availability(stock) = found {
                 for bucket in stock.buckets {

@@ -83,7 +83,8 @@ impl Gateway {
 
     pub(crate) fn replica_figures(&self, shard: ShardId) -> ReplicaFigures {
         let read = |ledger: &Ledger| {
-            let (placed_in_runs, waiting) = (ledger.placed_in_runs(), ledger.waiting_figures());
+            let placed_in_runs = ledger.placed_in_runs();
+            let waiting = ledger.waiting_figures();
             let (carts_owing, owing_since) = ledger.cart_backlog();
             ReplicaFigures { placed_in_runs, waiting, carts_owing, owing_since }
         };

@@ -57,7 +57,8 @@ impl Gateway {
         item: &ItemView,
         deadline: Instant,
     ) -> Result<Option<Vec<ItemUse>>, FailedReply> {
-        let (shards, at) = (shards_of(item), ItemRef { home: item.home, item: item.number });
+        let shards = shards_of(item);
+        let at = ItemRef { home: item.home, item: item.number };
         let catch_up = |shard| self.catch_up_with_leader(Query::Levels(at), Some(shard), deadline);
         let caught_up = join_all(shards.iter().copied().map(catch_up)).await;
         let mut uses = Vec::with_capacity(shards.len());

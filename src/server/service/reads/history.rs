@@ -22,7 +22,8 @@ impl Gateway {
         merge: impl for<'a> Fn(HistoryView<'a>, T, &'a [FiledHit]) -> T,
     ) -> Result<T, FailedReply> {
         let at_point = |ledger: &Ledger| {
-            let ((found, range), history) = (read(ledger), ledger.history());
+            let (found, range) = read(ledger);
+            let history = ledger.history();
             (found, range.filter(|_| !history.is_empty()), history.point())
         };
         while let Some((found, range, point)) = self.read_local(shard, at_point) {
@@ -32,7 +33,8 @@ impl Gateway {
             let reader = self.node.history().ok_or_else(|| failure(lacking))?;
             let hits = Box::pin(reader.0.filed_records(point, range, limit, deadline)).await;
             if let Some(hits) = hits.map_err(|outcome| failure(*outcome))? {
-                let (mut found, mut merged) = (Some(found), None);
+                let mut found = Some(found);
+                let mut merged = None;
                 self.node.read_replica(shard, &mut |ledger, _| {
                     merged = found.take().map(|found| merge(ledger.history(), found, &hits));
                 });

@@ -23,7 +23,8 @@ impl Gateway {
         mut rest: HoldListing<'_>,
         deadline: Instant,
     ) -> Option<Vec<HoldView>> {
-        let (mut holds, mut pace) = (Vec::new(), ReadPace::before(deadline));
+        let mut holds = Vec::new();
+        let mut pace = ReadPace::before(deadline);
         while runtime::now() < deadline {
             let step = self.read_local(shard, |ledger| ledger.hold_list_step(rest))?;
             (rest.after, rest.limit) = (step.next, rest.limit - step.holds.len());
@@ -82,7 +83,9 @@ async fn recount_in_steps(
     mut read_step: impl FnMut(Option<(BucketId, u16)>) -> Option<Recount>,
     deadline: Instant,
 ) -> Option<Vec<(ItemNumber, CountMismatch)>> {
-    let (mut mismatches, mut from, mut pace) = (Vec::new(), None, ReadPace::before(deadline));
+    let mut mismatches = Vec::new();
+    let mut from = None;
+    let mut pace = ReadPace::before(deadline);
     while runtime::now() < deadline {
         let step = read_step(from)?;
         mismatches.extend(step.astray.into_iter().map(|mismatch| (step.number, mismatch)));

@@ -57,7 +57,8 @@ impl Gateway {
         if self.read_local(home, |_| ()).is_none() && !self.node.has_stopped() {
             return Ok(None);
         }
-        let (mut newer, mut pace) = (Vec::new(), ReadPace::before(deadline));
+        let mut newer = Vec::new();
+        let mut pace = ReadPace::before(deadline);
         while let Some(step) =
             self.read_local(home, |it| it.adjustments_step((name, reason), before, limit)).flatten()
         {
@@ -158,7 +159,8 @@ impl Gateway {
 
     /// Returns whether another cluster can add units to an item.
     pub(crate) fn is_linked(&self, name: NameRef<'_>) -> bool {
-        let (home, query) = (self.home_of(name), Query::Links(name.owned()));
+        let home = self.home_of(name);
+        let query = Query::Links(name.owned());
         let found = self.read_local(home, |ledger| ledger.run_query(&query));
         matches!(found, Some(Found::Links(own)) if !own.links.is_empty())
     }
@@ -180,7 +182,8 @@ impl Gateway {
         let read = |shard| self.read_local(shard, |ledger| ledger.stock_here(name)).flatten();
         let home = self.home_of(name);
         let (at_home, others) = read(home)?;
-        let (number, mut parts) = (at_home.number, Vec::new());
+        let number = at_home.number;
+        let mut parts = Vec::new();
         for shard in others {
             // A lagging replica may still have a deleted item of the same name.
             if let Some((part, _)) = read(shard).filter(|read| read.0.number == number) {

@@ -52,7 +52,8 @@ impl Gateway {
         enough: usize,
         deadline: Instant,
     ) -> Option<BTreeSet<ItemName>> {
-        let (mut items, mut pace) = (BTreeSet::new(), ReadPace::before(deadline));
+        let mut items = BTreeSet::new();
+        let mut pace = ReadPace::before(deadline);
         for shard in self.node.shards() {
             let mut next = Some(Default::default());
             while let Some(from) = next.filter(|_| items.len() < enough) {

@@ -73,10 +73,12 @@ impl Gateway {
             is_complete.fetch_and(exists, Ordering::Relaxed);
         };
         let count = u16::try_from(self.node.shards().len()).ok().filter(|count| *count > 0);
-        let (count, purchases) = (count.ok_or(SalesCheckError::Late)?, purchases(sales));
+        let count = count.ok_or(SalesCheckError::Late)?;
+        let purchases = purchases(sales);
         let steps = if resumed.is_some() { STEPS_MAX } else { FIRST_STEPS_MAX };
         let (from, listed) = resumed.unwrap_or_default();
-        let (mut filed, misses) = (FetchedRows::default(), Mutex::new(BTreeMap::new()));
+        let mut filed = FetchedRows::default();
+        let misses = Mutex::new(BTreeMap::new());
         let note_miss = |point: HistoryPoint, sought: Sought| {
             misses.lock().entry(sought).or_insert(point);
         };
@@ -132,7 +134,8 @@ impl Gateway {
         filed: &mut FetchedRows,
         deadline: Instant,
     ) {
-        let (wanted, until) = (WantedRows::new([], sales), halfway_to(deadline));
+        let wanted = WantedRows::new([], sales);
+        let until = halfway_to(deadline);
         let mut volumes = Vec::new();
         for shard in (0..).map(ShardId).take(self.node.shards().len()) {
             self.node.read_replica(shard, &mut |ledger, _| {
@@ -160,7 +163,8 @@ impl Gateway {
             return Ok(true);
         }
         let router = self.node.history().ok_or(SalesCheckError::Late)?.0;
-        let (mut misses, deadline) = (Vec::from_iter(misses), lookups.deadline);
+        let mut misses = Vec::from_iter(misses);
+        let deadline = lookups.deadline;
         misses.retain(|(sought, HistoryPoint { shard, .. })| {
             let is_excluded = |ledger: &Ledger| {
                 router.history_of(*shard).is_some_and(|it| it.excludes(*sought, ledger.history()))

@@ -28,7 +28,8 @@ fn step_at(steps: &mut [u64], back: u64) -> Option<&mut u64> {
 
 impl SalesHistory {
     fn empty(until: UnixMs) -> SalesHistory {
-        let (minutes, seconds) = (vec![0; MINUTES_KEPT as usize], vec![0; SECONDS_KEPT as usize]);
+        let minutes = vec![0; MINUTES_KEPT as usize];
+        let seconds = vec![0; SECONDS_KEPT as usize];
         SalesHistory { until, complete_from: UnixMs(0), minutes, seconds, parts: None }
     }
 
@@ -61,7 +62,8 @@ impl SalesHistory {
             (&mut self.seconds, &other.seconds, 1000),
         ];
         for (own, theirs, step_ms) in series {
-            let (own_last, their_last) = (self.until.0 / step_ms, other.until.0 / step_ms);
+            let own_last = self.until.0 / step_ms;
+            let their_last = other.until.0 / step_ms;
             for (step, units) in (0..=their_last).rev().zip(theirs.iter().rev()) {
                 if let Some(known) = own_last.checked_sub(step).and_then(|it| step_at(own, it)) {
                     *known = (*known).max(*units);

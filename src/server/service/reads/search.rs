@@ -35,7 +35,8 @@ impl Gateway {
         let mut unfinished: BTreeSet<_> =
             shards.iter().map(|shard| (from.clone(), *shard)).collect_tree();
         let mut found: BTreeMap<SearchPoint, HoldView> = BTreeMap::new();
-        let (mut filed, mut pace) = (BTreeMap::new(), ReadPace::before(deadline));
+        let mut filed = BTreeMap::new();
+        let mut pace = ReadPace::before(deadline);
         for steps in 0..shards.len() + STEPS_MAX {
             let is_late = steps >= shards.len() && runtime::now() > until;
             if is_late
@@ -69,7 +70,8 @@ impl Gateway {
         deadline: Instant,
     ) -> Result<(FoundHolds, FiledHolds), FailedReply> {
         let read = |ledger: &Ledger| {
-            let (step, history) = (ledger.search_holds(search, from), ledger.history());
+            let step = ledger.search_holds(search, from);
+            let history = ledger.history();
             let range = || Some((history.range_of_search(search, from)?, FILED_MAX + 1));
             match known.and_then(|known| known.reused(history, from)) {
                 Some(filed) => ((history.merge_step(search, step, &filed), filed), None),

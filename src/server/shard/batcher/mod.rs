@@ -143,7 +143,8 @@ impl Batcher {
             self.drop_unwanted();
         }
         self.reject_if_paused();
-        let (now, age_max) = (runtime::now(), self.limits.queue_age_max);
+        let now = runtime::now();
+        let age_max = self.limits.queue_age_max;
         self.gate.shed_old(|queued| self.queue_clock.age(queued.sent_at(), now) > age_max);
         loop {
             let retries = self.gate.take_retries();
@@ -183,7 +184,8 @@ impl Batcher {
 
     /// Passes statements through the gate. Raft shares the thread, and gets its turns meanwhile.
     async fn receive(&mut self, statements: Vec<QueuedStatement>) {
-        let (mut statements, mut began) = (statements.into_iter(), None);
+        let mut statements = statements.into_iter();
+        let mut began = None;
         while let Some(next) = statements.as_slice().first() {
             let is_light = matches!(next.statement(), Statement::Command(it)
                 if it.is_place() && !it.has_options());
@@ -297,7 +299,8 @@ impl Batcher {
 
     fn stamp(&mut self, leader: LeaderId) -> Option<UnixMs> {
         let state = self.group.replica().read();
-        let (applied, stamped) = (state.ledger.now(), state.stamped);
+        let applied = state.ledger.now();
+        let stamped = state.stamped;
         drop(state);
         self.stamps.stamp(leader, suspend::now(), applied, stamped, (self.clock)())
     }

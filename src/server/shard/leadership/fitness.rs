@@ -191,7 +191,8 @@ impl Fitness {
 
     /// Records that a timer was `late`, while its thread computed for `computed`.
     pub(crate) fn note_timer(&self, late: Duration, computed: Duration) {
-        let (mut all, lasted) = (self.0.lock(), late.saturating_sub(computed));
+        let mut all = self.0.lock();
+        let lasted = late.saturating_sub(computed);
         all.delay.total = all.delay.total.max(late);
         all.delay.stood_still = all.delay.stood_still.max(lasted);
         if lasted >= STANDSTILL_MAX {

@@ -376,7 +376,8 @@ impl Checkpoints {
         mut take: impl FnMut(Vec<StoredPage>),
     ) -> Result<Arc<CheckpointHeader>, CheckpointError> {
         let reader = self.reader(turn).await?;
-        let (mut pages, mut bytes) = (0, 0);
+        let mut pages = 0;
+        let mut bytes = 0;
         let mut chunk = reader.read_chunk(None, LOAD_CHUNK_BYTES).await?;
         while let Some((last, _)) = chunk.last() {
             pages += chunk.len() as u64;

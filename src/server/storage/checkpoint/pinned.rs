@@ -60,7 +60,8 @@ impl CheckpointPin {
         &self,
         work: impl FnOnce(&mut dyn PageReader) -> Result<T, PageError> + Send + 'static,
     ) -> Result<T, CheckpointError> {
-        let (slot, turn) = (Arc::clone(&self.slot), self.turn);
+        let slot = Arc::clone(&self.slot);
+        let turn = self.turn;
         let header = Arc::clone(&self.header);
         let done = self.shared.run(turn, move |store| {
             let mut slot = slot.lock();

@@ -98,7 +98,8 @@ impl CheckpointReceiver {
     ) -> Result<ReceivedCheckpoint, CheckpointError> {
         let shared = &self.open.shared;
         if let Some(reason) = shared.origin.differs(&header.origin) {
-            let (shard, turn) = (shared.origin.shard.0, self.open.turn);
+            let shard = shared.origin.shard.0;
+            let turn = self.open.turn;
             return Err(CheckpointError::Foreign { shard, turn, reason });
         }
         if (self.pages, self.bytes) != (header.page_count, header.page_bytes) {

@@ -96,7 +96,8 @@ impl CheckpointWriter {
         mut self,
         state: CheckpointState,
     ) -> Result<Arc<CheckpointHeader>, CheckpointError> {
-        let (pages, bytes) = (u64::try_from(self.pages), u64::try_from(self.bytes));
+        let pages = u64::try_from(self.pages);
+        let bytes = u64::try_from(self.bytes);
         let (Ok(page_count), Ok(page_bytes)) = (pages, bytes) else {
             return Err(CheckpointError::Refused("more pages were deleted than existed"));
         };
@@ -185,7 +186,8 @@ impl OpenDatabase {
             let written = step
                 .iter()
                 .map(|(key, value)| (key.0.len() + value.as_ref().map_or(0, Vec::len)) as u64);
-            let (count, bytes) = (step.len() as u64, written.sum::<u64>());
+            let count = step.len() as u64;
+            let bytes = written.sum::<u64>();
             let mut writer = self.take_writer()?;
             let write = self.shared.run(self.turn, move |_| Ok((writer.write(&step)?, writer)));
             let (done, writer) = write.await?;
@@ -250,7 +252,9 @@ impl OpenDatabase {
 
 impl Drop for OpenDatabase {
     fn drop(&mut self) {
-        let (shared, turn, writer) = (&self.shared, self.turn, self.writer.take());
+        let shared = &self.shared;
+        let turn = self.turn;
+        let writer = self.writer.take();
         if self.clear_on_drop {
             // The worker runs this job before any job of the next writer.
             let store = Arc::clone(&shared.store);

@@ -32,7 +32,8 @@ impl EventFile {
     /// Parses the name of one of the shard's files.
     pub(super) fn named(name: &str, shard: usize) -> Option<EventFile> {
         let mut numbers = name.split('-').skip(1).map_while(|number| number.parse().ok());
-        let (after, closed_at) = (numbers.next()?, numbers.next());
+        let after = numbers.next()?;
+        let closed_at = numbers.next();
         let file = EventFile { closed_at, ..EventFile::new(after) };
         (file.name(shard) == name).then_some(file)
     }

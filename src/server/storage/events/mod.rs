@@ -233,7 +233,8 @@ impl ShardEvents {
     /// Returns the entries whose events this node has. The last span ends at the applied index.
     pub(crate) fn spans(&self) -> Vec<EntrySpan> {
         let tail = self.record().tail.lock();
-        let (mut spans, valid_after) = (tail.spans(), tail.valid_after);
+        let mut spans = tail.spans();
+        let valid_after = tail.valid_after;
         drop(tail);
         let files = self.record().files.lock();
         spans.extend(files.iter().map(|file| file.span).filter(|span| span.after >= valid_after));
@@ -274,7 +275,8 @@ impl ShardEvents {
 
     /// Returns the whole block with the entry at `index`, or `None` in a hole. Blocks on the disk.
     pub(crate) fn block_with(&self, index: u64) -> io::Result<Option<EventBlock>> {
-        let (open, before) = (self.record().tail.lock().open_span(), index.saturating_sub(1));
+        let open = self.record().tail.lock().open_span();
+        let before = index.saturating_sub(1);
         // Of the open block, only the entries after the given index are copied.
         let block = self.block_after(if open.continues(before) { open.after } else { before })?;
         Ok(block.filter(|block| block.span.continues(before)))

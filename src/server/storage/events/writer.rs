@@ -52,7 +52,8 @@ impl EventStore {
 impl ShardEvents {
     /// Lists the shard's files, and durably drops their events after the index `kept`.
     pub(super) fn load_files(&self, kept: u64) -> io::Result<()> {
-        let (record, dir) = (self.record(), &self.store.options.dir);
+        let record = self.record();
+        let dir = &self.store.options.dir;
         *record.open.lock() = None;
         record.files.lock().clear();
         let Some(names) = if_exists(self.disk().list(dir))? else { return Ok(()) };
@@ -90,7 +91,8 @@ impl ShardEvents {
     }
 
     fn write(&self, block: &EventBlock) -> io::Result<()> {
-        let (record, bytes) = (self.record(), (HEADER_BYTES + block.bytes.len()) as u64);
+        let record = self.record();
+        let bytes = (HEADER_BYTES + block.bytes.len()) as u64;
         self.store.make_room(bytes)?;
         let (mut open, offset) = self.file_for(block)?;
         open.file.write_at(offset, &block.header(self.seed()))?;
@@ -109,8 +111,10 @@ impl ShardEvents {
 
     /// Takes the open file if the block continues it, or else begins one. Returns its length too.
     fn file_for(&self, block: &EventBlock) -> io::Result<(OpenFile, u64)> {
-        let (record, dir) = (self.record(), &self.store.options.dir);
-        let (open, last) = (record.open.lock().take(), record.files.lock().last().copied());
+        let record = self.record();
+        let dir = &self.store.options.dir;
+        let open = record.open.lock().take();
+        let last = record.files.lock().last().copied();
         match open.zip(last) {
             Some((open, last))
                 if last.span.through == block.span.after

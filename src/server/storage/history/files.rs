@@ -28,7 +28,8 @@ fn file_name(VolumeName { number, hash }: VolumeName) -> String {
 fn name_of(file: &str) -> Option<VolumeName> {
     let (number, hash) = file.strip_suffix(".volume")?.split_once('-')?;
     let is_exact = number.len() >= 8 && hash.len() == 32;
-    let (number, hash) = (number.parse().ok()?, u128::from_str_radix(hash, 16).ok()?);
+    let number = number.parse().ok()?;
+    let hash = u128::from_str_radix(hash, 16).ok()?;
     is_exact.then_some(VolumeName { number, hash })
 }
 

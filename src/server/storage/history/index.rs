@@ -70,7 +70,8 @@ pub(super) trait HistoryIndex: Debug + Send + Sync {
     fn marks(&self, visit: MarkVisitor<'_>) -> io::Result<()> {
         self.visit(&IndexRange { from: vec![MARK], until: vec![MARK + 1] }, &mut |key, value| {
             if let Some((number, hash)) = key[1..].first_chunk().zip(key.last_chunk()) {
-                let (number, hash) = (u32::from_be_bytes(*number), u128::from_be_bytes(*hash));
+                let number = u32::from_be_bytes(*number);
+                let hash = u128::from_be_bytes(*hash);
                 let (fingerprints, rest) = value.as_chunks();
                 visit(VolumeName { number, hash }, fingerprints, rest == [WITH_REASONS]);
             }

@@ -71,8 +71,8 @@ impl HistoryStore {
         data_dir: PathBuf,
         free_bytes_min: u64,
     ) -> io::Result<HistoryStore> {
-        let (writer, reader) =
-            (PageWorker::named("history-write")?, PageWorker::named("history-read")?);
+        let writer = PageWorker::named("history-write")?;
+        let reader = PageWorker::named("history-read")?;
         let (cache, recent) = Default::default();
         Ok(HistoryStore { disk, data_dir, free_bytes_min, writer, reader, cache, recent })
     }

@@ -198,7 +198,8 @@ impl ShardLog {
     fn append_request(&self, entries: Vec<LogEntry>, done: SyncCallback) -> io::Result<LogRequest> {
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
         if let Some(long) = entries.iter().find(|e| e.payload.len() > self.payload_bytes_max) {
-            let (has, max) = (long.payload.len(), self.payload_bytes_max);
+            let has = long.payload.len();
+            let max = self.payload_bytes_max;
             return Err(invalid(format!("an entry of {has} bytes; {max} at most")));
         }
         Ok(LogRequest { shard: self.shard, record: LogRecord::Entries(entries), done, bytes })

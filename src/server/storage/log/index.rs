@@ -138,7 +138,8 @@ impl ShardIndex {
             self.tail_from = self.live_from;
         }
         self.tail_bytes += entry.payload.len();
-        let (leader, payload) = (entry.position.leader, Some(entry.payload));
+        let leader = entry.position.leader;
+        let payload = Some(entry.payload);
         self.slots.push_back(IndexEntry { leader, ticket, location, payload });
         self.evict();
     }

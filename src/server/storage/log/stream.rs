@@ -241,7 +241,8 @@ impl Log {
         let size = self.spares.segment_bytes;
         let start = codec::encode(&self.start_of(size)).map_err(io::Error::other)?;
         let start = frame_bytes(start.len()) as u64;
-        let (mut needed, mut left) = (0, self.left());
+        let mut needed = 0;
+        let mut left = self.left();
         for frame in record.frame_sizes() {
             if frame > left {
                 needed += 1;

@@ -279,7 +279,8 @@ impl SimDisk {
     /// Erases everything, like a disk replacement. Open handles become invalid.
     pub fn wipe(&self) {
         let mut state = self.shared.state.lock();
-        let (epoch, sync_delay) = (state.epoch + 1, state.sync_delay);
+        let epoch = state.epoch + 1;
+        let sync_delay = state.sync_delay;
         *state = SimDiskState { epoch, sync_delay, ..SimDiskState::default() };
         drop(state);
         self.shared.resumed.notify_all();

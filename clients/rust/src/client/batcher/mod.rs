@@ -129,7 +129,8 @@ impl CallBatcher {
 impl BatchQueue {
     /// Adds a call to a suitable batch. Returns the batch's id if it is new.
     fn add(&mut self, node: &str, call: QueuedCall, is_stalled: bool, at: Instant) -> Option<u64> {
-        let (until, bytes) = (call.deadline.attempt, call.operation.json.len());
+        let until = call.deadline.attempt;
+        let bytes = call.operation.json.len();
         let class = call.operation.class;
         let stalled = is_stalled.then(|| call.subject.clone());
         let suitable = self.open.iter_mut().rev().find(|batch| {
@@ -146,7 +147,9 @@ impl BatchQueue {
             return None;
         }
         self.next_id += 1;
-        let (id, node, slack) = (self.next_id, node.to_owned(), (until - at) / 16);
+        let id = self.next_id;
+        let node = node.to_owned();
+        let slack = (until - at) / 16;
         let deadlines = until - slack..=until + slack;
         self.open.push(OpenBatch { id, node, class, stalled, deadlines, bytes, calls: vec![call] });
         Some(id)
@@ -162,12 +165,14 @@ impl Client {
         node: &str,
         deadline: AttemptDeadline,
     ) -> Batched {
-        let (batcher, at) = (&self.shared.batcher, now());
+        let batcher = &self.shared.batcher;
+        let at = now();
         if deadline.attempt < at + TIME_LEFT_MIN {
             return Batched::Alone(None);
         }
         let (reply, result) = oneshot::channel();
-        let (route, subject) = (request.route.clone(), request.subject().to_owned());
+        let route = request.route.clone();
+        let subject = request.subject().to_owned();
         let is_stalled = self.shared.stalls.contains(&subject);
         let call = QueuedCall { operation, route, subject, deadline, reply };
         let opened = {
@@ -238,7 +243,8 @@ impl Client {
             self.shared.batcher.record_latency(now() - sent_at);
         }
         let addresses = &self.shared.addresses;
-        let (own, mut learned) = (addresses.id_of(node), None);
+        let own = addresses.id_of(node);
+        let mut learned = None;
         let is_other = |leader: &&str| own.is_none_or(|own| leader.parse() != Ok(own));
         let each = results.iter().zip(calls).map(|(result, call)| {
             let route = call.route.as_deref();

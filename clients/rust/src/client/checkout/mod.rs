@@ -208,7 +208,8 @@ impl Client {
         R: Future<Output = Result<(), CheckoutError>>,
     {
         checkout.check()?;
-        let (mut run, mut charge) = (CheckoutRun::new(checkout), Some(charge));
+        let mut run = CheckoutRun::new(checkout);
+        let mut charge = Some(charge);
         let mut step = CheckoutStep::Place;
         loop {
             step = match step {
@@ -258,7 +259,8 @@ impl Client {
         id: &str,
         cause: CheckoutCause,
     ) -> Result<CheckoutStep, CallError> {
-        let (key, is_final) = (format!("{id}-release"), !checkout.is_order());
+        let key = format!("{id}-release");
+        let is_final = !checkout.is_order();
         let release =
             |is_final| self.run_change(id, ChangeCall::of_release(is_final, &key), self.deadline());
         let mut released = release(is_final).await;

@@ -131,7 +131,8 @@ impl Client {
         if !(reacquire && first.result.as_ref().is_err_and(|error| lacks(error, "reacquire"))) {
             return first;
         }
-        let (body, deadline) = (CheckoutBody { reacquire: false, ..body }, self.deadline());
+        let body = CheckoutBody { reacquire: false, ..body };
+        let deadline = self.deadline();
         let second = Box::pin(self.send_placement(call, &body, deadline)).await;
         PlacementAnswer { unanswered: first.unanswered || second.unanswered, ..second }
     }
@@ -172,7 +173,8 @@ impl Client {
 
     /// Voids the key for as long as a sale is remembered. Returns its hold, if it has one.
     async fn void_finally(&self, checkout: &Checkout) -> Result<Option<Value>, CallError> {
-        let (call, is_final) = (checkout.purchase.call(&checkout.key), !checkout.is_order());
+        let call = checkout.purchase.call(&checkout.key);
+        let is_final = !checkout.is_order();
         let subject = call.subject(&checkout.purchase);
         let mut voided = self.send_void(call, subject.clone(), is_final, self.deadline()).await;
         if is_final && voided.as_ref().is_err_and(|error| lacks(error, "final")) {

@@ -84,7 +84,8 @@ impl Scheduler {
     /// On a deadlock or a busy loop.
     pub(super) fn run<T>(&self, main: impl Future<Output = T>) -> T {
         let _entered = self.enter();
-        let (mut main, main_number) = (std::pin::pin!(main), self.queue_new_task());
+        let mut main = std::pin::pin!(main);
+        let main_number = self.queue_new_task();
         loop {
             let waker = self.run_until_turn_of(main_number);
             if let Poll::Ready(output) = main.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -119,7 +120,8 @@ impl Scheduler {
     }
 
     fn queue_new_task(&self) -> u64 {
-        let (task, agenda) = (self.next_number(), Arc::downgrade(&self.0));
+        let task = self.next_number();
+        let agenda = Arc::downgrade(&self.0);
         Arc::new(TaskTicket { task, is_queued: AtomicBool::new(false), agenda }).wake();
         task
     }
@@ -128,7 +130,8 @@ impl Scheduler {
         loop {
             let ticket = self.next_ticket();
             ticket.is_queued.store(false, Ordering::Relaxed);
-            let (number, waker) = (ticket.task, Waker::from(ticket));
+            let number = ticket.task;
+            let waker = Waker::from(ticket);
             if number == main {
                 return waker;
             }

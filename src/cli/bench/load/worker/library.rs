@@ -9,7 +9,9 @@ impl Worker {
     /// As [`Worker::place`].
     pub(super) async fn place_through(&mut self, client: &Client, number: u64) -> Option<String> {
         let requests = &self.shared.plan.requests;
-        let (purchase, key, begun) = (requests.purchase(number), requests.key(number), now());
+        let purchase = requests.purchase(number);
+        let key = requests.key(number);
+        let begun = now();
         let placed = client.reserve(&purchase, &key, client.deadline()).await;
         if matches!(placed, Err(CallError::Unknown { .. })) {
             self.tally.unknown.push(number..number + 1);
@@ -21,7 +23,8 @@ impl Worker {
 
     /// Confirms a hold. Returns whether that was acknowledged.
     pub(super) async fn confirm_through(&mut self, client: &Client, id: &str, number: u64) -> bool {
-        let (key, begun) = (self.shared.plan.requests.key(number), now());
+        let key = self.shared.plan.requests.key(number);
+        let begun = now();
         let sold = client.confirm(id, &ConfirmOptions::default(), &key, client.deadline()).await;
         self.tally.unknown_changes += u64::from(matches!(sold, Err(CallError::Unknown { .. })));
         let sold = sold.map(|_| self.measure(&(begun..now()), 1));

@@ -51,15 +51,19 @@ impl TimedResponse {
 impl Worker {
     /// Creates worker `number`, which keeps at most `ids_max` hold ids.
     pub(super) fn new(shared: Arc<LoadState>, number: usize, ids_max: usize) -> Worker {
-        let (shard, tally) = ((!shared.plan.round_robin).then_some(0), LoadTally::new(ids_max));
-        let (connection, parked, request) = (None, Vec::new(), Vec::new());
+        let shard = (!shared.plan.round_robin).then_some(0);
+        let tally = LoadTally::new(ids_max);
+        let connection = None;
+        let parked = Vec::new();
+        let request = Vec::new();
         Worker { shared, connection, parked, request, tally, turn: number, shard }
     }
 
     /// Sends requests until the load is over, and returns their tally.
     pub(super) async fn run(mut self, client: Option<Client>) -> LoadTally {
         let shared = Arc::clone(&self.shared);
-        let (mode, client) = (shared.plan.mode, client.as_ref());
+        let mode = shared.plan.mode;
+        let client = client.as_ref();
         while let Some(_permit) = shared.next_request().await {
             if shared.plan.read.is_some() {
                 self.read().await;
@@ -70,7 +74,8 @@ impl Worker {
             } else if mode == Workload::Shop {
                 self.order(client).await;
             } else if mode == Workload::Rush {
-                let (key, buyers) = (shared.take_keys(1), shared.plan.requests.buyers);
+                let key = shared.take_keys(1);
+                let buyers = shared.plan.requests.buyers;
                 if key >= buyers {
                     break;
                 }
@@ -282,7 +287,8 @@ impl Worker {
     /// Waits until the next order is due, then places and confirms it. Its time counts from then,
     /// so a wait for a free connection is included.
     async fn order(&mut self, client: Option<&Client>) {
-        let (key, plan) = (self.shared.take_keys(2), &self.shared.plan);
+        let key = self.shared.take_keys(2);
+        let plan = &self.shared.plan;
         let after = |rate| Duration::from_secs_f64(((key - plan.first_key) / 2) as f64 / rate);
         let begun = self.shared.measure_from - plan.warm_up;
         let due = plan.rate.map_or_else(now, |rate| begun + after(rate));

@@ -64,7 +64,8 @@ pub(super) async fn send_all<'a>(
         .map(|batch| async move { (Box::pin(send(client, &batch, obstacle)).await, batch) })
         .buffer_unordered(batches_at_once);
     while let Some((answer, batch)) = batches.next().await {
-        let (answer, is_older) = (answer?, obstacle.get() == Some(BatchObstacle::OlderNode));
+        let answer = answer?;
+        let is_older = obstacle.get() == Some(BatchObstacle::OlderNode);
         for (at, count) in batch.into_iter().enumerate() {
             let row = count.row;
             let outcome = match &answer[at].item {
@@ -95,9 +96,10 @@ async fn send(
     obstacle: &Cell<Option<BatchObstacle>>,
 ) -> Result<Vec<ResultOutline>, CallError> {
     // A key's scope is its item, and a sheet names each item once.
-    let (key, until) = (client.fresh_key(), client.deadline());
-    let (mut results, mut open) =
-        (vec![ResultOutline::default(); batch.len()], Vec::from_iter(0..batch.len()));
+    let key = client.fresh_key();
+    let until = client.deadline();
+    let mut results = vec![ResultOutline::default(); batch.len()];
+    let mut open = Vec::from_iter(0..batch.len());
     while obstacle.get().is_none() {
         let adjustments: Value = open.iter().map(|at| batch[*at].adjustment(&key)).collect();
         let body = Value::from_iter([("adjustments", adjustments)]);

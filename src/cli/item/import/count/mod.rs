@@ -105,7 +105,8 @@ impl CountRun<'_> {
         report: &mut CountReport<'a>,
     ) -> Result<(), CliError> {
         let names: Vec<&str> = rows.iter().map(|row| row.item.as_str()).collect();
-        let (mut open, mut planned) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut planned = Vec::new();
         let is_dry_run = self.options.dry_run;
         for (row, figures) in rows.iter().zip(shelves::read_local(self.client, &names).await?) {
             // A lagging replica can miss only a later change, which the count must not undo anyway.
@@ -160,7 +161,8 @@ impl CountRun<'_> {
                 }
                 Ok((_, outcome)) | Err(outcome) => return Ok(outcome),
             };
-            let (body, key) = (body_of(row, basis), client.fresh_key());
+            let body = body_of(row, basis);
+            let key = client.fresh_key();
             let sent =
                 client.send_if_match(&path, &body, &key, basis.revision, client.deadline()).await;
             let problem = match sent {
@@ -209,7 +211,8 @@ impl CountRun<'_> {
             CountOutcome::Stale { revision: basis.revision, current_revision: item.revision };
         let is_current = basis.revision == item.revision;
         let Some(shipped_since) = item.shipped.checked_sub(basis.shipped) else {
-            let (claimed, shipped) = (basis.shipped, item.shipped);
+            let claimed = basis.shipped;
+            let shipped = item.shipped;
             let reason = format!(
                 "the sheet says {claimed} shipped, but the item has shipped {shipped}. Keep that \
                  column as it was exported, for this cluster and tenant"

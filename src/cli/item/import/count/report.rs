@@ -120,7 +120,8 @@ impl<'a> CountReport<'a> {
         if let Err(failure) = &result {
             (self.error, self.exit_code) = (Some(failure.to_string()), failure.exit_code());
         }
-        let (earlier_notes, note) = (self.notes.len(), self.note_on_earlier_sales());
+        let earlier_notes = self.notes.len();
+        let note = self.note_on_earlier_sales();
         if console.is_json() {
             self.notes.extend(note.clone());
             console.line(&serde_json::to_string(&self).expect("all keys are strings"));

@@ -105,7 +105,8 @@ pub struct SaleCallBody {
 /// `POST /v1/sales:check`
 pub(crate) async fn run(state: &HttpState, call: &HttpCall) -> HandlerResult {
     call.query(&[])?;
-    let (tenant, deadline) = (call.tenant()?, call.deadline()?);
+    let tenant = call.tenant()?;
+    let deadline = call.deadline()?;
     let (sales, resumed) = call.fields()?.parse(|fields| {
         let resumed = fields.read("cursor", |json| {
             let cursor = json.into_text().and_then(|text| parse_cursor(&text));

@@ -113,7 +113,8 @@ pub(super) fn read_rows(fields: &mut Fields<'_>, tenant: &str) -> Option<Vec<Pai
     }
     let read = |(at, json)| fields.element(("rows", at), json, |it| read_row(it, tenant, at))?;
     let sales: Vec<_> = list.into_iter().enumerate().filter_map(read).collect();
-    let (mut numbers, purchases) = (BTreeSet::new(), purchases(&sales));
+    let mut numbers = BTreeSet::new();
+    let purchases = purchases(&sales);
     if !sales.iter().all(|sale| numbers.insert(sale.row)) {
         fields.reject("rows", "must have different numbers in `row`");
     } else if purchases.iter().any(|rows| rows.len() > PURCHASE_ROWS_MAX) {
@@ -131,7 +132,8 @@ fn read_row(fields: &mut Fields<'_>, tenant: &str, at: usize) -> Option<PaidSale
     if as_order && !fields.has("buyer") {
         fields.reject("buyer", "must be given for an order");
     }
-    let (scope, quantity) = (read_scope(fields, tenant), fields.required().units("quantity"));
+    let scope = read_scope(fields, tenant);
+    let quantity = fields.required().units("quantity");
     Some(PaidSale {
         row: fields.integer("row", 0, ROW_MAX).unwrap_or(at),
         seats: read_seats(fields, quantity, HOLD_UNITS_MAX * ORDER_LINES_MAX),
@@ -150,9 +152,12 @@ fn read_row(fields: &mut Fields<'_>, tenant: &str, at: usize) -> Option<PaidSale
 }
 
 fn read_scope(fields: &mut Fields<'_>, tenant: &str) -> Option<KeyScope> {
-    let (item, key) = (fields.required().id("item"), fields.required().id("key"));
-    let (buyer, region) = (fields.id("buyer"), fields.id("region"));
-    let (name, key) = (ItemName { tenant: tenant.to_owned(), item: item? }, key?);
+    let item = fields.required().id("item");
+    let key = fields.required().id("key");
+    let buyer = fields.id("buyer");
+    let region = fields.id("region");
+    let name = ItemName { tenant: tenant.to_owned(), item: item? };
+    let key = key?;
     Some(KeyScope { name, region, buyer, key: unquoted(&key).unwrap_or(&key).to_owned() })
 }
 
@@ -181,7 +186,8 @@ fn read_line_units(fields: &mut Fields<'_>, quantity: Option<u64>) -> Vec<u64> {
 fn read_predecessor(fields: &mut Fields<'_>, tenant: &str) -> Option<SalePredecessor> {
     let by_id = hold_id(fields, "hold").map(PredecessorName::Id);
     let hold = by_id.or_else(|| Some(PredecessorName::Key(Box::new(read_scope(fields, tenant)?))));
-    let (returned, restock) = (fields.integer("returns", 0, UNITS_MAX), fields.boolean("restock"));
+    let returned = fields.integer("returns", 0, UNITS_MAX);
+    let restock = fields.boolean("restock");
     let seats = read_seats(fields, returned, HOLD_UNITS_MAX);
     Some(SalePredecessor { hold: hold?, returned: returned.unwrap_or(0), seats, restock })
 }

@@ -54,7 +54,8 @@ fn needs_of(ledgers: &[Ledger], order: &CartOrder) -> Vec<Place> {
         let serves = |hold: &HoldView| {
             hold.name == line.name && site.is_none_or(|(it, _)| it.bucket.bucket == hold.id.bucket)
         };
-        let (given, mut need) = (given.iter().filter(|(it, _)| serves(it)), line.clone());
+        let given = given.iter().filter(|(it, _)| serves(it));
+        let mut need = line.clone();
         if let Some(ids) = line.options.named_seats() {
             let kept: BTreeSet<_> = given.flat_map(|(it, _)| seats_of(it)).collect_tree();
             let seats: Vec<_> =

@@ -38,7 +38,8 @@ impl SalePlacer<'_> {
     }
 
     fn gather(&mut self, own: ShardId, order: &CartOrder) -> Result<HoldView, String> {
-        let (mut sites, mut life_ms) = (Vec::new(), u64::MAX);
+        let mut sites = Vec::new();
+        let mut life_ms = u64::MAX;
         for line in &order.lines {
             let (_, bucket) = self.owner(&line.borrowed().key_scope().owned())?;
             let site = self.ledgers[usize::from(bucket.shard.0)].site_of(line);
@@ -46,7 +47,8 @@ impl SalePlacer<'_> {
             sites.push(site);
             life_ms = life_ms.min(longest_ms);
         }
-        let (doubtful, open_by) = (Vec::new(), UnixMs(0));
+        let doubtful = Vec::new();
+        let open_by = UnixMs(0);
         let survey = CartSurvey { sites, life_ms, doubtful, refused: None, open_by };
         let mut driver = CartDriver::new(order, survey.clone());
         // The driver takes three rounds: the cart, its lines, and the decision.

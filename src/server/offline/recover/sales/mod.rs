@@ -79,7 +79,8 @@ pub(super) fn confirm_held<'a>(
         work.found.screen(WithFiled(ledgers, filed), rows);
         for paid in std::mem::take(&mut work.found.held) {
             if paid.hold.cart().is_some() {
-                let (cart, tenant) = (paid.hold.id, paid.hold.name.tenant.clone());
+                let cart = paid.hold.id;
+                let tenant = paid.hold.name.tenant.clone();
                 let gathered = Command::Gathered(Gathered { cart, tenant, has_all: true });
                 apply_command(ledgers, paid.shard, gathered);
             }
@@ -95,7 +96,8 @@ pub(super) fn confirm_held<'a>(
 impl SalesWork<'_> {
     /// Finds the unsold paid units. Call it after carts are reconciled, before the time advances.
     pub(super) fn find_lost(&mut self, shards: &[Ledger]) {
-        let (ledgers, found) = (WithFiled(shards, self.filed), &mut self.found);
+        let ledgers = WithFiled(shards, self.filed);
+        let found = &mut self.found;
         self.purchases.iter().for_each(|rows| found.compare(ledgers, rows));
         let start = found.begin_search(ledgers).then(LookalikeCursor::default);
         for tenant in &self.spellings.tenants {
@@ -204,7 +206,8 @@ impl SalesWork<'_> {
     }
 
     fn warn(&mut self, shards: &[Ledger], sale: &PaidSale, warnings: &[RowWarning]) {
-        let (ledgers, warned) = (WithFiled(shards, self.filed), &mut self.report.warned);
+        let ledgers = WithFiled(shards, self.filed);
+        let warned = &mut self.report.warned;
         if sale.lacks_region() && has_several_regions(shards, &sale.scope.name) {
             warned.without_region.push(sale.row);
         }

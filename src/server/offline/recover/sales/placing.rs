@@ -68,7 +68,9 @@ impl<'a> SalePlacer<'a> {
         let taken =
             command.placing().and_then(|it| self.ledgers[usize::from(shard.0)].bucket_for(it));
         (bucket.shard, bucket.bucket) = (shard, taken.map_or(bucket.bucket, |it| it.bucket));
-        let (name, shard, mut has_gathered) = (&place.name, usize::from(bucket.shard.0), false);
+        let name = &place.name;
+        let shard = usize::from(bucket.shard.0);
+        let mut has_gathered = false;
         loop {
             let ledger = &self.ledgers[shard];
             let units = place.quantity.saturating_sub(ledger.given_back(place.borrowed()).units);
@@ -113,7 +115,8 @@ impl<'a> SalePlacer<'a> {
         let ledger = &self.ledgers[usize::from(shard.0)];
         let holder = |seat: &String| match ledger.hold_of_unit(name.borrowed(), seat) {
             Ok(Some(hold)) => {
-                let (state, buyer) = (hold.state.word(), hold.buyer.unwrap_or_default());
+                let state = hold.state.word();
+                let buyer = hold.buyer.unwrap_or_default();
                 format!("seat {seat} is {state} to {buyer:?} in hold {}", hold.id)
             }
             Ok(None) | Err(_) => format!("seat {seat} is blocked"),
@@ -152,7 +155,8 @@ impl<'a> SalePlacer<'a> {
         for shard in (0..).map(ShardId).take(self.ledgers.len()) {
             let searched = self.searched.entry((item, shard)).or_insert(Some(HoldId::default()));
             let Some(after) = *searched else { continue };
-            let (name, state) = (name.clone(), Some(HoldState::Held));
+            let name = name.clone();
+            let state = Some(HoldState::Held);
             let query = Query::Holds { name, buyer: None, state, after: Some(after), limit: 1 };
             let found = self.ledgers[usize::from(shard.0)].run_query(&query);
             let hold = if let Found::Holds { mut holds, .. } = found { holds.pop() } else { None };
@@ -169,7 +173,8 @@ impl<'a> SalePlacer<'a> {
     fn displace(&mut self, shard: ShardId, hold: &HoldView) {
         let found = hold_by_id(Offline(self.ledgers), cart_id(hold), &hold.name.tenant);
         let (shard, hold) = found.unwrap_or_else(|| (shard, hold.clone()));
-        let (tenant, key) = (hold.name.tenant.clone(), PAID_NOTE.to_owned());
+        let tenant = hold.name.tenant.clone();
+        let key = PAID_NOTE.to_owned();
         let release = Release { hold: hold.id, tenant, key, reason: Some(PAID_NOTE.to_owned()) };
         let answer = decide(self.ledgers, shard, Command::Release(release));
         if matches!(answer, Ok(Answer::Hold { replayed: false, .. })) {

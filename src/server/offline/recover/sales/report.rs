@@ -45,7 +45,8 @@ pub struct WarnedRows {
 }
 
 fn without_empty_lists<S: serde::Serializer>(rows: &WarnedRows, out: S) -> Result<S::Ok, S::Error> {
-    let (lists, empty) = (serde_json::json!(rows), serde_json::json!([]));
+    let lists = serde_json::json!(rows);
+    let empty = serde_json::json!([]);
     out.collect_map(lists.as_object().into_iter().flatten().filter(|it| *it.1 != empty))
 }
 
@@ -105,7 +106,8 @@ impl SalesWork<'_> {
         }
         let mut warnings = Vec::new();
         for (name, rows) in withheld {
-            let (count, first) = (rows.len(), rows.first().copied().unwrap_or_default());
+            let count = rows.len();
+            let first = rows.first().copied().unwrap_or_default();
             let why = format!(
                 "{count} of the paid sales that may need it could not be recorded, the first in \
                  row {first}. Read each row's reason first: a misspelt or repeated row may mean a \

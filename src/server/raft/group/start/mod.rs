@@ -193,7 +193,8 @@ pub(crate) async fn start_group_with(
     let throttle = Throttle::new(Arc::clone(&replica), log.clone());
     let leader_contact = Arc::clone(&replica.leader_contact);
     let candidacy = Candidacy::new(Arc::clone(&replica), options.election_max);
-    let (bytes_max, node) = (options.append_bytes_max, options.node);
+    let bytes_max = options.append_bytes_max;
+    let node = options.node;
     let store = LogStore::new(log, bytes_max, node, leader_contact, candidacy.clone());
     let peers = RaftClientFactory::new(
         network,
@@ -204,14 +205,16 @@ pub(crate) async fn start_group_with(
         options.election_max,
     );
     let config = config(&options).map_err(|error| StartError::Raft { shard, why: error })?;
-    let (pacing, silence) = (peers.pacing.clone(), peers.silence.clone());
+    let pacing = peers.pacing.clone();
+    let silence = peers.silence.clone();
     let acknowledgements = peers.acknowledgements.clone();
     let leases = Arc::clone(&peers.leases);
     let raft = openraft::Raft::new(options.node.0, Arc::new(config), peers, store, machine);
     let raft =
         Box::pin(raft).await.map_err(|fatal| StartError::Raft { shard, why: fatal.to_string() })?;
     let raft = Arc::new(raft);
-    let (context, membership_lock) = (Arc::new(context), Arc::default());
+    let context = Arc::new(context);
+    let membership_lock = Arc::default();
     let group = Group {
         raft,
         replica,
@@ -276,7 +279,8 @@ pub(crate) async fn prepare(
 ) -> Result<LoadedState, StartError> {
     let shard = options.shard;
     let loaded = load(log, checkpoints, page_worker, network, options, rule).await?;
-    let (active, reads) = (loaded.ledger.schema(), options.reads);
+    let active = loaded.ledger.schema();
+    let reads = options.reads;
     if !reads.has(active) {
         return Err(StartError::Schema { active, reads });
     }

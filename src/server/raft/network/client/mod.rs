@@ -115,7 +115,8 @@ impl RaftClientFactory {
         if !self.network.has_tls() {
             return self.lease_link(to, Lane::Vote);
         }
-        let (now, mut links) = (runtime::now(), self.vote_links.lock());
+        let now = runtime::now();
+        let mut links = self.vote_links.lock();
         links.retain(|(_, until)| now < *until);
         if let Some((link, _)) = links.iter().find(|(link, _)| *link.to() == to) {
             return link.clone();
@@ -160,7 +161,8 @@ impl RaftNetworkFactory<TypeConfig> for RaftClientFactory {
     async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> RaftClient {
         // Each heartbeat is a stream of its own. In the shared state it would take the place of the
         // follower's replication stream, which would then miss its wake-up for the next entry.
-        let (pacing, appended) = (Pacing::default(), LogEnd::default());
+        let pacing = Pacing::default();
+        let appended = LogEnd::default();
         RaftClient { pacing, appended, ..self.client(target, node, Lane::Vote) }
     }
 }
@@ -333,7 +335,8 @@ impl RaftClient {
         request: VoteRequest<TypeConfig>,
         limit: Duration,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        let (request, limit) = (WireVoteRequest::from(request), limit.max(VOTE_TIMEOUT_MIN));
+        let request = WireVoteRequest::from(request);
+        let limit = limit.max(VOTE_TIMEOUT_MIN);
         let response: WireVoteResponse = call(&self.votes, kind, &request, limit).await?;
         Ok(response.into())
     }
@@ -348,7 +351,8 @@ impl RaftClient {
         // `Unreachable` makes openraft back off, as each attempt may copy the whole database.
         let unread =
             |error: CheckpointError| StreamingError::Unreachable(Unreachable::from_string(error));
-        let (link, header) = (&self.snapshots, pinned.header());
+        let link = &self.snapshots;
+        let header = pinned.header();
         let end = header.state.position.map(|at| at.index).unwrap_or_default();
         let _pin = self.throttle.pin_log(end);
         let mut step = self.throttle.begin();

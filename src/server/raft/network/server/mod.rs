@@ -107,7 +107,8 @@ async fn append(
     if group.is_forked_from(&request).await {
         return Err("it has applied entries that this leader lacks".to_owned());
     }
-    let (last, committed) = (request.last_log_id(), request.leader_commit);
+    let last = request.last_log_id();
+    let committed = request.leader_commit;
     let is_heartbeat = request.entries.is_empty();
     let response = group.raft.append_entries(request).await.map_err(|error| error.to_string())?;
     // A message from a deposed leader does not count as contact.
@@ -126,7 +127,8 @@ async fn append(
 /// openraft answers heartbeats without waiting for the disk. If a majority did that with full or
 /// hung disks, the leader would not pause, and would append placements whose outcome stays unknown.
 fn is_log_stuck(group: &Group) -> bool {
-    let (log, lease) = (&group.context.log, group.context.options.election_max);
+    let log = &group.context.log;
+    let lease = group.context.options.election_max;
     let synced = || group.raft.watch_log_progress().get().and_then(|point| point.last_log_id);
     log.unsynced_since().is_some_and(|since| runtime::now() - since > lease)
         && log.state().last.is_some_and(|last| last.index > index_of(synced()))
@@ -198,7 +200,8 @@ impl Conversation for SnapshotConversation {
     fn frame(&mut self, kind: u16, body: Bytes, reply: ReplyTo) {
         let messages = self.messages.get_or_insert_with(|| {
             let (messages, receiver) = mpsc::channel(SNAPSHOT_WAITING_MAX);
-            let (group, page_worker) = (self.group.clone(), self.page_worker.clone());
+            let group = self.group.clone();
+            let page_worker = self.page_worker.clone();
             let server = SnapshotServer { group, page_worker, incoming: None, outgoing: None };
             runtime::spawn(server.run(receiver));
             messages
@@ -302,7 +305,8 @@ impl SnapshotServer {
     /// disk fails only the transfer and not the shard.
     async fn install(&mut self) -> std::io::Result<openraft::raft::SnapshotResponse<TypeConfig>> {
         let (vote, incoming) = self.incoming.take().ok_or_else(out_of_order)?;
-        let (shard, settings) = (self.group.shard(), self.group.replica.settings());
+        let shard = self.group.shard();
+        let settings = self.group.replica.settings();
         let verified = self.page_worker.run(move || incoming.finish(shard, settings)).await??;
         let meta = meta_of(&verified.header)?;
         let index = |at: Option<LogPosition>| at.map(|at| at.index);
